@@ -7,10 +7,10 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { withCleanUp } from '../src/lab/interruption.ts';
 import {
-  type EncodedSample,
   encodeSample,
-  type FingerprintSample,
+  type FingerprintTimings,
   fingerprintSample,
+  type SampleEncodingStats,
 } from '../src/native.ts';
 import type { CodecPolicy } from '../src/ports/transport.ts';
 import { assert } from '../src/util/assert.ts';
@@ -116,7 +116,7 @@ function measureCorpus(
   { quick, onProgress }: BenchRunOptions,
   of: 'content' | 'image',
 ): BenchResult[] {
-  const samples = CODEC_VARIANTS.map((): EncodedSample[] => []);
+  const samples = CODEC_VARIANTS.map((): SampleEncodingStats[] => []);
   for (let run = 0; run < Number(settings.repetitions); run += 1) {
     for (const [index, { policy, wireBytesPerSec }] of CODEC_VARIANTS.entries()) {
       const options = { pages, policy, chunkBytes: CHUNK_BYTES, wireBytesPerSec };
@@ -173,7 +173,7 @@ function measureFingerprint(
   const samples = Array.from({ length: 3 * Number(repetitions) }, () =>
     fingerprintSample(pages, PEER_PAGES),
   );
-  const rates = (figure: (sample: FingerprintSample) => number): readonly number[] =>
+  const rates = (figure: (sample: FingerprintTimings) => number): readonly number[] =>
     samples.map((sample) => rate(pages.length, figure(sample) / 1e3));
   const ours = rates(({ bothNs }) => bothNs);
   const oneByOne = rates(({ rawNs, fingerprintNs }) => rawNs + fingerprintNs);
@@ -210,7 +210,7 @@ function withoutRaw(decode: BenchResult): BenchResult {
   return { ...decode, peers: decode.peers.filter((peer) => peer.name !== RAW.name) };
 }
 
-type Figure = (sample: EncodedSample) => number;
+type Figure = (sample: SampleEncodingStats) => number;
 
 /** Bytes per second. The time is at least one microsecond, the clock's resolution. */
 function rate(bytes: number, us: number): number {

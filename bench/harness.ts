@@ -4,7 +4,7 @@
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { cpus, release } from 'node:os';
-import { currentCommit } from '../src/system/commit.ts';
+import { currentGitCommit } from '../src/system/commit.ts';
 import { assert } from '../src/util/assert.ts';
 import type {
   BenchDocument,
@@ -76,7 +76,7 @@ export function sideResult(
 }
 
 export function benchDocument(name: string, results: readonly BenchResult[]): BenchDocument {
-  return { name, commit: currentCommit(), machine: machineFacts(), results };
+  return { name, commit: currentGitCommit(), machine: machineFacts(), results };
 }
 
 export function machineFacts(): MachineFacts {

@@ -6,7 +6,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   type NativeRegion,
 } from '../src/native.ts';
 import type { BulkRdmaCounters } from '../src/ports/rdma.ts';
@@ -86,7 +86,7 @@ export async function runRegions(shape: RegionShape): Promise<RegionRun> {
 
 function createFilledRegion(name: string, sizeBytes: number, seed: number): NativeRegion {
   const region = createRegion({ name, sizeBytes });
-  fillRegion(region, seed, 0);
+  fillRegionWithTestPages(region, seed, 0);
   return region;
 }
 

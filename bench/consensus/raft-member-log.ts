@@ -1,13 +1,13 @@
 /** The shipped durable log of a bench's member, in a directory of its own. */
 import { createHash } from 'node:crypto';
-import type { SnapshotDigest } from '../../src/protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../src/protocols/consensus/application.ts';
 import type { OpenedRaftLog, RaftLogIdentity } from '../../src/protocols/raft/log-storage.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 import { NodeDisk } from '../../src/storage/node-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { toPromise } from '../../src/util/promised.ts';
 
-export const sha256: SnapshotDigest = (data) => createHash('sha256').update(data).digest('hex');
+export const sha256: SnapshotHasher = (data) => createHash('sha256').update(data).digest('hex');
 
 /** `voters` is how many members found the group, numbered from 1. */
 export function openMemberLog(

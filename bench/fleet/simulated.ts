@@ -9,7 +9,7 @@ import { simNotary } from '../../sim/fleet/notary.ts';
 import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
 import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
-import { committableWithHugeBytes } from '../../src/hypervisors/free-memory.ts';
+import { committableWithHugePagesBytes } from '../../src/hypervisors/free-memory.ts';
 import { createAuthority, issueNode } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';
@@ -56,7 +56,7 @@ export async function measureSimulated(
 ): Promise<readonly BenchResult[]> {
   const identity = await issueNode(await createAuthority(), `host-${hosts}`);
   const body = encodeReport({
-    ...createHostFiguresReader(committableWithHugeBytes)(),
+    ...createHostFiguresReader(committableWithHugePagesBytes)(),
     labels: { rack: 'r1' },
     guests: 1,
     guestBytes: 2 ** 30,

@@ -4,7 +4,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
-import { demoQemu, runScript } from '../../src/lab/linux-guest.ts';
+import { fetchDemoQemu, runScript } from '../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { GuestObserver } from '../migration/guest-observer.ts';
@@ -64,7 +64,7 @@ export async function savedServer(
     ...['-serial', 'file:@RUN@/serial', '-kernel', files.kernel, '-initrd', files.initrd],
     ...['-append', SERVER_COMMAND_LINE],
   ]);
-  const machine = { qemu: await demoQemu(), args, memoryBytes: SERVER_BYTES };
+  const machine = { qemu: await fetchDemoQemu(), args, memoryBytes: SERVER_BYTES };
   const vmIn = (directory: string): SavedVm => ({
     ...machine,
     statePath: join(directory, 'state'),

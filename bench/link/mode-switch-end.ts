@@ -14,7 +14,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   type NativeRegion,
 } from '../../src/native.ts';
 import type { BulkLink, BulkLinkCounters, HostPort } from '../../src/ports/transport.ts';
@@ -70,7 +70,7 @@ class End {
   constructor(plan: ModeEndPlan) {
     this.#plan = plan;
     this.#region = createRegion({ name: plan.id, sizeBytes: plan.regionBytes });
-    fillRegion(this.#region, plan.id === 'a' ? 1 : 2, 0);
+    fillRegionWithTestPages(this.#region, plan.id === 'a' ? 1 : 2, 0);
   }
 
   start(): void {

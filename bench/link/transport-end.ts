@@ -3,7 +3,12 @@
  * pages, and the requested number of streams. It is controlled over the IPC channel of `fork`.
  */
 import { createHash } from 'node:crypto';
-import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
+import {
+  createPageSet,
+  createRegion,
+  digestPages,
+  fillRegionWithTestPages,
+} from '../../src/native.ts';
 import type {
   BulkKeys,
   BulkStream,
@@ -60,7 +65,7 @@ const UNREAD_TIMEOUT_MS = 30_000;
 
 function runEnd(plan: EndPlan): void {
   const region = createRegion({ name: plan.role, sizeBytes: plan.regionBytes });
-  fillRegion(region, plan.role === 'sender' ? 1 : 2, 0);
+  fillRegionWithTestPages(region, plan.role === 'sender' ? 1 : 2, 0);
   const pageCount = plan.regionBytes / PAGE_BYTES;
   const transport = createNativeBulkTransport();
   const windowBytes = Math.max(WINDOW_BYTES, 4 * plan.chunkBytes);

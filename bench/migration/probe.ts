@@ -3,33 +3,35 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { z } from 'zod';
 import {
   connectControl,
-  type GuestControl,
-  type GuestReport,
+  type GuestControlClient,
+  type GuestWorkloadReport,
   okReplySchema,
-  reportSchema,
+  workloadReportSchema,
 } from '../../src/hypervisors/memory/control.ts';
-import { listGuestFiles } from '../../src/hypervisors/memory/guest-files.ts';
+import { listGuestPidFiles } from '../../src/hypervisors/memory/guest-files.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 
 const WINDOW_MS = 20;
 
 export class GuestProbe {
-  readonly #control: GuestControl;
+  readonly #control: GuestControlClient;
 
-  private constructor(control: GuestControl) {
+  private constructor(control: GuestControlClient) {
     this.#control = control;
   }
 
   /** Connects to a guest of the agent with this data directory. */
   static async open(dataDir: string, name: string): Promise<GuestProbe> {
     const path = socketPath(dataDir, name);
-    const control = await toPromise<GuestControl>((done) => connectControl(path, () => true, done));
+    const control = await toPromise<GuestControlClient>((done) =>
+      connectControl(path, () => true, done),
+    );
     return new GuestProbe(control);
   }
 
-  report(): Promise<GuestReport> {
-    return this.#ask('report', reportSchema);
+  report(): Promise<GuestWorkloadReport> {
+    return this.#ask('report', workloadReportSchema);
   }
 
   async resetGap(): Promise<void> {
@@ -72,7 +74,7 @@ export class GuestProbe {
 }
 
 function socketPath(dataDir: string, name: string): string {
-  const found = listGuestFiles(dataDir).find((file) => file.name === name);
+  const found = listGuestPidFiles(dataDir).find((file) => file.name === name);
   if (found !== undefined) return found.socketPath;
   throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no guest "${name}" in ${dataDir}`);
 }

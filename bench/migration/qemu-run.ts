@@ -9,7 +9,7 @@ import type {
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
-import { HOLD_INTERVAL_MS } from '../../src/ports/migration.ts';
+import { DEFAULT_HOLD_INTERVAL_MS } from '../../src/ports/migration.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
@@ -190,7 +190,7 @@ async function commandOf(run: VmRun, cluster: DemoCluster, way: AgentsWay): Prom
   if (!isHeld) return (onProgress) => client.migrate(run.name, options, onProgress);
   const { migrationId } = await client.hold(run.name, options, () => {});
   // An operator's command can come at any moment between two paced rounds.
-  await delay(HOLD_DURATION_MS + Math.random() * 2 * HOLD_INTERVAL_MS);
+  await delay(HOLD_DURATION_MS + Math.random() * 2 * DEFAULT_HOLD_INTERVAL_MS);
   return (onProgress) => client.cutover(migrationId, onProgress);
 }
 

@@ -4,7 +4,10 @@ import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { kill, readStartTicks } from '../../src/hypervisors/process-control.ts';
-import { OwnRam, type OwnRamOptions } from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import {
+  AgentOwnedRam,
+  type AgentOwnedRamOptions,
+} from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   launchQemu,
@@ -157,7 +160,7 @@ export async function launchVm(
   name: string,
   more: readonly string[],
   enter: readonly string[] = [],
-  ram: OwnRamOptions | null = null,
+  ram: AgentOwnedRamOptions | null = null,
 ): Promise<VmHandle> {
   const serial = serialPath(directory, name.replace(/^dest-/, ''));
   const args = [
@@ -169,7 +172,7 @@ export async function launchVm(
   const running = await (enter.length > 0
     ? launchOn(enter, vm.qemu, args, runDirectory)
     : ram !== null
-      ? launchWithOwnRam(vm.qemu, new OwnRam(args, ram), runDirectory)
+      ? launchWithOwnRam(vm.qemu, new AgentOwnedRam(args, ram), runDirectory)
       : launchQemu(vm.qemu, args, runDirectory));
   let onResume = (_atMs: number): void => {};
   const resumed = new Promise<number>((resolve) => {
@@ -200,7 +203,7 @@ export async function launchVm(
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */
 function launchWithOwnRam(
   qemu: QemuBinary,
-  ram: OwnRam,
+  ram: AgentOwnedRam,
   runDirectory: string,
 ): Promise<RunningQemu> {
   const started = launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors);
@@ -304,7 +307,7 @@ export function launchDestination(
   return launchVm(forStream(vm), directory, destination, more, place);
 }
 
-function ramFor(dataPath: MemoryPath['dataPath']): OwnRamOptions | null {
+function ramFor(dataPath: MemoryPath['dataPath']): AgentOwnedRamOptions | null {
   return dataPath === 'direct' ? {} : null;
 }
 

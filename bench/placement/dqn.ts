@@ -6,7 +6,7 @@
 import { PlacementEvaluator } from '../../src/protocols/placement/evaluator.ts';
 import type { PlacementModel } from '../../src/protocols/placement/problem.ts';
 import { assert } from '../../src/util/assert.ts';
-import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
+import { type SeededRandomStream, seededRandomStream } from '../../src/util/seeded-stream.ts';
 import { Layer } from './layer.ts';
 
 const FEATURES = 5;
@@ -34,7 +34,7 @@ class QNetwork {
   readonly inner: Layer;
   readonly outer: Layer;
 
-  constructor(chance: SeededStream) {
+  constructor(chance: SeededRandomStream) {
     this.inner = new Layer(FEATURES, HIDDEN, chance);
     this.outer = new Layer(HIDDEN, 1, chance);
   }
@@ -73,7 +73,7 @@ class QNetwork {
  * any episode.
  */
 export function dqnCost(problem: PlacementModel, seed: number, steps: number): number {
-  const chance = seededStream(seed);
+  const chance = seededRandomStream(seed);
   const [network, target] = [new QNetwork(chance), new QNetwork(chance)];
   const replay: Transition[] = [];
   let [step, least] = [0, Number.POSITIVE_INFINITY];

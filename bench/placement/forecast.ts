@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
 import { Ar1Predictor, EwmaPredictor } from '../../src/protocols/forecast/predictors.ts';
 import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
-import { seededStream } from '../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
@@ -179,7 +179,7 @@ function percent(part: number, whole: number): number {
 
 /** Synthetic mean-reverting traces, so that the benchmark also runs without recorded ones. */
 function syntheticTraces(count: number): TraceSets {
-  const chance = seededStream(18);
+  const chance = seededRandomStream(18);
   const links = Array.from({ length: count }, () => {
     let offset = 0;
     return Array.from({ length: 200 }, () => {

@@ -2,7 +2,7 @@
  * A dense layer trained with Adam (Kingma and Ba, 2015). The DQN and LSTM baselines are built from
  * it.
  */
-import type { SeededStream } from '../../src/util/seeded-stream.ts';
+import type { SeededRandomStream } from '../../src/util/seeded-stream.ts';
 
 interface Weight {
   value: number;
@@ -19,7 +19,7 @@ export class Layer {
   readonly rows: readonly (readonly Weight[])[];
   #steps = 0;
 
-  constructor(inputs: number, outputs: number, chance: SeededStream) {
+  constructor(inputs: number, outputs: number, chance: SeededRandomStream) {
     const weight = (): Weight => {
       const value = (chance.below(2_001) / 1_000 - 1) / Math.sqrt(inputs);
       return { value, gradient: 0, mean: 0, square: 0 };

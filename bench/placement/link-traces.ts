@@ -4,7 +4,7 @@
  */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { SAMPLE_SECONDS } from '../../src/protocols/forecast/link-forecast.ts';
+import { RATE_SAMPLE_DURATION_SECONDS } from '../../src/protocols/forecast/link-forecast.ts';
 
 /** Traces by set. A trace is a list of five-second means, in bytes per second. */
 export type TraceSets = ReadonlyMap<string, readonly (readonly number[])[]>;
@@ -28,7 +28,7 @@ export function resampled(text: string): readonly number[] {
     .map((line) => line.trim().split(/\s+/).map(Number));
   const sums: { mean: number; count: number }[] = [];
   for (const [seconds = 0, megabits = 0] of lines) {
-    const at = Math.floor((seconds - (lines[0]?.[0] ?? 0)) / SAMPLE_SECONDS);
+    const at = Math.floor((seconds - (lines[0]?.[0] ?? 0)) / RATE_SAMPLE_DURATION_SECONDS);
     const sum = sums[at] ?? { mean: 0, count: 0 };
     sums[at] = { mean: sum.mean + megabits * 125_000, count: sum.count + 1 };
   }

@@ -4,7 +4,7 @@
  */
 import { HORIZON_SAMPLES } from '../../src/protocols/forecast/link-forecast.ts';
 import { sum } from '../../src/protocols/placement/schedule/fair-shares.ts';
-import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
+import { type SeededRandomStream, seededRandomStream } from '../../src/util/seeded-stream.ts';
 import { Layer } from './layer.ts';
 
 /** Two minutes of samples. */
@@ -20,7 +20,7 @@ export class Lstm {
   readonly gates: Layer;
   readonly head: Layer;
 
-  constructor(chance: SeededStream) {
+  constructor(chance: SeededRandomStream) {
     this.gates = new Layer(CELLS + 1, 4 * CELLS, chance);
     this.head = new Layer(CELLS, 1, chance);
   }
@@ -82,7 +82,7 @@ export class Lstm {
 
 /** The same traces give the same model. */
 export function trainLstm(traces: readonly (readonly number[])[], batches: number): Lstm {
-  const chance = seededStream(18);
+  const chance = seededRandomStream(18);
   const model = new Lstm(chance);
   const usable = traces.filter(({ length }) => length > WINDOW + HORIZON_SAMPLES);
   for (let batch = 0; batch < batches && usable.length > 0; batch += 1) {

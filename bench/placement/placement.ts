@@ -7,13 +7,13 @@ import { join } from 'node:path';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { type Cluster, EMPTY_HOST, EMPTY_VM } from '../../src/protocols/placement/cluster.ts';
 import { PlacementEvaluator } from '../../src/protocols/placement/evaluator.ts';
-import { linearModel } from '../../src/protocols/placement/exact/linear-model.ts';
+import { formatLinearProgram } from '../../src/protocols/placement/exact/linear-model.ts';
 import { plan } from '../../src/protocols/placement/planning.ts';
 import type { PlacementModel } from '../../src/protocols/placement/problem.ts';
 import { LocalSearch } from '../../src/protocols/placement/search.ts';
 import { solveWithHighs } from '../../src/system/highs.ts';
 import { assert } from '../../src/util/assert.ts';
-import { seededStream } from '../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
@@ -81,7 +81,7 @@ async function measureInstance(
     ),
   ];
   if (problem.vms.length <= PROOF_VMS_MAX) {
-    const proof = await solveWithHighs(linearModel(problem), PROOF_SECONDS);
+    const proof = await solveWithHighs(formatLinearProgram(problem), PROOF_SECONDS);
     if (proof?.isProven) {
       peers.push(
         pairwise(
@@ -109,7 +109,7 @@ async function measureInstance(
 
 function localSearchCost(problem: PlacementModel, seed: number, seconds: number): number {
   const evaluator = new PlacementEvaluator(problem);
-  const search = new LocalSearch(evaluator, seededStream(seed));
+  const search = new LocalSearch(evaluator, seededRandomStream(seed));
   const endMs = performance.now() + seconds * 1000;
   while (performance.now() < endMs) search.run(STEPS);
   assert(evaluator.violationCount === 0, 'a search keeps to the rules');
@@ -145,7 +145,7 @@ function largeGroup(
   vmCount: number,
   repetitions: number,
 ): readonly BenchResult[] {
-  const chance = seededStream(18);
+  const chance = seededRandomStream(18);
   const gib = 2 ** 30;
   const rules = new Map<string, typeof NO_RULES>();
   const hosts = Array.from({ length: hostCount }, (_, host) => {

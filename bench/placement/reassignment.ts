@@ -77,8 +77,8 @@ export function parseReassignment(
       affinitiesOf(service, index, members, machines),
     ),
     migrationCosts: {
-      perVm,
-      perService,
+      vmMoveCostWeight: perVm,
+      mostMigratedServiceWeight: perService,
       byHostPair: machines.map(({ migrationCosts }) =>
         migrationCosts.map((cost) => cost * perHost),
       ),

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { currentCommit } from '../../src/system/commit.ts';
+import { currentGitCommit } from '../../src/system/commit.ts';
 import { checkout } from '../../src/util/checkout.ts';
 import type { BenchRunOptions } from '../document.ts';
 import { machineFacts } from '../harness.ts';
@@ -26,7 +26,7 @@ export async function runReport(
     if (section.error !== null) onProgress(`${entry.bench} failed: ${section.error}`);
     sections.push(section);
   }
-  return { name: 'report', commit: currentCommit(), machine: machineFacts(), quick, sections };
+  return { name: 'report', commit: currentGitCommit(), machine: machineFacts(), quick, sections };
 }
 
 async function runEntry(

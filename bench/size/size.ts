@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { withCleanUp } from '../../src/lab/interruption.ts';
-import { demoQemu } from '../../src/lab/linux-guest.ts';
+import { fetchDemoQemu } from '../../src/lab/linux-guest.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Bench, BenchResult } from '../document.ts';
 import { benchDocument } from '../harness.ts';
@@ -60,7 +60,7 @@ export const sizeBench: Bench = {
         { hint: 'Example: --set runs=1' },
       );
     }
-    const qemu = await demoQemu();
+    const qemu = await fetchDemoQemu();
     const directory = mkdtempSync(join(tmpdir(), 'dwcp-size-'));
     const lab = { qemu, directory, runs, onProgress };
     const results = await withCleanUp(

@@ -1,6 +1,6 @@
 /** What a scenario can configure about its simulated agents, and the defaults. */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
-import { PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
+import { BASE_PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
 import type { Protocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
@@ -82,7 +82,7 @@ export const DEFAULT_OPTIONS: AgentOptions = {
   resumeGraceMs: null,
   hashes: ({ memory }, firstPage, pageCount) => memory.hashes(firstPage, pageCount),
   modeRules: MODE_RULES,
-  protocols: () => PROTOCOLS,
+  protocols: () => BASE_PROTOCOLS,
   voters: [],
   group: () => ({}),
   onStarted: () => {},

@@ -11,7 +11,7 @@ import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
 import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import { spawnReplica } from '../../src/actors/raft/replica.ts';
 import type { Random } from '../../src/ports/random.ts';
-import type { Application, SnapshotDigest } from '../../src/protocols/consensus/application.ts';
+import type { Application, SnapshotHasher } from '../../src/protocols/consensus/application.ts';
 import { encodeSessionCommand } from '../../src/protocols/consensus/sessions/command.ts';
 import { concatBytes } from '../../src/protocols/consensus/sessions/table.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
@@ -264,8 +264,8 @@ export function sha256(data: Uint8Array): string {
 }
 
 /** Hashes large data as a real host does: the result comes later. */
-export function digestOf(host: SimHost): SnapshotDigest {
-  const inSlices: SnapshotDigest['hashIncrementally'] = (parts, into, done) => {
+export function digestOf(host: SimHost): SnapshotHasher {
+  const inSlices: SnapshotHasher['hashIncrementally'] = (parts, into, done) => {
     host.clock.setTimer(host.clock.nowUs() + HASHING_US, () => {
       const data = concatBytes(parts);
       into?.set(data);

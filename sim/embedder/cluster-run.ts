@@ -1,10 +1,10 @@
 /** One world of `simulateCluster`: a shipped node on every host, with the embedder's agent on top. */
 import { NodeAssembly } from '../../src/actors/assembly/assembly.ts';
 import type { HostIdentity } from '../../src/actors/assembly/host-identity.ts';
-import { whenRecoveryListed } from '../../src/actors/assembly/recovered-view.ts';
+import { whenRecoveredVmsListed } from '../../src/actors/assembly/recovered-view.ts';
 import type { RunningNode } from '../../src/actors/assembly/running-node.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
-import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
+import { RestartNeededError } from '../../src/actors/consensus/cluster-errors.ts';
 import type { Protocol } from '../../src/actors/protocols.ts';
 import { type DwcpNode, NODE_DEFAULTS } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
@@ -90,7 +90,9 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
         this.#requests.watch(host, spawned);
         writePauses.watch(host, spawned);
         this.#guests.started(host, spawned);
-        whenRecoveryListed(spawned.view, host.clock, () => this.#startNode(host, spawned, bulk));
+        whenRecoveredVmsListed(spawned.view, host.clock, () =>
+          this.#startNode(host, spawned, bulk),
+        );
       },
       onExit: (host, error) => this.#exited(host, error),
     });
@@ -256,7 +258,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const mayRestart =
       started === undefined ||
       agents.hostsWithDiskErrors.has(host) ||
-      error instanceof RestartNeeded;
+      error instanceof RestartNeededError;
     started?.node.halt(error);
     if (error.code === 'ERR_DWCP_CORRUPT') this.settling.damaged(host, error);
     if (isRemoved && error.code === 'ERR_DWCP_CONFIG') this.settling.stopped(host);

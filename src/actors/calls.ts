@@ -14,7 +14,7 @@ import {
   succeeded,
 } from '../util/errors.ts';
 import { readJson } from '../util/input/json.ts';
-import { callCatching } from '../util/steps.ts';
+import { callWithThrowAsFailure } from '../util/steps.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from './host/system.ts';
 import type { PeerEvent } from './router.ts';
 
@@ -63,7 +63,7 @@ type Context = ActorContext<CallsMessage>;
 const ANSWER_TIMEOUT_MS = 25_000;
 const PENDING_CALLS_MAX = 1_024;
 
-export function callActor(
+export function peerCallActor(
   dependencies: CallDependencies,
 ): SpawnOptions<PeerCallActor, CallsMessage> {
   return {
@@ -154,7 +154,7 @@ class PeerCallActor {
         outcome,
       }));
       context.effect(() =>
-        callCatching((answer) => this.#dependencies.serve(request, answer), done),
+        callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer), done),
       );
     }
   }

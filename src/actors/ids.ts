@@ -8,7 +8,7 @@ export interface MigrationIds {
   readonly transferId: number;
 }
 
-export function newMigrationId(random: Random): MigrationIds {
+export function newMigrationIds(random: Random): MigrationIds {
   const hex = randomHex(random, 6);
   return { migrationId: hex, transferId: Number.parseInt(hex, 16) };
 }

@@ -1,6 +1,6 @@
 /**
  * The protocols between hosts other than links, migrations and consensus. To add one, write a pure
- * core, an actor and a `.proto` file, and add a line to `PROTOCOLS` in `assembly/spawn.ts`.
+ * core, an actor and a `.proto` file, and add a line to `BASE_PROTOCOLS` in `assembly/spawn.ts`.
  */
 import type { Clock } from '../ports/clock.ts';
 import type { HostFigures } from '../ports/group/host-record.ts';
@@ -45,7 +45,7 @@ export interface ProtocolDependencies {
   readonly figures: () => HostFigures;
   /** The configured limit on the memory of this host's VMs; 0 or absent is none. */
   readonly memoryLimitBytes?: number | undefined;
-  readonly group: ProtocolGroup;
+  readonly group: ProtocolClusterView;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
   /**
    * Sends a message of the protocol's own `.proto` file. It is dropped if the link to `peer` is
@@ -55,7 +55,7 @@ export interface ProtocolDependencies {
 }
 
 /** A protocol's view of the cluster's hosts, as recorded in the replicated log. */
-export interface ProtocolGroup {
+export interface ProtocolClusterView {
   /** How often this host's agent has started. The count is stored durably. */
   readonly bootCount: number;
   /** Empty until this host knows its cluster. */

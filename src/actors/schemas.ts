@@ -8,7 +8,7 @@ export const text: z.ZodString = z.string().max(4_000);
 
 export const name: z.ZodString = text.min(1);
 
-export const vmName: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
+export const vmNameSchema: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
 
 export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 

@@ -36,7 +36,7 @@ import { formatAddress } from '../util/input/address.ts';
 import { downloadBackup, uploadBackup } from './admin/backup.ts';
 import { fromGrpcError } from './admin/error.ts';
 import { membersFromWire } from './admin/group-wire.ts';
-import { omitEmpty, type Sendable } from './admin/messages.ts';
+import { type Encodable, omitEmpty } from './admin/messages.ts';
 import {
   adminMethods,
   type Request,
@@ -56,7 +56,7 @@ import {
   planFromWire,
   verdictFromWire,
 } from './admin/plan-wire.ts';
-import type { RecoveryAnswer, RecoveryOrder } from './admin/recovery.ts';
+import type { RecoveryAnswer, RecoveryRequest } from './admin/recovery.ts';
 import { type AgentStatus, guestFromWire, statusFromWire } from './admin/status-wire.ts';
 import { clientCredentials } from './admin/tls.ts';
 import type { ClusterVm } from './inventory.ts';
@@ -66,7 +66,7 @@ const LIVENESS_PROBE_INTERVAL_MS = 10_000;
 /** The agent follows a slow process itself. The rest covers other steps, such as a trial of QEMU. */
 const SLOW_CALL_TIMEOUT_MS = SLOW_PROCESS_WAIT_MS_MAX + 120_000;
 /** A restore or a confirmation may write thousands of definitions. The agent bounds each write. */
-const BULK_RECOVERY_TIMEOUT_MS = 600_000;
+const RESTORE_OR_CONFIRM_TIMEOUT_MS = 600_000;
 /**
  * The size limit of a reply. gRPC's default of 4 MiB is too small, because lists grow with the
  * cluster.
@@ -255,9 +255,9 @@ export class AdminClient {
     return JSON.parse((await this.call('orderRollout', { orderJson })).flagsJson);
   }
 
-  async recovery<O extends RecoveryOrder>(order: O): Promise<RecoveryAnswer<O['type']>> {
+  async recovery<O extends RecoveryRequest>(order: O): Promise<RecoveryAnswer<O['type']>> {
     const timeoutMs = ['restore', 'confirm'].includes(order.type)
-      ? BULK_RECOVERY_TIMEOUT_MS
+      ? RESTORE_OR_CONFIRM_TIMEOUT_MS
       : CALL_TIMEOUT_MS;
     const deadline = Date.now() + timeoutMs;
     try {
@@ -317,7 +317,7 @@ export class AdminClient {
 
   #followMigration<M extends 'migrate' | 'migrateHeld' | 'cutover'>(
     method: M,
-    request: Sendable<Request<M>>,
+    request: Encodable<Request<M>>,
     onProgress: (progress: MigrationProgress) => void,
     signal?: AbortSignal,
   ): Promise<MigrationReceipt> {
@@ -349,7 +349,7 @@ export class AdminClient {
   /** Waits for a VM to start or exit, for as long as the agent answers other calls. */
   #callSlow<M extends UnaryMethodName>(
     method: M,
-    request: Sendable<Request<M>>,
+    request: Encodable<Request<M>>,
   ): Promise<Response<M>> {
     const agentUnresponsive = new AbortController();
     const probe = (): unknown => this.migrations().catch((error) => agentUnresponsive.abort(error));
@@ -361,7 +361,7 @@ export class AdminClient {
   /** Calls any RPC that does not stream. The methods above add conversions and longer timeouts. */
   call<M extends UnaryMethodName>(
     method: M,
-    request: Sendable<Request<M>>,
+    request: Encodable<Request<M>>,
     timeoutMs: number = CALL_TIMEOUT_MS,
     signal?: AbortSignal,
   ): Promise<Response<M>> {

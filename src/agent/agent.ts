@@ -14,7 +14,7 @@ import type { AgentConfig } from './config.ts';
 import { logQuorumChanges } from './health.ts';
 import { logEvents } from './log/events.ts';
 import { type MetricsServer, startMetricsServer } from './metrics-server.ts';
-import { followFlagsFile } from './rollout/flags-file.ts';
+import { watchFlagsFile } from './rollout/flags-file.ts';
 import { WebUiAccess } from './web-ui/access.ts';
 
 export interface AgentDependencies {
@@ -42,12 +42,12 @@ export async function runAgent(
   logEvents(node, dependencies.logger);
   let admin: AdminService | null = null;
   let metrics: MetricsServer | null = null;
-  let stopFollowingFlags = () => {};
+  let stopWatchingFlagsFile = () => {};
   const stopLoggingQuorum = logQuorumChanges(node, dependencies.logger);
   let stopping: Promise<void> | null = null;
   const stop = () => {
     stopping ??= (async () => {
-      stopFollowingFlags();
+      stopWatchingFlagsFile();
       stopLoggingQuorum();
       admin?.close();
       await metrics?.close();
@@ -57,7 +57,8 @@ export async function runAgent(
   };
   try {
     const { flagsFile } = config;
-    if (flagsFile) stopFollowingFlags = followFlagsFile(flagsFile, node.flags, dependencies.logger);
+    if (flagsFile)
+      stopWatchingFlagsFile = watchFlagsFile(flagsFile, node.flags, dependencies.logger);
     const { listen, operators } = config.admin;
     const { makeGuest } = dependencies;
     const access = new WebUiAccess();

@@ -4,22 +4,26 @@
  */
 import { pino } from 'pino';
 import { checkCertificateNodeId } from '../actors/assembly/start.ts';
-import { acceptNodeOptions } from '../actors/options/accept.ts';
+import { validateNodeOptions } from '../actors/options/accept.ts';
 import { parseFlagRules } from '../actors/rollout/forms.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { expiryWarnings } from '../identity/expiry.ts';
 import { nodeOptions } from './agent.ts';
 import type { AgentConfig } from './config.ts';
-import { followFlagsFile } from './rollout/flags-file.ts';
+import { watchFlagsFile } from './rollout/flags-file.ts';
 
 /** Returns warnings. Throws the same `DwcpError` that starting the agent would throw. */
 export function checkConfig(config: AgentConfig): readonly string[] {
   const logger = pino({ level: 'silent' });
   const credentials = Credentials.load(config.identity);
-  checkCertificateNodeId(acceptNodeOptions(nodeOptions(config, logger)), credentials);
+  checkCertificateNodeId(validateNodeOptions(nodeOptions(config, logger)), credentials);
   if (config.flagsFile !== undefined) {
-    const stopFollowing = followFlagsFile(config.flagsFile, { setRules: parseFlagRules }, logger);
-    stopFollowing();
+    const stopWatchingFlagsFile = watchFlagsFile(
+      config.flagsFile,
+      { setRules: parseFlagRules },
+      logger,
+    );
+    stopWatchingFlagsFile();
   }
   return expiryWarnings(credentials);
 }

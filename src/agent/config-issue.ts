@@ -18,7 +18,7 @@ export function explainIssue(
     const keys = issue.keys.map((key) => [...issue.path, key].join('.')).join(', ');
     return {
       message: `unknown key ${keys}`,
-      hint: `Allowed at ${location}: ${allowedKeys(schema, issue.path)}.`,
+      hint: `Allowed at ${location}: ${describeAllowedKeys(schema, issue.path)}.`,
     };
   }
   const value = issue.path.reduce<unknown>((current, key) => {
@@ -47,7 +47,7 @@ function describeAllowedValues(issue: z.core.$ZodIssue): string {
   }
 }
 
-function allowedKeys(schema: z.ZodType, path: readonly PropertyKey[]): string {
+function describeAllowedKeys(schema: z.ZodType, path: readonly PropertyKey[]): string {
   let current: unknown = schema;
   for (const key of path) {
     current = unwrapDefaults(current);

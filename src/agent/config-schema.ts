@@ -135,7 +135,7 @@ const labelSchema = z
   .string()
   .regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-", at most 100');
 
-const accountsSchema = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
+const usersOrGroupsSchema = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
 
 const cacheBytesSchema = byteAmount('a size from 1MiB to 16TiB, such as 4GiB', {
   min: 2 ** 20,
@@ -308,8 +308,8 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
       env: z.record(z.string(), z.string()).default({}),
       allow: z
         .strictObject({
-          users: accountsSchema.nullable().default(null),
-          groups: accountsSchema.nullable().default(null),
+          users: usersOrGroupsSchema.nullable().default(null),
+          groups: usersOrGroupsSchema.nullable().default(null),
           directories: z
             .array(z.string().regex(/^\//, 'an absolute path'))
             .max(100)

@@ -25,7 +25,7 @@ export function healthOf(node: DwcpNode): Health {
   const clusterProblem = cluster?.problem ?? null;
   const isShuttingDown = members.some(({ host, record }) => host === node.id && record?.shutdown);
   const hostProblems = node.hostProblems?.() ?? [];
-  const undecidedGuests = node.guests().filter(({ state }) => state === 'outcomeUnknown');
+  const guestsWithUnknownOutcome = node.guests().filter(({ state }) => state === 'outcomeUnknown');
   return {
     hasQuorum: leader !== null,
     isReady:
@@ -36,7 +36,7 @@ export function healthOf(node: DwcpNode): Health {
       ...hostProblems,
       ...members.flatMap(describeUnreachableHost),
       ...describeWaitingVms(node.waitingVms?.() ?? []),
-      ...undecidedGuests.map(
+      ...guestsWithUnknownOutcome.map(
         ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
       ),
     ],
@@ -76,8 +76,8 @@ function describeUnreachableHost({
   const isDown = health === 'dead' || connected === false;
   if (!isDown || (isDrained && vms.length === 0)) return [];
   const vmCountText = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
-  const nextCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
-  return [`${host} is unreachable, with ${vmCountText}; see: ${nextCommand}`];
+  const suggestedCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
+  return [`${host} is unreachable, with ${vmCountText}; see: ${suggestedCommand}`];
 }
 
 function describeHostShutdown({

@@ -1,7 +1,7 @@
 /** Describes a held migration in one line, for the command line and the web UI. */
 import type { MigrationProgress } from '../api.ts';
 
-export function describeHold({ hold, reason }: MigrationProgress): string {
+export function describeHeldMigration({ hold, reason }: MigrationProgress): string {
   if (hold === null) return reason;
   const { downtimeMs, cutoverAt, problem } = hold;
   return [

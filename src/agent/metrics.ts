@@ -14,7 +14,7 @@ import { gauge } from './telemetry/gauge.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
 import { mirrorGaugesAsCounters } from './telemetry/totals.ts';
-import { addTrustSeries } from './telemetry/trust.ts';
+import { addByzantineFaultSeries } from './telemetry/trust.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
 const FINAL_PHASES: ReadonlySet<string> = new Set([
@@ -39,7 +39,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addPeerSeries(registry, node);
   addGroupSeries(registry, node);
   addFleetSeries(registry, node);
-  addTrustSeries(registry, node);
+  addByzantineFaultSeries(registry, node);
   addExpirySeries(registry, node);
   addPlacementSeries(registry, node.placement);
   addCacheSeries(registry, node);
@@ -379,7 +379,7 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
   for (const { id, connected } of node.peers()) {
     if (connected) linkChanges.inc({ peer: id, change: 'peerUp' });
   }
-  const countedKeys = new Set<string>();
+  const countedMigrationKeys = new Set<string>();
   const lastModeChangeByPeer = new Map<string, string>();
   return node.events$.subscribe((event) => {
     if (event.type === 'fault') faults.inc({ code: event.error.code });
@@ -397,9 +397,9 @@ function countEvents(registry: Registry, node: DwcpNode): Subscription {
     else if (FINAL_PHASES.has(event.status.phase)) {
       const { status } = event;
       const key = `${status.migrationId}/${status.side}/${status.phase}`;
-      if (countedKeys.has(key)) return;
-      if (countedKeys.size === COUNTED_MIGRATIONS_MAX) countedKeys.clear();
-      countedKeys.add(key);
+      if (countedMigrationKeys.has(key)) return;
+      if (countedMigrationKeys.size === COUNTED_MIGRATIONS_MAX) countedMigrationKeys.clear();
+      countedMigrationKeys.add(key);
       finishedMigrations.inc({ side: status.side, outcome: status.phase });
       if (status.receipt !== null) downtimeHistogram.observe(status.receipt.stoppedMs / 1000);
     }

@@ -56,7 +56,7 @@ export async function completionCandidates(
 function expectedArgumentAfter(
   program: Command,
   words: readonly string[],
-  isOption: boolean,
+  isCompletingOption: boolean,
 ): NameKind | readonly string[] {
   let command = program;
   let pendingOption: Option | undefined;
@@ -76,7 +76,7 @@ function expectedArgumentAfter(
     return pendingOption.argChoices ?? NAME_KIND_BY_PLACEHOLDER[placeholder] ?? [];
   }
   const help = command.createHelp();
-  if (isOption) return help.visibleOptions(command).flatMap(({ long }) => long ?? []);
+  if (isCompletingOption) return help.visibleOptions(command).flatMap(({ long }) => long ?? []);
   if (command.commands.length > 0) return help.visibleCommands(command).map((each) => each.name());
   const last = command.registeredArguments.at(-1);
   const argument = command.registeredArguments[position] ?? (last?.variadic ? last : undefined);

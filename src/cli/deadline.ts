@@ -10,8 +10,8 @@ const DATE_TIME_PATTERN = /^\d{4}-\d\d-\d\d[T ]\d\d:\d\d/;
  * next occurrence), a duration (`1h30min`) or a date (`2027-03-01T18:00Z`). Throws `ERR_DWCP_USAGE`
  * for any other text and for a time in the past.
  */
-export function msUntil(text: string, now: Date, option = '--by'): number {
-  const ms = parseDeadline(text, now) - now.getTime();
+export function parseMsUntilDeadline(text: string, now: Date, option = '--by'): number {
+  const ms = parseDeadlineEpochMs(text, now) - now.getTime();
   if (ms > 0) return Math.ceil(ms);
   const what = Number.isNaN(ms) ? 'is not a valid time' : 'is not in the future';
   throw new DwcpError('ERR_DWCP_USAGE', `${option} "${text}" ${what}`, {
@@ -20,19 +20,21 @@ export function msUntil(text: string, now: Date, option = '--by'): number {
 }
 
 /** The value of `--cutover-at`, in milliseconds since 1970. */
-export function parseCutoverTime(text: string, now: Date = new Date()): number {
-  return now.getTime() + msUntil(text, now, '--cutover-at');
+export function parseCutoverEpochMs(text: string, now: Date = new Date()): number {
+  return now.getTime() + parseMsUntilDeadline(text, now, '--cutover-at');
 }
 
-function parseDeadline(text: string, now: Date): number {
+function parseDeadlineEpochMs(text: string, now: Date): number {
   const timeOfDay = TIME_OF_DAY_PATTERN.exec(text);
   const parts = (timeOfDay ?? DURATION_PATTERN.exec(text.replaceAll(' ', '')))?.slice(1);
   if (parts === undefined) return DATE_TIME_PATTERN.test(text) ? Date.parse(text) : Number.NaN;
   const [hours = 0, minutes = 0, seconds = 0] = parts.map((part) => Number(part ?? 0));
   if (timeOfDay === null) return now.getTime() + ((hours * 60 + minutes) * 60 + seconds) * 1000;
-  const moment = new Date(now);
-  moment.setHours(hours, minutes, seconds, 0);
-  return moment > now ? moment.getTime() : moment.setDate(moment.getDate() + 1);
+  const deadlineDate = new Date(now);
+  deadlineDate.setHours(hours, minutes, seconds, 0);
+  return deadlineDate > now
+    ? deadlineDate.getTime()
+    : deadlineDate.setDate(deadlineDate.getDate() + 1);
 }
 
 export function formatDuration(ms: number): string {
@@ -43,7 +45,7 @@ export function formatDuration(ms: number): string {
 }
 
 /** Formats the local time `ms` after `now`, adding the date if it falls on another day. */
-export function formatTimeAfter(now: Date, ms: number): string {
+export function formatClockTimeAfter(now: Date, ms: number): string {
   const moment = new Date(now.getTime() + ms);
   const timeOfDay = moment.toTimeString().slice(0, 8).replace(/:00$/, '');
   const day = moment.toDateString();

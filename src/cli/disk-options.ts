@@ -30,7 +30,11 @@ export function addDiskOptions(command: Command): void {
     .option('--overwrite', 'allow overwriting the destination paths given with --disk');
 }
 
-export function diskOptions({ disks, disk = [], overwrite = false }: DiskOptions): DiskCopyOptions {
+export function parseDiskCopyOptions({
+  disks,
+  disk = [],
+  overwrite = false,
+}: DiskOptions): DiskCopyOptions {
   const choices = new Map<string, string>();
   for (const arg of disk) {
     const [, name = '', choice = ''] = /^([^=]+)=(.*)$/s.exec(arg) ?? [];

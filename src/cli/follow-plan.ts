@@ -42,11 +42,11 @@ export async function followPlan(
   }
   const unmovedVms = [...current.moves.filter(({ state }) => state !== 'moved'), ...current.stays];
   const names = unmovedVms.map(({ vm }) => vm).join(', ');
-  const mismatched = current.moves.filter(
+  const mismatchedMigrations = current.moves.filter(
     ({ problem }) => problem?.code === 'ERR_DWCP_ARRIVED_DIFFERENT',
   );
-  if (mismatched.length > 0) {
-    const what = `memory or disks differed after the switchover: ${mismatched.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
+  if (mismatchedMigrations.length > 0) {
+    const what = `memory or disks differed after the switchover: ${mismatchedMigrations.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
     const unmovedSuffix = unmovedVms.length === 0 ? '' : `; not migrated: ${names}`;
     throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + unmovedSuffix, {
       hint: 'These VMs run at their destinations. Restart them and check their data.',

@@ -25,7 +25,7 @@ const SERVICE_START_TIMEOUT_MS = 90_000;
 
 export async function prepareShutdown(options: PrepareShutdownOptions): Promise<void> {
   const progress = await (options.fromSystemd
-    ? prepareForSystemd(options)
+    ? prepareIfHostShuttingDown(options)
     : followShutdown(options, options.powerOff === true));
   if (progress === null)
     return reportStep('the host is not shutting down, so its VMs keep running');
@@ -40,7 +40,7 @@ export async function prepareShutdown(options: PrepareShutdownOptions): Promise<
 }
 
 /** Null if only the unit is being stopped, as by an upgrade of the package. */
-async function prepareForSystemd(
+async function prepareIfHostShuttingDown(
   options: PrepareShutdownOptions,
 ): Promise<ShutdownProgress | null> {
   const jobs = execFileSync('systemctl', ['list-jobs', '--no-legend'], { encoding: 'utf8' });
@@ -52,7 +52,7 @@ async function prepareForSystemd(
       if (!isAgentUnreachable(error)) throw error;
       // The agent may have been stopped on purpose, so it is started only where a guest needs it.
       return hasVmProcess()
-        ? prepareWithNewAgent(options)
+        ? prepareShutdownWithNewAgent(options)
         : { isOver: true, remaining: [], killed: [] };
     });
   } catch (error) {
@@ -91,7 +91,9 @@ function killAgent(): void {
 }
 
 /** systemd restarts no service during a shutdown, so a dead or hung agent is replaced here. */
-async function prepareWithNewAgent(options: PrepareShutdownOptions): Promise<ShutdownProgress> {
+async function prepareShutdownWithNewAgent(
+  options: PrepareShutdownOptions,
+): Promise<ShutdownProgress> {
   reportStep('the agent does not answer; starting one to shut the VMs down');
   killAgent();
   const { node, program, config } = servicePaths(requireConfigFile(options.config));

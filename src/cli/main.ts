@@ -20,7 +20,7 @@ import { addMigrationsCommand } from './commands/migrations.ts';
 import { addModeCommand } from './commands/mode.ts';
 import { addExplainCommand } from './commands/placement/explain.ts';
 import { addForecastCommand } from './commands/placement/forecast.ts';
-import { addGoalCommands } from './commands/placement/goals.ts';
+import { addPlanGoalCommands } from './commands/placement/goals.ts';
 import { addMovesCommand, addPlanCommands } from './commands/placement/plan.ts';
 import { addBackupCommands } from './commands/recovery.ts';
 import { addRelayCommand } from './commands/relay.ts';
@@ -83,7 +83,7 @@ const COMMAND_GROUPS: Readonly<Record<string, readonly ((program: Command) => vo
     addRelayCommand,
   ],
   'Monitor:': [addStatusCommand, addUiCommand, addMigrationsCommand, addMovesCommand],
-  'Place VMs:': [addGoalCommands, addPlanCommands, addExplainCommand, addForecastCommand],
+  'Place VMs:': [addPlanGoalCommands, addPlanCommands, addExplainCommand, addForecastCommand],
   'Manage the cluster:': [
     addHostCommands,
     addGroupCommands,

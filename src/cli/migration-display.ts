@@ -3,7 +3,7 @@
  * or round.
  */
 import { Presets, SingleBar } from 'cli-progress';
-import { describeHold } from '../agent/hold-text.ts';
+import { describeHeldMigration } from '../agent/hold-text.ts';
 import type { MigrationProgress, MigrationStatus, MoveCheck } from '../api.ts';
 import { formatBytes, formatRate } from '../util/units.ts';
 
@@ -79,7 +79,7 @@ function percentDone(progress: MigrationProgress): number {
 export function describeProgress(progress: MigrationProgress): string {
   const { phase, round, etaMs, reason } = progress;
   if (progress.isWaiting) return `waiting: ${reason}`;
-  if (progress.hold?.isHolding) return `holding: ${describeHold(progress)}`;
+  if (progress.hold?.isHolding) return `holding: ${describeHeldMigration(progress)}`;
   // Rates are shown only while memory is being copied, and only once some of it has arrived.
   const isCopying = phase === 'precopy' || phase === 'postcopy';
   if (!isCopying || progress.goodputBytesPerSec === 0) return `${PHASE_LABELS[phase]}: ${reason}`;
@@ -120,8 +120,8 @@ function describeExpectedDuration({ bytesPerSec, totalMs }: MoveCheck): string {
 }
 
 /** One line for each migration that waits for its cutover. */
-export function describeHolds(migrations: readonly MigrationStatus[]): readonly string[] {
+export function describeHeldMigrations(migrations: readonly MigrationStatus[]): readonly string[] {
   return migrations
     .filter(({ hold }) => hold !== null)
-    .map((each) => `${each.guest} (${each.migrationId}) is held: ${describeHold(each)}`);
+    .map((each) => `${each.guest} (${each.migrationId}) is held: ${describeHeldMigration(each)}`);
 }

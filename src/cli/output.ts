@@ -36,8 +36,9 @@ export function exitCodeOf(error: unknown): 1 | 2 {
  * the command is about, and a next step.
  */
 export function describeFailure({ code, message, hint }: DwcpError, vm: string | null): string {
-  const needsName = vm !== null && code !== 'ERR_DWCP_USAGE' && !message.includes(`"${vm}"`);
-  const subject = needsName ? `VM "${vm}": ` : '';
+  const needsVmNamePrefix =
+    vm !== null && code !== 'ERR_DWCP_USAGE' && !message.includes(`"${vm}"`);
+  const subject = needsVmNamePrefix ? `VM "${vm}": ` : '';
   // An agent of a newer release may send a code that this release does not know.
   const nextStep = hint ?? DEFAULT_HINTS_BY_CODE[code] ?? "See the agent's log.";
   return `error ${code}: ${subject}${message}\n  ${nextStep}\n`;

@@ -1,7 +1,7 @@
 /** Formats a placement plan and its progress for the terminal. */
 import type { MoveEstimate, Plan, PlanGoal, PlannedMove, StayingVm } from '../ports/placement.ts';
 import { formatBytes } from '../util/units.ts';
-import { formatDuration, formatTimeAfter } from './deadline.ts';
+import { formatClockTimeAfter, formatDuration } from './deadline.ts';
 import { formatTable } from './output.ts';
 
 const ESTIMATE_BASIS_LABELS: Readonly<Record<MoveEstimate['basis'], string>> = {
@@ -62,11 +62,13 @@ function describeOptimality({ isOptimal, goal, stays }: Plan): readonly string[]
 function describeDeadline(plan: Plan, now: Date): readonly string[] {
   const { withinMs } = plan.goal;
   if (withinMs === undefined || plan.moves.length === 0) return [];
-  const deadline = formatTimeAfter(now, withinMs);
-  const late = lateMigrations(plan);
-  const unestimated = late.filter(({ estimate }) => estimate?.endMs === null);
-  const lines = late
-    .filter((migration) => !unestimated.includes(migration))
+  const deadline = formatClockTimeAfter(now, withinMs);
+  const migrationsPastDeadline = lateMigrations(plan);
+  const unestimatedMigrations = migrationsPastDeadline.filter(
+    ({ estimate }) => estimate?.endMs === null,
+  );
+  const lines = migrationsPastDeadline
+    .filter((migration) => !unestimatedMigrations.includes(migration))
     .map(({ vm, estimate }) => {
       const { endMs = null, lateMs = null } = estimate ?? {};
       if (endMs !== null && endMs > withinMs) {
@@ -75,15 +77,15 @@ function describeDeadline(plan: Plan, now: Date): readonly string[] {
       const latenessSuffix = lateMs === null ? '' : ` by ${formatDuration(lateMs)}`;
       return `${vm} may miss ${deadline}${latenessSuffix} if its link is slow`;
     });
-  const names = unestimated.map(({ vm }) => vm).join(', ');
+  const names = unestimatedMigrations.map(({ vm }) => vm).join(', ');
   if (names !== '') lines.push(`${names} may miss ${deadline}: no end can be estimated`);
   return lines.length > 0 ? lines : [`every migration should end before ${deadline}`];
 }
 
 function describePlanDuration(migrations: readonly PlannedMove[]): string {
-  const latestOf = (key: 'endMs' | 'latestEndMs'): number =>
+  const maxEstimateMsOf = (key: 'endMs' | 'latestEndMs'): number =>
     Math.max(...migrations.map(({ estimate }) => estimate?.[key] ?? Number.POSITIVE_INFINITY));
-  const durationTexts = [latestOf('endMs'), latestOf('latestEndMs')]
+  const durationTexts = [maxEstimateMsOf('endMs'), maxEstimateMsOf('latestEndMs')]
     .filter(Number.isFinite)
     .map(formatDuration);
   return durationTexts.length === 0 ? '' : ` in ${[...new Set(durationTexts)].join(' to ')}`;

@@ -3,10 +3,10 @@
 import { dirname, join } from 'node:path';
 import { LIBVIRT_DAEMON_NAMES } from '../hypervisors/libvirt/real/installation.ts';
 
-export const RAM_UNIT = 'dwcp-ram.service';
+export const RAM_TMPFS_UNIT = 'dwcp-ram.service';
 
 /** The script that mounts the tmpfs, which is beside `bin/dwcp.js`. */
-export function mountScriptPath(program: string): string {
+export function tmpfsMountScriptPath(program: string): string {
   return join(dirname(program), 'mount-ram.sh');
 }
 
@@ -14,7 +14,7 @@ export function mountScriptPath(program: string): string {
  * The unit does not stay active, so it runs again whenever libvirt or the agent starts. That covers
  * a libvirt that is installed later, and a change of `memory_backing_dir`.
  */
-export function ramUnits(quotedScript: string): Readonly<Record<string, string>> {
+export function ramTmpfsUnitFiles(quotedScript: string): Readonly<Record<string, string>> {
   const services = LIBVIRT_DAEMON_NAMES.map((daemon) => `${daemon}.service`);
   const dependentUnits = [...services, ...LIBVIRT_DAEMON_NAMES.map((daemon) => `${daemon}.socket`)];
   const unit = `[Unit]
@@ -32,7 +32,7 @@ TimeoutStartSec=60
 `;
   const dropIns = dependentUnits.map((name) => [
     `${name}.d/dwcp-ram.conf`,
-    `[Unit]\nWants=${RAM_UNIT}\n`,
+    `[Unit]\nWants=${RAM_TMPFS_UNIT}\n`,
   ]);
-  return { [RAM_UNIT]: unit, ...Object.fromEntries(dropIns) };
+  return { [RAM_TMPFS_UNIT]: unit, ...Object.fromEntries(dropIns) };
 }

@@ -17,7 +17,7 @@ const UNITS_NEEDED_BY_VMS = [
 ].join(' ');
 
 /** The text of each file, by its path in a directory of units. */
-export function shutdownUnits(prepareCommand: string): Readonly<Record<string, string>> {
+export function shutdownUnitFiles(prepareCommand: string): Readonly<Record<string, string>> {
   return {
     [VM_SHUTDOWN_UNIT]: `[Unit]
 Description=Orderly shutdown of dwcp's VMs

@@ -3,8 +3,8 @@
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { EXIT_PERMANENT_FAILURE } from '../agent/lifecycle/exit-status.ts';
-import { mountScriptPath, RAM_UNIT, ramUnits } from './ram-unit.ts';
-import { shutdownUnits } from './shutdown-units.ts';
+import { RAM_TMPFS_UNIT, ramTmpfsUnitFiles, tmpfsMountScriptPath } from './ram-unit.ts';
+import { shutdownUnitFiles } from './shutdown-units.ts';
 
 export interface ServicePaths {
   /** All paths are absolute. */
@@ -34,8 +34,8 @@ export const PACKAGED_UNIT_DIRECTORY = '/usr/lib/systemd/system';
 export function systemdFiles(files: ServicePaths): Readonly<Record<string, string>> {
   return {
     [AGENT_UNIT]: agentUnitText(files),
-    ...ramUnits(quoteSystemdArg(mountScriptPath(files.program))),
-    ...shutdownUnits(execLine(files, 'host', 'prepare-shutdown', '--config', files.config)),
+    ...ramTmpfsUnitFiles(quoteSystemdArg(tmpfsMountScriptPath(files.program))),
+    ...shutdownUnitFiles(execLine(files, 'host', 'prepare-shutdown', '--config', files.config)),
   };
 }
 
@@ -47,7 +47,7 @@ export function execLine({ node, program }: ServicePaths, ...args: string[]): st
 export function agentUnitText(files: ServicePaths): string {
   return `[Unit]
 Description=dwcp host agent
-Wants=network-online.target ${RAM_UNIT}
+Wants=network-online.target ${RAM_TMPFS_UNIT}
 After=network-online.target remote-fs.target
 RequiresMountsFor=${quoteSystemdArg(files.dataDir ?? '/var/lib/dwcp')}
 StartLimitIntervalSec=0

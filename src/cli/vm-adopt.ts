@@ -23,7 +23,7 @@ type AdoptionResult =
   | { readonly result: 'failed'; readonly vm: string; readonly error: DwcpError };
 
 export function addAdoptCommand(vm: Command): void {
-  const domainOption = (flags: string, description: string): Option =>
+  const libvirtOnlyOption = (flags: string, description: string): Option =>
     new Option(flags, description).conflicts('qmp');
   const command = addCommand(
     vm,
@@ -32,18 +32,25 @@ export function addAdoptCommand(vm: Command): void {
     'dwcp vm adopt --libvirt --all --shared-disk /srv/nfs',
   )
     .option('--qmp <path>', "the QEMU's QMP Unix socket; no other client may be connected")
-    .addOption(domainOption('--libvirt', "adopt the domain of that name in this host's libvirt"))
-    .addOption(domainOption('--all', 'adopt all domains that are not managed yet, running or not'))
+    .addOption(
+      libvirtOnlyOption('--libvirt', "adopt the domain of that name in this host's libvirt"),
+    )
+    .addOption(
+      libvirtOnlyOption('--all', 'adopt all domains that are not managed yet, running or not'),
+    )
     .option(
       '--shared-disk <path...>',
       'a writable disk that every host sees, which migrations do not copy; for domains also a directory',
     )
-    .addOption(domainOption('--autostart', 'start the domain again after its host reboots'))
+    .addOption(libvirtOnlyOption('--autostart', 'start the domain again after its host reboots'))
     .addOption(
-      domainOption('--no-autostart', 'do not; by default the setting of libvirt is taken over'),
+      libvirtOnlyOption(
+        '--no-autostart',
+        'do not; by default the setting of libvirt is taken over',
+      ),
     )
     .addOption(
-      domainOption(
+      libvirtOnlyOption(
         '--disks-are-current',
         "boot from this host's definition even if the cluster knows of newer disks",
       ).conflicts('all'),

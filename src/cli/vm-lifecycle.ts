@@ -47,10 +47,10 @@ export async function listClusterVms(options: ConnectionOptions): Promise<void> 
     ],
   );
   const table = formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows);
-  const waitingLines = vms.flatMap(({ name, waitsFor }) =>
+  const waitingToStartLines = vms.flatMap(({ name, waitsFor }) =>
     waitsFor === undefined ? [] : `${name} should run: ${waitsFor}`,
   );
-  printResult(options, vms, [table, ...waitingLines].join('\n'));
+  printResult(options, vms, [table, ...waitingToStartLines].join('\n'));
 }
 
 function addDefineCommand(parent: Command): void {

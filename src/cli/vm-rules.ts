@@ -1,6 +1,6 @@
 /** The parsing and printing of a VM's placement rules. */
 import { NO_RULES, type VmRules, type VmTie } from '../ports/placement.ts';
-import { formatAffinityRule } from '../protocols/placement/affinity.ts';
+import { affinityRuleInCliSyntax } from '../protocols/placement/affinity.ts';
 import { DwcpError } from '../util/errors.ts';
 
 export interface RuleOptions {
@@ -40,7 +40,7 @@ export function describeRules(rules: VmRules): string {
   const descriptions = [
     ...Object.entries(requires).map(([label, values]) => `${label} ${values.join(' or ')}`),
     ...Object.entries(near).map(([host, ms]) => `within ${ms} ms of ${host}`),
-    ...affinities.map(formatAffinityRule),
+    ...affinities.map(affinityRuleInCliSyntax),
     ...(isPinned ? ['pinned'] : []),
     ...(maxDowntimeMs === null ? [] : [`downtime at most ${maxDowntimeMs} ms`]),
     ...(priority === 'normal' ? [] : [priority]),

@@ -10,7 +10,7 @@ import { allPids } from './vmm/find-process.ts';
 /** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
 const GUESTS_CGROUP_NAME = 'dwcp-guests';
 const POLL_INTERVAL_MS = 5;
-const SCOPE_POLLS_MAX = 1_000;
+const SYSTEMD_SCOPE_POLLS_MAX = 1_000;
 
 let lastCgroupMoveProblem: string | null = null;
 
@@ -45,7 +45,7 @@ function enterSystemdScope(pid: number, finish: (problem: string | null) => void
     // /proc/PID/cgroup has one line per cgroup hierarchy. Searching all lines covers cgroup v1 too.
     const groups = readProcCgroupFile(pid);
     if (groups === null || groups.includes(`/${unit}`)) finish(null);
-    else if (polls === SCOPE_POLLS_MAX) finish(`systemd did not move the VM into ${unit}`);
+    else if (polls === SYSTEMD_SCOPE_POLLS_MAX) finish(`systemd did not move the VM into ${unit}`);
     else setTimeout(poll, POLL_INTERVAL_MS, polls + 1);
   };
   requestScope(unit, pid, (problem) => {

@@ -13,7 +13,7 @@ export interface SlicedMemory {
   readonly trackNextSlice: (into: PageSet, done: Completion<TrackedSlice>) => void;
 }
 
-export class FirstRound {
+export class FirstRoundSlices {
   readonly #memory: SlicedMemory;
   /** When the tracking of each slice began. */
   readonly #sliceTrackingStartsUs: number[] = [];
@@ -43,7 +43,7 @@ export class FirstRound {
   }
 
   /** False after the last slice, and while `next` has not completed. */
-  get hasNext(): boolean {
+  get canPrepareNextSlice(): boolean {
     return this.#remainingPages > 0 && !this.#isPreparingSlice;
   }
 

@@ -13,7 +13,7 @@ import {
 } from './host-memory.ts';
 import type { RamPart } from './vmm/ram-arguments.ts';
 
-export interface MemoryHost {
+export interface HostMemorySettings {
   /** How many times its memory the host may promise to VMs. Default 1. */
   readonly memoryOvercommit?: number | undefined;
   /** The directory that contains `/proc` and `/sys`. */
@@ -53,13 +53,15 @@ function* measureFreeBytes(root: string): InterruptibleWork<number> {
 function* committableBytes({
   memoryOvercommit = 1,
   root = '/',
-}: MemoryHost): InterruptibleWork<number> {
-  const extraBytes = Math.floor((memoryOvercommit - 1) * smallPagesTotalBytes(root));
-  return Math.max(0, (yield* measureFreeBytes(root)) + extraBytes);
+}: HostMemorySettings): InterruptibleWork<number> {
+  const overcommitBytes = Math.floor((memoryOvercommit - 1) * smallPagesTotalBytes(root));
+  return Math.max(0, (yield* measureFreeBytes(root)) + overcommitBytes);
 }
 
 /** What the host may still promise to VMs, including free huge pages. */
-export function* committableWithHugeBytes(host: MemoryHost = {}): InterruptibleWork<number> {
+export function* committableWithHugePagesBytes(
+  host: HostMemorySettings = {},
+): InterruptibleWork<number> {
   const { root = '/' } = host;
   const freeHugeBytes = readHugePagePools(root).reduce((sum, { freeBytes }) => sum + freeBytes, 0);
   return (yield* committableBytes(host)) + freeHugeBytes;
@@ -74,7 +76,7 @@ export function smallPagesBytes(ram: readonly RamPart[]): number {
 export function memoryShortageError(
   name: string,
   ram: readonly RamPart[],
-  host: MemoryHost,
+  host: HostMemorySettings,
 ): DwcpError | null {
   const { memoryOvercommit = 1, root = '/' } = host;
   const pools = new Map(

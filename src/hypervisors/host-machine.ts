@@ -14,19 +14,19 @@ const QEMU_HELP_TIMEOUT_MS = 30_000;
  * How long a caller waits for QEMU to list its machine types and CPU features. It must be shorter
  * than the four seconds that the host making a placement plan waits for this host's answer.
  */
-const QEMU_PROBE_WAIT_MS = 3_000;
+const QEMU_PROBE_CALLER_TIMEOUT_MS = 3_000;
 
 /**
  * This host's architecture and CPU models, under the keys that a VM's `GuestDescription.machine`
  * uses.
  */
 export function hostArchitectureAndCpus(): QemuCapabilities['machine'] {
-  const processors = [...new Set(cpus().map(({ model }) => model.trim()))];
-  return { architecture: [process.arch], processor: processors };
+  const cpuModels = [...new Set(cpus().map(({ model }) => model.trim()))];
+  return { architecture: [process.arch], processor: cpuModels };
 }
 
 /** Probes QEMU's capabilities once, at the first call of `ask`. */
-export function qemuProbe(qemu: QemuBinary): QemuProbe {
+export function createQemuCapabilityProbe(qemu: QemuBinary): QemuProbe {
   let offer: QemuCapabilities = { machine: {}, cpuFeatures: {} };
   let pendingProbe: Promise<void> | null = null;
   const ask = async (): Promise<void> => {
@@ -42,9 +42,10 @@ export function qemuProbe(qemu: QemuBinary): QemuProbe {
       pendingProbe ??= ask();
       completeFromPromise(
         () =>
-          Promise.race([pendingProbe, delay(QEMU_PROBE_WAIT_MS, null, { ref: false })]).then(
-            () => {},
-          ),
+          Promise.race([
+            pendingProbe,
+            delay(QEMU_PROBE_CALLER_TIMEOUT_MS, null, { ref: false }),
+          ]).then(() => {}),
         done,
       );
     },

@@ -25,7 +25,7 @@ const SHARED_RAM_ARGS_PATTERN = /memory-backend-(?:file|memfd|shm)|dwcp-guest\0/
 /** What is slow to find out about a VM's process, and lasts as long as it does. */
 interface CachedVmProcess {
   readonly commandLine: string;
-  readonly promisedBytes: number;
+  readonly configuredRamBytes: number;
   sharedRamFiles: readonly MappedFile[];
 }
 
@@ -67,24 +67,24 @@ export function* untouchedVmRamBytes(root: string): InterruptibleWork<number> {
   const proc = join(root, 'proc');
   const vms = new Map<string, CachedVmProcess>();
   let untouchedBytes = 0;
-  for (const pid of userPids(proc)) {
+  for (const pid of userSpacePids(proc)) {
     yield;
     const directory = `${proc}/${pid}`;
     const commandLine = readTextOrEmpty(`${directory}/cmdline`);
     const known = cachedVmsByProcPath.get(directory);
     const vm = known?.commandLine === commandLine ? known : describeVmProcess(commandLine, pid);
-    if (vm.promisedBytes === 0) continue;
+    if (vm.configuredRamBytes === 0) continue;
     vms.set(directory, vm);
     // Pages written into a shared RAM file take memory before they appear in the VM's RSS.
     const touchedBytes = Math.max(residentBytes(root, pid), allocatedSharedRamBytes(vm, pid, root));
-    untouchedBytes += Math.max(0, vm.promisedBytes - touchedBytes);
+    untouchedBytes += Math.max(0, vm.configuredRamBytes - touchedBytes);
   }
   cachedVmsByProcPath = vms;
   return untouchedBytes;
 }
 
 /** Most processes are the kernel's threads, of which a large host has thousands. */
-function userPids(proc: string): readonly number[] {
+function userSpacePids(proc: string): readonly number[] {
   // In a container, process 2 is an ordinary one.
   const seesKernelThreads = readTextOrEmpty(`${proc}/2/comm`) === 'kthreadd\n';
   const kernelThreads = new Set(
@@ -97,15 +97,16 @@ function userPids(proc: string): readonly number[] {
 }
 
 function describeVmProcess(commandLine: string, pid: number): CachedVmProcess {
-  const promisedBytes = configuredMemoryBytes(commandLine.split('\0').slice(0, -1), pid);
-  return { commandLine, promisedBytes, sharedRamFiles: [] };
+  const configuredRamBytes = configuredMemoryBytes(commandLine.split('\0').slice(0, -1), pid);
+  return { commandLine, configuredRamBytes, sharedRamFiles: [] };
 }
 
 /** Searches the process again unless the known files are still open, and hold all its RAM. */
 function allocatedSharedRamBytes(vm: CachedVmProcess, pid: number, root: string): number {
   if (!SHARED_RAM_ARGS_PATTERN.test(vm.commandLine)) return 0;
-  const coveredBytes = vm.sharedRamFiles.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  const known = coveredBytes >= vm.promisedBytes ? allocatedBytes(vm.sharedRamFiles) : null;
+  const sharedRamFilesBytes = vm.sharedRamFiles.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  const known =
+    sharedRamFilesBytes >= vm.configuredRamBytes ? allocatedBytes(vm.sharedRamFiles) : null;
   if (known !== null) return known;
   try {
     vm.sharedRamFiles = sharedFiles(pid, root);

@@ -45,7 +45,7 @@ function replace(from: string, to: string): void {
 }
 
 /** Only the owner may read them, because some hold the passwords of consoles. */
-export const HOST_RECORDS: RecordFiles = {
+export const REAL_RECORD_FILES: RecordFiles = {
   read: (path) => readFileSync(path, 'utf8'),
   list: (directory) => readdirSync(directory),
   write: (path, text, durability) => {

@@ -15,7 +15,7 @@ import {
   statSync,
 } from 'node:fs';
 import { type FileHandle, open, readFile } from 'node:fs/promises';
-import { inspectFile, readAtOffsets } from '../native.ts';
+import { readAtOffsets, readSizeAndLockState } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
 
@@ -60,7 +60,7 @@ export function inspectImage(file: string): FoundImage | null {
     return { ...statFields, isBusy: true, fileBytes: 0, qcow2: null };
   }
   try {
-    const { sizeBytes, isLocked } = inspectFile(fd);
+    const { sizeBytes, isLocked } = readSizeAndLockState(fd);
     return { ...statFields, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(fd) };
   } finally {
     closeSync(fd);
@@ -122,14 +122,14 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
   const handle = fileIdentityOf(file) === null ? null : await open(file, 'r').catch(() => null);
   if (handle === null) return null;
   try {
-    const { sizeBytes } = inspectFile(handle.fd);
-    const stepBytes = Math.max(
+    const { sizeBytes } = readSizeAndLockState(handle.fd);
+    const sampleStrideBytes = Math.max(
       FINGERPRINT_SAMPLE_BYTES,
       Math.ceil(sizeBytes / FINGERPRINT_SAMPLE_COUNT),
     );
     const offsets = Array.from(
-      { length: Math.ceil(sizeBytes / stepBytes) },
-      (_, at) => at * stepBytes,
+      { length: Math.ceil(sizeBytes / sampleStrideBytes) },
+      (_, at) => at * sampleStrideBytes,
     );
     const samples = await readAtOffsets(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
     return createHash('sha256').update(String(sizeBytes)).update(samples).digest('hex');

@@ -24,19 +24,19 @@ import {
 import { integerInRange, numberInRange, type Range } from '../util/input/number.ts';
 import { validateInput } from '../util/input/validator.ts';
 import { moveOutOfAgentCgroup } from './control-group.ts';
-import { type MemoryHost, memoryShortageError } from './free-memory.ts';
+import { type HostMemorySettings, memoryShortageError } from './free-memory.ts';
 import type { MemoryGuest } from './memory/guest.ts';
 import {
-  type GuestFile,
+  type GuestPidFile,
   guestDirectory,
-  listGuestFiles,
+  listGuestPidFiles,
   listUnrecordedGuests,
-  readGuestFile,
+  readGuestPidFile,
   removeGuestFiles,
-  writeGuestFile,
+  writeGuestPidFile,
 } from './memory/guest-files.ts';
 import { PAGE_BYTES } from './memory/memory.ts';
-import { openFrozenGuest, openGuest } from './memory/process.ts';
+import { connectToGuest, openFrozenGuest } from './memory/process.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-control.ts';
 
 // The path is relative to dist/src/hypervisors.
@@ -98,16 +98,18 @@ function checkOptions(options: MemoryGuestOptions): void {
   validateInput(numberInRange({ min: 0, max: 1 }), 'zeroShare', zeroShare);
 }
 
-export function memoryHypervisor(options: MemoryHost & { readonly dataDir: string }): Hypervisor {
+export function memoryHypervisor(
+  options: HostMemorySettings & { readonly dataDir: string },
+): Hypervisor {
   return new MemoryHypervisor(options.dataDir, options);
 }
 
 class MemoryHypervisor implements Hypervisor {
   readonly kind = 'memory';
   readonly #dataDir: string;
-  readonly #host: MemoryHost;
+  readonly #host: HostMemorySettings;
 
-  constructor(dataDir: string, host: MemoryHost) {
+  constructor(dataDir: string, host: HostMemorySettings) {
     this.#host = host;
     this.#dataDir = dataDir;
   }
@@ -123,10 +125,10 @@ class MemoryHypervisor implements Hypervisor {
     };
     if (!isAlive(reference)) return void setImmediate(done, succeeded(null));
     // The kernel accepts connections for a frozen process, but the process never answers.
-    const recordedProcess = readGuestFile(reference.socketPath)?.process ?? null;
+    const recordedProcess = readGuestPidFile(reference.socketPath)?.process ?? null;
     if (recordedProcess !== null && allThreadsStopped(reference))
       openFrozenGuest(reference, recordedProcess, answer);
-    else openGuest(reference, () => false, answer);
+    else connectToGuest(reference, () => false, answer);
   }
 
   kill(reference: GuestReference, done: Completion<void>): void {
@@ -134,7 +136,7 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const refusal = incomingRefusal(options.description, this.#host);
+    const refusal = incomingAdmissionError(options.description, this.#host);
     if (refusal !== null) {
       setImmediate(() => done(failed(refusal)));
       return;
@@ -150,12 +152,12 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   checkIncoming(description: GuestDescription, done: Completion<null>): void {
-    const refusal = incomingRefusal(description, this.#host);
+    const refusal = incomingAdmissionError(description, this.#host);
     setImmediate(() => done(refusal === null ? succeeded(null) : failed(refusal)));
   }
 
   protect({ socketPath }: GuestReference): void {
-    const file = readGuestFile(socketPath);
+    const file = readGuestPidFile(socketPath);
     if (file !== null && !file.isProtected) recordGuest(socketPath, { ...file, isProtected: true });
   }
 
@@ -164,7 +166,7 @@ class MemoryHypervisor implements Hypervisor {
     // directory.
     const namesToKeep = new Set([...keep].map((path) => basename(path)));
     const guestListing = outcomeOf(() => [
-      ...listGuestFiles(this.#dataDir),
+      ...listGuestPidFiles(this.#dataDir),
       ...listUnrecordedGuests(this.#dataDir),
     ]);
     if (!guestListing.ok) return void setImmediate(done, guestListing);
@@ -201,7 +203,10 @@ function unresponsiveGuestError(reference: GuestReference, cause: DwcpError): Dw
   );
 }
 
-function incomingRefusal(description: GuestDescription, host: MemoryHost): DwcpError | null {
+function incomingAdmissionError(
+  description: GuestDescription,
+  host: HostMemorySettings,
+): DwcpError | null {
   if (description.pageBytes !== PAGE_BYTES) {
     const message = `the destination cannot run "${description.name}": the VM has a memory page size of ${description.pageBytes} bytes, and the destination uses ${PAGE_BYTES}`;
     return new DwcpError('ERR_DWCP_INCOMPATIBLE', message, { hint: 'Choose another destination.' });
@@ -273,7 +278,7 @@ function launchGuestProcess(options: LaunchOptions, done: Completion<MemoryGuest
     return;
   }
   const open = (): void =>
-    openGuest(
+    connectToGuest(
       { name, socketPath },
       () => !hasChildEnded,
       (outcome) => {
@@ -295,9 +300,9 @@ function launchGuestProcess(options: LaunchOptions, done: Completion<MemoryGuest
  * Records the guest on disk. If that fails the guest is not started, because no later agent could
  * find it.
  */
-function recordGuest(socketPath: string, file: GuestFile): Outcome<void> {
+function recordGuest(socketPath: string, file: GuestPidFile): Outcome<void> {
   try {
-    return succeeded(writeGuestFile(socketPath, file));
+    return succeeded(writeGuestPidFile(socketPath, file));
   } catch (cause) {
     return failed(unwritablePathError(socketPath, cause));
   }

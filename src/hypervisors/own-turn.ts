@@ -3,17 +3,18 @@
  * often become ready together, and in one turn they would hold up Raft's heartbeats.
  */
 
-const turnWaiters: (() => void)[] = [];
+const eventLoopTurnWaiters: (() => void)[] = [];
 
 /** Resolves for one caller in each turn, in the order of the calls. */
-export function awaitOwnLoopTurn(): Promise<void> {
+export function awaitOwnEventLoopTurn(): Promise<void> {
   return new Promise((resolve) => {
     // An immediate that is set during I/O still runs in that turn, before any timer.
-    if (turnWaiters.push(resolve) === 1) setImmediate(() => setImmediate(resolveNextWaiter));
+    if (eventLoopTurnWaiters.push(resolve) === 1)
+      setImmediate(() => setImmediate(resolveNextWaiter));
   });
 }
 
 function resolveNextWaiter(): void {
-  turnWaiters.shift()?.();
-  if (turnWaiters.length > 0) setImmediate(resolveNextWaiter);
+  eventLoopTurnWaiters.shift()?.();
+  if (eventLoopTurnWaiters.length > 0) setImmediate(resolveNextWaiter);
 }

@@ -19,15 +19,15 @@ import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 import { attempt } from '../util/steps.ts';
-import { FirstRound } from './first-round.ts';
+import { FirstRoundSlices } from './first-round.ts';
 
 const PAGE_BYTES = 4096;
 /** One slice waits behind the one that is being sent, so that the link never idles. */
 const SLICES_IN_FLIGHT_MAX = 2;
 /** A scan this long matters to the downtime, so a single measurement of it is not trusted. */
-const RESCAN_THRESHOLD_US = 20_000;
+const SLOW_SCAN_THRESHOLD_US = 20_000;
 
-export interface TrackedMemory {
+export interface DirtyTrackedMemory {
   readonly guestName: string;
   readonly host: PageHost;
   readonly region: Region;
@@ -41,7 +41,7 @@ export interface TrackedMemory {
   /**
    * The destination's memory is all zeros, so pages that the guest never touched need not be sent.
    */
-  readonly isPeerEmpty?: boolean;
+  readonly isDestinationRamZeroed?: boolean;
 }
 
 export type PageRoundsOptions = Pick<
@@ -54,7 +54,7 @@ interface Round {
   readonly startedUs: number;
   readonly isLast: boolean;
   /** Null unless the round is sent slice by slice. */
-  readonly slices: FirstRound | null;
+  readonly firstRoundSlices: FirstRoundSlices | null;
   /** The batches of pages that are being found or sent, and are not acknowledged yet. */
   unacknowledgedBatches: number;
   sentPages: number;
@@ -66,20 +66,20 @@ export class PageRounds {
   readonly holdKey: Uint8Array;
   readonly #digestKey: DigestKey;
   readonly #host: PageHost;
-  readonly #memory: TrackedMemory;
+  readonly #memory: DirtyTrackedMemory;
   readonly #dirtyPages: PageSet;
   readonly #sender: PageSender;
   readonly #onFailure: (error: DwcpError) => void;
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
-  #firstRoundSlices: FirstRound | null = null;
+  #firstRoundSlices: FirstRoundSlices | null = null;
   #hasTrackingBegun = false;
   /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
   #failure: DwcpError | null = null;
   #isClosed = false;
 
   /** Takes ownership of the region and the tracker, and closes them even if it throws. */
-  constructor(memory: TrackedMemory, options: PageRoundsOptions) {
+  constructor(memory: DirtyTrackedMemory, options: PageRoundsOptions) {
     const { link, transferId, epoch, digestKey, profile, onFailure } = options;
     const { host, region } = memory;
     this.holdKey = host.randomBytes(PAGE_HASH_KEY_BYTES);
@@ -139,7 +139,8 @@ export class PageRounds {
 
   progress(): TransferProgress {
     const { baselineBytes: _, pendingPages, ...counters } = this.#sender.counters();
-    const remainingBytes = (pendingPages + (this.#round?.slices?.remainingPages ?? 0)) * PAGE_BYTES;
+    const remainingBytes =
+      (pendingPages + (this.#round?.firstRoundSlices?.remainingPages ?? 0)) * PAGE_BYTES;
     const zeroPages = counters.zeroPages + (this.#firstRoundSlices?.skippedPages ?? 0);
     return { ...counters, zeroPages, remainingBytes, dirtyBytesPerSec: this.#dirtyBytesPerSec };
   }
@@ -179,18 +180,18 @@ export class PageRounds {
     const failure = this.#failure;
     if (failure !== null) return this.#host.later(() => done(failed(failure)));
     const startedUs = this.#host.nowUs();
-    const slices = isLast ? null : this.#createFirstRoundSlices();
+    const firstRoundSlices = isLast ? null : this.#createFirstRoundSlices();
     const round: Round = {
       done,
       startedUs,
       isLast,
-      slices,
+      firstRoundSlices,
       unacknowledgedBatches: 0,
       sentPages: 0,
       scanUs: null,
     };
     this.#round = round;
-    if (slices !== null) return this.#sendSlices(round, slices);
+    if (firstRoundSlices !== null) return this.#sendSlices(round, firstRoundSlices);
     round.unacknowledgedBatches += 1;
     this.#scan(isLast ? 'paused' : 'running', (scanOutcome) => {
       if (!scanOutcome.ok) return this.#failRound(round, scanOutcome.error);
@@ -202,24 +203,24 @@ export class PageRounds {
   }
 
   /** Null if tracking has begun already, or if the tracker can only begin with all pages at once. */
-  #createFirstRoundSlices(): FirstRound | null {
-    const { host, tracker, isPeerEmpty } = this.#memory;
+  #createFirstRoundSlices(): FirstRoundSlices | null {
+    const { host, tracker, isDestinationRamZeroed } = this.#memory;
     const { trackNextSlice } = tracker;
     if (this.#hasTrackingBegun || trackNextSlice === undefined) return null;
     this.#hasTrackingBegun = true;
-    this.#firstRoundSlices = new FirstRound({
+    this.#firstRoundSlices = new FirstRoundSlices({
       host,
       pageCount: this.#dirtyPages.pageCount,
       trackNextSlice: (into, done) =>
-        trackNextSlice(into, isPeerEmpty ? 'skip' : 'read', this.#failIfClosed(done)),
+        trackNextSlice(into, isDestinationRamZeroed ? 'skip' : 'read', this.#failIfClosed(done)),
     });
     return this.#firstRoundSlices;
   }
 
-  #sendSlices(round: Round, slices: FirstRound): void {
+  #sendSlices(round: Round, slices: FirstRoundSlices): void {
     if (
       this.#round !== round ||
-      !slices.hasNext ||
+      !slices.canPrepareNextSlice ||
       round.unacknowledgedBatches >= SLICES_IN_FLIGHT_MAX
     )
       return;
@@ -255,12 +256,12 @@ export class PageRounds {
     const round = this.#round;
     if (round === null) return;
     round.unacknowledgedBatches -= 1;
-    if (round.slices !== null) this.#sendSlices(round, round.slices);
+    if (round.firstRoundSlices !== null) this.#sendSlices(round, round.firstRoundSlices);
     if (round.unacknowledgedBatches === 0) this.#end(round);
   }
 
   #end(round: Round): void {
-    const { sentPages, isLast, startedUs, slices, scanUs, done } = round;
+    const { sentPages, isLast, startedUs, firstRoundSlices, scanUs, done } = round;
     const roundUs = this.#host.nowUs() - startedUs;
     const elapsedUs = Math.max(1, Math.round(roundUs - (scanUs ?? 0)));
     const report = { sentPages, remainingBytes: 0, elapsedUs, stopped: isLast };
@@ -273,8 +274,8 @@ export class PageRounds {
       if (this.#round !== round) return;
       this.#round = null;
       const remainingBytes = this.#dirtyPages.size() * PAGE_BYTES;
-      const trackedUs = Math.max(1, slices?.meanTrackingAgeUs ?? roundUs);
-      this.#dirtyBytesPerSec = Math.round((remainingBytes / trackedUs) * 1e6);
+      const dirtyTrackingDurationUs = Math.max(1, firstRoundSlices?.meanTrackingAgeUs ?? roundUs);
+      this.#dirtyBytesPerSec = Math.round((remainingBytes / dirtyTrackingDurationUs) * 1e6);
       done(succeeded({ ...report, remainingBytes, scanUs: scanOutcome.value }));
     });
   }
@@ -287,7 +288,7 @@ export class PageRounds {
     this.#scan('running', (scanOutcome) => {
       if (!scanOutcome.ok) return done(scanOutcome);
       const { elapsedUs } = scanOutcome.value;
-      if (earlierScanUs === null && elapsedUs > RESCAN_THRESHOLD_US)
+      if (earlierScanUs === null && elapsedUs > SLOW_SCAN_THRESHOLD_US)
         return this.#scanAfterRound(elapsedUs, done);
       done(succeeded(Math.min(elapsedUs, earlierScanUs ?? elapsedUs)));
     });

@@ -21,7 +21,7 @@ const EXIT_STALL_TIMEOUT_MS = 10_000;
 const POLL_INTERVAL_MS = 1;
 /** After its first second, a wait is not worth a thousand looks a second. */
 const SLOW_POLL_TIMING = { afterMs: 1_000, intervalMs: 20 };
-const THAW_RETRY_MS = 10;
+const THAW_RETRY_DELAY_MS = 10;
 const CEPH_THREAD_NAME_PATTERN =
   /^(msgr-worker-\d+|ms_\w+|io_context_pool|(safe|ceph)_timer|(fn|tp|taskfin)[_-].+|flusher|log|service)$/;
 
@@ -157,7 +157,10 @@ function tracerPidOf(pid: number): string | null {
 export function thaw(identity: ProcessIdentity): void {
   cancelThaw(identity);
   if (signal(identity, 'SIGCONT') !== 'unknown') return;
-  thawRetryTimers.set(processKeyOf(identity), setTimeout(thaw, THAW_RETRY_MS, identity).unref());
+  thawRetryTimers.set(
+    processKeyOf(identity),
+    setTimeout(thaw, THAW_RETRY_DELAY_MS, identity).unref(),
+  );
 }
 
 function cancelThaw(identity: ProcessIdentity): void {

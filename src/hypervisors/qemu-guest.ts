@@ -9,17 +9,17 @@ import { commandArgument, path } from '../util/input/name.ts';
 import { listOf, validateInput } from '../util/input/validator.ts';
 import { completeFromPromise } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
-import type { MemoryHost } from './free-memory.ts';
+import type { HostMemorySettings } from './free-memory.ts';
 import { refuseLibvirtQemu } from './libvirt-guest.ts';
-import { awaitOwnLoopTurn } from './own-turn.ts';
+import { awaitOwnEventLoopTurn } from './own-turn.ts';
 import { identifyProcess } from './process-control.ts';
 import { inlineConfigFiles } from './qemu/config-files.ts';
 import { admitAccount } from './qemu/confinement/admission.ts';
 import { resolveConfinement, withoutConfinement } from './qemu/confinement/confinement.ts';
 import { withConsolePortsReserved } from './qemu/consoles/placement.ts';
-import { OwnRam } from './qemu/direct/own-ram.ts';
+import { AgentOwnedRam } from './qemu/direct/own-ram.ts';
 import { checkImageOwners } from './qemu/disks/confined-images.ts';
-import { refuseStaleArguments, refuseStaleProcess } from './qemu/disks/images/stale.ts';
+import { refuseStaleImagesInArgs, refuseStaleOpenImages } from './qemu/disks/images/stale.ts';
 import { QemuHypervisor } from './qemu/driver/hypervisor.ts';
 import { withAppendingOutputs } from './qemu/host-files/created-files.ts';
 import { portableArguments } from './qemu/launch-arguments.ts';
@@ -28,9 +28,12 @@ import { parseDefinedTaps } from './qemu/network/defined-taps.ts';
 import { PendingCommands } from './qemu/network/pending-commands.ts';
 import { type ArgsAndDescriptors, VmNetworks } from './qemu/network/vm-networks.ts';
 import { QemuRecords } from './qemu/run-directory.ts';
-import { checkArrivingFiles, checkDefinedFiles } from './qemu/startup/allowed-files.ts';
+import {
+  checkDefinedVmFilesAllowed,
+  checkIncomingVmFilesAllowed,
+} from './qemu/startup/allowed-files.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
-import { provisionAndLaunch, type StartWithHostNeeds } from './qemu/startup/host-needs.ts';
+import { type ProvisionedStartOptions, provisionAndLaunch } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killRunProcesses, type ManageOptions, manageQemu } from './qemu/startup/managed.ts';
 import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
@@ -88,7 +91,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       if ('qmpPath' in options) {
         const runningQemu = inspectRunningQemu(dataDir, options.qmpPath);
         await awaitStarted(runningQemu.process);
-        refuseStaleProcess(dataDir, name, runningQemu.process.pid);
+        refuseStaleOpenImages(dataDir, name, runningQemu.process.pid);
         const { guest } = await manageQemu({
           ...commonOptions,
           ...runningQemu,
@@ -102,9 +105,9 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const { args, attachments = [] } = network
         ? parseDefinedTaps(inlinedArgs)
         : { args: inlinedArgs };
-      if (isForeign) checkDefinedFiles({ dataDir, qemu }, name, args);
-      refuseStaleArguments(dataDir, name, args);
-      const ram = new OwnRam(args, { directUnderKvm });
+      if (isForeign) checkDefinedVmFilesAllowed({ dataDir, qemu }, name, args);
+      refuseStaleImagesInArgs(dataDir, name, args);
+      const ram = new AgentOwnedRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>
         withConsolePortsReserved({ vm: name, args }, async (argsWithConsoles) => {
@@ -124,7 +127,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
       const { guest } = await manageQemu({ ...commonOptions, args, monitors, qemu, ...started });
-      refuseStaleProcess(dataDir, name, started.process.pid);
+      refuseStaleOpenImages(dataDir, name, started.process.pid);
       return guest;
     } catch (error) {
       await killRunProcesses(runDirectory);
@@ -147,7 +150,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
 
 async function launchManagedQemu(
   start: Pick<
-    StartWithHostNeeds,
+    ProvisionedStartOptions,
     'vm' | 'qemu' | 'args' | 'runDirectory' | 'descriptors' | 'onProgress'
   >,
   images: readonly string[],
@@ -189,7 +192,8 @@ function checkOptions(options: QemuGuestOptions): void {
 }
 
 export function qemuHypervisor(
-  options: GuestHostSettings & MemoryHost & { readonly logger?: { warn(message: string): void } },
+  options: GuestHostSettings &
+    HostMemorySettings & { readonly logger?: { warn(message: string): void } },
 ): Hypervisor {
   const { dataDir, qemu = DEFAULT_QEMU, directUnderKvm = DEFAULT_DIRECT_UNDER_KVM } = options;
   const { network, memoryOvercommit } = options;
@@ -203,11 +207,11 @@ export function qemuHypervisor(
     reserved,
     compareFiles: (description, done) =>
       completeFromPromise(async () => {
-        checkArrivingFiles(host, description);
+        checkIncomingVmFilesAllowed(host, description);
         await requireHostNeedsMet(filesNeededOnArrival(description), 'migration');
         const compared = await requireSameFiles(description, HASH_TIMEOUT_MS.migration);
         // The check for free memory follows, and looks at every VM of the host.
-        await awaitOwnLoopTurn();
+        await awaitOwnEventLoopTurn();
         return compared;
       }, done),
     checkIncoming: (description, done, mayPostcopy = false) =>

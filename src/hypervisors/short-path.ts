@@ -15,11 +15,12 @@ const SYMLINK_DIRECTORY =
   process.getuid?.() === 0 ? '/run/dwcp-data' : `/run/user/${process.getuid?.()}/dwcp-data`;
 
 /**
- * Returns a short symlink to `dataDir`, or `dataDir` itself if `longestSocket` fits below it or no
- * symlink can be created.
+ * Returns a short symlink to `dataDir`, or `dataDir` itself if `longestSocketSubpath` fits below it
+ * or no symlink can be created.
  */
-export function shortPath(dataDir: string, longestSocket: string): string {
-  if (Buffer.byteLength(join(dataDir, longestSocket)) <= SOCKET_PATH_BYTES_MAX) return dataDir;
+export function shortenViaSymlink(dataDir: string, longestSocketSubpath: string): string {
+  if (Buffer.byteLength(join(dataDir, longestSocketSubpath)) <= SOCKET_PATH_BYTES_MAX)
+    return dataDir;
   const target = resolve(dataDir);
   const link = join(
     SYMLINK_DIRECTORY,
@@ -36,8 +37,8 @@ export function shortPath(dataDir: string, longestSocket: string): string {
   }
 }
 
-/** The inverse of {@link shortPath}: resolves the short symlink in a path. */
-export function longPath(path: string): string {
+/** The inverse of {@link shortenViaSymlink}: resolves the short symlink in a path. */
+export function expandShortSymlink(path: string): string {
   if (!path.startsWith(`${SYMLINK_DIRECTORY}/`)) return path;
   const [link = '', ...remainingSegments] = relative(SYMLINK_DIRECTORY, path).split('/');
   return join(readlinkSync(join(SYMLINK_DIRECTORY, link)), ...remainingSegments);

@@ -9,7 +9,7 @@ import { existsSync } from 'node:fs';
 export const VM_SHUTDOWN_UNIT = 'dwcp-vms.service';
 
 const SLICE = 'machine.slice';
-const CALL_TIMEOUT_MS = 5_000;
+const SYSTEMD_CALL_TIMEOUT_MS = 5_000;
 const SYSTEMD_MANAGER_ARGS = [
   'org.freedesktop.systemd1',
   '/org/freedesktop/systemd1',
@@ -41,7 +41,7 @@ export function requestScope(
     ...['call', ...SYSTEMD_MANAGER_ARGS, 'StartTransientUnit', 'ssa(sv)a(sa(sv))', unit, 'fail'],
     ...[String(properties.length), ...properties.flat(), '0'],
   ];
-  execFile('busctl', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, stderr) => {
+  execFile('busctl', args, { timeout: SYSTEMD_CALL_TIMEOUT_MS }, (error, _output, stderr) => {
     if (error === null) return done(null);
     const why = error.killed ? 'no answer' : stderr.trim() || `busctl: ${error.code}`;
     done(`systemd did not create a scope: ${why}`);
@@ -63,7 +63,7 @@ export function orderUnitToStopAfterVms(
     ...properties.map((property) => `--property=${property}`),
     ...['--no-block', '--collect', '--remain-after-exit', 'true'],
   ];
-  execFile('systemd-run', args, { timeout: CALL_TIMEOUT_MS }, (error, _output, stderr) => {
+  execFile('systemd-run', args, { timeout: SYSTEMD_CALL_TIMEOUT_MS }, (error, _output, stderr) => {
     done(error === null || stderr.includes('already') ? null : stderr.trim() || error.message);
   });
 }

@@ -8,7 +8,7 @@ const DAY_MS = 86_400_000;
 const EXPIRY_WARNING_DAYS = 30;
 const NOT_RENEWED_HINT = `the host with the CA's key is not renewing it; see the agent's log, and "If the CA is lost" in docs/how-to/certificates.md`;
 
-export function refusesPeersWithin(credentials: Credentials, ms: number): boolean {
+export function credentialsExpireWithin(credentials: Credentials, ms: number): boolean {
   const horizonMs = Date.now() + ms;
   return credentials.expiries.some(
     ({ credential, untilMs }) =>

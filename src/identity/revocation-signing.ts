@@ -22,7 +22,7 @@ import { loadX509 } from './x509.ts';
 const x509 = loadX509();
 const DAY_MS = 86_400_000;
 /** Allows for hosts whose clocks run behind. */
-const KEEP_EXPIRED_DAYS = 30;
+const EXPIRED_SERIAL_RETENTION_DAYS = 30;
 
 export interface CrlSigningReceipt {
   readonly crlFile: string;
@@ -44,7 +44,7 @@ export function recordIssued(directory: string, certificatePem: string): void {
   const certificate = new X509Certificate(certificatePem);
   const expiryText = new Date(certificate.validTo).toISOString();
   const line = `${normalizeSerial(certificate.serialNumber)} ${nodeIdOf(certificate)} ${expiryText}\n`;
-  appendFileSync(issuedRecordPath(directory), line, { mode: 0o600 });
+  appendFileSync(issuedSerialsFileOf(directory), line, { mode: 0o600 });
 }
 
 /** The serial numbers of a node's unexpired certificates. */
@@ -57,7 +57,7 @@ export function serialsIssuedTo(directory: string, nodeId: string): readonly str
 /** The serial numbers that need no entry any more, because every host takes them for expired. */
 function longExpiredSerials(directory: string, lastCrlSignedAtMs: number): ReadonlySet<string> {
   // The last CRL must agree on the date, so that one run with a wrong clock readmits nobody.
-  const cutoffMs = Math.min(Date.now(), lastCrlSignedAtMs) - KEEP_EXPIRED_DAYS * DAY_MS;
+  const cutoffMs = Math.min(Date.now(), lastCrlSignedAtMs) - EXPIRED_SERIAL_RETENTION_DAYS * DAY_MS;
   return new Set(
     readIssuedRecords(directory).flatMap(({ serial, untilMs }) =>
       untilMs < cutoffMs ? serial : [],
@@ -68,8 +68,8 @@ function longExpiredSerials(directory: string, lastCrlSignedAtMs: number): Reado
 function readIssuedRecords(
   directory: string,
 ): readonly { serial: string; node: string; untilMs: number }[] {
-  if (!existsSync(issuedRecordPath(directory))) return [];
-  return readFileSync(issuedRecordPath(directory), 'utf8')
+  if (!existsSync(issuedSerialsFileOf(directory))) return [];
+  return readFileSync(issuedSerialsFileOf(directory), 'utf8')
     .split('\n')
     .map((line) => {
       const [serial = '', node = '', expiryText = ''] = line.split(' ');
@@ -162,6 +162,6 @@ function padHexToWholeBytes(hex: string): string {
   return hex.length % 2 === 0 ? hex : `0${hex}`;
 }
 
-function issuedRecordPath(directory: string): string {
+function issuedSerialsFileOf(directory: string): string {
   return join(directory, 'issued');
 }

@@ -46,8 +46,13 @@ function whyVoterKeyInvalid(voterKey: VoterKey, authorityPem: string): string | 
       return 'its certificate is from another CA';
     if (nodeIdOf(certificate) !== voterKey.nodeId) return 'its certificate belongs to another node';
     const signature = Buffer.from(voterKey.signature, 'base64');
-    const isSigned = verify('sha256', encodeClaim(voterKey), certificate.publicKey, signature);
-    return isSigned ? null : 'not signed by that node';
+    const hasValidSignature = verify(
+      'sha256',
+      encodeClaim(voterKey),
+      certificate.publicKey,
+      signature,
+    );
+    return hasValidSignature ? null : 'not signed by that node';
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }

@@ -20,8 +20,8 @@ import { freePorts } from './free-ports.ts';
 
 const DWCP_BIN_PATH = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 /** On a busy, emulated machine, starting three Node.js processes can take minutes. */
-const READY_TIMEOUT_MS = 300_000;
-const EXIT_TIMEOUT_MS = 3_000;
+const AGENT_READY_TIMEOUT_MS = 300_000;
+const AGENT_EXIT_TIMEOUT_MS = 3_000;
 /** How many of an agent's last log lines are quoted when it fails to start. */
 const LOG_LINES_KEPT = 20;
 const DEFAULT_NODE_IDS = ['a', 'b', 'c'] as const;
@@ -141,7 +141,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
           ? []
           : [{ id: peer, address: addressOf(peer, at) }],
       );
-      await writeConfig(directory, authority, id, {
+      await writeAgentConfig(directory, authority, id, {
         ...options.settings,
         ...options.settingsOf?.(directory, id),
         listen: addressOf(id, index),
@@ -185,7 +185,7 @@ function startupCancelledError(): DwcpError {
   return new DwcpError('ERR_DWCP_CANCELLED', 'the demo cluster was stopped during startup');
 }
 
-async function writeConfig(
+async function writeAgentConfig(
   directory: string,
   authority: Authority,
   id: string,
@@ -253,7 +253,7 @@ function awaitAgentReady(id: string, agent: AgentProcess): Promise<void> {
           hint: '"dwcp doctor" says what this machine lacks.',
         }),
       );
-    const timer = setTimeout(() => refuse('did not become ready in time'), READY_TIMEOUT_MS);
+    const timer = setTimeout(() => refuse('did not become ready in time'), AGENT_READY_TIMEOUT_MS);
     agent.process.once('exit', (code, signal) => {
       clearTimeout(timer);
       refuse(`exited with ${signal ?? code}`);
@@ -272,7 +272,7 @@ async function stopAgent(agent: AgentProcess): Promise<void> {
   const child = agent.process;
   if (child.exitCode !== null || child.signalCode !== null) return;
   await new Promise<void>((resolve) => {
-    const timer = setTimeout(() => child.kill('SIGKILL'), EXIT_TIMEOUT_MS);
+    const timer = setTimeout(() => child.kill('SIGKILL'), AGENT_EXIT_TIMEOUT_MS);
     child.once('exit', () => {
       clearTimeout(timer);
       resolve();

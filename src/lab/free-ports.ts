@@ -26,11 +26,11 @@ export function freePorts(count: number): Promise<readonly number[]> {
 
 /** Returns a free port that this function will not give to any other caller, in any process. */
 export function freePort(triesLeft: number = TRIES_PER_PORT): Promise<number> {
-  return freePortRange(1, triesLeft);
+  return reserveFreePortRange(1, triesLeft);
 }
 
 /** Returns the first of `count` consecutive ports; see `freePort`. */
-export async function freePortRange(
+export async function reserveFreePortRange(
   count: number,
   triesLeft: number = TRIES_PER_PORT,
 ): Promise<number> {
@@ -45,7 +45,7 @@ export async function freePortRange(
     return first;
   } catch (error) {
     if (triesLeft <= 1) throw error;
-    return freePortRange(count, triesLeft - 1);
+    return reserveFreePortRange(count, triesLeft - 1);
   }
 }
 

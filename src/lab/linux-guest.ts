@@ -62,7 +62,7 @@ export async function prepareLinuxVm(
   workload: string,
   accel: Accelerator = 'tcg',
 ): Promise<LinuxGuest> {
-  const qemu = await demoQemu();
+  const qemu = await fetchDemoQemu();
   const { kernel, initrd } = await runScriptForJson<{
     readonly kernel: string;
     readonly initrd: string;
@@ -81,7 +81,7 @@ export async function prepareLinuxVm(
 }
 
 /** Downloads QEMU on first use. */
-export async function demoQemu(): Promise<QemuBinary> {
+export async function fetchDemoQemu(): Promise<QemuBinary> {
   const { binary, args, env } = await runScriptForJson<QemuBinary>('qemu.mjs');
   return { binary, args, env };
 }

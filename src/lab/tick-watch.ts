@@ -25,7 +25,7 @@ export interface TickReport {
 
 const TICK_LINE = /^tick ([0-9a-f]{8})(?: \d+)?$/;
 const FILE_SEARCH_INTERVAL_MS = 10;
-const READY_TIMEOUT_MS = 120_000;
+const GUEST_READY_TIMEOUT_MS = 120_000;
 const READ_BUFFER_BYTES = 64 * 1024;
 /** Enough bytes to hold a kernel panic. */
 const SERIAL_TAIL_BYTES = 3000;
@@ -53,7 +53,7 @@ export class TickWatch {
 
   /** Resolves when the guest has booted and printed its first count. */
   async ready(): Promise<void> {
-    const deadlineMs = performance.now() + READY_TIMEOUT_MS;
+    const deadlineMs = performance.now() + GUEST_READY_TIMEOUT_MS;
     while (this.#lastTickCount === null) {
       if (performance.now() > deadlineMs) {
         throw new DwcpError(

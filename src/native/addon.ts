@@ -57,26 +57,29 @@ export function callNative<T>(work: () => T): T {
     return work();
   } catch (cause) {
     if (!(cause instanceof Error) || cause instanceof TypeError) throw cause;
-    throw nativeError(cause);
+    throw wrapNativeError(cause);
   }
 }
 
 export type NativeError = Error & { readonly errno?: string };
 export type NativeCallback<T> = (error: NativeError | null, value: T) => void;
 
-/** As `callNative`, for native work on another thread. `errorOf` may give that work's failure another code. */
+/**
+ * As `callNative`, for native work on another thread. `toDwcpError` may give that work's failure
+ * another code.
+ */
 export async function callNativeAsync<T>(
   startWork: (done: NativeCallback<T>) => void,
-  errorOf: (cause: NativeError) => DwcpError = nativeError,
+  toDwcpError: (cause: NativeError) => DwcpError = wrapNativeError,
 ): Promise<T> {
   return await new Promise<T>((resolve, reject) =>
     callNative(() =>
-      startWork((cause, value) => (cause === null ? resolve(value) : reject(errorOf(cause)))),
+      startWork((cause, value) => (cause === null ? resolve(value) : reject(toDwcpError(cause)))),
     ),
   );
 }
 
-function nativeError(cause: NativeError): DwcpError {
+function wrapNativeError(cause: NativeError): DwcpError {
   const { message, errno } = cause;
   return new DwcpError('ERR_DWCP_NATIVE', message, {
     cause,

@@ -25,11 +25,11 @@ export interface CacheAddon {
    * For `bench encoding`: times the fingerprinting of `pages` by a sender whose peer announced
    * `peerPages` other cached pages.
    */
-  fingerprintSample(pages: Uint8Array, peerPages: number): FingerprintSample;
+  fingerprintSample(pages: Uint8Array, peerPages: number): FingerprintTimings;
 }
 
 /** The result of `fingerprintSample`: CPU times of one thread, each for all pages together. */
-export interface FingerprintSample {
+export interface FingerprintTimings {
   /** The time to encode the pages without cache lookups: zero scan, copy and digest. */
   readonly rawNs: number;
   readonly fingerprintNs: number;

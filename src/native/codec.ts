@@ -8,7 +8,7 @@ export interface CodecChoice {
 }
 
 /** The result of one codec on one chunk. */
-export interface CodecRun extends CodecChoice {
+export interface CodecChunkResult extends CodecChoice {
   readonly encodedBytes: number;
   /** Processor time. */
   readonly cpuUs: number;
@@ -35,11 +35,16 @@ export interface CodecChooser {
     backlogBytes?: number,
   ): CodecChoice & { readonly rival: CodecChoice | null };
   best(): CodecChoice;
-  encoded(rawBytes: number, tookUs: number, run: CodecRun, rival: CodecRun | null): void;
-  acknowledged(bytes: number, tookUs: number, isStarved: boolean): void;
+  encoded(
+    rawBytes: number,
+    tookUs: number,
+    run: CodecChunkResult,
+    rival: CodecChunkResult | null,
+  ): void;
+  acknowledged(bytes: number, tookUs: number, isLinkUnderused: boolean): void;
 }
 
-export interface EncodedSample {
+export interface SampleEncodingStats {
   readonly zeroPages: number;
   readonly compressedPages: number;
   readonly rawPages: number;
@@ -63,8 +68,8 @@ export interface CodecAddon {
     level: number,
     chunkBytes: number,
     wireBytesPerSec: number,
-  ): EncodedSample;
-  differentWords(a: Uint8Array, b: Uint8Array, scalar: boolean): readonly number[];
+  ): SampleEncodingStats;
+  differentWords(a: Uint8Array, b: Uint8Array, usesScalarCode: boolean): readonly number[];
   encodeDelta(base: Uint8Array, page: Uint8Array): Uint8Array | null;
   applyDelta(page: Uint8Array, delta: Uint8Array): boolean;
 }
@@ -79,11 +84,12 @@ export interface EncodeSampleOptions {
 }
 
 /** Encodes and decodes pages as sender and receiver do, on this thread. */
-export function encodeSample(options: EncodeSampleOptions): EncodedSample {
+export function encodeSample(options: EncodeSampleOptions): SampleEncodingStats {
   const { pages, policy, chunkBytes, wireBytesPerSec } = options;
   const { codec, level } = policy.kind === 'fixed' ? policy : { codec: 'none', level: 0 };
   return addon.encodeSample(pages, policy.kind, codec, level, chunkBytes, wireBytesPerSec);
 }
 
 export const CodecChooser: CodecAddon['CodecChooser'] = addon.CodecChooser;
-export const pageDeltas: Pick<CodecAddon, 'differentWords' | 'encodeDelta' | 'applyDelta'> = addon;
+export const pageDeltaCodec: Pick<CodecAddon, 'differentWords' | 'encodeDelta' | 'applyDelta'> =
+  addon;

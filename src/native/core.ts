@@ -126,8 +126,12 @@ export interface CoreAddon {
   readonly PacingBucket: NativeClass<[], PacingBucket>;
   /** This and the next two functions are in `native/core/reuse.h`. */
   readonly mayBase: (seq: number, ackedSeq: number) => boolean;
-  readonly isReplay: (isFreshNonce: boolean, isHeldChunk: boolean) => boolean;
-  readonly isStaleCiphertext: (laterKeys: number, laterNonces: number, window: number) => boolean;
+  readonly isReplay: (isFreshNonce: boolean, isChunkAlreadyReceived: boolean) => boolean;
+  readonly isStaleCiphertext: (
+    keyRotationsSince: number,
+    noncesUsedSince: number,
+    window: number,
+  ) => boolean;
 }
 
 export const LinkSendCore: CoreAddon['LinkSendCore'] = addon.LinkSendCore;

@@ -43,7 +43,10 @@ export interface DiskAddon {
     next(pages: PageSet, bytesMax: number, done: NativeCallback<number>): void;
     close(): void;
   };
-  readonly SharedDisks: new (files: readonly SharedFile[], side: SharedDisksSide) => SharedDisks;
+  readonly SharedDisks: new (
+    files: readonly SharedDiskFile[],
+    side: SharedDisksSideOptions,
+  ) => SharedDisks;
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet, done: NativeCallback<void>): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
@@ -154,7 +157,7 @@ export function createDiskContentIndex(secret: Uint8Array, pageCount: number): D
   return new addon.DiskContents(secret, pageCount);
 }
 
-export interface SharedFile {
+export interface SharedDiskFile {
   readonly path: string;
   readonly secret: Uint8Array;
 }
@@ -166,10 +169,15 @@ export interface SharedDisks {
 }
 
 /** The source's side, or the destination's. */
-export type SharedDisksSide = { readonly indexBytesMax: number } | { readonly timeoutMs: number };
+export type SharedDisksSideOptions =
+  | { readonly indexBytesMax: number }
+  | { readonly timeoutMs: number };
 
 /** Opens no file yet. */
-export function openSharedDisks(files: readonly SharedFile[], side: SharedDisksSide): SharedDisks {
+export function openSharedDisks(
+  files: readonly SharedDiskFile[],
+  side: SharedDisksSideOptions,
+): SharedDisks {
   return new addon.SharedDisks(files, side);
 }
 
@@ -223,7 +231,7 @@ export function dropPages(region: Region, pages: PageSet): Promise<void> {
 }
 
 /** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
-export function inspectFile(fd: number): ReturnType<DiskAddon['inspectFile']> {
+export function readSizeAndLockState(fd: number): ReturnType<DiskAddon['inspectFile']> {
   return addon.inspectFile(fd);
 }
 

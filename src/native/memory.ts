@@ -31,21 +31,21 @@ export interface NativePageSet extends PageSet {
 }
 
 /**
- * For tests: each page routine, with `scalar` selecting its non-SIMD implementation. A page is 4096
- * bytes.
+ * For tests: each page routine, with `usesScalarCode` selecting its non-SIMD implementation. A page
+ * is 4096 bytes.
  */
 export interface PageKernels {
   readonly name: string;
-  crc32c(crc: number, bytes: Uint8Array, scalar: boolean): number;
+  crc32c(crc: number, bytes: Uint8Array, usesScalarCode: boolean): number;
   /**
    * Returns a keyed digest of the page. Without `key`, a random key generated for this process is
    * used.
    */
-  digestPage(page: Uint8Array, scalar: boolean, key?: Uint8Array | null): bigint;
+  digestPage(page: Uint8Array, usesScalarCode: boolean, key?: Uint8Array | null): bigint;
   /** The CRC32C of each half of the page, combined into one 64-bit value. */
-  crcOfPage(page: Uint8Array, scalar: boolean): bigint;
-  copyPage(target: Uint8Array, source: Uint8Array, scalar: boolean): bigint;
-  isZeroPage(page: Uint8Array, scalar: boolean): boolean;
+  crcOfPage(page: Uint8Array, usesScalarCode: boolean): bigint;
+  copyPage(target: Uint8Array, source: Uint8Array, usesScalarCode: boolean): bigint;
+  isZeroPage(page: Uint8Array, usesScalarCode: boolean): boolean;
   appendPage(crc: number, pageCrc: bigint): number;
 }
 
@@ -68,7 +68,7 @@ export interface MemoryAddon {
   createRegion(name: string, sizeBytes: number, hugePageBytes: number): NativeRegion;
   createTransparentRegion(name: string, sizeBytes: number): NativeRegion;
   mapRegion(fd: number, sizeBytes: number, offsetBytes: number): NativeRegion;
-  joinRegions(fdsAndSizes: readonly number[], isCoarse: boolean): NativeRegion;
+  joinRegions(fdsAndSizes: readonly number[], tracksPerHugePage: boolean): NativeRegion;
   digestPages(
     region: Region,
     firstPage: number,
@@ -84,7 +84,7 @@ export interface MemoryAddon {
     key: Uint8Array,
     set: PageSet,
   ): number;
-  fillRegion(region: Region, seed: number, zeroEvery: number): void;
+  fillRegion(region: Region, seed: number, zeroPageStride: number): void;
   probeWriteTracking(backend: string): void;
   readonly kernels: PageKernels;
 }
@@ -121,16 +121,16 @@ export function mapRegion(options: MapRegionOptions): NativeRegion {
 }
 
 /**
- * Maps whole files back to back as one region, which has no `fd` of its own. `isCoarse` says that
- * writes are tracked per huge page. A sender then skips each small page that is unchanged since it
- * last sent it.
+ * Maps whole files back to back as one region, which has no `fd` of its own. `tracksPerHugePage`
+ * says that writes are tracked per huge page. A sender then skips each small page that is unchanged
+ * since it last sent it.
  */
 export function joinRegions(
   parts: readonly { readonly fd: number; readonly sizeBytes: number }[],
-  { isCoarse = false }: { readonly isCoarse?: boolean } = {},
+  { tracksPerHugePage = false }: { readonly tracksPerHugePage?: boolean } = {},
 ): NativeRegion {
   const fdsAndSizes = parts.flatMap(({ fd, sizeBytes }) => [fd, sizeBytes]);
-  return callNative(() => addon.joinRegions(fdsAndSizes, isCoarse));
+  return callNative(() => addon.joinRegions(fdsAndSizes, tracksPerHugePage));
 }
 
 export function createPageSet(pageCount: number): NativePageSet {
@@ -289,11 +289,15 @@ export function removeEqualPages(
 }
 
 /**
- * For tests: fills the region with distinct random pages. Every `zeroEvery`-th page is zero; 0
+ * For tests: fills the region with distinct random pages. Every `zeroPageStride`-th page is zero; 0
  * means none.
  */
-export function fillRegion(region: Region, seed: number, zeroEvery: number): void {
-  callNative(() => addon.fillRegion(region, seed, zeroEvery));
+export function fillRegionWithTestPages(
+  region: Region,
+  seed: number,
+  zeroPageStride: number,
+): void {
+  callNative(() => addon.fillRegion(region, seed, zeroPageStride));
 }
 
 export const pageKernels: PageKernels = addon.kernels;

@@ -14,18 +14,18 @@ export interface QemuAddon {
     listenPath: string,
     controlPath: string,
     blockBytesMin: number,
-    firstBlocks: readonly string[],
+    leadingRamBlocks: readonly string[],
     stagingBytes: number,
   ) => NativeQemuSource;
   readonly DeviceGate: new (
     onEvents: (events: readonly DeviceGateEvent[]) => void,
     listenPath: string,
-    onwardPath: string,
+    forwardSocketPath: string,
   ) => NativeDeviceGate;
   readonly QemuTarget: new (
     onEvents: (events: readonly QemuTargetEvent[]) => void,
     listenPath: string,
-    qemuPath: string,
+    qemuSocketPath: string,
     pid: number,
     ramPages: number,
     digestKey: Uint8Array | null,
@@ -48,7 +48,7 @@ export interface QemuStreamSummary {
 }
 
 /** For tests: parses a connection's bytes in pieces of `pieceBytes`, and serialises them again. */
-export function qemuRoundTrip(
+export function roundTripQemuStream(
   bytes: Uint8Array,
   pieceBytes: number,
   connection: 'main' | 'multifd',
@@ -95,13 +95,13 @@ export interface QemuSourceOptions {
   /** The pages of smaller RAM blocks stay in the stream. */
   readonly blockBytesMin: number;
   /** The blocks whose pages are numbered first, whatever their size. */
-  readonly firstBlocks: readonly string[];
-  /** As `StreamOffer.stagingBytes`, or 0. */
+  readonly leadingRamBlocks: readonly string[];
+  /** As `StreamPathOffer.stagingBytes`, or 0. */
   readonly stagingBytes: number;
 }
 
 export function openQemuSource(
-  { listenPath, controlPath, blockBytesMin, firstBlocks, stagingBytes }: QemuSourceOptions,
+  { listenPath, controlPath, blockBytesMin, leadingRamBlocks, stagingBytes }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
@@ -112,7 +112,7 @@ export function openQemuSource(
         listenPath,
         controlPath,
         blockBytesMin,
-        firstBlocks,
+        leadingRamBlocks,
         stagingBytes,
       ),
   );
@@ -147,8 +147,8 @@ export interface NativeQemuTarget {
   lastSequence(): number;
   /** Ends all writes to QEMU's memory, and gives QEMU the device state. */
   finish(): void;
-  /** See {@link attachQemu}. */
-  replace(qemuPath: string, pid: number): boolean;
+  /** See {@link replaceTargetQemu}. */
+  replace(qemuSocketPath: string, pid: number): boolean;
   /**
    * Reads the source QEMU's stream from a copy of the socket `fd`, if it comes that way. The pages
    * of the RAM block that has `ramPages` pages are written straight to `address` in process `pid`.
@@ -167,7 +167,7 @@ export interface QemuTargetOptions {
   /** The socket on which the source's stream arrives. */
   readonly listenPath: string;
   /** The socket on which QEMU waits for its migration. */
-  readonly qemuPath: string;
+  readonly qemuSocketPath: string;
   /** QEMU's process. Null if the source may not send pages separately. */
   readonly pid: number | null;
   /** The size of the guest's main RAM. */
@@ -177,14 +177,14 @@ export interface QemuTargetOptions {
 
 /**
  * Switches `target` to a new QEMU. Returns false if the stream has begun, and throws if no QEMU
- * listens at `qemuPath`.
+ * listens at `qemuSocketPath`.
  */
-export function attachQemu(
+export function replaceTargetQemu(
   target: NativeQemuTarget,
-  qemuPath: string,
+  qemuSocketPath: string,
   pid: number | null,
 ): boolean {
-  return callNative(() => target.replace(qemuPath, pid ?? 0));
+  return callNative(() => target.replace(qemuSocketPath, pid ?? 0));
 }
 
 /** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
@@ -196,15 +196,15 @@ export function attachStreamSocket(
   callNative(() => target.takeConnection(fd, ram.pid, ram.address, ram.memoryBytes / 4096));
 }
 
-/** Throws if no QEMU listens at `qemuPath`. */
+/** Throws if no QEMU listens at `qemuSocketPath`. */
 export function openQemuTarget(
-  { listenPath, qemuPath, pid, ramPages, digestKey }: QemuTargetOptions,
+  { listenPath, qemuSocketPath, pid, ramPages, digestKey }: QemuTargetOptions,
   onEvent: (event: QemuTargetEvent) => void,
 ): NativeQemuTarget {
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
   const key = digestKeyBytes(digestKey);
   return callNative(
-    () => new addon.QemuTarget(onEvents, listenPath, qemuPath, pid ?? 0, ramPages, key),
+    () => new addon.QemuTarget(onEvents, listenPath, qemuSocketPath, pid ?? 0, ramPages, key),
   );
 }
 
@@ -225,12 +225,15 @@ export interface NativeDeviceGate {
 
 /**
  * Listens at `listenPath` for the stream of a QEMU that has `x-ignore-shared` on, and forwards it
- * to `onwardPath` in the form that a QEMU without that capability loads.
+ * to `forwardSocketPath` in the form that a QEMU without that capability loads.
  */
 export function openDeviceGate(
-  { listenPath, onwardPath }: { readonly listenPath: string; readonly onwardPath: string },
+  {
+    listenPath,
+    forwardSocketPath,
+  }: { readonly listenPath: string; readonly forwardSocketPath: string },
   onEvent: (event: DeviceGateEvent) => void,
 ): NativeDeviceGate {
   const onEvents = (events: readonly DeviceGateEvent[]): void => events.forEach(onEvent);
-  return callNative(() => new addon.DeviceGate(onEvents, listenPath, onwardPath));
+  return callNative(() => new addon.DeviceGate(onEvents, listenPath, forwardSocketPath));
 }

@@ -138,7 +138,9 @@ export interface LocalLibvirt {
   undefine(name: string, done: Completion<void>): void;
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
-  readonly declareShared?: ((id: DomainId, sharedDisks: readonly string[]) => void) | undefined;
+  readonly declareSharedDisks?:
+    | ((id: DomainId, sharedDisks: readonly string[]) => void)
+    | undefined;
   /** Ends what an earlier agent left of an incoming domain, if its record has become readable. */
   retryOrphanCleanup(): void;
   /** Why this host would not start a domain from the log's definition, or null. */

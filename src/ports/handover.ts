@@ -10,7 +10,7 @@
 import type { Completion } from '../util/errors.ts';
 import type { DiskDescription } from './guest-description.ts';
 
-export interface HandoverParameters {
+export interface StorageHandoverParameters {
   readonly launchJson?: string;
   /** The disks that are copied, and so are not handed over. */
   readonly disks?: readonly DiskDescription[];
@@ -18,7 +18,7 @@ export interface HandoverParameters {
 }
 
 /** The steps that a VM's storage needs. Most VMs need none, and none then adds to their downtime. */
-export interface HandoverSteps {
+export interface StorageHandoverSteps {
   readonly flushes: boolean;
   readonly releases: boolean;
   /** Only the guest's next write can acquire a lock, so the source must wait a while for that. */
@@ -29,15 +29,15 @@ export interface HandoverSteps {
 
 export interface StorageHandover {
   /** As of the last `prepare`. */
-  readonly steps: HandoverSteps;
+  readonly steps: StorageHandoverSteps;
   /** Why the guest's disks may stall in the migration that was checked or prepared last. */
   readonly warnings: readonly string[];
   /** False if `acquire` has nothing to do. */
   readonly mustAcquire: boolean;
   /** Fails if the storage cannot be handed over without losing writes. Changes nothing. */
-  check(parameters: HandoverParameters, done: Completion<void>): void;
+  check(parameters: StorageHandoverParameters, done: Completion<void>): void;
   /** Checks again, and does the slow work while the VM still runs. */
-  prepare(parameters: HandoverParameters, done: Completion<void>): void;
+  prepare(parameters: StorageHandoverParameters, done: Completion<void>): void;
   /** Gives up the image locks that a paused QEMU took back when its stream broke. Needs QEMU 10. */
   unlock(): void;
   /** Starts writing cached data out, to shorten `flush`, which reports any error. */
@@ -62,5 +62,5 @@ export interface ProcessStorage {
   /** How long after a migration Ceph may still count the killed process among its clients. */
   readonly cephStaleClientMs: number;
   /** Lets the Ceph client of the frozen process run, and nothing else. That outlives the agent. */
-  runCephClient(done: Completion<void>): void;
+  thawCephClientOnly(done: Completion<void>): void;
 }

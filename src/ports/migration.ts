@@ -60,7 +60,7 @@ export interface MigrateOptions extends DiskCopyOptions {
   readonly holdIntervalMs?: number;
 }
 
-export const HOLD_INTERVAL_MS = 500;
+export const DEFAULT_HOLD_INTERVAL_MS = 500;
 
 /**
  * The result of a successful dry run. A migration that would be refused yields an error instead.

@@ -9,9 +9,9 @@ export interface PreparationRequest {
   readonly onWait?: (() => void) | undefined;
 }
 
-export interface Preparations {
+export interface VmPrepareHandlers {
   /** False if there is nothing to wait for. The caller then skips the step. */
-  isNeeded(): boolean;
+  isPreparationNeeded(): boolean;
   /**
    * Completes when every handler has accepted the VM, or one has refused it. Call the returned
    * function when the attempt to run the VM is over, whatever its result. If `done` is still due

@@ -186,7 +186,7 @@ export interface VmPorts {
     onProgress?: OnProgress,
   ) => void;
   /** Reports the progress of a process that is being killed, until the returned function is called. */
-  readonly watchExit?: (pid: number, onProgress: OnProgress) => () => void;
+  readonly watchExitProgress?: (pid: number, onProgress: OnProgress) => () => void;
   /** Absent if all hosts have the same backing files. */
   readonly fingerprintBackingFiles?: (
     spec: VmSpec,
@@ -200,7 +200,7 @@ export interface VmPorts {
   /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
   readonly fence: (host: string, done: Completion<void>) => () => void;
   /** Like `fence`, but only asks whether the fence agent of `host` reaches its device. */
-  readonly monitorFence?: (host: string, done: Completion<void>) => () => void;
+  readonly checkFenceDevice?: (host: string, done: Completion<void>) => () => void;
 }
 
 export const NO_FENCING: Required<Fencing> = {

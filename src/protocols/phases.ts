@@ -4,7 +4,7 @@ import { assert } from '../util/assert.ts';
 /** For each phase, the phases that may follow it. */
 export type Transitions<Phase extends string> = Readonly<Record<Phase, readonly Phase[]>>;
 
-export class Phases<Phase extends string> {
+export class PhaseMachine<Phase extends string> {
   readonly #machineName: string;
   readonly #transitions: Transitions<Phase>;
   #current: Phase;

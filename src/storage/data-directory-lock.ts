@@ -23,11 +23,11 @@ export async function lockDataDirectory(path: string): Promise<DataDirectoryLock
   const server = createServer((socket) => socket.destroy());
   await new Promise<void>((resolve, reject) => {
     server.once('error', (error: NodeJS.ErrnoException) => {
-      const isTaken = error.code === 'EADDRINUSE';
+      const isAlreadyLocked = error.code === 'EADDRINUSE';
       reject(
         new DwcpError(
           'ERR_DWCP_STORAGE',
-          isTaken
+          isAlreadyLocked
             ? `data directory ${path} is in use by another node (a dwcp agent running on this host)`
             : error.message,
           {

@@ -28,13 +28,13 @@ const FORMER_CLUSTER_DIRECTORY = 'former/';
 /** A copy of what the host knew of its cluster, in which its running VMs got their epochs. */
 export const FORMER_CLUSTER_KEY = 'owner/former-cluster';
 
-export function forgetCluster(disk: Disk, rejoinKey: string, done: Completion<void>): void {
-  runStepsWithoutClock(archiveClusterFiles(disk, rejoinKey), done);
+export function forgetCluster(disk: Disk, rejoinMarkerKey: string, done: Completion<void>): void {
+  runStepsWithoutClock(archiveClusterFiles(disk, rejoinMarkerKey), done);
 }
 
-function* archiveClusterFiles(disk: Disk, rejoinKey: string): Steps<void> {
+function* archiveClusterFiles(disk: Disk, rejoinMarkerKey: string): Steps<void> {
   const storage = new DiskStorage(disk);
-  yield* call((done) => storage.put(rejoinKey, new TextEncoder().encode('{}'), done));
+  yield* call((done) => storage.put(rejoinMarkerKey, new TextEncoder().encode('{}'), done));
   // A damaged record may be the very reason for the rejoin.
   const listing = yield* tryCall<readonly StoredRecord[]>((done) =>
     storage.list('owner/cluster', done),
@@ -44,7 +44,7 @@ function* archiveClusterFiles(disk: Disk, rejoinKey: string): Steps<void> {
     yield* call((done) => storage.put(FORMER_CLUSTER_KEY, clusterRecord.value, done));
   for (const prefix of CLUSTER_FILE_PREFIXES) {
     for (const { name } of yield* call<readonly DiskFile[]>((done) => disk.list(prefix, done))) {
-      if (name === rejoinKey || name === FORMER_CLUSTER_KEY) continue;
+      if (name === rejoinMarkerKey || name === FORMER_CLUSTER_KEY) continue;
       if (prefix === 'off/') yield* call((done) => disk.remove(name, done));
       else
         yield* call((done) =>

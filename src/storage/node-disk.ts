@@ -32,7 +32,7 @@ const READ_WITHOUT_STAT_BYTES_MAX = 64 * 1024;
 /** A queued write, with which the next `fdatasync` of the same file may be merged. */
 interface QueuedWrite {
   readonly name: string;
-  mergedSyncDone: Completion<void> | null;
+  mergedSyncCallback: Completion<void> | null;
 }
 
 export interface NodeDiskOptions {
@@ -78,14 +78,14 @@ export class NodeDisk implements Disk {
   }
 
   writeAt(name: string, offset: number, bytes: Uint8Array, done: Completion<void>): void {
-    const queuedWrite: QueuedWrite = { name, mergedSyncDone: null };
+    const queuedWrite: QueuedWrite = { name, mergedSyncCallback: null };
     const finish: Completion<void> = (outcome) => {
       done(outcome);
-      queuedWrite.mergedSyncDone?.(outcome);
+      queuedWrite.mergedSyncCallback?.(outcome);
     };
     this.#enqueue<void>(name, finish, (answer) => {
       if (this.#mergeableWrite === queuedWrite) this.#mergeableWrite = null;
-      if (queuedWrite.mergedSyncDone === null) return this.#write(name, offset, bytes, answer);
+      if (queuedWrite.mergedSyncCallback === null) return this.#write(name, offset, bytes, answer);
       if (this.#syncedFiles.has(name)) return this.#writeDurably(name, offset, bytes, answer);
       this.#write(name, offset, bytes, (error) => {
         if (error !== null) return answer(error);
@@ -113,7 +113,7 @@ export class NodeDisk implements Disk {
   fdatasync(name: string, done: Completion<void>): void {
     const write = this.#mergeableWrite;
     if (write?.name === name) {
-      write.mergedSyncDone = done;
+      write.mergedSyncCallback = done;
       this.#mergeableWrite = null;
     } else this.#enqueue<void>(name, done, (answer) => this.#sync(name, answer));
   }
@@ -269,7 +269,7 @@ export class NodeDisk implements Disk {
     });
   }
 
-  #touchDescriptor(name: string): number | null {
+  #getCachedFdAndMarkUsed(name: string): number | null {
     const fd = this.#openDescriptors.get(name);
     if (fd === undefined) return null;
     this.#openDescriptors.delete(name);
@@ -278,7 +278,7 @@ export class NodeDisk implements Disk {
   }
 
   #withDescriptor(name: string, flags: number, answer: FsCallback<number>): void {
-    const cachedFd = this.#touchDescriptor(name);
+    const cachedFd = this.#getCachedFdAndMarkUsed(name);
     if (cachedFd !== null) return answer(null, cachedFd);
     fs.open(this.#path(name), flags, 0o600, (error, fd) => {
       if (error) return answer(error, -1);

@@ -44,7 +44,9 @@ export class DiskStorage implements Storage {
 
   /** Completes after the queued operations. Later calls get `ERR_DWCP_CLOSED`. */
   close(done: Completion<void>): void {
-    this.#enqueue<void>(done, (answer) => this.#emptyRead(() => answer(succeeded(undefined))));
+    this.#enqueue<void>(done, (answer) =>
+      this.#deferViaEmptyRead(() => answer(succeeded(undefined))),
+    );
     this.#isClosed = true;
   }
 
@@ -92,7 +94,7 @@ export class DiskStorage implements Storage {
         next();
       };
       if (!isClosed) return work(answer);
-      this.#emptyRead(() =>
+      this.#deferViaEmptyRead(() =>
         answer(
           failed(
             new DwcpError(
@@ -110,7 +112,7 @@ export class DiskStorage implements Storage {
   }
 
   /** Performs an empty read, so that `then` is never called synchronously. */
-  #emptyRead(then: () => void): void {
+  #deferViaEmptyRead(then: () => void): void {
     this.#disk.readAt('nothing', 0, 0, then);
   }
 

@@ -21,7 +21,7 @@ export function systemClock(): Clock {
     nowUs,
     wallMs: () => Date.now(),
     setTimer: (atUs, fire) => armTimer(nowUs, atUs, fire),
-    onResume: afterEachPoll,
+    onResume: afterEachEventLoopPoll,
   };
 }
 
@@ -29,7 +29,7 @@ export function systemClock(): Clock {
  * An unreferenced immediate does not keep the event loop from sleeping. It runs whenever the loop
  * wakes up, between I/O and the timers.
  */
-function afterEachPoll(callback: () => void): Timer {
+function afterEachEventLoopPoll(callback: () => void): Timer {
   const run = (): void => {
     handle = setImmediate(run).unref();
     callback();

@@ -6,7 +6,7 @@ import { checkout } from '../util/checkout.ts';
  * The commit hash recorded in benchmark results and replay files. It ends in `-dirty` with local
  * changes, and is `unknown` without git.
  */
-export function currentCommit(): string {
+export function currentGitCommit(): string {
   const git = (...args: string[]): string =>
     execFileSync('git', args, {
       cwd: checkout,

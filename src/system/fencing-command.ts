@@ -4,7 +4,7 @@ import type { FenceDevice } from '../ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
 /** Kills a program that still runs, which then counts as failed. */
-type Kill = () => void;
+type KillProgram = () => void;
 
 interface ProgramInvocation {
   readonly argv: readonly string[];
@@ -30,7 +30,7 @@ export function runFencingCommand(
   command: readonly string[],
   host: string,
   done: Completion<void>,
-): Kill {
+): KillProgram {
   return runProgram(
     { argv: command.map((arg) => arg.replaceAll('@HOST@', host)), successExitCode: 0 },
     done,
@@ -38,7 +38,7 @@ export function runFencingCommand(
 }
 
 /** Succeeds only if the device then also reports the host as off. */
-export function powerOff(device: FenceDevice, done: Completion<void>): Kill {
+export function powerOff(device: FenceDevice, done: Completion<void>): KillProgram {
   const onStatusChecked: Completion<void> = (status) =>
     done(status.ok ? status : failure(`the host is not confirmed off: ${status.error.message}`));
   let kill = runProgram(fenceAgentInvocation(device, 'off', 0), (powerOffOutcome) => {
@@ -52,7 +52,7 @@ export function powerOff(device: FenceDevice, done: Completion<void>): Kill {
   return () => kill();
 }
 
-export function monitorDevice(device: FenceDevice, done: Completion<void>): Kill {
+export function checkFenceDevice(device: FenceDevice, done: Completion<void>): KillProgram {
   return runProgram(fenceAgentInvocation(device, 'monitor', 0), done);
 }
 
@@ -82,7 +82,7 @@ function fenceAgentInvocation(
 function runProgram(
   { argv, input = '', secrets = [], successExitCode }: ProgramInvocation,
   done: Completion<void>,
-): Kill {
+): KillProgram {
   const [program = '', ...args] = argv;
   let output = '';
   let hasEnded = false;
@@ -119,8 +119,8 @@ function runProgram(
     ({ pid } = child);
     if (pid !== undefined) guard.stdin.write(`${pid}\n`);
     child.once('error', ({ message }) => end(message));
-    child.once('close', (code, killedBy) =>
-      end(code === successExitCode ? null : `${program} ended with ${killedBy ?? code}`),
+    child.once('close', (code, exitSignal) =>
+      end(code === successExitCode ? null : `${program} ended with ${exitSignal ?? code}`),
     );
     child.stdin.on('error', () => {}).end(input);
     child.stderr.setEncoding('utf8').on('data', (text: string) => {

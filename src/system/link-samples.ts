@@ -6,7 +6,7 @@
 import { appendFile, mkdirSync, readFileSync, renameSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 
-export interface LinkBandwidthSamples {
+export interface LinkSampleStore {
   /** The recent bandwidth samples of the link to `peer`, in bytes per second, oldest first. */
   read(peer: string): readonly number[];
   add(peer: string, seconds: number, bytesPerSec: number): void;
@@ -19,15 +19,15 @@ const BYTES_PER_MEGABIT = 125_000;
  */
 const ROTATE_AT_BYTES = 50 * 2 ** 20;
 /** How many bytes at the end of a sample file are used: enough for an hour of samples. */
-const TAIL_BYTES_MAX = 40_000;
+const SAMPLE_FILE_TAIL_BYTES_MAX = 40_000;
 
 /** File errors are ignored, because losing samples is no reason to stop the agent. */
-export function createLinkSampleStore(directory: string): LinkBandwidthSamples {
+export function createLinkSampleStore(directory: string): LinkSampleStore {
   return {
     read: (peer) => {
       try {
         const text = readFileSync(join(directory, `${peer}-1.txt`), 'latin1').slice(
-          -TAIL_BYTES_MAX,
+          -SAMPLE_FILE_TAIL_BYTES_MAX,
         );
         const rates = text
           .trim()

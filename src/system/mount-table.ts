@@ -14,16 +14,22 @@ let cachedMountTable = { table: null as string | null, rows: parseMountTable(nul
 
 /** The mount points of /etc/fstab and of the administrator's mount units. */
 export function configuredMounts(host: HostFiles): readonly string[] {
-  const inFstab = parseMountTable(host.readText('/etc/fstab')).map(([, point = '']) => point);
-  const inUnits = UNIT_DIRECTORIES.flatMap((directory) =>
+  const fstabMountPoints = parseMountTable(host.readText('/etc/fstab')).map(
+    ([, point = '']) => point,
+  );
+  const systemdMountPoints = UNIT_DIRECTORIES.flatMap((directory) =>
     host
       .listDirectory(directory)
       .filter((name) => name.endsWith('.mount'))
       .map((name) => /^\s*Where\s*=(.*)$/m.exec(host.readText(`${directory}/${name}`) ?? ''))
       .map((where) => where?.[1]?.trim() ?? ''),
   );
-  const points = [...inFstab, ...inUnits].filter((point) => point.startsWith('/'));
-  return [...new Set(points.map((point) => posix.resolve(point)))].filter((point) => point !== '/');
+  const mountPoints = [...fstabMountPoints, ...systemdMountPoints].filter((point) =>
+    point.startsWith('/'),
+  );
+  return [...new Set(mountPoints.map((point) => posix.resolve(point)))].filter(
+    (point) => point !== '/',
+  );
 }
 
 /** The type of the topmost file system at each mount point. An idle automount has `autofs`. */

@@ -16,7 +16,7 @@ function below(bound: number): number {
   const limit = 2 ** 53 - (2 ** 53 % bound);
   for (;;) {
     const bytes = randomBytes(7);
-    const draw = (bytes.readUIntBE(0, 6) * 2 ** 5 + (bytes.readUInt8(6) >> 3)) % 2 ** 53;
-    if (draw < limit) return draw % bound;
+    const random53Bits = (bytes.readUIntBE(0, 6) * 2 ** 5 + (bytes.readUInt8(6) >> 3)) % 2 ** 53;
+    if (random53Bits < limit) return random53Bits % bound;
   }
 }

@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto';
 /** About a millisecond of hashing and copying. */
 const HASH_SLICE_BYTES = 2 ** 19;
 
-/** The SHA-256 hash of `data`, in lower-case hex. It is a `SnapshotDigest`. */
+/** The SHA-256 hash of `data`, in lower-case hex. It is a `SnapshotHasher`. */
 export const sha256Hex: ((data: Uint8Array) => string) & {
   readonly hashIncrementally: typeof hashInSlices;
 } = Object.assign((data: Uint8Array) => createHash('sha256').update(data).digest('hex'), {

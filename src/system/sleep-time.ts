@@ -39,8 +39,8 @@ export function clockIncludingSuspend({
     const currentWallOffsetUs = wallUs() - nowUs;
     if (Math.abs(currentWallOffsetUs - wallClockOffsetUs) > CLOCK_NOISE_US) {
       wallClockOffsetUs = currentWallOffsetUs;
-      const missedUs = sinceBootUs() - awakeUs() - bootClockOffsetUs;
-      if (missedUs > suspendedUs + CLOCK_NOISE_US) suspendedUs = missedUs;
+      const measuredSuspendedUs = sinceBootUs() - awakeUs() - bootClockOffsetUs;
+      if (measuredSuspendedUs > suspendedUs + CLOCK_NOISE_US) suspendedUs = measuredSuspendedUs;
     }
     return nowUs + suspendedUs;
   };

@@ -4,13 +4,13 @@ import { isIP } from 'node:net';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
 /** The last resolved address of each configured host. */
-const lastAddresses = new Map<string, string>();
+const lastResolvedAddressByHost = new Map<string, string>();
 
 /** Asks the resolver of this host: its files, then DNS. */
 export function resolveHost(host: string, done: Completion<string>): void {
   lookup(host, (error, address) => {
     if (error === null) {
-      lastAddresses.set(host, address);
+      lastResolvedAddressByHost.set(host, address);
       return done(succeeded(address));
     }
     const what = `cannot resolve the host name "${host}": ${error.code}`;
@@ -20,8 +20,8 @@ export function resolveHost(host: string, done: Completion<string>): void {
 }
 
 /** The cached address, or the name itself before the first answer. Each call refreshes the cache in the background. */
-export function lastAddressOf(host: string): string {
+export function lastResolvedAddressOf(host: string): string {
   if (isIP(host) !== 0) return host;
   resolveHost(host, () => {});
-  return lastAddresses.get(host) ?? host;
+  return lastResolvedAddressByHost.get(host) ?? host;
 }

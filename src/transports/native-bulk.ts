@@ -21,7 +21,7 @@ import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
 import { wrapDedicatedSocket } from './dedicated-socket.ts';
-import { lastAddressOf } from './host-names.ts';
+import { lastResolvedAddressOf } from './host-names.ts';
 import { engineEventError } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
 import { createNativeSharedStorage } from './native-storage.ts';
@@ -34,8 +34,8 @@ const LARGE_HOST_THREADS = 16;
 
 /** The default limit on I/O threads, and on encoding threads. A large host keeps half its cores for VMs. */
 export function defaultThreadLimit(cores: number): number {
-  const half = Math.min(Math.floor(cores / 2), LARGE_HOST_THREADS);
-  return Math.max(half, Math.min(cores, SMALL_HOST_THREADS));
+  const cappedHalfOfCores = Math.min(Math.floor(cores / 2), LARGE_HOST_THREADS);
+  return Math.max(cappedHalfOfCores, Math.min(cores, SMALL_HOST_THREADS));
 }
 
 export interface NativeBulkOptions {
@@ -101,7 +101,7 @@ class NativeBulkTransport implements BulkTransport {
     const { host, port } = options.address;
     const where = formatAddress(options.address);
     const id = this.#engine.dial(
-      lastAddressOf(host),
+      lastResolvedAddressOf(host),
       port,
       options.localAddress ?? '',
       options.congestionControl,

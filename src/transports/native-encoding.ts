@@ -5,12 +5,13 @@ import { assert, assertSafeInteger } from '../util/assert.ts';
 
 /** The highest level of zstd. */
 const ZSTD_LEVEL_MAX = 22;
-const DEFAULT_BASELINE_BYTES = 256 * 2 ** 20;
+const DEFAULT_DELTA_BASELINE_BYTES = 256 * 2 ** 20;
 
 export function setCodecPolicy(engine: NativeEngine, link: number, policy: CodecPolicy): void {
   const { kind } = policy;
   const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
-  const baselineBytes = kind === 'adaptive' ? (policy.baselineBytes ?? DEFAULT_BASELINE_BYTES) : 0;
+  const baselineBytes =
+    kind === 'adaptive' ? (policy.baselineBytes ?? DEFAULT_DELTA_BASELINE_BYTES) : 0;
   assert(Number.isInteger(level) && level >= 0 && level <= ZSTD_LEVEL_MAX, `no level ${level}`);
   assertSafeInteger(baselineBytes, 'baselineBytes');
   const wireBytesPerSec = kind === 'adaptive' ? (policy.wireBytesPerSec ?? 0) : 0;

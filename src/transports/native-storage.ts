@@ -4,12 +4,12 @@ import {
   DISK_SECRET_BYTES,
   type NativeEngine,
   openSharedDisks,
-  type SharedDisksSide,
+  type SharedDisksSideOptions,
 } from '../native.ts';
 import type { DiskSecrets, SharedStorage, TransferIdentity } from '../ports/transport.ts';
 
 export function createNativeSharedStorage(engine: NativeEngine, link: number): SharedStorage {
-  const share = (name: TransferIdentity, secrets: DiskSecrets, side: SharedDisksSide) => {
+  const share = (name: TransferIdentity, secrets: DiskSecrets, side: SharedDisksSideOptions) => {
     const files = Object.entries(secrets).map(([path, hex]) => ({
       path,
       secret: Buffer.from(hex, 'hex'),

@@ -49,7 +49,7 @@ export interface ListeningVm {
 /** Each QEMU with a `-name` that listens on this path, or on this port of any address. */
 export function vmsListeningOn(address: SocketAddress): readonly ListeningVm[] {
   const sockets = new Set(listeningSocketInodes(address).map((inode) => `socket:[${inode}]`));
-  const listens = (pid: string): boolean =>
+  const holdsListeningSocket = (pid: string): boolean =>
     readOrDefault([], () => readdirSync(`/proc/${pid}/fd`)).some((fd) =>
       sockets.has(readOrDefault('', () => readlinkSync(`/proc/${pid}/fd/${fd}`))),
     );
@@ -58,7 +58,7 @@ export function vmsListeningOn(address: SocketAddress): readonly ListeningVm[] {
     .flatMap((pid) => {
       const command = readTextOrEmpty(`/proc/${pid}/cmdline`);
       const name = /\0-name\0(?:guest=)?([^,\0]+)/.exec(command)?.[1];
-      return name !== undefined && listens(pid)
+      return name !== undefined && holdsListeningSocket(pid)
         ? [{ name, startsPaused: command.includes('\0-S\0') }]
         : [];
     });

@@ -6,7 +6,7 @@ import { DwcpError } from '../util/errors.ts';
 import { encodeFrame, FrameDecoder } from './frame-decoder.ts';
 
 const EXPORTER_LABEL = 'EXPORTER-dwcp-link';
-const SECRET_BYTES = 32;
+const EXPORTED_SECRET_BYTES = 32;
 /** The time that a closed channel gets to flush its queued frames. */
 const LINGER_MS = 2000;
 
@@ -31,7 +31,7 @@ export class TlsChannel implements ControlChannel {
   constructor(socket: TLSSocket, peer: string, limits: ControlChannelLimits) {
     this.peer = peer;
     this.secret = new Uint8Array(
-      socket.exportKeyingMaterial(SECRET_BYTES, EXPORTER_LABEL, Buffer.alloc(0)),
+      socket.exportKeyingMaterial(EXPORTED_SECRET_BYTES, EXPORTER_LABEL, Buffer.alloc(0)),
     );
     this.#socket = socket;
     this.#limits = limits;

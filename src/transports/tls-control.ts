@@ -36,7 +36,7 @@ import {
 } from './tls-errors.ts';
 
 /** Takes the connections that ask for another ALPN protocol, and authenticates them itself. */
-export interface SharedPortService {
+export interface SharedPortAlpnService {
   readonly protocol: string;
   readonly serve: (socket: TLSSocket) => void;
 }
@@ -52,7 +52,7 @@ export interface TlsControlOptions {
   readonly handshakeTimeoutMs?: number;
   /** The limit on concurrent handshakes of connections that are not authenticated yet. */
   readonly maxPendingHandshakes?: number;
-  readonly service?: SharedPortService | undefined;
+  readonly service?: SharedPortAlpnService | undefined;
 }
 
 export function createTlsControlTransport(options: TlsControlOptions): ControlTransport {

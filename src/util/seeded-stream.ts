@@ -1,5 +1,5 @@
 /** Seeded random numbers for repeatable searches. Fast, and unfit for secrets. */
-export interface SeededStream {
+export interface SeededRandomStream {
   /** Uniform integer in `[0, bound)`; `bound` is at most 2^31. */
   below(bound: number): number;
 }
@@ -8,7 +8,7 @@ export interface SeededStream {
  * A SplitMix-style generator: a 32-bit counter, scrambled by two multiplications. Every seed has
  * the full period of 2^32.
  */
-export function seededStream(seed: number): SeededStream {
+export function seededRandomStream(seed: number): SeededRandomStream {
   let state = seed | 0;
   return {
     below: (bound) => {

@@ -27,7 +27,7 @@ export function startCall<T>(operation: (done: Completion<T>) => void): Steps<T>
   let onOutcome: Completion<T> = (outcome) => {
     earlyOutcome = outcome;
   };
-  callCatching(operation, (outcome) => onOutcome(outcome));
+  callWithThrowAsFailure(operation, (outcome) => onOutcome(outcome));
   return call((done) => {
     if (earlyOutcome === null) onOutcome = done;
     else done(earlyOutcome);
@@ -59,7 +59,7 @@ export function runSteps<T>(clock: Clock, steps: Steps<T>, done: Completion<T>):
     const next = attempt(() => steps.next(outcome));
     if (!next.ok) finish(next);
     else if (next.value.done) finish(succeeded(next.value.value));
-    else callCatching(next.value.value, resume);
+    else callWithThrowAsFailure(next.value.value, resume);
   };
   resume(succeeded(undefined));
   isStarting = false;
@@ -95,7 +95,7 @@ export function attempt<T>(run: () => T): Outcome<T> {
  * Makes a callback-style call. If it throws before it has answered, that error is its answer:
  * callbacks have no caller to catch it, so it would end the agent.
  */
-export function callCatching<T>(
+export function callWithThrowAsFailure<T>(
   operation: (done: Completion<T>) => void,
   done: Completion<T>,
 ): void {

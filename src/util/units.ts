@@ -27,8 +27,8 @@ export function parseBytes(text: string): number {
   const match = /^\s*([0-9]+(?:\.[0-9]+)?)\s*([a-zA-Z]*)(?:\/s)?\s*$/.exec(text);
   const unit = BYTE_UNITS.get((match?.[2] ?? '?').toLowerCase());
   // In a rate, a single letter could as well mean bits.
-  const isAmbiguous = /\d\s*[kmgt]\/s/i.test(text);
-  if (match?.[1] === undefined || unit === undefined || isAmbiguous) {
+  const couldMeanBitsOrBytes = /\d\s*[kmgt]\/s/i.test(text);
+  if (match?.[1] === undefined || unit === undefined || couldMeanBitsOrBytes) {
     throw new DwcpError('ERR_DWCP_USAGE', `not a size: "${text}"`, {
       hint: 'Write a number and a unit, such as 512MiB, 1GiB, 100MiB/s or 1Gbit/s.',
     });

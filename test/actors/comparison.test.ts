@@ -5,7 +5,7 @@ import { mismatchErrorOf, summarizeVerification } from '../../src/actors/migrati
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import {
   type MigrationEnded,
-  OrderedMigrations,
+  MigrationOrderExecutor,
 } from '../../src/actors/placement/ordered-migrations.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
@@ -65,7 +65,7 @@ test("running a plan fails if a migrated VM's memory differs from the source", a
     view: new NodeView(),
     history: new MigrationHistory(),
   };
-  const migrations = new OrderedMigrations({
+  const migrations = new MigrationOrderExecutor({
     self: 'a',
     random: systemRandom(),
     ...source,

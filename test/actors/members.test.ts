@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withHostRecord } from '../../src/actors/assembly/members.ts';
-import { startsUnconfirmedVms } from '../../src/actors/recovery/commands.ts';
+import { wouldStartUnconfirmedVms } from '../../src/actors/recovery/commands.ts';
 import type { GroupMember } from '../../src/ports/group/group.ts';
 
 const SUSPECT = { host: 'b', health: 'suspect' } as GroupMember;
@@ -33,5 +33,5 @@ test('a connected host that runs the first release is shown as older and alive, 
 
 test('restoring a backup is blocked only by hosts older than 0.2.0, which would start restored VMs unconfirmed', () => {
   const members = [seen(null, true), seen('0.1.0'), seen('0.2.0'), seen('0.10.0'), seen(null)];
-  assert.deepEqual(members.map(startsUnconfirmedVms), [true, true, false, false, false]);
+  assert.deepEqual(members.map(wouldStartUnconfirmedVms), [true, true, false, false, false]);
 });

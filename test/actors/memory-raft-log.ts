@@ -4,7 +4,7 @@
  */
 
 import type { RaftStore } from '../../sim/raft/store.ts';
-import type { SnapshotDigest } from '../../src/protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../src/protocols/consensus/application.ts';
 import type { Snapshot } from '../../src/protocols/raft/data.ts';
 import type { RaftLog, RaftWrite } from '../../src/protocols/raft/log-storage.ts';
 import { assert } from '../../src/util/assert.ts';
@@ -18,7 +18,7 @@ import {
 
 export class MemoryRaftLog implements RaftLog {
   readonly #store: RaftStore;
-  readonly #digest: SnapshotDigest;
+  readonly #digest: SnapshotHasher;
   /** Completes asynchronously, in call order. */
   readonly #sync: (done: Completion<void>) => void;
   #waiting: Completion<void>[] = [];
@@ -26,7 +26,7 @@ export class MemoryRaftLog implements RaftLog {
   #broken: DwcpError | null = null;
   #closed = false;
 
-  constructor(store: RaftStore, digest: SnapshotDigest, sync: (done: Completion<void>) => void) {
+  constructor(store: RaftStore, digest: SnapshotHasher, sync: (done: Completion<void>) => void) {
     this.#store = store;
     this.#digest = digest;
     this.#sync = sync;

@@ -9,7 +9,7 @@ test("a request to change a queued migration's bandwidth limit returns only afte
   const writes: Parameters<Storage['put']>[] = [];
   const storage: Pick<Storage, 'put'> = { put: (...write) => void writes.push(write) };
   const view = {
-    inheritedMigrationIds: new Set(),
+    recoveredMigrationIds: new Set(),
     guests: new Map(),
     links: new Map(),
     publish: () => {},

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { PLACEHOLDER_PARAMETERS } from '../../src/actors/migration/parameters.ts';
 import { decodeOutgoing, encodeRecordValue } from '../../src/actors/migration/records.ts';
-import type { OutgoingRecord } from '../../src/protocols/migration/types.ts';
+import type { OutgoingMigrationRecord } from '../../src/protocols/migration/types.ts';
 
-const WITHOUT_OPTIONS: OutgoingRecord = {
+const WITHOUT_OPTIONS: OutgoingMigrationRecord = {
   to: 'b',
   reference: { kind: 'memory', name: 'vm', pid: 1, startTicks: 1, socketPath: '/run/vm' },
   terms: {
@@ -17,7 +17,7 @@ const WITHOUT_OPTIONS: OutgoingRecord = {
   },
 };
 
-function storeAndLoad(value: OutgoingRecord): OutgoingRecord {
+function storeAndLoad(value: OutgoingMigrationRecord): OutgoingMigrationRecord {
   const stored = encodeRecordValue({ kind: 'outgoing', value });
   return decodeOutgoing({ key: 'outgoing/abcdef012345', value: stored });
 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import { dwcp } from '#wire';
-import { ReplicaGuard } from '../../src/actors/raft/guard.ts';
+import { MessagePlausibilityGuard } from '../../src/actors/raft/guard.ts';
 import {
   encodeProposals,
   encodeRaftMessage,
@@ -180,7 +180,7 @@ describe("a Raft message that passes the replica's validation", () => {
       fc.property(fc.array(someInput, { minLength: 5, maxLength: 60 }), (inputs) => {
         const restored = founder([1, 2, 3]);
         const raft = createRaft({ id: 1, restored, random: { below: (bound) => bound >> 1 } });
-        const guard = new ReplicaGuard(restored);
+        const guard = new MessagePlausibilityGuard(restored);
         let nowUs = 0;
         let durable = 0;
         let asked = 0;
@@ -212,7 +212,7 @@ describe("a Raft message that passes the replica's validation", () => {
             const frame = frameOf(message);
             const outcome = decodeFrame(frame, { ...ADDRESS, peer: message.from });
             assert.ok(outcome.ok && outcome.value?.type === 'message');
-            if (guard.implausibilityOf(outcome.value.message) === null) step(outcome.value);
+            if (guard.whyImplausible(outcome.value.message) === null) step(outcome.value);
           } else if (input['propose'] === true) {
             step({ type: 'propose', commands: [{ requestId: 1, data: Uint8Array.of(1) }] });
           } else if (input['elect'] === true) {

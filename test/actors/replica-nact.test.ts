@@ -110,10 +110,10 @@ describe('Raft replicas on the nact runtime, with real timers', () => {
     await stop(last);
     await assert.rejects(propose(other, 'third', 400), { code: 'ERR_DWCP_NO_QUORUM' });
     const waits = propose(other, 'fourth', null);
-    const { waitingProposals } = await toPromise<ReplicaStatus>((done) => {
+    const { waitingProposalCount } = await toPromise<ReplicaStatus>((done) => {
       nodes.get(other)?.ref.tell({ type: 'status', done });
     });
-    assert.equal(waitingProposals, 1);
+    assert.equal(waitingProposalCount, 1);
     const refused = assert.rejects(waits, { code: 'ERR_DWCP_CLOSED' });
     await stop(other);
     await refused;

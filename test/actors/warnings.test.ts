@@ -14,8 +14,8 @@ function asking(): { reports: ReceivedWarnings; launch: Readonly<Record<string, 
   source.expectDestinationSupport('limits', 'its limits', 'refuse');
   source.expectDestinationSupport('bitmaps', 'its bitmaps', 'warn');
   return {
-    reports: new ReceivedWarnings(JSON.stringify(source.launchFields), 'b'),
-    launch: source.launchFields,
+    reports: new ReceivedWarnings(JSON.stringify(source.fieldsForLaunchData), 'b'),
+    launch: source.fieldsForLaunchData,
   };
 }
 
@@ -32,13 +32,13 @@ test("the source keeps only the destination's latest note on a topic, and report
   const { reports, launch } = asking();
   const destination = new WarningCollector();
   const report = (envelope: Parameters<typeof addWarnings>[0]): readonly string[] => {
-    addWarnings(envelope, destination.replyFields);
+    addWarnings(envelope, destination.warningsForSource);
     return reports.receiveReport(envelope);
   };
-  destination.confirmKnownExpectations(launch, ['limits', 'bitmaps', 'unasked']);
-  destination.setNote('vnc', 'display 1');
+  destination.confirmSupportedRequirements(launch, ['limits', 'bitmaps', 'unasked']);
+  destination.setResultNote('vnc', 'display 1');
   assert.deepEqual(report({ prepareReply: {} }), ['from the source']);
-  destination.setNote('vnc', 'display 2');
+  destination.setResultNote('vnc', 'display 2');
   destination.warn('from the destination');
   assert.deepEqual(report({ started: {} }), ['from the destination']);
   assert.deepEqual(reports.receiveReport({ resumed: {} }), []);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Sendable } from '../../src/agent/admin/messages.ts';
+import type { Encodable } from '../../src/agent/admin/messages.ts';
 import { adminMethods, type MethodName, type Response } from '../../src/agent/admin/methods.ts';
 import {
   forecastFromWire,
@@ -10,7 +10,7 @@ import {
 } from '../../src/agent/admin/plan-wire.ts';
 import { FORECASTS, PLAN, VERDICT } from './samples.ts';
 
-function received<M extends MethodName>(name: M, response: Sendable<Response<M>>): Response<M> {
+function received<M extends MethodName>(name: M, response: Encodable<Response<M>>): Response<M> {
   const { responseSerialize, responseDeserialize } = adminMethods[name];
   return responseDeserialize(responseSerialize(response));
 }

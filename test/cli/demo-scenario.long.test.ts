@@ -17,7 +17,7 @@ const OPTIONS: DemoOptions = {
   watch: null,
   report: () => {},
   onProgress: () => {},
-  appliedWithinMs: 200,
+  ownerApplyTimeoutMs: 200,
 };
 
 /** Three fake agents that migrate a guest on request. `keep` and `freeze` make them misbehave. */

@@ -81,8 +81,8 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     },
     fileSystem: () => ({ freeBytes: 2 ** 40, type: 0xef53 }),
     tryWriteTracking: () => {},
-    tryHugeTmpfs: () => null,
-    tryFreezer: () => null,
+    whyHugeTmpfsFails: () => null,
+    whyCgroupFreezeFails: () => null,
     aesGcmLibraries: () => [{ name: 'OpenSSL', version: '3.0.19', bytesPerSec: 3e9 }],
     rdmaPorts: () => ({ ports: [RDMA_PORT], why: '' }),
     ...rest,
@@ -137,7 +137,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
   ],
   [
     'an unusable cgroup freezer',
-    { tryFreezer: () => 'EROFS' },
+    { whyCgroupFreezeFails: () => 'EROFS' },
     'cgroup v2 freezer',
     'warn',
     /EROFS.*VMs stay/,
@@ -212,7 +212,7 @@ const CASES: readonly [string, Differences, string, Finding['status'], RegExp, R
     'unavailable huge pages',
     {
       files: { '/sys/kernel/mm/transparent_hugepage/shmem_enabled': 'always [never]' },
-      tryHugeTmpfs: () => 'fsopen: not permitted',
+      whyHugeTmpfsFails: () => 'fsopen: not permitted',
     },
     'huge pages',
     'warn',

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { judgeRemoval } from '../../src/cli/service/removal.ts';
+import { judgePackageRemoval } from '../../src/cli/service/removal.ts';
 import { checkout } from '../tidy/source-file.ts';
 
 const { unmetNeeds } = await import(join(checkout, 'scripts/package/libraries.mjs'));
@@ -28,12 +28,12 @@ test('package removal is refused if VMs run on this host or depend on its vote f
       vote: 'yes' as const,
       connected,
     }));
-    return judgeRemoval({ localVms, cluster: { self: 'h0', members, vms } }).isAllowed;
+    return judgePackageRemoval({ localVms, cluster: { self: 'h0', members, vms } }).isAllowed;
   };
   assert.equal(isAllowed(['web'], ['web'], [true, true]), false);
   assert.equal(isAllowed([], ['web'], [true, true]), true);
   assert.equal(isAllowed([], ['web'], [true, false]), false);
   assert.equal(isAllowed([], ['web'], [true]), false);
   assert.equal(isAllowed([], [], [false, false]), true);
-  assert.equal(judgeRemoval({ localVms: ['web'], cluster: null }).isAllowed, false);
+  assert.equal(judgePackageRemoval({ localVms: ['web'], cluster: null }).isAllowed, false);
 });

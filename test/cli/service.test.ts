@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { hostRemovedError } from '../../src/actors/consensus/owner-records.ts';
 import { EXIT_PERMANENT_FAILURE } from '../../src/agent/lifecycle/exit-status.ts';
-import { ServiceManager } from '../../src/agent/lifecycle/service-manager.ts';
+import { SystemdNotifier } from '../../src/agent/lifecycle/service-manager.ts';
 import { agentUnitText } from '../../src/cli/systemd-unit.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
@@ -50,7 +50,7 @@ test('systemd-analyze accepts the unit, also with the documented drop-in for emb
 
 test('only an error that a restart cannot fix keeps systemd from restarting the agent', () => {
   process.env['NOTIFY_SOCKET'] = join(tmpdir(), `dwcp-no-socket-${process.pid}`);
-  const manager = ServiceManager.take() ?? assert.fail();
+  const manager = SystemdNotifier.take() ?? assert.fail();
   assert.equal(process.env['NOTIFY_SOCKET'], undefined);
   const listen = (errno: string) => new DwcpError('ERR_DWCP_LISTEN', 'cannot listen', { errno });
   assert.equal(manager.failed(listen('EADDRINUSE')), EXIT_PERMANENT_FAILURE);

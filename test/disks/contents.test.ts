@@ -9,7 +9,7 @@ import {
 } from '../../src/hypervisors/vmm/disks/contents/content.ts';
 import {
   describeImage,
-  imageFile,
+  filePathOfImageName,
   withImageFile,
 } from '../../src/protocols/vmm/disks/image-names.ts';
 import { MIB } from './images.ts';
@@ -75,8 +75,8 @@ test('a json: or blkdebug: image name resolves to a path only if exactly one loc
   const luks = json({ driver: 'luks', 'key-secret': 'k', file: FILE });
   const debug = json({ driver: 'raw', file: { driver: 'blkdebug', image: FILE } });
   for (const name of ['/a', 'blkdebug:/rules:/a', luks, debug]) {
-    assert.equal(imageFile(name), '/a');
-    assert.equal(imageFile(withImageFile(name, '/b', false)), '/b');
+    assert.equal(filePathOfImageName(name), '/a');
+    assert.equal(filePathOfImageName(withImageFile(name, '/b', false)), '/b');
   }
   assert.equal(describeImage(luks), '/a (luks key-secret=k)');
   for (const name of [
@@ -85,5 +85,5 @@ test('a json: or blkdebug: image name resolves to a path only if exactly one loc
     json({ driver: 'luks', file: { driver: 'nbd', export: 'a' } }),
     ...['json:{', 'json:null', 'nbd://host/a'],
   ])
-    assert.equal(imageFile(name), name);
+    assert.equal(filePathOfImageName(name), name);
 });

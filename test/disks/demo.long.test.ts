@@ -4,7 +4,7 @@ import { execFile } from 'node:child_process';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import type { DemoDocument } from '../../src/cli/demo/scenario.ts';
+import type { DemoResult } from '../../src/cli/demo/scenario.ts';
 
 const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 
@@ -14,7 +14,7 @@ test('the demo migrates and verifies a disk, and migrates it back with less than
     [DWCP, 'demo', '--guest', 'qemu', '--disk', '--json'],
     { env: { ...process.env, DWCP_NO_SETUP: '1' }, signal: t.signal },
   );
-  const { verified, workload, disks, back } = JSON.parse(stdout) as DemoDocument;
+  const { verified, workload, disks, back } = JSON.parse(stdout) as DemoResult;
   assert.ok(back !== null, stdout);
   assert.deepEqual([verified, back.verified, workload.invariantHeld], [true, true, true], stdout);
   for (const moved of [disks, back.disks]) {

@@ -8,7 +8,7 @@ import { after, before, test } from 'node:test';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
-import type { ExistingContent } from '../../src/ports/vmm/disk-parameters.ts';
+import type { TargetImageContent } from '../../src/ports/vmm/disk-parameters.ts';
 import { verifySharedDisk } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
@@ -55,7 +55,7 @@ const write = (command: string): Promise<void> => asGuest(qmp, 'vda', command);
 /** Runs the first pass, `meanwhile`, and a final pass. Returns the number of pages sent. */
 async function migrate(
   format: string,
-  holds: ExistingContent,
+  holds: TargetImageContent,
   meanwhile = async (_: Copy) => {},
 ): Promise<number> {
   const disk = copiedDisk({ format, sizeBytes: DISK_BYTES });
@@ -200,7 +200,7 @@ test("cleanup removes the copy's dirty bitmaps, and leaves another program's NBD
   await qmp.ask('block-export-add', { type: 'nbd', id: 'backup', 'node-name': 'disk0' });
   await toPromise<void>((done) => vm.disks.stopNbdServer(done));
   await assert.rejects(
-    toPromise<void>((done) => vm.disks.startServer(done)),
+    toPromise<void>((done) => vm.disks.startNbdServer(done)),
     /export "backup"/,
   );
 });

@@ -5,7 +5,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import {
   type PreparationDependencies,
@@ -20,7 +20,7 @@ function destination(context: TestContext) {
   const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-reserving-'));
   context.after(() => fs.rmSync(directory, { recursive: true }));
   const [file, records] = [join(directory, 'disk.raw'), new ImageRecords(directory)];
-  const [files, reservedTargets] = [{ ...IMAGE_FILES }, new Set()];
+  const [files, reservedTargets] = [{ ...REAL_IMAGE_FILE_OPERATIONS }, new Set()];
   /** Resolves with "opened" when the image is about to be written, or else with the refusal. */
   const reserve = (name = 'db') =>
     new Promise<string>((resolve) => {

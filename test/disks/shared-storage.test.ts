@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
 import type { DriveDefinition } from '../../src/hypervisors/vmm/definition.ts';
 import { findDisks } from '../../src/hypervisors/vmm/disks/find-disks.ts';
-import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import type { DiskCopyOptions } from '../../src/ports/hypervisor.ts';
 import type { DiskParameters } from '../../src/ports/vmm/disk-parameters.ts';
 import { systemClock } from '../../src/system/clock.ts';
@@ -41,7 +41,7 @@ async function findOn(type: number, options: DiskCopyOptions) {
   const execute = (_: string, __: unknown, done: Completion<unknown>) => done(succeeded(nodes));
   const source = {
     process: { execute },
-    files: IMAGE_FILES,
+    files: REAL_IMAGE_FILE_OPERATIONS,
     drives,
     declaredSharedFiles: new Set<string>(),
   };

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
-import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import type { ImageStore, TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import {
@@ -34,7 +34,10 @@ beforeEach(() => {
     const fileSystem = file.includes('/disks/') ? 1 : 2;
     return { fileSystem, directory: directory, freeBytes: freeMib * MIB, sizeBytes: 10 * MIB };
   };
-  store = { files: { ...IMAGE_FILES, freeSpaceFor }, records: new ImageRecords(directory) };
+  store = {
+    files: { ...REAL_IMAGE_FILE_OPERATIONS, freeSpaceFor },
+    records: new ImageRecords(directory),
+  };
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 

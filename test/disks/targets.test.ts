@@ -13,15 +13,15 @@ import {
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { diskOptions } from '../../src/cli/disk-options.ts';
-import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
+import { parseDiskCopyOptions } from '../../src/cli/disk-options.ts';
+import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { withLocalImagePaths } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-cache.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { withoutSizeLimit } from '../../src/hypervisors/vmm/definition.ts';
 import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/disk-parameters.ts';
 import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
-import { IMAGE_FILES as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import type {
   ImageFingerprints,
@@ -34,8 +34,8 @@ import {
   keepImageForRetry,
   markImagesCurrent,
   markImagesOutdated,
-  releaseImage,
   reserveImage,
+  undoImageReservation,
 } from '../../src/protocols/vmm/disks/records.ts';
 import {
   chooseTargets,
@@ -76,7 +76,7 @@ function left(file: string, epoch = 2, vm = 'vm1'): string {
 }
 
 const start = (file: string) => () =>
-  refuseStaleArguments(directory, 'vm1', ['-drive', `file=${file}`]);
+  refuseStaleImagesInArgs(directory, 'vm1', ['-drive', `file=${file}`]);
 
 describe('the target image of a disk copy', () => {
   it('reuses a copy of a read-only medium only if it is named explicitly and has not been modified', () => {
@@ -95,7 +95,7 @@ describe('the target image of a disk copy', () => {
     const { size, blocks } = statSync(target.file);
     assert.deepEqual([size, blocks, target.holds], [3 * MIB, 0, 'zeros']);
     assert.throws(start(target.file), /was only partly copied/);
-    apply(releaseImage(target, files));
+    apply(undoImageReservation(target, files));
     assert.ok(!existsSync(target.file));
     assert.deepEqual(store.records.of('vm1'), []);
   });
@@ -124,7 +124,7 @@ describe('the target image of a disk copy', () => {
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its agent died');
     apply(keepImageForRetry(target, MIGRATION, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its move failed');
-    apply(releaseImage(target, files));
+    apply(undoImageReservation(target, files));
     assert.equal(choose({ recordedEpoch: 2 }).holds, 'departure');
     assert.ok(readFileSync(target.file).equals(OLD));
   });
@@ -318,7 +318,7 @@ describe('a disk description', () => {
 
   it('is parsed from --disk options, and malformed or duplicate options are refused', () => {
     const parseDiskOptions = (...disk: string[]) =>
-      diskOptions({ disks: 'auto', disk, overwrite: true });
+      parseDiskCopyOptions({ disks: 'auto', disk, overwrite: true });
     assert.deepEqual(parseDiskOptions('a=shared', 'b=/x=y').diskChoices, {
       a: 'shared',
       b: '/x=y',

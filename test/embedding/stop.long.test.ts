@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { killVms } from '../../bench/migration/vm-directory.ts';
-import { shortPath } from '../../src/hypervisors/short-path.ts';
+import { shortenViaSymlink } from '../../src/hypervisors/short-path.ts';
 
 const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
 
@@ -20,7 +20,7 @@ for (const kind of ['memory', 'direct', 'stream', 'disk']) {
     });
     killVms(directory);
     for (const id of ['a', 'b']) {
-      const link = shortPath(join(directory, id, 'data'), '');
+      const link = shortenViaSymlink(join(directory, id, 'data'), '');
       killVms(link);
       rmSync(link);
     }

@@ -11,7 +11,7 @@ import type { AdminClient } from '../../src/agent/admin-client.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { type SeededStream, seededStream } from '../../src/util/seeded-stream.ts';
+import { type SeededRandomStream, seededRandomStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
 import { MemoryHeartbeatReader } from '../soak/heartbeat-reader.ts';
 import { startCluster } from '../util/cluster.ts';
@@ -68,13 +68,13 @@ class Trip {
   migrationCount = 0;
   readonly killed: string[] = [];
   readonly #cluster: DemoCluster;
-  readonly #faults: SeededStream;
-  readonly #targets: SeededStream;
+  readonly #faults: SeededRandomStream;
+  readonly #targets: SeededRandomStream;
 
   constructor(cluster: DemoCluster, seed: number) {
     this.#cluster = cluster;
-    this.#faults = seededStream(seed);
-    this.#targets = seededStream(~seed);
+    this.#faults = seededRandomStream(seed);
+    this.#targets = seededRandomStream(~seed);
   }
 
   async run(): Promise<void> {

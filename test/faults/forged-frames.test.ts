@@ -5,7 +5,7 @@ import {
   createRegion,
   digestPages,
   FrameEncryptor,
-  fillRegion,
+  fillRegionWithTestPages,
   type NativeRegion,
 } from '../../src/native.ts';
 import {
@@ -40,7 +40,7 @@ async function field(): Promise<Field> {
   const keys = someKeys();
   const pair = await pairUp({ streams: 1, windowBytes: MIB, chunkBytes: 64 * 1024, keys });
   const region = createRegion({ name: 'sealed', sizeBytes: PAGES * 4096 });
-  fillRegion(region, 5, 0);
+  fillRegionWithTestPages(region, 5, 0);
   const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
   const encryptor = new FrameEncryptor(keys.sendSecret, 16);
   const writtenPages = (): number => receiver.counters().writtenPages;

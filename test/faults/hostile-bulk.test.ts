@@ -2,7 +2,12 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { after, before, test } from 'node:test';
 import fc from 'fast-check';
-import { createRegion, digestPages, fillRegion, type NativeRegion } from '../../src/native.ts';
+import {
+  createRegion,
+  digestPages,
+  fillRegionWithTestPages,
+  type NativeRegion,
+} from '../../src/native.ts';
 import type { PageReceiver } from '../../src/ports/transport.ts';
 import {
   assertEqualMemory,
@@ -26,7 +31,7 @@ let untouched: Uint8Array;
 before(async () => {
   pair = await pairUp({ streams: 2, windowBytes: MIB, chunkBytes: 64 * 1024 });
   region = createRegion({ name: 'hostile', sizeBytes: PAGES * 4096 });
-  fillRegion(region, 5, 0);
+  fillRegionWithTestPages(region, 5, 0);
   untouched = digestPages(region, 0, PAGES);
   receiver = pair.target.receivePages({ ...NAME, region }, () => {});
 });

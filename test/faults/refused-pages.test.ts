@@ -8,8 +8,8 @@ import { type TestContext, test } from 'node:test';
 import {
   createPageSet,
   createRegion,
-  fillRegion,
-  pageDeltas,
+  fillRegionWithTestPages,
+  pageDeltaCodec,
   pageKernels,
 } from '../../src/native.ts';
 import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
@@ -28,7 +28,7 @@ const SAME_CRC = Buffer.from(BigUint64Array.of(pageKernels.crcOfPage(FIRST, fals
 const UNKNOWN_CONTENT = Buffer.alloc(32);
 
 function deltaRecord(base: Buffer, result: Buffer): Buffer {
-  const runs = pageDeltas.encodeDelta(base, result) ?? assert.fail('no delta');
+  const runs = pageDeltaCodec.encodeDelta(base, result) ?? assert.fail('no delta');
   return Buffer.concat([SAME_CRC, SAME_CRC, Buffer.of(runs.length, 0), runs]);
 }
 
@@ -96,7 +96,7 @@ test('the sender resends all pages that the receiver refused, even if the refusa
   const pair = await pairUp({ streams: 1 });
   const from = createRegion({ name: 'from', sizeBytes: 1024 * PAGE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: 1024 * PAGE_BYTES });
-  fillRegion(from, 1, 0);
+  fillRegionWithTestPages(from, 1, 0);
   pair.target.setCodecPolicy({ kind: 'adaptive' });
   const transfer = { ...NAME, digestKey: DIGEST_KEY };
   const receiver = pair.source.receivePages({ ...transfer, region: to }, () => {});

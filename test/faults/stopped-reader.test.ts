@@ -5,7 +5,12 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { Worker } from 'node:worker_threads';
-import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
+import {
+  createPageSet,
+  createRegion,
+  digestPages,
+  fillRegionWithTestPages,
+} from '../../src/native.ts';
 import {
   assertEqualMemory,
   dialJoined,
@@ -26,7 +31,7 @@ test('a peer that stops reading ties up at most one window of buffers, and does 
     await until(() => stuck.target.counters().streams === 1);
     // The listening side sends, and nobody ever reads.
     const region = createRegion({ name: 'unread', sizeBytes: 64 * MIB });
-    fillRegion(region, 3, 0);
+    fillRegionWithTestPages(region, 3, 0);
     const pages = createPageSet(region.sizeBytes / 4096);
     pages.addAll();
     const events: string[] = [];

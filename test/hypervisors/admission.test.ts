@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
-import { IMAGE_FILES } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { requireHostNeedsMet } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import { checkUnmetNeeds } from '../../src/protocols/vmm/admission.ts';
@@ -54,7 +54,7 @@ test('the destination image of a disk copy may grow, but its removal, replacemen
     fs.writeFileSync(file, 'data');
     const check = createTargetIntactCheck(
       { file, disk: { name: 'vda' } } as TargetImage,
-      IMAGE_FILES,
+      REAL_IMAGE_FILE_OPERATIONS,
     );
     fs.appendFileSync(file, 'more');
     check();

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import {
-  checkArrivingFiles,
-  checkDefinedFiles,
+  checkDefinedVmFilesAllowed,
+  checkIncomingVmFilesAllowed,
 } from '../../src/hypervisors/qemu/startup/allowed-files.ts';
 import { DEFAULT_QEMU } from '../../src/hypervisors/qemu-guest.ts';
 
@@ -42,7 +42,7 @@ test('an ordinary VM passes the file allow-list when only its own directory is l
     '-object rng-random,id=rng,filename=/dev/urandom -netdev user,id=n,net=10.0.2.0/24',
     `-fw_cfg name=opt/config,file=${vms}/config -serial file:@RUN@/serial -vnc unix:${vms}/vnc`,
   ].flatMap((line) => line.split(' '));
-  assert.doesNotThrow(() => checkDefinedFiles(host, 'web', args));
+  assert.doesNotThrow(() => checkDefinedVmFilesAllowed(host, 'web', args));
 });
 
 test('a file outside the allow-list is refused in every QEMU option syntax, and accepted if no list is set', () => {
@@ -67,14 +67,14 @@ test('a file outside the allow-list is refused in every QEMU option syntax, and 
     '-virtfs local,path=etc,mount_tag=t',
     '-object memory-backend-file,id=m,mem-path=/dev/shm/other',
   ]) {
-    assert.throws(() => checkDefinedFiles(host, 'web', line.split(' ')), REFUSED, line);
-    checkDefinedFiles({ ...host, qemu: DEFAULT_QEMU }, 'web', line.split(' '));
+    assert.throws(() => checkDefinedVmFilesAllowed(host, 'web', line.split(' ')), REFUSED, line);
+    checkDefinedVmFilesAllowed({ ...host, qemu: DEFAULT_QEMU }, 'web', line.split(' '));
   }
 });
 
 test('the allow-list also covers the TPM state, pid file and working directory of an incoming VM', () => {
   const arrive = (launch: object) => () =>
-    checkArrivingFiles(host, {
+    checkIncomingVmFilesAllowed(host, {
       kind: 'qemu',
       name: 'web',
       memoryBytes: 2 ** 20,

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import {
-  committableWithHugeBytes,
+  committableWithHugePagesBytes,
   freeMemoryBytes,
   memoryShortageError,
   reserveMemory,
@@ -126,7 +126,7 @@ test('a VM backed by huge pages does not reduce the free ordinary memory', () =>
 test('free huge pages count as free memory only for a VM that uses huge pages', () => {
   const root = plantPool(host(4), { freeGib: 20, reservedGib: 4 });
   assert.equal(memoryShortageError('db', HUGE(16), { root }), null);
-  assert.equal(runToCompletion(committableWithHugeBytes({ root })), 20 * GIB);
+  assert.equal(runToCompletion(committableWithHugePagesBytes({ root })), 20 * GIB);
   const refusal = memoryShortageError('db', SMALL(16), { root });
   assert.equal(refusal?.code, 'ERR_DWCP_NO_ROOM');
   assert.match(refusal.message, /"db" needs 16\.0 GiB, and 4\.0 GiB are free and unreserved/);
@@ -167,10 +167,10 @@ test('memoryOvercommit adds a share of the non-huge-page memory to the capacity,
     'proc/meminfo',
     fields.map(([key, gib]) => `${key}: ${gib * KIB_PER_GIB} kB\n`).join(''),
   );
-  assert.equal(runToCompletion(committableWithHugeBytes({ root })), 0);
+  assert.equal(runToCompletion(committableWithHugePagesBytes({ root })), 0);
   assert.match(memoryShortageError('db', SMALL(1), { root })?.hint ?? '', /raise memoryOvercommit/);
   const generous = { root, memoryOvercommit: 1.5 };
-  assert.equal(runToCompletion(committableWithHugeBytes(generous)), 40 * GIB);
+  assert.equal(runToCompletion(committableWithHugePagesBytes(generous)), 40 * GIB);
   assert.equal(memoryShortageError('db', SMALL(40), generous), null);
   assert.match(
     memoryShortageError('db', SMALL(41), generous)?.message ?? '',

@@ -92,7 +92,7 @@ async function released(t: TestContext) {
       readFileSync(`/proc/${pid}/task/${thread}/status`, 'utf8'),
     )?.[1];
   await toPromise<void>((done) => freeze(id, done));
-  await toPromise<void>((done) => processStorage(id).runCephClient(done));
+  await toPromise<void>((done) => processStorage(id).thawCephClientOnly(done));
   await echo();
   assert.equal(status('State', String(pid)), 'T');
   assert.ok(allThreadsStopped(id));

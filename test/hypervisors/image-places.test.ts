@@ -5,13 +5,13 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import type { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
 import { RealInspector } from '../../src/hypervisors/qemu/real/inspector.ts';
-import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
+import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { writeTpmRecord } from '../../src/hypervisors/qemu/tpm/record.ts';
 
 test("the locations of a VM's disk images and TPM state are cached until one of the VM's records changes", (t) => {
   const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-places-'));
   t.after(() => rmSync(runDirectory, { recursive: true }));
-  const run = new RunRecords(runDirectory);
+  const run = new RunDirectoryRecords(runDirectory);
   const record = { qmpPath: '', memoryBytes: 4096, machine: {}, args: [], sharedDisks: ['/a'] };
   run.writeGuestRecord(record);
   const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { mock, test } from 'node:test';
-import { awaitOwnLoopTurn } from '../../src/hypervisors/own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../src/hypervisors/own-turn.ts';
 
 test('tasks that become ready together run in order, each in its own event loop iteration', async () => {
   const seen: string[] = [];
   let turns = 0;
   const work = async (name: string): Promise<void> => {
-    await awaitOwnLoopTurn();
+    await awaitOwnEventLoopTurn();
     seen.push(`${name} in turn ${turns}`);
   };
   const count = (): void => {
@@ -24,6 +24,6 @@ test('a timer that falls due during an I/O callback fires before awaitOwnLoopTur
   const heartbeat = mock.fn();
   setTimeout(heartbeat, 1);
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5);
-  await awaitOwnLoopTurn();
+  await awaitOwnEventLoopTurn();
   assert.equal(heartbeat.mock.callCount(), 1);
 });

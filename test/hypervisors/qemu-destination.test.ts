@@ -13,7 +13,7 @@ import { hostCpuFeatures } from '../../src/hypervisors/qemu/cpu/host-cpu.ts';
 import {
   cpuMaskingArguments,
   refuseDifferentCpuFeatures,
-  refuseLesserCpu,
+  refuseMissingCpuFeatures,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
 import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
@@ -66,12 +66,12 @@ test("a destination CPU with more features is masked to match the source's, even
   );
   for (const args of [[], ['-cpu', 'qemu64,+popcnt,ssse3=on']]) {
     const found = await cpuOf(...args);
-    refuseLesserCpu('vm', wanted, found);
+    refuseMissingCpuFeatures('vm', wanted, found);
     assert.throws(() => refuseDifferentCpuFeatures('vm', wanted, found), {
       code: INCOMPATIBLE,
       message: /cx16/,
     });
-    assert.throws(() => refuseLesserCpu('vm', found, wanted), {
+    assert.throws(() => refuseMissingCpuFeatures('vm', found, wanted), {
       code: INCOMPATIBLE,
       message: /cx16/,
     });
@@ -86,7 +86,7 @@ test("a destination with fewer physical address bits is refused, and one with mo
     { ...cpu, hostAddressBits: 39 },
     { ...cpu, hostAddressBits: 46 },
   ];
-  assert.throws(() => refuseLesserCpu('vm', wide, narrow), {
+  assert.throws(() => refuseMissingCpuFeatures('vm', wide, narrow), {
     code: INCOMPATIBLE,
     message: /46.*39/,
   });

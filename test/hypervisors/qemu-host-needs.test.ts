@@ -13,8 +13,8 @@ import {
   withAppendingOutputs,
 } from '../../src/hypervisors/qemu/host-files/created-files.ts';
 import {
-  checkDirectory,
   createMissingDirectories,
+  requireDirectoryAvailable,
 } from '../../src/hypervisors/qemu/host-files/directories.ts';
 import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
 import {
@@ -169,7 +169,8 @@ test("directories for a VM are created only under allowed paths, and belong to t
   const top = join(directory, 'top');
   fs.mkdirSync(top);
   fs.symlinkSync(directory, join(top, 'link'));
-  const check = (path: string) => () => checkDirectory('vm', path, { directories: [top] });
+  const check = (path: string) => () =>
+    requireDirectoryAvailable('vm', path, { directories: [top] });
   for (const path of ['top2/x', 'top/../x', 'top/link/x', 'top/systemd/x', 'top/cron.d']) {
     assert.throws(check(`${directory}/${path}`), { hint: /qemu\.allow\.directories/ }, path);
   }

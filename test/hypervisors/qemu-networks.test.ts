@@ -6,7 +6,7 @@ import {
   readNetworkBackends,
 } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
-import { withPlainTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
+import { withPortableTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 
@@ -47,7 +47,7 @@ test('network backends are identified by their id, or by their position if QEMU 
 
 test("the tap options of a destination QEMU omit the source's scripts, helpers and file descriptors", () => {
   const plain = (...args: readonly string[]): string =>
-    writeCommandLine(withPlainTaps(readCommandLine(args))).join(' ');
+    writeCommandLine(withPortableTaps(readCommandLine(args))).join(' ');
   const none = 'type=tap,script=no,downscript=no';
   assert.equal(plain('-netdev', 'tap,id=n,script=/x/up'), `-netdev id=n,${none}`);
   assert.equal(plain('-nic', 'bridge,br=br0,helper=/x,model=e1000e'), `-nic model=e1000e,${none}`);

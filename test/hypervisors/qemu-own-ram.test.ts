@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { OwnRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import { AgentOwnedRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 
 const SHARED = 'memory-backend-memfd,id=ram0,size=64M,share=on';
 const MACHINE = ['-machine', 'q35,memory-backend=ram0', '-m', '64M'];
 
 /** Returns the RAM backend option passed to QEMU, or null if the arguments are left unchanged. */
 function backendOf(...args: readonly string[]): string | null {
-  const ram = new OwnRam(args);
+  const ram = new AgentOwnedRam(args);
   try {
     assert.equal(ram.descriptors.length, ram.outlivesQemu ? 1 : 0);
     if (!ram.outlivesQemu) assert.deepEqual(ram.args, args);
@@ -52,7 +52,7 @@ test('the RAM options are left unchanged for an explicit backend or path, an unk
 test("a destination QEMU gets its own RAM file in place of the source's named file, except for device memory", () => {
   const file = 'memory-backend-file,id=ram0,size=64M,share=on,mem-path=/dev/shm/x';
   const isKept = (...args: readonly string[]): boolean => {
-    const ram = new OwnRam(args, { isDestination: true });
+    const ram = new AgentOwnedRam(args, { isDestination: true });
     ram.close();
     return ram.outlivesQemu;
   };
@@ -65,7 +65,12 @@ test('each NUMA node gets its own RAM file, but only if the memory of all nodes 
     ...['-object', `memory-backend-memfd,id=${id},size=32M,${more}`],
     ...['-numa', `node,memdev=${id}`],
   ];
-  const ram = new OwnRam(['-m', '64M', ...node('n0', 'share=on'), ...node('n1', 'share=on')]);
+  const ram = new AgentOwnedRam([
+    '-m',
+    '64M',
+    ...node('n0', 'share=on'),
+    ...node('n1', 'share=on'),
+  ]);
   assert.equal(ram.descriptors.length, 2);
   assert.match(ram.args.join(' '), /fd\/3.*fd\/4/);
   ram.close();
@@ -76,7 +81,7 @@ test('a KVM VM gets a shared RAM file unless directUnderKvm is off', () => {
   for (const kvm of [['-enable-kvm'], ['-accel', 'kvm'], ['-machine', 'q35,accel=kvm']]) {
     assert.notEqual(backendOf('-m', '64M', ...kvm), null, kvm.join(' '));
     for (const directUnderKvm of [false, true]) {
-      const ram = new OwnRam(['-m', '64M', ...kvm], { directUnderKvm });
+      const ram = new AgentOwnedRam(['-m', '64M', ...kvm], { directUnderKvm });
       ram.close();
       assert.equal(ram.outlivesQemu, directUnderKvm, kvm.join(' '));
     }
@@ -93,7 +98,7 @@ test('a memfd backend without share= counts as shared, and the file that replace
 test('shared memory is recognized from share=yes and from JSON\'s "share":true', () => {
   const json = { 'qom-type': 'memory-backend-memfd', id: 'ram', size: 2 ** 20, share: true };
   for (const backend of [JSON.stringify(json), 'memory-backend-memfd,id=ram,size=1M,share=yes']) {
-    const ram = new OwnRam(['-machine', 'q35,memory-backend=ram', '-object', backend]);
+    const ram = new AgentOwnedRam(['-machine', 'q35,memory-backend=ram', '-object', backend]);
     ram.close();
     assert.ok(ram.outlivesQemu, backend);
   }

@@ -14,7 +14,10 @@ import {
   describeRunTimeState,
 } from '../../src/hypervisors/qemu/runtime/run-time.ts';
 import { runningVm } from '../../src/hypervisors/qemu/runtime/running-vm.ts';
-import { describeChangeSince, readWatchedState } from '../../src/hypervisors/qemu/runtime/watch.ts';
+import {
+  describeChangeSince,
+  readWatchedVmConfig,
+} from '../../src/hypervisors/qemu/runtime/watch.ts';
 import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
 import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
@@ -90,7 +93,11 @@ async function describe({ qmp, pid, args: typed }: Vm) {
     warnings: collector,
   });
   const found = await describeRunTimeState(runningVm(qmp, pid, collector), { vm, args }, []);
-  return { vm, args, told: JSON.parse(JSON.stringify({ ...found, ...collector.launchFields })) };
+  return {
+    vm,
+    args,
+    told: JSON.parse(JSON.stringify({ ...found, ...collector.fieldsForLaunchData })),
+  };
 }
 
 /** Ends the source first, because both would listen on the same sockets. */
@@ -103,7 +110,7 @@ async function runMigration(source: Vm): Promise<Vm & { readonly warnings: reado
   await applyRunTimeState(destination.qmp, told, collector);
   const warnings = [
     ...combinedWarnings(told, null, 'b'),
-    ...(collector.replyFields?.warnings ?? []),
+    ...(collector.warningsForSource?.warnings ?? []),
   ];
   return { ...destination, warnings };
 }
@@ -188,7 +195,7 @@ test("a hot-plugged CD drive and NIC do not suppress QEMU's default devices at t
     'device_add e1000,netdev=n,id=e',
   ])
     assert.equal(await runMonitorCommand(source, line), '');
-  const watched = await readWatchedState(source.qmp);
+  const watched = await readWatchedVmConfig(source.qmp);
   const change = () => describeChangeSince(watched, source.qmp, queryBlockDevices(source.qmp));
   assert.equal(await change(), null);
   await runMonitorCommand(source, 'hostfwd_add n tcp:127.0.0.1:0-:22');
@@ -231,7 +238,7 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   const source = await start(`-nodefaults -d guest_errors -device virtio-serial
     -blockdev driver=file,filename=${image('d')},node-name=d -device virtio-blk,drive=d`);
   const { qmp } = source;
-  const watched = await readWatchedState(qmp);
+  const watched = await readWatchedVmConfig(qmp);
   await runMonitorCommand(source, 'object_add secret,id=key,data=hunter2');
   await runMonitorCommand(source, `chardev-add file,id=log,path=${join(directory, 'log')}`);
   await runMonitorCommand(source, 'netdev_add user,id=idle');

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { OwnRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import { AgentOwnedRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import { withSharedRam } from '../../src/hypervisors/qemu/launch/shared-ram.ts';
 
 const rewritten = (line: string): string => withSharedRam(line.split(' '), null).join(' ');
@@ -29,7 +29,7 @@ for (const [what, line, files] of [
   ],
 ] as const) {
   test(`a VM with ${what} gets RAM files at its destination`, (t) => {
-    const ram = new OwnRam(rewritten(line).split(' '), { isDestination: true });
+    const ram = new AgentOwnedRam(rewritten(line).split(' '), { isDestination: true });
     t.after(() => ram.close());
     assert.equal(ram.descriptors.length, files);
     assert.doesNotMatch(ram.args.join(' '), /\/tmp|share=off/);

@@ -28,7 +28,7 @@ import {
 } from '../../src/hypervisors/vmm/host/iproute.ts';
 import {
   sanitizeWarnings,
-  unmetExpectationError,
+  unmetRequirementError,
   WarningCollector,
 } from '../../src/protocols/migration/warnings.ts';
 import { until } from '../util/until.ts';
@@ -210,7 +210,8 @@ test("a destination of an older release is refused only if it would drop some of
     const collector = new WarningCollector();
     warnAboutTaps([attachment], collector);
     return (
-      unmetExpectationError(collector.launchFields, sanitizeWarnings(null), 'b')?.message ?? ''
+      unmetRequirementError(collector.fieldsForLaunchData, sanitizeWarnings(null), 'b')?.message ??
+      ''
     );
   };
   const isolated = { settings: { isolated: true, learning: true } };

@@ -9,8 +9,8 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { swtpmsListeningAt } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
 import {
-  endOwnSwtpm,
-  endSwtpm,
+  killAgentStartedSwtpm,
+  killSwtpmOfQemu,
   makeTpmStateCurrent,
 } from '../../src/hypervisors/qemu/tpm/record.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
@@ -50,7 +50,7 @@ test(
     await until(() => swtpmsListeningAt(socket)[0]?.hasClient === true, 'swtpm has its client');
     makeTpmStateCurrent(runDirectory, pid, 'db');
     assert.ok(state.isCurrent);
-    await endSwtpm(runDirectory, pid, true);
+    await killSwtpmOfQemu(runDirectory, pid, true);
     assert.deepEqual([isAlive(), state.isMarkedOutdated], [false, true]);
   },
 );
@@ -60,7 +60,7 @@ test(
   withSwtpm,
   async (t) => {
     const [ended, other] = [await damaged(t), await damaged(t)];
-    await endOwnSwtpm(ended.runDirectory);
+    await killAgentStartedSwtpm(ended.runDirectory);
     assert.deepEqual([ended.isAlive(), other.isAlive()], [false, true]);
   },
 );

@@ -75,7 +75,10 @@ test("an incoming migration backs up an unknown TPM state at its path, and is re
       warnings: collector,
     });
   await assert.rejects(arrive('first'), /admitted/);
-  assert.match(String(collector.replyFields?.warnings), /a TPM state that dwcp does not know/);
+  assert.match(
+    String(collector.warningsForSource?.warnings),
+    /a TPM state that dwcp does not know/,
+  );
   generation(directory, 'arrived').makeCurrent('first', false);
   const kept = readdirSync(directory).find((name) => name.includes('.before-')) ?? '';
   assert.equal(readFileSync(join(directory, kept), 'utf8'), 'unknown');

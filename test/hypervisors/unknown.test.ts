@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
 import { nullIfAbsentOrDenied } from '../../src/hypervisors/failed-reads.ts';
-import { HOST_RECORDS } from '../../src/hypervisors/host-records.ts';
+import { REAL_RECORD_FILES } from '../../src/hypervisors/host-records.ts';
 import { inspectImage, openFdPathsOf } from '../../src/hypervisors/image-files.ts';
 import { openDomainRecords } from '../../src/hypervisors/libvirt/domain-records.ts';
 import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
@@ -19,9 +19,9 @@ import {
   readStartTicks,
   thaw,
 } from '../../src/hypervisors/process-control.ts';
-import { refuseStaleArguments } from '../../src/hypervisors/qemu/disks/images/stale.ts';
+import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { memoryBackendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
-import { RunRecords } from '../../src/hypervisors/qemu/run-directory.ts';
+import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
@@ -31,7 +31,7 @@ import { commandLine, descriptorLinks } from '../../src/hypervisors/vmm/find-pro
 import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
-import { demoQemu } from '../../src/lab/linux-guest.ts';
+import { fetchDemoQemu } from '../../src/lab/linux-guest.ts';
 import { isOrphan } from '../../src/protocols/qemu/destination/orphans.ts';
 import { AssertionError } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
@@ -47,10 +47,10 @@ test('reading a record file distinguishes present, absent and unreadable', () =>
   writeFileSync(join(dataDir, 'truncated'), '');
   mkdirSync(join(dataDir, 'directory'));
   const types = ['whole', 'missing', 'truncated', 'directory'].map(
-    (name) => readRecordFile(HOST_RECORDS, join(dataDir, name), JSON.parse).type,
+    (name) => readRecordFile(REAL_RECORD_FILES, join(dataDir, name), JSON.parse).type,
   );
   assert.deepEqual(types, ['present', 'absent', 'unreadable', 'unreadable']);
-  assert.deepEqual(listRecordFiles(HOST_RECORDS, join(dataDir, 'missing')), []);
+  assert.deepEqual(listRecordFiles(REAL_RECORD_FILES, join(dataDir, 'missing')), []);
 });
 
 test('a QEMU with a missing or damaged record is reported gone only if its process has exited', async () => {
@@ -94,7 +94,7 @@ test('an I/O error while reading an image, a domain or a process is thrown, not 
 });
 
 test('a QEMU with a damaged record counts as an orphan only if it was never recorded as a managed VM', () => {
-  const run = new RunRecords(makeRunDirectory(dataDir));
+  const run = new RunDirectoryRecords(makeRunDirectory(dataDir));
   writeFileSync(join(run.directory, 'guest.json'), '');
   const isKilled = (...recorded: string[]) => isOrphan(run.describe('/qmp'), new Set(recorded));
   assert.deepEqual([isKilled(), isKilled('/qmp')], [true, false]);
@@ -103,12 +103,12 @@ test('a QEMU with a damaged record counts as an orphan only if it was never reco
 });
 
 test("an agent keeps a domain's record in memory when its file is damaged, and a restarted agent reports the damage", () => {
-  const records = openDomainRecords(HOST_RECORDS, dataDir);
+  const records = openDomainRecords(REAL_RECORD_FILES, dataDir);
   const record = { name: 'db', uuid: 'u', sharedDisks: ['/a'] };
   records.write(record);
   writeFileSync(join(dataDir, 'db.json'), 'null');
   assert.deepEqual(records.read('db'), record);
-  assert.match(String(openDomainRecords(HOST_RECORDS, dataDir).readErrorOf('db')), /damaged/);
+  assert.match(String(openDomainRecords(REAL_RECORD_FILES, dataDir).readErrorOf('db')), /damaged/);
 });
 
 test('a TypeError or failed assertion is never reported as a failure of the VM', () => {
@@ -123,7 +123,9 @@ for (const [signal, isCrash] of [
   test(`a QEMU that exits on ${signal} causes ${isCrash ? 'a' : 'no'} crash to be reported`, async () => {
     const args =
       '-machine pc -accel tcg,tb-size=8 -m 32M -nic none -display none -vga none -S'.split(' ');
-    const guest = await qemuGuest({ name: signal, qemu: await demoQemu(), args }).open({ dataDir });
+    const guest = await qemuGuest({ name: signal, qemu: await fetchDemoQemu(), args }).open({
+      dataDir,
+    });
     process.kill(guest.reference.pid, signal);
     await new Promise((resolve) => guest.onExit(resolve));
     assert.equal(await toPromise((done) => guest.hasCrashed?.(done)), isCrash);
@@ -200,7 +202,7 @@ test('an outdated disk image is still refused at boot if its storage fails durin
     epoch: 1,
     state: 'left',
   });
-  const check = () => refuseStaleArguments(dataDir, 'db', ['-drive', `file=${file}`]);
+  const check = () => refuseStaleImagesInArgs(dataDir, 'db', ['-drive', `file=${file}`]);
   assert.throws(check, /out of date/);
   await whileFailing(['statSync'], 'EIO', () => assert.throws(check, { errno: 'EIO' }));
 });

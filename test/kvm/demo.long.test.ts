@@ -4,10 +4,10 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
-import { demoQemu } from '../../src/lab/linux-guest.ts';
+import { fetchDemoQemu } from '../../src/lab/linux-guest.ts';
 import { checkout } from '../../src/util/checkout.ts';
 
-const noKvm = await whyNoKvm(await demoQemu());
+const noKvm = await whyNoKvm(await fetchDemoQemu());
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
 
 test('the demo migrates a VM under KVM on the direct path with default settings', {

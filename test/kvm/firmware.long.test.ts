@@ -7,7 +7,7 @@ import { after, type TestContext, test } from 'node:test';
 import { whyNoKvm } from '../../src/cli/demo/kvm-trial.ts';
 import type { MigrateOptions, MigrationReceipt, StartNodeOptions } from '../../src/index.ts';
 import { buildFirmwareGuest } from '../../src/lab/firmware-guest.ts';
-import { demoQemu } from '../../src/lab/linux-guest.ts';
+import { fetchDemoQemu } from '../../src/lab/linux-guest.ts';
 import { saveNodeKeys } from './node-keys.ts';
 import { TwoNodes } from './two-nodes.ts';
 
@@ -24,7 +24,7 @@ const LAP_TICKS = (SIZE.memoryBytes / SIZE.dirtyBytesPerSec) * SIZE.ticksPerSec;
 
 const directoryPath = mkdtempSync(join(tmpdir(), 'dwcp-kvm-'));
 after(() => rmSync(directoryPath, { recursive: true }));
-const qemu = await demoQemu();
+const qemu = await fetchDemoQemu();
 const noKvm = await whyNoKvm(qemu);
 const skip = noKvm !== null && `no usable KVM: ${noKvm}`;
 const args = await buildFirmwareGuest(join(directoryPath, 'firmware.bin'), SIZE);

@@ -5,9 +5,9 @@ import fc from 'fast-check';
 import {
   type CodecChoice,
   CodecChooser,
-  type CodecRun,
+  type CodecChunkResult,
   encodeSample,
-  pageDeltas,
+  pageDeltaCodec,
 } from '../../src/native.ts';
 
 const MIB = 2 ** 20;
@@ -35,7 +35,7 @@ function figuresOf({ codec, level }: CodecChoice): (typeof FIGURES)[number] {
 }
 
 /** The result of encoding 1 MiB. `part` scales the bytes saved, relative to typical content. */
-function run(choice: CodecChoice, part = 1): CodecRun {
+function run(choice: CodecChoice, part = 1): CodecChunkResult {
   const [codec, level, rate, ratio] = figuresOf(choice);
   const encodedBytes = MIB * (1 - part * (1 - 1 / ratio));
   return { codec, level, encodedBytes, cpuUs: (MIB / rate) * 1e6 };
@@ -49,7 +49,7 @@ function chooserAt(wireBytesPerSec: number, workers: number): CodecChooser {
   const codecs = FIGURES.slice(1).map(([codec, level]) => run({ codec, level }));
   for (let i = 0; i < 40; i += 1) {
     for (const [index, rival] of codecs.slice(1).entries()) {
-      chooser.encoded(MIB, 0, codecs[index] as CodecRun, rival);
+      chooser.encoded(MIB, 0, codecs[index] as CodecChunkResult, rival);
     }
   }
   return chooser;
@@ -268,8 +268,8 @@ test('the SIMD and scalar kernels find the same differing words between two page
       const at = Math.floor(Math.random() * PAGE_BYTES);
       other[at] = (other[at] as number) ^ 1;
     }
-    const words = pageDeltas.differentWords(page, other, true);
-    assert.deepEqual(pageDeltas.differentWords(page, other, false), words);
+    const words = pageDeltaCodec.differentWords(page, other, true);
+    assert.deepEqual(pageDeltaCodec.differentWords(page, other, false), words);
     const dumb: number[] = [];
     for (let word = 0; word < PAGE_BYTES / 8; word += 1) {
       const range = [word * 8, word * 8 + 8] as const;
@@ -285,18 +285,18 @@ test('applying a delta reconstructs the page, and a malformed delta is rejected 
     const base = randomBytes(PAGE_BYTES);
     const page = Buffer.from(base);
     for (let i = 0; i < edits; i += 1) randomBytes(1).copy(page, (i * 97 * 8) % PAGE_BYTES);
-    const delta = pageDeltas.encodeDelta(base, page);
+    const delta = pageDeltaCodec.encodeDelta(base, page);
     if (delta === null) continue;
     deltas += 1;
     const built = Buffer.from(base);
-    assert.ok(pageDeltas.applyDelta(built, delta));
+    assert.ok(pageDeltaCodec.applyDelta(built, delta));
     assert.ok(built.equals(page));
     if (delta.length === 0) continue;
-    assert.ok(!pageDeltas.applyDelta(built, delta.subarray(0, delta.length - 1)));
+    assert.ok(!pageDeltaCodec.applyDelta(built, delta.subarray(0, delta.length - 1)));
     assert.ok(built.equals(page));
   }
   assert.ok(deltas > 150, `${deltas} deltas`);
-  assert.ok(!pageDeltas.applyDelta(Buffer.alloc(PAGE_BYTES), Buffer.alloc(2048, 0xff)));
+  assert.ok(!pageDeltaCodec.applyDelta(Buffer.alloc(PAGE_BYTES), Buffer.alloc(2048, 0xff)));
 });
 
 test('encoding a sample accounts for every page and shrinks the compressible ones, under every policy', () => {

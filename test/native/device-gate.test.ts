@@ -35,8 +35,11 @@ const WHILE_PAUSED = Buffer.concat([
 
 async function gated(t: TestContext) {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-gate-'));
-  const paths = { listenPath: join(directory, 'qemu'), onwardPath: join(directory, 'onward') };
-  const server = createServer({ allowHalfOpen: true }).listen(paths.onwardPath);
+  const paths = {
+    listenPath: join(directory, 'qemu'),
+    forwardSocketPath: join(directory, 'onward'),
+  };
+  const server = createServer({ allowHalfOpen: true }).listen(paths.forwardSocketPath);
   await once(server, 'listening');
   const events: DeviceGateEvent[] = [];
   const gate = openDeviceGate(paths, (event) => events.push(event));

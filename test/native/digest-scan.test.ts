@@ -16,7 +16,7 @@ import {
 } from '../../src/native.ts';
 import type { Digests } from '../../src/ports/memory.ts';
 import { expandDigests, forEachDifference } from '../../src/protocols/migration/digest-runs.ts';
-import { DIGEST_PIECE_PAGES } from '../../src/protocols/migration/types.ts';
+import { DIGEST_PIECE_PAGES_MAX } from '../../src/protocols/migration/types.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
@@ -78,11 +78,11 @@ test('a digest scan finds a changed page within data, next to a hole and inside 
 });
 
 test('a range without data is digested as a single run, even if the region is closed during the scan', async () => {
-  const region = sparse(DIGEST_PIECE_PAGES, []);
-  const scan = scanDigests({ region }, 0, DIGEST_PIECE_PAGES, DIGEST_KEY);
+  const region = sparse(DIGEST_PIECE_PAGES_MAX, []);
+  const scan = scanDigests({ region }, 0, DIGEST_PIECE_PAGES_MAX, DIGEST_KEY);
   region.close();
   const sizes = (await scan).map(({ pageCount, bytes }) => [pageCount, bytes.length]);
-  assert.deepEqual(sizes, [[DIGEST_PIECE_PAGES, 8]]);
+  assert.deepEqual(sizes, [[DIGEST_PIECE_PAGES_MAX, 8]]);
   await assert.rejects(scanDigests({ region }, 0, 1, DIGEST_KEY), /the region was closed/);
 });
 

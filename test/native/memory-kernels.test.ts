@@ -6,7 +6,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   mapRegion,
   pageKernels,
 } from '../../src/native.ts';
@@ -123,7 +123,7 @@ test("mapping part of a region's file descriptor gives a second view of the same
     sizeBytes: 32 * PAGE_BYTES,
     offsetBytes: 32 * PAGE_BYTES,
   });
-  fillRegion(region, 7, 4);
+  fillRegionWithTestPages(region, 7, 4);
   assert.deepEqual(digestPages(second, 0, 32), digestPages(region, 32, 32));
   const zero = pageKernels.crcOfPage(Buffer.alloc(PAGE_BYTES), true);
   const view = new DataView(digestPages(region, 0, 64).buffer);

@@ -10,7 +10,7 @@ import {
   createRegion,
   DiskImage,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   pageKernels,
 } from '../../src/native.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
@@ -74,7 +74,7 @@ test('a digest key of the wrong length is refused', () => {
 test('the rehash tracker finds a page change that preserves the CRC', async (t) => {
   const region = createRegion({ name: 'tracked', sizeBytes: PAGES * PAGE_BYTES });
   t.after(() => region.close());
-  fillRegion(region, 1, 4);
+  fillRegionWithTestPages(region, 1, 4);
   const tracker = createDirtyTracker({ backend: 'rehash', pid: process.pid, address: 0n, region });
   t.after(() => tracker.close());
   await scanned(tracker, createPageSet(PAGES));
@@ -91,7 +91,7 @@ test('the rehash tracker finds a page change that preserves the CRC', async (t) 
 test('the digests of a disk image reveal a change that preserves the CRC', async (t) => {
   const file = createRegion({ name: 'image', sizeBytes: PAGES * PAGE_BYTES });
   t.after(() => file.close());
-  fillRegion(file, 2, 4);
+  fillRegionWithTestPages(file, 2, 4);
   const digests = async () => {
     const image = new DiskImage(file.sizeBytes, DIGEST_KEY, file.fd);
     await image.scan(0, PAGES);

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { gunzipSync } from 'node:zlib';
-import { type QemuStreamSummary, qemuRoundTrip } from '../../src/native.ts';
+import { type QemuStreamSummary, roundTripQemuStream } from '../../src/native.ts';
 
 const DIRECTORY = 'test/native/qemu-streams';
 const PIECES = [1, 7, 4096, 65_537];
@@ -24,7 +24,9 @@ function kept(name: string): Uint8Array {
  */
 function roundTrip(bytes: Uint8Array, pieces: readonly number[] = PIECES): QemuStreamSummary {
   const isMain = Buffer.from(bytes.subarray(0, 4)).toString('latin1') === 'QEVM';
-  const accounts = pieces.map((piece) => qemuRoundTrip(bytes, piece, isMain ? 'main' : 'multifd'));
+  const accounts = pieces.map((piece) =>
+    roundTripQemuStream(bytes, piece, isMain ? 'main' : 'multifd'),
+  );
   const [first] = accounts;
   assert.ok(first !== undefined);
   for (const account of accounts) {

@@ -40,7 +40,7 @@ test("after a destination refuses a VM, the new plan's check is sent in the acto
   const group = cluster([host('a', 9, { vms }), host('b', 9), host('c', 9)]);
   checker.begin(REQUEST, group, plan(REQUEST.goal, group) ?? assert.fail(), nextTurn());
   const problem = { code: 'ERR_DWCP_LOCAL_DISK', message: 'no such disk', hint: null } as const;
-  checker.onReport('a', orders[0] ?? assert.fail(), { type: 'refused', problem }, nextTurn());
+  checker.onDryRunReport('a', orders[0] ?? assert.fail(), { type: 'refused', problem }, nextTurn());
   assert.deepEqual(
     orders.map(({ to }) => to),
     ['b', 'c'],

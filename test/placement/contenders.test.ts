@@ -7,10 +7,10 @@ import { test } from 'node:test';
 import { dqnCost } from '../../bench/placement/dqn.ts';
 import { Lstm, trainLstm } from '../../bench/placement/lstm.ts';
 import { PlacementEvaluator } from '../../src/protocols/placement/evaluator.ts';
-import { linearModel } from '../../src/protocols/placement/exact/linear-model.ts';
+import { formatLinearProgram } from '../../src/protocols/placement/exact/linear-model.ts';
 import type { PlacementModel } from '../../src/protocols/placement/problem.ts';
 import { solveWithHighs } from '../../src/system/highs.ts';
-import { seededStream } from '../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 
 /** Seven VMs crowd the first of four hosts. */
 const CROWDED: PlacementModel = {
@@ -23,7 +23,7 @@ const CROWDED: PlacementModel = {
     { type: 'apart', members: [0, 7], zones: Int32Array.of(0, 1, 2, 3), membersPerZoneMax: 1 },
   ],
   balances: [],
-  migrationCosts: { perVm: 1, perService: 0, byHostPair: null },
+  migrationCosts: { vmMoveCostWeight: 1, mostMigratedServiceWeight: 0, byHostPair: null },
 };
 
 test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 placements', async () => {
@@ -33,7 +33,7 @@ test('HiGHS proves the same optimal cost as a brute-force search of all 65,536 p
     for (const vm of CROWDED.vms.keys()) evaluator.move(vm, (placement >> (2 * vm)) & 3);
     if (evaluator.violationCount === 0) cost = Math.min(cost, evaluator.cost);
   }
-  const proof = await solveWithHighs(linearModel(CROWDED), 600);
+  const proof = await solveWithHighs(formatLinearProgram(CROWDED), 600);
   assert.equal(proof?.isProven && Math.round(proof.cost), cost);
 });
 
@@ -46,7 +46,7 @@ test("training lowers the cost of the Q-network's placement for an overloaded ho
 });
 
 test("the LSTM's backpropagated gradients match the finite differences of its loss", () => {
-  const model = new Lstm(seededStream(1));
+  const model = new Lstm(seededRandomStream(1));
   const history = [30, 50, 20, 80, 40];
   const loss = (): number => Math.abs(Math.log(model.forecast(history) / 500));
   model.backward(history, 500);

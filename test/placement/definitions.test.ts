@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  acceptSpec,
   checkLocalDisksCurrent,
+  validateVmSpec,
   vmFactsOfSpec,
 } from '../../src/actors/definitions/definition.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
@@ -20,17 +20,17 @@ test('a VM definition with an undeclared writable disk is refused, in every QEMU
     '-blockdev file,node-name=n,filename=/d',
     '-blockdev {"driver":"raw","file":{"driver":"file","filename":"/d"}}',
   ]) {
-    assert.throws(() => acceptSpec(qemu(line)), { code: 'ERR_DWCP_LOCAL_DISK' }, line);
-    acceptSpec(qemu(line, ['/d']));
+    assert.throws(() => validateVmSpec(qemu(line)), { code: 'ERR_DWCP_LOCAL_DISK' }, line);
+    validateVmSpec(qemu(line, ['/d']));
   }
-  acceptSpec(
+  validateVmSpec(
     qemu('-cdrom /c -drive file=/d,readonly=on -blockdev {"filename":"/e","read-only":true}'),
   );
 });
 
 test('a VM definition with -daemonize, a tap script or a relative disk path is refused', () => {
   for (const line of ['-daemonize', '-netdev tap,script=/up', '-hda disk.raw']) {
-    assert.throws(() => acceptSpec(qemu(line, ['disk.raw'])), { code: 'ERR_DWCP_USAGE' }, line);
+    assert.throws(() => validateVmSpec(qemu(line, ['disk.raw'])), { code: 'ERR_DWCP_USAGE' }, line);
   }
 });
 

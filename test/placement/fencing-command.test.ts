@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
 import { readStartTicks } from '../../src/hypervisors/process-control.ts';
-import { monitorDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
+import { checkFenceDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
@@ -65,7 +65,7 @@ test("a fencing command's child processes end when the agent is killed", async (
 
 test('a fence agent gets its options on standard input, and must confirm a power-off', async () => {
   const device = deviceWith(2);
-  await toPromise((done) => monitorDevice(device, done));
+  await toPromise((done) => checkFenceDevice(device, done));
   await toPromise((done) => powerOff(device, done));
   const calls = ['monitor', 'off', 'status'].map(
     (action) => `0 password=hunter2 lanplus=1 action=${action}\n`,

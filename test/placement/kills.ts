@@ -11,7 +11,7 @@ import { waitForPlanEnd } from '../../bench/placement/agents.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { Plan } from '../../src/ports/placement.ts';
-import { seededStream } from '../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 import { MemoryCensus } from '../integration/faults/memory-census.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
@@ -52,7 +52,7 @@ async function runGroup(): Promise<void> {
 
 async function run(cluster: DemoCluster, seed: number): Promise<string> {
   const census = new MemoryCensus(cluster.directory);
-  const chance = seededStream(seed);
+  const chance = seededRandomStream(seed);
   const planner = chance.below(2) === 0 ? 'a' : 'c';
   const staysDown = chance.below(4) === 0;
   const client = clientOf(cluster, planner);

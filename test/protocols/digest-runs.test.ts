@@ -10,7 +10,7 @@ import {
   expandDigests,
   forEachDifference,
   perPageDigestRun,
-  takeRun,
+  takeDigestRun,
   totalPageCount,
 } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../src/protocols/migration/types.ts';
@@ -29,7 +29,8 @@ const run: fc.Arbitrary<DigestRun> = fc.oneof(
 );
 const memory: fc.Arbitrary<Digests> = fc.array(run, { minLength: PAGES }).map((runs) => {
   const taken: DigestRun[] = [];
-  while (totalPageCount(taken) < PAGES) taken.push(takeRun(runs, PAGES - totalPageCount(taken)));
+  while (totalPageCount(taken) < PAGES)
+    taken.push(takeDigestRun(runs, PAGES - totalPageCount(taken)));
   return taken;
 });
 const listOf = (digests: Digests): readonly bigint[] => [

@@ -11,7 +11,7 @@ import {
 import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
 import { MigrationMeter } from '../../src/protocols/forecast/migration-meter.ts';
 import { Ar1Predictor } from '../../src/protocols/forecast/predictors.ts';
-import { seededStream } from '../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 
 const MB = 1e6;
 
@@ -34,7 +34,7 @@ test("after a link's rate falls to a quarter, the forecast closes half of the ga
 
 test('a confidence interval is null at first, and then covers the requested share of the samples', () => {
   for (const wanted of [0.8, 0.9]) {
-    const chance = seededStream(7);
+    const chance = seededRandomStream(7);
     const confidence = new ConfidenceEstimator(wanted);
     assert.equal(confidence.interval(1), null);
     let [inside, known] = [0, 0];

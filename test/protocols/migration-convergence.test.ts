@@ -7,7 +7,7 @@ import {
   STALLED_ROUNDS_MAX,
 } from '../../src/protocols/migration/convergence.ts';
 import {
-  DIP_WINDOW_ROUNDS,
+  DIRTY_DIP_WINDOW_ROUNDS,
   DirtyTrendTracker,
 } from '../../src/protocols/migration/ladder-trend.ts';
 
@@ -79,7 +79,7 @@ describe('the convergence decision', () => {
     assert.match(high.reason, /left only 57\.2 MiB: waiting for another dip/);
     const low = decideConvergence(input([500 * MB, 60 * MB, 250 * MB, 62 * MB], busy));
     assert.equal(low.action, 'stopAndCopy');
-    const worse = [60 * MB, ...Array.from({ length: DIP_WINDOW_ROUNDS }, () => 250 * MB)];
+    const worse = [60 * MB, ...Array.from({ length: DIRTY_DIP_WINDOW_ROUNDS }, () => 250 * MB)];
     const over = decideConvergence(input(worse, busy));
     assert.equal(over.action, 'stopAndCopy', 'the low point is too long ago');
     const late = decideConvergence(

@@ -8,7 +8,7 @@ import {
   type ConvergenceMeasure,
   type LadderDecision,
 } from '../../src/protocols/migration/ladder.ts';
-import { DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
+import { DIRTY_DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
@@ -85,7 +85,7 @@ function run(trace: Trace): Ending {
       const isDone = help.type === 'throttle' ? trace.canThrottle : factor !== null;
       if (help.type !== 'throttle') wire *= factor ?? 1;
       else if (trace.canThrottle) speed = 1 - help.percent / 100;
-      const { next } = ladder.onMeasureDone(isDone ? succeeded(undefined) : UNSUPPORTED);
+      const { next } = ladder.onConvergenceMeasureDone(isDone ? succeeded(undefined) : UNSUPPORTED);
       if (next === null) break;
       decision = next;
     }
@@ -177,9 +177,9 @@ describe('escalation of convergence measures', () => {
         const { decision, left, neededMs } = run(trace);
         if (decision.action !== 'stopAndCopy' || neededMs <= 8) return;
         const last = left.at(-1) ?? 0;
-        const least = Math.min(...left.slice(-DIP_WINDOW_ROUNDS));
+        const least = Math.min(...left.slice(-DIRTY_DIP_WINDOW_ROUNDS));
         const isLow = last <= least * 1.1;
-        const waited = left.length > DIP_WINDOW_ROUNDS;
+        const waited = left.length > DIRTY_DIP_WINDOW_ROUNDS;
         assert.ok(isLow || waited, left.join(' '));
       }),
       { numRuns: 2000 },
@@ -203,7 +203,7 @@ describe('escalation of convergence measures', () => {
     const breath = [900, 900, 900, 100].map((rate) => rate * MB);
     const found = run({ ...HOPELESS, dirtyBytesPerSec: breath });
     assert.equal(found.decision.action, 'stopAndCopy');
-    const lows = found.left.slice(-DIP_WINDOW_ROUNDS);
+    const lows = found.left.slice(-DIRTY_DIP_WINDOW_ROUNDS);
     assert.ok((found.left.at(-1) ?? 0) <= Math.min(...lows) * 1.1, found.left.join(' '));
     assert.deepEqual(found.helps, [], 'nothing else was needed');
   });

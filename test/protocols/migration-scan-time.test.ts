@@ -23,14 +23,15 @@ function ending(scanMs: number, sendingMs: number) {
   const ladder = new ConvergenceLadder(LIMITS);
   for (let round = 1; ; round += 1) {
     const { action } = ladder.decideAfterRound(roundOf(round, scanMs, sendingMs));
-    if (action === 'help') ladder.onMeasureDone(succeeded(undefined));
+    if (action === 'help') ladder.onConvergenceMeasureDone(succeeded(undefined));
     else if (action !== 'round') return [action, ...ladder.steps];
   }
 }
 
 test('the predicted downtime includes the time of the final memory scan', () => {
   assert.equal(
-    new ConvergenceLadder(LIMITS).evaluateHeldRound(roundOf(1, 120, 50)).predictedDowntimeMs,
+    new ConvergenceLadder(LIMITS).evaluateHeldMigrationRound(roundOf(1, 120, 50))
+      .predictedDowntimeMs,
     170,
   );
   assert.deepEqual(ending(120, 50), ['stopAndCopy']);

@@ -20,7 +20,7 @@ test('the source starts hashing memory only after it has durably recorded its fr
     return [effect];
   };
   const world = new MigrationWorld({ verify: 'after', pageCount: 64, tamper });
-  assert.ok(advanceTo('verifying', world).source.isMarkingCopyOutdated);
+  assert.ok(advanceTo('verifying', world).source.isMarkingFrozenCopyOutdated);
   while (world.advance(0));
   assertMigrated(world);
   assert.deepEqual(waiting, [false]);

@@ -10,8 +10,8 @@ import {
 import { failure } from '../../src/protocols/streams/failures.ts';
 import { StreamsCore } from '../../src/protocols/streams/streams.ts';
 import {
+  type LocalStreamEndpoint,
   STREAM_LIMITS,
-  type StreamEnd,
   type StreamMessage,
   type StreamsEffect,
   type StreamsInput,
@@ -19,8 +19,8 @@ import {
 import { DwcpError } from '../../src/util/errors.ts';
 
 const SECOND_US = 1_000_000;
-const WRITER: StreamEnd = { peer: 'b', side: 'writer', id: 7 };
-const READER: StreamEnd = { peer: 'a', side: 'reader', id: 7 };
+const WRITER: LocalStreamEndpoint = { peer: 'b', side: 'writer', id: 7 };
+const READER: LocalStreamEndpoint = { peer: 'a', side: 'reader', id: 7 };
 const OPEN = { type: 'open', end: WRITER, name: 'x', linkWaitMs: 10_000 } as const;
 
 class Host {

@@ -1,6 +1,9 @@
 /** Two QEMUs with a relay between them, which withholds the destination's final SHUT as dwcp does. */
 import type { QmpArguments } from '../../src/ports/vmm/process.ts';
-import { ReturnPathFilter, type ReturnPathStep } from '../../src/protocols/vmm/return-path.ts';
+import {
+  ReturnPathFilter,
+  type ReturnPathFilterResult,
+} from '../../src/protocols/vmm/return-path.ts';
 import { boot, type Client, launch } from './client.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
 
@@ -24,7 +27,7 @@ export class Migration {
   readonly source: Client;
   readonly destination: Client;
   /** The destination's latest message on the return path, and the types of all messages so far. */
-  returned: ReturnPathStep | null = null;
+  returned: ReturnPathFilterResult | null = null;
   readonly returnedTypes: Set<number> = new Set();
   readonly #returnPath = new ReturnPathFilter();
   readonly #incomingPath: string;

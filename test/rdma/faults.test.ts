@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { createPageSet, createRegion, fillRegion } from '../../src/native.ts';
+import { createPageSet, createRegion, fillRegionWithTestPages } from '../../src/native.ts';
 import type { BulkDialOptions, BulkStream } from '../../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
@@ -80,7 +80,7 @@ test('a killed peer ends its queue pairs with a coded error, and nothing hangs',
     }
     await until(() => link.counters().rdma.streams === 2);
     const region = createRegion({ name: 'from', sizeBytes });
-    fillRegion(region, 1, 0);
+    fillRegionWithTestPages(region, 1, 0);
     const pages = createPageSet(sizeBytes / 4096);
     pages.addAll();
     link.setMaxBandwidth(4 * MIB);

@@ -9,7 +9,7 @@ import {
   createDirtyTracker,
   createPageSet,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   probeWriteTracking,
 } from '../../src/native.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -51,7 +51,7 @@ test(
       assert.ok(unmapped.length > 100, `${unmapped.length} pages have no bit`);
       const before = digestPages(region, 0, pageCount);
       // Write through our own mapping, which sets no soft-dirty bit in the guest's.
-      fillRegion(region, 1, 0);
+      fillRegionWithTestPages(region, 1, 0);
       const dirty = createPageSet(pageCount);
       await scanned(tracker, dirty);
       const changed = new Set(changedPages(before, digestPages(region, 0, pageCount)));

@@ -8,7 +8,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   type NativeRegion,
 } from '../../src/native.ts';
 import type { PageReceiver, PageSendCounters, PageSender } from '../../src/ports/transport.ts';
@@ -38,8 +38,8 @@ export class ZeroCopyTransfer {
     this.from = createRegion({ name: 'from', sizeBytes });
     this.to = createRegion({ name: 'to', sizeBytes });
     if (isFilled) {
-      fillRegion(this.from, 1, 4);
-      fillRegion(this.to, 2, 0);
+      fillRegionWithTestPages(this.from, 1, 4);
+      fillRegionWithTestPages(this.to, 2, 0);
     }
     const name = { transferId: 42, epoch: 1, isZeroCopy: true };
     this.receiver = pair.target.receivePages(

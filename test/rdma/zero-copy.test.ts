@@ -8,7 +8,12 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { allThreadsStopped, readStartTicks } from '../../src/hypervisors/process-control.ts';
-import { createPageSet, createRegion, digestPages, fillRegion } from '../../src/native.ts';
+import {
+  createPageSet,
+  createRegion,
+  digestPages,
+  fillRegionWithTestPages,
+} from '../../src/native.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { dialJoined, MIB, someKeys } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
@@ -144,7 +149,7 @@ test('memory that the destination cannot pin goes through the ring buffer, and t
     await dialJoined(transport, link, port, host);
     await until(() => link.counters().rdma.directStreams === 1);
     const region = createRegion({ name: 'from', sizeBytes });
-    fillRegion(region, 1, 0);
+    fillRegionWithTestPages(region, 1, 0);
     const pages = createPageSet(sizeBytes / PAGE_BYTES);
     pages.addAll();
     await new Promise((resolve, reject) => {
@@ -180,7 +185,7 @@ test('after the receiver revokes access the NIC writes nothing, and later pages 
     assert.ok(directChunks > 0);
     assert.equal(transfer.receiver.revoke(), true);
     await until(() => pair.source.counters().rdma.directStreams === 0);
-    fillRegion(transfer.from, 3, 4);
+    fillRegionWithTestPages(transfer.from, 3, 4);
     await transfer.send();
     transfer.assertEqual();
     assert.equal(pair.source.counters().rdma.directChunks, directChunks);
@@ -210,7 +215,7 @@ test('pages that are torn by a write during a zero-copy transfer are rejected an
         isAcked = true;
       });
       for (; !isAcked; seed += 1) {
-        fillRegion(transfer.from, seed, 4);
+        fillRegionWithTestPages(transfer.from, seed, 4);
         await new Promise(setImmediate);
       }
       await acked;
@@ -271,7 +276,7 @@ test("a lost queue pair's chunks are not resent while the destination is stopped
     const first = await dialJoined(transport, link, port, host);
     await dialJoined(transport, link, port, host);
     const from = createRegion({ name: 'from', sizeBytes });
-    fillRegion(from, 1, 4);
+    fillRegionWithTestPages(from, 1, 4);
     await until(() => link.counters().rdma.directStreams === 2);
     const pages = createPageSet(sizeBytes / PAGE_BYTES);
     pages.addAll();

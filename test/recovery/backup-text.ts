@@ -5,7 +5,7 @@ import { sha256Hex } from '../../src/system/sha256.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import { runStepsWithoutClock, type Steps } from '../../src/util/steps.ts';
 
-const TOOLS: file.BackupTools = {
+const TOOLS: file.BackupCodecDependencies = {
   digest: (data) => sha256Hex(data),
   clock: { nowUs: () => 0, wallMs: () => 0, setTimer: () => assert.fail('no time passes') },
 };

@@ -86,7 +86,7 @@ class Host {
 
   async restoreFrom(other: Host): Promise<number> {
     const { parts: dependencies } = await toPromise<{ parts: readonly string[] }>((done) =>
-      other.backups.takeInParts(done),
+      other.backups.takeBackupInParts(done),
     );
     const { restored } = await toPromise<{ restored: readonly string[] }>((done) =>
       this.backups.restore(dependencies, null, done),
@@ -181,5 +181,5 @@ test('a cluster whose state is full rejects new VMs, but still allows maintenanc
   const availableBytes = quotaBytes('restore', 'raft') - host.machine.documents.sizeBytes;
   host.machine.documents.overwrite('filler', 'x'.repeat(availableBytes));
   await toPromise((done) => new Drains(host.dependencies).drain('a', done));
-  await toPromise((done) => host.backups.confirm(['vm-0'], done));
+  await toPromise((done) => host.backups.confirmVmsAreOff(['vm-0'], done));
 });

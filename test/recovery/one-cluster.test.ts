@@ -12,7 +12,7 @@ import {
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
 import { areSiblingClusters } from '../../src/protocols/consensus/introduction.ts';
-import { foreignProcessVerdict } from '../../src/protocols/ownership/custody.ts';
+import { otherClusterProcessVerdict } from '../../src/protocols/ownership/custody.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-founder-'));
@@ -65,7 +65,8 @@ test('clusters recovered separately from a common ancestor are recognized as sib
 
 test('a VM process started under another cluster is registered, or killed if this cluster has run that VM elsewhere', () => {
   const log = new OwnershipMachine();
-  const verdict = (vm: string) => foreignProcessVerdict('c', log.get(vm), log.histories.get(vm));
+  const verdict = (vm: string) =>
+    otherClusterProcessVerdict('c', log.get(vm), log.histories.get(vm));
   const run = { vm: 'web', host: 'a', epoch: 1 };
   log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) });
   log.apply({ type: 'register', ...run });

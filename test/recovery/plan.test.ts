@@ -272,7 +272,7 @@ it('a reinstalled host with the longest log can recover the cluster, and replace
   assert.equal(verdict(machine, c, survivor('a')), 'allowed');
   assert.equal(fate(machine, c, survivor('a')), 'unknown c');
   assert.deepEqual(absentHosts(machine), ['b', 'd', 'e']);
-  assert.deepEqual([machine.hosts.numberOf('c'), machine.lastBootOf('c')], [6, null]);
+  assert.deepEqual([machine.hosts.hostNumberOf('c'), machine.lastBootOf('c')], [6, null]);
 });
 
 it('when a non-member runs the recovery, its VM process is ignored unless the log names that host as the owner', () => {

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { SimAgents } from '../../sim/agents/agents.ts';
 import { calmPlan, type SimHost, World } from '../../sim/index.ts';
-import { PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
+import { BASE_PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import type { FlagStatus, RolloutOrder } from '../../src/ports/rollout.ts';
 import type { Completion, Outcome } from '../../src/util/errors.ts';
@@ -26,7 +26,7 @@ class Group {
       protocols: (host) => {
         const flags = new NodeFlags(host.name);
         this.#flags.set(host, flags);
-        return [...PROTOCOLS, flags.protocol];
+        return [...BASE_PROTOCOLS, flags.protocol];
       },
     });
     for (const host of this.world.hosts) this.#agents.boot(host);

@@ -9,19 +9,19 @@ import { MigrationHistory } from '../../src/actors/placement/migration-history.t
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import { parseRolloutOrder, ROLLOUT_DOCUMENT_KIND } from '../../src/actors/rollout/forms.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
-import { followFlagsFile } from '../../src/agent/rollout/flags-file.ts';
+import { watchFlagsFile } from '../../src/agent/rollout/flags-file.ts';
 import type { FlagRule } from '../../src/ports/rollout.ts';
 import { bucketOf } from '../../src/protocols/rollout/buckets.ts';
 import { evaluateFlag } from '../../src/protocols/rollout/evaluation.ts';
-import { applyOrder, DEFAULT_PARAMETERS } from '../../src/protocols/rollout/orders.ts';
+import { applyOrder, DEFAULT_ROLLOUT_PARAMETERS } from '../../src/protocols/rollout/orders.ts';
 import {
   type MigrationObservation,
   type Rollout,
-  withMigrations,
+  withMigrationObservations,
 } from '../../src/protocols/rollout/rollout.ts';
 import { evaluateStep } from '../../src/protocols/rollout/verdict.ts';
 import { PendingCalls } from '../../src/util/open-calls.ts';
-import { seededStream } from '../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 
 const flag = 'encoding-v3';
 
@@ -41,7 +41,7 @@ function fakeMigrations(
   factor: number,
   failures = 0,
 ): readonly MigrationObservation[] {
-  const random = seededStream(1);
+  const random = seededRandomStream(1);
   return Array.from({ length: count }).flatMap((_, at) => {
     const ms = 900 + random.below(200);
     return [
@@ -82,14 +82,17 @@ test('a roll-out verdict needs more migrations the closer the result is to the t
     [30, 0.5, 6, 'bad'],
     [30, 1, 30, 'bad'],
   ] as const) {
-    const verdict = evaluateStep(fakeMigrations(count, factor, failures), DEFAULT_PARAMETERS);
+    const verdict = evaluateStep(
+      fakeMigrations(count, factor, failures),
+      DEFAULT_ROLLOUT_PARAMETERS,
+    );
     assert.equal(verdict.outcome, outcome, verdict.reason);
   }
 });
 
 test('a valid roll-out is read from the log completely, and an invalid one is rejected', () => {
-  const rollout = withMigrations(
-    { ...started(), terms: { ...DEFAULT_PARAMETERS, tolerancePercent: 0 } },
+  const rollout = withMigrationObservations(
+    { ...started(), terms: { ...DEFAULT_ROLLOUT_PARAMETERS, tolerancePercent: 0 } },
     fakeMigrations(300, 1, 2),
   );
   assert.equal(rollout.moves.length, 500);
@@ -122,7 +125,7 @@ test('the flags file is reloaded, and an invalid file leaves the flags unchanged
   const flags = new NodeFlags('a').createFacade(new PendingCalls());
   const complaints: string[] = [];
   const follow = () =>
-    followFlagsFile(file, flags, pino({}, { write: (line) => complaints.push(line) }));
+    watchFlagsFile(file, flags, pino({}, { write: (line) => complaints.push(line) }));
   assert.throws(follow, { code: 'ERR_DWCP_CONFIG' });
   writeFileSync(file, '');
   t.after(follow());

@@ -10,7 +10,7 @@ import { fileURLToPath } from 'node:url';
 import type { GroupMember } from '../../src/api.ts';
 import { replaceFile } from '../../src/identity/files.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
-import { freePortRange } from '../../src/lab/free-ports.ts';
+import { reserveFreePortRange } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
@@ -64,7 +64,7 @@ class Hosts {
   }
 
   async place(host: string): Promise<readonly string[]> {
-    const port = this.#ports.get(host) ?? (await freePortRange(4));
+    const port = this.#ports.get(host) ?? (await reserveFreePortRange(4));
     this.#ports.set(host, port);
     return ['--listen', `127.0.0.1:${port}`, '--data-dir', join(this.root, host, 'data')];
   }

@@ -5,7 +5,7 @@ import { SimAgents } from '../../sim/agents/agents.ts';
 import { calmPlan, World } from '../../sim/index.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
-import type { ChangesMessage } from '../../src/actors/consensus/changes.ts';
+import type { GroupChangeMessage } from '../../src/actors/consensus/changes.ts';
 import type { GroupChange, GroupMember } from '../../src/api.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import type { Completion, Outcome } from '../../src/util/errors.ts';
@@ -81,7 +81,7 @@ export class Group {
 
   #ask(
     name: string,
-    message: (done: Completion<readonly GroupMember[]>) => ChangesMessage,
+    message: (done: Completion<readonly GroupMember[]>) => GroupChangeMessage,
   ): Outcome<readonly GroupMember[]> {
     let answer: Outcome<readonly GroupMember[]> | null = null;
     const asked = message((outcome) => {

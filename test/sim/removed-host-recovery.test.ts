@@ -1,7 +1,7 @@
 /** A lost quorum in which only a host that is no member has the last commits, between complete agents. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import { RestartNeeded } from '../../src/actors/consensus/cluster-errors.ts';
+import { RestartNeededError } from '../../src/actors/consensus/cluster-errors.ts';
 import { REJOIN_KEY } from '../../src/actors/consensus/owner-records.ts';
 import type { RecoveryReport } from '../../src/ports/recovery.ts';
 import { forgetCluster } from '../../src/storage/forget-cluster.ts';
@@ -26,7 +26,7 @@ function isReady(group: Group, host: string): boolean {
 function clusterWithLaggingVoters(newHosts: readonly string[] = []): Group {
   const group: Group = new Group([...HOSTS, ...newHosts], HOSTS, [], {
     onExit: (host, error) =>
-      error instanceof RestartNeeded ? group.agents.restart(host) : host.crash(),
+      error instanceof RestartNeededError ? group.agents.restart(host) : host.crash(),
   });
   for (const host of newHosts) group.host(host).crash();
   group.until(() => HOSTS.every((host) => isReady(group, host)), 'the cluster is bootstrapped');

@@ -55,8 +55,8 @@ function dialling(dependencies: NodeDependencies, prefix: string | undefined): N
       contentCache: () => bulk.contentCache(),
       close: () => bulk.close(),
     },
-    makeControl: (identity) => {
-      const control = dependencies.makeControl(identity);
+    makeControlTransport: (identity) => {
+      const control = dependencies.makeControlTransport(identity);
       return {
         listen: (...args) => control.listen(...args),
         dial: (address, peer, done) => control.dial(through(address), peer, done),

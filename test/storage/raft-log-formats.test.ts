@@ -144,8 +144,8 @@ test('decoders return a value or reject the input for arbitrary bytes', () => {
       survives(() => readSegmentHeader(bytes, identity, 'f'));
       survives(() => readSnapshotHeader(bytes, identity, 'f'));
       survives(() => readVote(bytes, identity, 'f'));
-      survives(() => scanSegment(bytes, { ...options, syncedEnd: null }));
-      survives(() => scanSegment(bytes, { ...options, syncedEnd: 512 }));
+      survives(() => scanSegment(bytes, { ...options, syncedEndOffset: null }));
+      survives(() => scanSegment(bytes, { ...options, syncedEndOffset: 512 }));
     }),
     { numRuns: 500 },
   );
@@ -160,7 +160,7 @@ test('decoders return a value or reject the input for arbitrary content with a v
       to.u32(bytes.length + 1);
       to.u8(kind);
       to.raw(bytes);
-      to.putU32(0, crc32c(to.written, 4, to.length, 0));
+      to.overwriteU32At(0, crc32c(to.written, 4, to.length, 0));
       survives(() => readRecord(to.written, 0, to.length, 0));
       survives(() => readSnapshot(new ByteReader(bytes)));
       const segment = writeFileHeader(MAGIC_SEGMENT, identity, (header) => header.raw(bytes));
@@ -175,7 +175,7 @@ test('a newer format version is distinguished from corruption', () => {
   header[4] = 2;
   const to = new ByteWriter(16);
   to.raw(header);
-  to.putU32(12, crc32c(header, 16, header.length, crc32c(header, 0, 12)));
+  to.overwriteU32At(12, crc32c(header, 16, header.length, crc32c(header, 0, 12)));
   assert.throws(
     () => readSegmentHeader(to.written, identity, 'raft/7.log'),
     (error: unknown) =>

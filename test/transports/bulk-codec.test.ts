@@ -271,7 +271,7 @@ class World {
     pair: Pair,
     policy: CodecPolicy,
     profile: TransferProfile,
-    isCoarse: boolean,
+    tracksPerHugePage: boolean,
   ) {
     this.pair = pair;
     pair.source.setCodecPolicy(policy);
@@ -280,7 +280,7 @@ class World {
     this.#receiver = pair.target.receivePages({ ...name, region: this.#to }, ({ error }) =>
       settle.fail(error),
     );
-    const region = joinRegions([this.#from], { isCoarse });
+    const region = joinRegions([this.#from], { tracksPerHugePage });
     const sender = pair.source.sendPages({ ...name, profile, region }, (event) => {
       if (event.type === 'failed') settle.fail(event.error);
       else settle.done(event.counters);

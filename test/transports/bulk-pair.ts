@@ -8,7 +8,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   type NativeContentCache,
   type NativeRegion,
 } from '../../src/native.ts';
@@ -156,7 +156,7 @@ const NATIVE_MEMORY: Pick<Ground, 'nowMs' | 'region' | 'pageSet' | 'digests'> = 
   nowMs: () => performance.now(),
   region: (sizeBytes, seed, zeroEvery) => {
     const region = createRegion({ name: `r${seed}`, sizeBytes });
-    fillRegion(region, seed, zeroEvery);
+    fillRegionWithTestPages(region, seed, zeroEvery);
     return region;
   },
   pageSet: createPageSet,

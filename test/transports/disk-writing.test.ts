@@ -16,7 +16,7 @@ import {
   createRegion,
   DiskImage,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
 } from '../../src/native.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
@@ -40,7 +40,7 @@ test('pages are written to a file that may end inside the last page, and zero pa
   const path = join(directory, 'image');
   writeFileSync(path, Buffer.alloc(sizeBytes, 0x55));
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
-  fillRegion(from, 3, 2);
+  fillRegionWithTestPages(from, 3, 2);
   const fd = openSync(path, 'r+');
   const to = new DiskImage(sizeBytes, null, fd).writeRegion();
   const failures: DwcpError[] = [];
@@ -76,7 +76,7 @@ test('a full disk fails the transfer, and no unwritten data is acknowledged', as
   const image = new DiskImage(4 * MIB, null, fd);
   const to = image.writeRegion();
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
-  fillRegion(from, 4, 0);
+  fillRegionWithTestPages(from, 4, 0);
   const failures: DwcpError[] = [];
   const name = { ...NAME, transferId: 6 };
   const receiver = pair.target.receivePages({ ...name, region: to }, (e) => failures.push(e.error));
@@ -102,7 +102,7 @@ test('nothing is written to a closed image, even while its transfer is still ope
   const image = new DiskImage(4 * MIB, null, fd);
   closeSync(fd);
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
-  fillRegion(from, 5, 0);
+  fillRegionWithTestPages(from, 5, 0);
   const name = { ...NAME, transferId: 7 };
   const failures: unknown[] = [];
   const receiver = pair.target.receivePages({ ...name, region: image.writeRegion() }, (e) =>

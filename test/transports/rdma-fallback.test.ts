@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  agreedRdma,
+  negotiatedRdmaSettings,
   rdmaFeatures,
   rdmaPlan,
   requiredRdmaFeatures,
@@ -67,23 +67,26 @@ test('transport auto uses RDMA if both hosts have it, and falls back without a w
   assert.deepEqual(requiredRdmaFeatures(plan), []);
   const off = { policy: 'off', fallbackReason: '', isZeroCopy: false };
   const ring = { policy: 'prefer', fallbackReason: '', isZeroCopy: false };
-  assert.deepEqual(agreedRdma(plan, 'b', AGREEMENT), ring);
+  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', AGREEMENT), ring);
   const zeroCopyAgreement = { features: ['rdma', 'rdma-windows'] } as unknown as LinkAgreement;
-  assert.deepEqual(agreedRdma(plan, 'b', zeroCopyAgreement), { ...ring, isZeroCopy: true });
+  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', zeroCopyAgreement), {
+    ...ring,
+    isZeroCopy: true,
+  });
   // An earlier release would expect the whole region to be registered.
   const earlier = { features: ['rdma', 'rdma-direct'] } as unknown as LinkAgreement;
-  assert.deepEqual(agreedRdma(plan, 'b', earlier), ring);
-  assert.deepEqual(agreedRdma(plan, 'b', WITHOUT), off);
+  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', earlier), ring);
+  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', WITHOUT), off);
   const bare = rdmaPlan({}, () => 'no device');
   assert.deepEqual(rdmaFeatures(bare), []);
-  assert.deepEqual(agreedRdma(bare, 'b', WITHOUT), off);
+  assert.deepEqual(negotiatedRdmaSettings(bare, 'b', WITHOUT), off);
 });
 
 test('transport rdma reports which host lacks RDMA, and transport tcp does not look for a device', () => {
   const plan = rdmaPlan({ transport: 'rdma' }, () => null);
-  assert.match(agreedRdma(plan, 'b', WITHOUT).fallbackReason, /^b offers no RDMA$/);
+  assert.match(negotiatedRdmaSettings(plan, 'b', WITHOUT).fallbackReason, /^b offers no RDMA$/);
   const bare = rdmaPlan({ transport: 'rdma' }, () => 'no device');
-  assert.equal(agreedRdma(bare, 'b', WITHOUT).fallbackReason, 'no device');
+  assert.equal(negotiatedRdmaSettings(bare, 'b', WITHOUT).fallbackReason, 'no device');
   assert.equal(
     rdmaPlan({ transport: 'tcp' }, () => assert.fail('TCP looks for no device')),
     null,
@@ -101,5 +104,5 @@ test('requiring RDMA fails on a host without it, and rejects peers without it', 
   );
   const plan = rdmaPlan(settings, () => null);
   assert.deepEqual(requiredRdmaFeatures(plan), ['rdma']);
-  assert.equal(agreedRdma(plan, 'b', AGREEMENT).policy, 'require');
+  assert.equal(negotiatedRdmaSettings(plan, 'b', AGREEMENT).policy, 'require');
 });

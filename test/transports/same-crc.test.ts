@@ -9,7 +9,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   joinRegions,
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
@@ -37,13 +37,13 @@ async function openTransfer(t: TestContext, setting: Setting) {
   pair.source.setCodecPolicy(policy);
   const from = createRegion({ name: 'from', sizeBytes: PAGES * PAGE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: PAGES * PAGE_BYTES });
-  fillRegion(from, 1, 0);
+  fillRegionWithTestPages(from, 1, 0);
   const events = new EventEmitter();
   const name = { transferId: 1, epoch: 1, digestKey };
   const receiver = pair.target.receivePages({ ...name, region: to }, ({ error }) =>
     events.emit('error', error),
   );
-  const region = joinRegions([from], { isCoarse: hasHugePages });
+  const region = joinRegions([from], { tracksPerHugePage: hasHugePages });
   const sender = pair.source.sendPages({ ...name, region }, (event) =>
     event.type === 'failed' ? events.emit('error', event.error) : events.emit('acked'),
   );

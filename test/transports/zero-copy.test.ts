@@ -9,7 +9,7 @@ import {
   createPageSet,
   createRegion,
   digestPages,
-  fillRegion,
+  fillRegionWithTestPages,
   joinRegions,
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
@@ -67,14 +67,14 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   const pair = await pairUp({ streams: 0, chunkBytes: CHUNK_BYTES, tcpZeroCopy: true, ...setting });
   const from = createRegion({ name: 'from', sizeBytes: SIZE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: SIZE_BYTES });
-  fillRegion(from, 1, 4);
-  if (!isEmpty) fillRegion(to, 2, 0);
+  fillRegionWithTestPages(from, 1, 4);
+  if (!isEmpty) fillRegionWithTestPages(to, 2, 0);
   const events = new EventEmitter();
   const name = { transferId: 1, epoch: 1, digestKey, isZeroCopy: true };
   const receiver = pair.target.receivePages({ ...name, region: to, isEmpty }, ({ error }) =>
     events.emit('error', error),
   );
-  const region = joinRegions([from], { isCoarse: true });
+  const region = joinRegions([from], { tracksPerHugePage: true });
   const sender = pair.source.sendPages({ ...name, region }, (event) =>
     event.type === 'failed' ? events.emit('error', event.error) : events.emit('acked'),
   );
@@ -197,7 +197,7 @@ test('chunks interrupted in the middle of a page are resent, and their late rema
   await dial();
   await acked;
   assertEqual();
-  fillRegion(from, 3, 5);
+  fillRegionWithTestPages(from, 3, 5);
   await send();
   relay.release();
   await until(() => pair.target.counters().chunksDuplicate > 0);

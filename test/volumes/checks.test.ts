@@ -9,8 +9,8 @@ import type { ActorHost } from '../../src/actors/host/system.ts';
 import { answerVolumeQueries } from '../../src/actors/volumes/comparison.ts';
 import {
   type AskHosts,
-  answerAboutTarget,
-  refuseUsedTargets,
+  answerTargetVolumeQuery,
+  refuseTargetVolumesInUse,
 } from '../../src/actors/volumes/target-users.ts';
 import {
   HostVolumes,
@@ -124,7 +124,7 @@ function startCluster() {
   return {
     running,
     start: (vm: string, spec: DomainSpec, host: string): Promise<void> =>
-      toPromise((done) => on(host).checkBoot(vm, spec, done)),
+      toPromise((done) => on(host).checkVolumesBeforeBoot(vm, spec, done)),
     async runOnA(
       vm: string,
       file: string,
@@ -186,12 +186,13 @@ test('the disk of a domain that was never adopted is not overwritten', async () 
   write('b/old.raw', 'data');
   const ask: AskHosts = function* (hosts, question) {
     const answers = new Map<string, unknown>();
-    for (const host of hosts) answers.set(host, yield* answerAboutTarget(hostOf(host), question));
+    for (const host of hosts)
+      answers.set(host, yield* answerTargetVolumeQuery(hostOf(host), question));
     return answers;
   };
   const overwrite = (target: string, vm = 'web'): Promise<void> => {
     const disk = copiedDisk({ target, mayOverwrite: true });
-    return run(refuseUsedTargets(ask, { vm, to: 'b', hosts: ['a', 'b'] }, [disk]));
+    return run(refuseTargetVolumesInUse(ask, { vm, to: 'b', hosts: ['a', 'b'] }, [disk]));
   };
   await assert.rejects(
     overwrite('/dev/sdc1'),
@@ -210,13 +211,15 @@ test("no target disk is overwritten while a host cannot read its domains' disks"
       const answers = new Map<string, unknown>();
       for (const host of hosts) {
         const reply =
-          host === silent ? noAnswerError(host) : yield* answerAboutTarget(hostOf(host), question);
+          host === silent
+            ? noAnswerError(host)
+            : yield* answerTargetVolumeQuery(hostOf(host), question);
         answers.set(host, reply);
       }
       return answers;
     };
     const disk = copiedDisk({ target: '/dev/sdb', mayOverwrite: true });
-    return run(refuseUsedTargets(ask, { vm: 'web', to: 'b', hosts: ['b', 'c'] }, [disk]));
+    return run(refuseTargetVolumesInUse(ask, { vm: 'web', to: 'b', hosts: ['b', 'c'] }, [disk]));
   };
   await assert.rejects(overwrite(), /c cannot tell .* cannot read \/loop, a disk of "db"/);
   fs.rmSync(join(root, 'c/loop'));

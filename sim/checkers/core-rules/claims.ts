@@ -1,9 +1,9 @@
 /** What an operator's claim may take, and what becomes of the copies that hosts still have. */
-import { needsOperatorChoice } from '../../../src/protocols/migration/source/claimed-copy.ts';
+import { needsResumeOrDiscardChoice } from '../../../src/protocols/migration/source/claimed-copy.ts';
 import type { FrozenCopyStatus } from '../../../src/protocols/ownership/claim.ts';
 import {
-  foreignProcessVerdict,
   localProcessVerdict,
+  otherClusterProcessVerdict,
 } from '../../../src/protocols/ownership/custody.ts';
 import {
   Claim,
@@ -195,8 +195,8 @@ export const CLAIM_RULES: CoreRules = {
       mayResumeFrozenCopy: false,
       hasNeverRunAtDestination: false,
     };
-    const asks = needsOperatorChoice(
-      source as unknown as Parameters<typeof needsOperatorChoice>[0],
+    const asks = needsResumeOrDiscardChoice(
+      source as unknown as Parameters<typeof needsResumeOrDiscardChoice>[0],
     );
     fixture.expect(asks, 'a copy resumes unasked, although its disk may be newer');
   },
@@ -207,7 +207,7 @@ export const CLAIM_RULES: CoreRules = {
     const expect = (verdict: string, when: string): void => {
       const history = log.histories.get(vm);
       const own = localProcessVerdict(copy, log.get(vm), history?.lastEpoch ?? 0);
-      const foreign = foreignProcessVerdict(OWNER, log.get(vm), history);
+      const foreign = otherClusterProcessVerdict(OWNER, log.get(vm), history);
       fixture.expect(
         own === verdict && foreign === verdict,
         `${when}: ${own} and ${foreign} instead of ${verdict}`,

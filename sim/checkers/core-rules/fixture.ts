@@ -15,8 +15,8 @@ import {
 import type {
   HostKnowledge,
   VmAction,
-  VmCore,
   VmInput,
+  VmProcedureCore,
 } from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError, type ErrorCode, succeeded } from '../../../src/util/errors.ts';
 import { memorySpec } from '../../operations/site/catalog.ts';
@@ -53,7 +53,7 @@ export class CoreFixture extends LogFixture {
     this.bootOwner();
     this.restartOn(OWNER);
     this.accepts({ type: 'ran', ...this.run, images: [] });
-    this.log.wantedStates.forget(vm);
+    this.log.wantedVmStates.forget(vm);
     this.log.histories.onHostStarted(this.log.histories.get(vm)?.claimedFrom ?? '');
     const { cluster: _, ...group } = real.group();
     const consensus = { ...group.consensus, engine: this.log.eraVoting.era.engine };
@@ -66,7 +66,7 @@ export class CoreFixture extends LogFixture {
       log: () => this.log,
       group: () => this.group,
       deadHosts: () => this.dead,
-      isLinked: (host) => !this.dead.includes(host),
+      isLinkUpTo: (host) => !this.dead.includes(host),
       isDrained: () => false,
       isShuttingDown: () => false,
       hostRecordOf: () => null,
@@ -118,7 +118,7 @@ export class CoreFixture extends LogFixture {
   }
 
   /** Runs a procedure to its end. Its proposals go to the scratch log, and its other actions succeed. */
-  perform(core: VmCore<unknown>, interfere: Interference = () => undefined): ProcedureRun {
+  perform(core: VmProcedureCore<unknown>, interfere: Interference = () => undefined): ProcedureRun {
     const actions: VmAction[] = [];
     for (let input: VmInput = { type: 'begin' }; ; ) {
       const effect = core.step(input).at(-1);

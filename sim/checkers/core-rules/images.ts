@@ -15,8 +15,8 @@ import {
   keepImageForRetry,
   markImagesCurrent,
   markImagesOutdated,
-  releaseImage,
   reserveImage,
+  undoImageReservation,
 } from '../../../src/protocols/vmm/disks/records.ts';
 import { chooseTargets } from '../../../src/protocols/vmm/disks/targets.ts';
 import type { TargetEvidence } from '../../../src/protocols/volumes/overwrite.ts';
@@ -154,7 +154,7 @@ export const IMAGE_RULES: CoreRules = {
       image.target()?.holds === 'unknown',
       'a partly overwritten image counts as unchanged',
     );
-    image.apply(releaseImage(target, files));
+    image.apply(undoImageReservation(target, files));
     expectStale(true, 'after a return that never began');
     image.apply(keepImageForRetry(target, migration, files, true));
     expectStale(true, 'after a failed copy');

@@ -5,7 +5,7 @@ import {
   type HeldMigration,
   MigrationOrderHandler,
   type OrderDependencies,
-  type OrderedMigration,
+  type PlanMigrationOrder,
 } from '../../../src/protocols/placement/plans/orders.ts';
 import type { PlannedMigrationReport } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { PlanTable, searchPlan } from '../../../src/protocols/placement/plans/plan-table.ts';
@@ -53,7 +53,7 @@ class Evacuation {
     this.cluster = { ...this.cluster, hosts };
   }
 
-  ordersAfter(seconds: number): readonly OrderedMigration[] {
+  ordersAfter(seconds: number): readonly PlanMigrationOrder[] {
     this.#nowUs += seconds * 1_000_000;
     return this.table.onTick(this.#nowUs, this.cluster).map(({ migration }) => migration);
   }
@@ -82,7 +82,7 @@ function createSourceOrders(fixture: CoreFixture, known: Partial<OrderDependenci
   const migration = { vm, to: SELF, planId: 'plan', operator: 'ada', retries: 0, ...limits };
   const outcome = failed(failure('ERR_DWCP_TIMEOUT').error);
   return {
-    order: (more: Partial<OrderedMigration> = {}) =>
+    order: (more: Partial<PlanMigrationOrder> = {}) =>
       orders.step({ type: 'order', planner: THIRD, migration: { ...migration, ...more } }),
     fail: () => orders.step({ type: 'ended', planner: THIRD, migration, outcome }),
   };

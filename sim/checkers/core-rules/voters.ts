@@ -44,7 +44,7 @@ function leaderOf({ log }: CoreFixture): (progress?: Progress) => string {
       lastContactUs: silent.includes(host) ? 0 : 2,
     }));
     const raft = {
-      id: log.hosts.numberOf(SELF),
+      id: log.hosts.hostNumberOf(SELF),
       configuration,
       configurationIndex,
       commitIndex: COMMIT_INDEX,

@@ -35,7 +35,10 @@ export const HOST_RULES: LogRules = {
     fixture.refuses(fixture.prepare());
     fixture.refuses({ ...SET_ROLE_COMMAND, seat: 'learner' });
     fixture.accepts({ type: 'join', host: NEWCOMER });
-    fixture.expect(!numbers.includes(hosts.numberOf(NEWCOMER) ?? 0), "a host's number is reused");
+    fixture.expect(
+      !numbers.includes(hosts.hostNumberOf(NEWCOMER) ?? 0),
+      "a host's number is reused",
+    );
   },
   'voters-change-in-order': (fixture) => {
     fixture.refuses({ ...SET_ROLE_COMMAND, seat: 'voter' });

@@ -81,13 +81,13 @@ export const OWNER_RULES: LogRules = {
     fixture.accepts({ ...stop, ending: 'crashed' });
     fixture.accepts(fixture.attestedClaim());
     fixture.expect(
-      fixture.log.wantedStates.runEndByVm.get(fixture.vm)?.ending === 'stopped',
+      fixture.log.wantedVmStates.runEndByVm.get(fixture.vm)?.ending === 'stopped',
       'the stop is lost',
     );
   },
   'an-end-belongs-to-its-run': (fixture) => {
     const { vm, log } = fixture;
-    const ending = (): string | undefined => log.wantedStates.runEndByVm.get(vm)?.ending;
+    const ending = (): string | undefined => log.wantedVmStates.runEndByVm.get(vm)?.ending;
     fixture.accepts(fixture.switchOver());
     fixture.accepts(fixture.ran('/a'));
     const crash = { type: 'ended', ...fixture.run, ending: 'crashed', bootId: null } as const;

@@ -2,7 +2,7 @@
  * Checks that an agent exits by itself only after a disk failure, a replaced data directory, a
  * forced recovery, or its removal from the cluster. A removed host's agent must leave no VM running.
  */
-import { RestartNeeded } from '../../../src/actors/consensus/cluster-errors.ts';
+import { RestartNeededError } from '../../../src/actors/consensus/cluster-errors.ts';
 import type { Site } from '../../operations/site/site.ts';
 
 export function watchExits({ journal, world, agents, copies, machines }: Site): void {
@@ -13,7 +13,7 @@ export function watchExits({ journal, world, agents, copies, machines }: Site): 
     if (change.type === 'remove' || change.type === 'replace') leaving.add(change.host);
   });
   journal.on('agentExited', (host, { error, hadStarted }) => {
-    if (error instanceof RestartNeeded) return;
+    if (error instanceof RestartNeededError) return;
     if (!hadStarted || agents.hostsWithDiskErrors.has(host) || machines[host.index]?.hasLostRecords)
       return;
     if (!leaving.has(host.name)) return world.violate('exits', `${host.name}: ${error.message}`);

@@ -1,7 +1,7 @@
 import { signatureCheckOf } from '../../../src/protocols/pbft/certificate.ts';
 import {
   type EvidenceContext,
-  evaluateProof,
+  evaluateFaultProof,
 } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
@@ -55,7 +55,7 @@ export class CatchingUp implements Observer {
     if (mayDropMessage || body.view <= Math.max(view, this.#provenView)) return;
     const isValid =
       court.isSignatureValid(signatureCheckOf(member, signed)) &&
-      evaluateProof(court, [signed]) === null;
+      evaluateFaultProof(court, [signed]) === null;
     if (isValid) this.#provenView = body.view;
   }
 }

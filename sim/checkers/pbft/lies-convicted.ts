@@ -1,7 +1,7 @@
 import { isValidStatement } from '../../../src/protocols/pbft/certificate.ts';
 import {
   type EvidenceContext,
-  evaluateProof,
+  evaluateFaultProof,
 } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { PBFT_LIMITS } from '../../../src/protocols/pbft/limits.ts';
 import { decodeStatement } from '../../../src/protocols/pbft/statement.ts';
@@ -58,7 +58,7 @@ export class LiesConvicted implements Observer {
     const { accused, offence, proof } = effect.conviction;
     this.#convicted.add(accused);
     this.#expectedConvictions.delete(accused);
-    return evaluateProof(this.#court, proof)?.offence === offence
+    return evaluateFaultProof(this.#court, proof)?.offence === offence
       ? null
       : `convicts ${accused} of ${offence} without proof`;
   }
@@ -85,7 +85,7 @@ export class LiesConvicted implements Observer {
   }
 
   #judge(proof: readonly SignedStatement[]): void {
-    const conviction = evaluateProof(this.#court, proof);
+    const conviction = evaluateFaultProof(this.#court, proof);
     if (conviction !== null) this.#expectedConvictions.set(conviction.accused, conviction.offence);
   }
 }

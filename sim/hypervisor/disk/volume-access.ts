@@ -95,7 +95,7 @@ export function simProcessStorage(
     // Far less than in reality, so that a run has time for many migrations.
     cephStaleClientMs: 500,
     hasCephClient: () => processOf().block.nodes.some(({ access }) => access.kind === 'ceph'),
-    runCephClient: (done) => {
+    thawCephClientOnly: (done) => {
       const process = processOf();
       const isRefused = world.buggify("Ceph's threads cannot be traced");
       process.block.isUntraceable = isRefused;

@@ -28,14 +28,14 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     isSaved: () => false,
     wasActiveAtDaemonStop: (name) => host.findQemu(name) !== null,
     activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
-    declareShared: (id, sharedDisks) => hypervisor.declareShared(id, sharedDisks),
-    retryOrphanCleanup: () => hypervisor.reviewOrphans(),
+    declareSharedDisks: (id, sharedDisks) => hypervisor.declareSharedDisks(id, sharedDisks),
+    retryOrphanCleanup: () => hypervisor.retryOrphanCleanup(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     findQemu: host.findQemu,
     notes: host.notes,
     findUnmetNeeds: host.findUnmetNeeds,
     checkXml: host.checkXml,
-    checkFiles: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
+    checkFilesAllowed: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
   });
   return { hypervisor: checkResumes(guests, hypervisor), domains };
 }

@@ -52,7 +52,7 @@ export class SimQemuProcess implements QemuProcess {
     this.#connection.execute(command, args, done);
   }
 
-  giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
+  passConnectionFd(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
     this.qemu.receivedFd = connection.fd();
     this.execute('getfd', { fdname: name }, done);
   }

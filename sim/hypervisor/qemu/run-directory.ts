@@ -1,5 +1,5 @@
 /** The shipped records of QEMU's run directories, on a simulated host. */
-import { QemuRecords, RunRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { QemuRecords, RunDirectoryRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
 import type { SimHost } from '../../world/host.ts';
 import { storageOf } from '../disk/storage.ts';
 import type { GuestProcess } from '../guest-process.ts';
@@ -10,9 +10,9 @@ export function qemuRecordsOf(host: SimHost): QemuRecords {
   return new QemuRecords(`${dataDirOf(host)}/qemu-guests`, storageOf(host).records);
 }
 
-export function runRecordsOf({ simHost, vm, instance }: GuestProcess): RunRecords {
+export function runRecordsOf({ simHost, vm, instance }: GuestProcess): RunDirectoryRecords {
   const directory = `${dataDirOf(simHost)}/qemu-guests/${vm}-${instance}`;
-  return new RunRecords(directory, storageOf(simHost).records);
+  return new RunDirectoryRecords(directory, storageOf(simHost).records);
 }
 
 /** Like the real launcher, kills a new QEMU that it cannot record. */

@@ -7,7 +7,7 @@ import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts';
-import { refuseOtherMigration } from '../../../src/protocols/vmm/source/prepare.ts';
+import { throwIfAlreadyMigrating } from '../../../src/protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../src/protocols/vmm/status.ts';
 import type { Completion } from '../../../src/util/errors.ts';
 import { attempt, runSteps } from '../../../src/util/steps.ts';
@@ -55,10 +55,10 @@ function filesOf(qemu: SimQemu): GuestFiles {
   const run = runRecordsOf(qemu);
   return {
     newStreamSocketPath: (transferId) => `${qemu.reference.socketPath}-out-${transferId}`,
-    savedMigrationSettings: () => run.savedSettings(),
-    saveMigrationSettings: (settings) => run.saveSettings(settings),
-    forgetMigrationSettings: () => run.forgetSettings(),
-    placeFiles: () => {},
+    savedMigrationSettings: () => run.savedMigrationSettings(),
+    saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
+    forgetMigrationSettings: () => run.forgetMigrationSettings(),
+    placeFilesAndChownImages: () => {},
     release: () => run.release(),
   };
 }
@@ -85,8 +85,8 @@ function inspectorOf(
     describeLaunch: (options, done) =>
       runSteps(clock, describeDrives(guests, process, launch, options), done),
     checkSource: (_options, _isZeroCopy, done) =>
-      ask(done, (answer) => refuseOtherMigration(name, parseMigrationInfo(answer))),
-    checkUnchanged: (described, done) =>
+      ask(done, (answer) => throwIfAlreadyMigrating(name, parseMigrationInfo(answer))),
+    checkLaunchUnchanged: (described, done) =>
       runSteps(clock, checkDrivesUnchanged(process, described), done),
     commandLine: () => [],
     imagePathContext: () => {

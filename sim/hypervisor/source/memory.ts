@@ -30,7 +30,7 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
         }),
       ),
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
-    referenceSharedDisks: (_options, done) => guests.answer(done, () => succeeded(() => {})),
+    enableSharedDiskReferences: (_options, done) => guests.answer(done, () => succeeded(() => {})),
   };
 }
 

@@ -116,7 +116,7 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
     case 'restore':
       return recovery.backups.restore(command.text, null, done);
     case 'confirm':
-      return recovery.backups.confirm([command.vm], done);
+      return recovery.backups.confirmVmsAreOff([command.vm], done);
     case 'group':
       return commands.changeGroup(command.change, done);
   }

@@ -5,7 +5,7 @@
 import type { DwcpNode } from '../../api.ts';
 import type { PendingCalls } from '../../util/open-calls.ts';
 import { completeFromPromise } from '../../util/promised.ts';
-import type { SpawnedVms } from '../vms/spawn.ts';
+import type { VmSubsystem } from '../vms/spawn.ts';
 
 export interface AdminChannel {
   call(host: string, request: unknown): Promise<unknown>;
@@ -16,11 +16,12 @@ export interface AdminChannel {
 /** The channel of each running node. */
 export const adminChannels: WeakMap<DwcpNode, AdminChannel> = new WeakMap();
 
-export function registerAdminChannel(node: DwcpNode, vms: SpawnedVms, calls: PendingCalls): void {
+export function registerAdminChannel(node: DwcpNode, vms: VmSubsystem, calls: PendingCalls): void {
   adminChannels.set(node, {
     call: (host, admin) => calls.begin((done) => vms.call(host, { admin }, done)),
     serve: (handler) => {
-      vms.serveAdmin = (request, done) => completeFromPromise(() => handler(request), done);
+      vms.serveForwardedAdminRequest = (request, done) =>
+        completeFromPromise(() => handler(request), done);
     },
   });
 }

@@ -6,7 +6,7 @@ import type { Guest } from '../../ports/hypervisor.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { CallOptions, PendingCalls } from '../../util/open-calls.ts';
 import { completeFromPromise } from '../../util/promised.ts';
-import { acceptGuestName } from '../options/accept.ts';
+import { validateGuestName } from '../options/accept.ts';
 import type { SpawnedNode } from './spawn.ts';
 
 export interface AdoptHandleDependencies {
@@ -31,7 +31,7 @@ export function adoptHandle(
   const open = (opened: Completion<Guest>): void =>
     completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), opened);
   return calls.begin<string>((done) => {
-    const name = acceptGuestName(handle.name);
+    const name = validateGuestName(handle.name);
     handle.check?.();
     node.adoption.adopt({ name, open, adoptsProcess: handle.adoptsProcess === true }, done);
   }, options);

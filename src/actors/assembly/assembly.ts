@@ -4,23 +4,28 @@
  */
 import type { StartNodeOptions } from '../../api.ts';
 import type { StateStore } from '../../ports/group/shared-state.ts';
-import type { LinkBandwidthSamples } from '../../system/link-samples.ts';
+import type { LinkSampleStore } from '../../system/link-samples.ts';
 import { EmbedderServices } from '../embedder/services.ts';
 import type { ActorHost } from '../host/system.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { Protocol } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
 import { StateFacade } from '../sync/state/facade.ts';
-import { type RunningDependencies, RunningNode, type RunningOptions } from './running-node.ts';
+import {
+  RunningNode,
+  type RunningNodeDependencies,
+  type RunningNodeOptions,
+} from './running-node.ts';
 import type { SpawnedNode } from './spawn.ts';
-import { PROTOCOLS } from './spawn.ts';
+import { BASE_PROTOCOLS } from './spawn.ts';
 
-export type AssemblyOptions = RunningOptions & Pick<StartNodeOptions, 'actors' | 'resumeGraceMs'>;
+export type AssemblyOptions = RunningNodeOptions &
+  Pick<StartNodeOptions, 'actors' | 'resumeGraceMs'>;
 
 export interface AssemblyDependencies {
   readonly host: ActorHost;
   readonly stateStore: StateStore;
-  readonly linkSamples: LinkBandwidthSamples;
+  readonly linkSamples: LinkSampleStore;
 }
 
 export class NodeAssembly {
@@ -44,10 +49,10 @@ export class NodeAssembly {
       this.#stateFacade.protocol,
       ...this.#embedder.protocols,
     ];
-    this.protocols = [...PROTOCOLS, ...localProtocols];
+    this.protocols = [...BASE_PROTOCOLS, ...localProtocols];
   }
 
-  start(node: SpawnedNode, dependencies: RunningDependencies): RunningNode {
+  start(node: SpawnedNode, dependencies: RunningNodeDependencies): RunningNode {
     const forecasts = new LinkForecasts(node.view, this.#dependencies.linkSamples);
     this.#dependencies.host.spawn(forecastActor(forecasts));
     const facades = {
@@ -60,7 +65,7 @@ export class NodeAssembly {
   }
 
   /** Makes VMs wait to come to this host, until the returned function is called. */
-  holdAdmissions(): () => void {
+  blockVmArrivals(): () => void {
     return this.#embedder.gate.hold();
   }
 

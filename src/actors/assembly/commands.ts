@@ -22,7 +22,7 @@ import type { DefinedVm, DefineOptions, StopOptions, VmPlace, VmSpec } from '../
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { Define } from '../../protocols/vms/define.ts';
 import { AdoptDomain, ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
-import type { VmCore } from '../../protocols/vms/procedure.ts';
+import type { VmProcedureCore } from '../../protocols/vms/procedure.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { Stop } from '../../protocols/vms/stop.ts';
 import {
@@ -36,29 +36,29 @@ import { address as addressForm } from '../../util/input/address.ts';
 import { guestName, nodeId, operatorName, path } from '../../util/input/name.ts';
 import { listOf, validateInput } from '../../util/input/validator.ts';
 import { agentUnavailableError } from '../calls.ts';
-import type { ChangesMessage } from '../consensus/changes.ts';
-import { acceptSpec } from '../definitions/definition.ts';
-import { acceptChange } from '../era/proposals.ts';
+import type { GroupChangeMessage } from '../consensus/changes.ts';
+import { validateVmSpec } from '../definitions/definition.ts';
+import { validateGroupChange } from '../era/proposals.ts';
 import type { ActorRef } from '../host/system.ts';
-import { type MigrationIds, newMigrationId } from '../ids.ts';
-import { discardAndResumeError } from '../node/custody/claim-errors.ts';
+import { type MigrationIds, newMigrationIds } from '../ids.ts';
+import { discardResumeConflictError } from '../node/custody/claim-errors.ts';
 import type { NodeMessage } from '../node/messages.ts';
-import { acceptGuestName, acceptMigrateOptions } from '../options/accept.ts';
+import { validateGuestName, validateMigrateOptions } from '../options/accept.ts';
 import type { PlacementActorMessage } from '../placement/placement.ts';
 import { parseRules } from '../placement/rules-json.ts';
 import { goalSchema } from '../placement/schemas.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import { validate } from '../schemas.ts';
 import type { ShutdownMessage } from '../vms/host-shutdown.ts';
-import type { SpawnedVms } from '../vms/spawn.ts';
+import type { VmSubsystem } from '../vms/spawn.ts';
 
 export interface CommandDependencies {
   readonly self: string;
   readonly random: Random;
   readonly actor: ActorRef<NodeMessage>;
-  readonly changes: ActorRef<ChangesMessage>;
+  readonly changes: ActorRef<GroupChangeMessage>;
   readonly placement: SpawnedPlacement;
-  readonly vms: SpawnedVms;
+  readonly vms: VmSubsystem;
 }
 
 export class NodeCommands {
@@ -78,7 +78,7 @@ export class NodeCommands {
     const { knowledge } = this.#dependencies.vms;
     const autostart = spec !== null && options.autostart === true;
     const accepted = (): VmSpec | null => {
-      const checked = spec === null ? null : acceptSpec(spec);
+      const checked = spec === null ? null : validateVmSpec(spec);
       if (checked?.kind === 'qemu') refuseMisspelledOptions(checked.args);
       return checked;
     };
@@ -101,11 +101,11 @@ export class NodeCommands {
     this.#dependencies.vms.domains.names(which, done);
   }
 
-  objectionToDomain(vm: string): DwcpError | null {
+  domainAllowListError(vm: string): DwcpError | null {
     return this.#dependencies.vms.domains.objectionTo(vm);
   }
 
-  hookProblem(): DwcpError | null {
+  libvirtHookError(): DwcpError | null {
     return this.#dependencies.vms.domains.hookProblem;
   }
 
@@ -148,11 +148,11 @@ export class NodeCommands {
     done: Completion<ClaimReceipt>,
   ): void {
     const { from, discardCopy, resumeCopy } = parameters;
-    if (discardCopy && resumeCopy) return done(failed(discardAndResumeError()));
+    if (discardCopy && resumeCopy) return done(failed(discardResumeConflictError()));
     this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'claim',
       done,
-      guestName: acceptGuestName(vm),
+      guestName: validateGuestName(vm),
       operator: validateInput(operatorName, 'the name of an operator', operator),
       parameters: {
         from: from === undefined ? from : validateInput(nodeId, 'the host', from),
@@ -177,7 +177,7 @@ export class NodeCommands {
   setDrained(host: string, isDrained: boolean, done: Completion<void>): void {
     const name = outcomeOf(() => validateInput(nodeId, 'the host', host));
     if (!name.ok) return done(name);
-    this.#dependencies.placement.drains[isDrained ? 'drain' : 'reopen'](name.value, done);
+    this.#dependencies.placement.drains[isDrained ? 'drain' : 'undrain'](name.value, done);
   }
 
   prepareShutdown(
@@ -241,15 +241,15 @@ export class NodeCommands {
     vm: string,
     options: MigrateOptions,
     done: Completion<MigrationReceipt>,
-    ids: MigrationIds = newMigrationId(this.#dependencies.random),
+    ids: MigrationIds = newMigrationIds(this.#dependencies.random),
   ): string {
     this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'migrate',
       ...ids,
       mayWait: true,
       done,
-      guestName: acceptGuestName(vm),
-      options: acceptMigrateOptions(options),
+      guestName: validateGuestName(vm),
+      options: validateMigrateOptions(options),
     }));
     return ids.migrationId;
   }
@@ -272,19 +272,19 @@ export class NodeCommands {
 
   /** Changes the cluster's membership. A host leaves the cluster by removing itself. */
   changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void {
-    this.#tellOrFail<ChangesMessage>(this.#dependencies.changes, done, () => {
-      return { type: 'change', change: acceptChange(change), done };
+    this.#tellOrFail<GroupChangeMessage>(this.#dependencies.changes, done, () => {
+      return { type: 'change', change: validateGroupChange(change), done };
     });
   }
 
   joinGroup(address: HostPort, done: Completion<readonly GroupMember[]>): void {
-    this.#tellOrFail<ChangesMessage>(this.#dependencies.changes, done, () => {
+    this.#tellOrFail<GroupChangeMessage>(this.#dependencies.changes, done, () => {
       return { type: 'join', address: validateInput(addressForm, 'the address', address), done };
     });
   }
 
   /** Runs the VM operation that `createOperation` creates. If `createOperation` throws for bad input, `done` fails. */
-  #run<T>(createOperation: () => VmCore<T>, done: Completion<T>): void {
+  #run<T>(createOperation: () => VmProcedureCore<T>, done: Completion<T>): void {
     const accepted = outcomeOf(createOperation);
     if (accepted.ok) this.#dependencies.vms.run(accepted.value, done);
     else done(accepted);

@@ -7,7 +7,7 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import type { PeerAddress, StartNodeOptions } from '../../api.ts';
-import { HOST_RECORDS } from '../../hypervisors/host-records.ts';
+import { REAL_RECORD_FILES } from '../../hypervisors/host-records.ts';
 import { type RecordRead, readRecordFile, valueIfPresent } from '../../hypervisors/record-file.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
@@ -51,9 +51,9 @@ export function keepPeersFileUpdated(options: StartNodeOptions, { log, peers }: 
     storedJson = JSON.stringify(members);
     const writeOutcome = outcomeOf(() => writePeersFile(options, true, members));
     if (writeOutcome.ok) return;
-    const risk =
+    const secondClusterWarning =
       'if its data directory is lost, this host may bootstrap a second cluster: set "group: { join: true }"';
-    options.logger?.warn({}, `${writeOutcome.error.message}; ${risk}`);
+    options.logger?.warn({}, `${writeOutcome.error.message}; ${secondClusterWarning}`);
   };
   log.hostListeners.push(storeIfChanged);
   storeIfChanged();
@@ -90,7 +90,7 @@ function bootstrapsAlone(options: StartNodeOptions): boolean {
 }
 
 function readPeersFile(host: HostPaths): RecordRead<z.infer<typeof peersFileSchema>> {
-  return readRecordFile(HOST_RECORDS, peersFilePathOf(host), (text) =>
+  return readRecordFile(REAL_RECORD_FILES, peersFilePathOf(host), (text) =>
     peersFileSchema.parse(JSON.parse(text)),
   );
 }

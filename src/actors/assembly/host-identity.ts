@@ -8,7 +8,7 @@ import type { Expiry } from '../../ports/expiry.ts';
 import type { NodeView } from '../view/view.ts';
 import { sharedCgroupWarnings } from './shared-cgroup.ts';
 
-const WARNING_INTERVAL_MS = 86_400_000;
+const WARNING_REPEAT_INTERVAL_MS = 86_400_000;
 
 export interface HostIdentity {
   warnings(): readonly string[];
@@ -20,7 +20,7 @@ export class IdentityOnDisk implements HostIdentity {
   readonly #credentials: Credentials;
   readonly #sharedCgroupReason: () => string | null;
   #renewal: CredentialRenewal | undefined;
-  #endWatch: () => void = () => {};
+  #stopWatchAndWarnings: () => void = () => {};
 
   constructor(credentials: Credentials, sharedCgroupReason: () => string | null) {
     this.#credentials = credentials;
@@ -54,21 +54,21 @@ export class IdentityOnDisk implements HostIdentity {
       for (const warning of this.warnings()) logger?.warn(warning);
     };
     logWarnings();
-    const timer = setInterval(logWarnings, WARNING_INTERVAL_MS).unref();
-    const endWatch = watchRevocationFiles(this.#credentials, (error) => {
+    const timer = setInterval(logWarnings, WARNING_REPEAT_INTERVAL_MS).unref();
+    const stopRevocationWatch = watchRevocationFiles(this.#credentials, (error) => {
       if (error === null) return events$.next({ type: 'identity', read: 'revoked' });
       const what = 'the changed revocation list is invalid; the previous one stays in use';
       logger?.error({ err: error }, what);
       events$.next({ type: 'fault', error });
     });
-    this.#endWatch = () => {
+    this.#stopWatchAndWarnings = () => {
       clearInterval(timer);
-      endWatch();
+      stopRevocationWatch();
       renewal?.stop();
     };
   }
 
   stopWatching(): void {
-    this.#endWatch();
+    this.#stopWatchAndWarnings();
   }
 }

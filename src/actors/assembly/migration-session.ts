@@ -14,7 +14,7 @@ import {
   type PendingCalls,
   validateAbortSignal,
 } from '../../util/open-calls.ts';
-import { newMigrationId } from '../ids.ts';
+import { newMigrationIds } from '../ids.ts';
 import type { SpawnedNode } from './spawn.ts';
 
 interface SessionDependencies {
@@ -28,7 +28,7 @@ export function startMigration(
   guestName: string,
   { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
 ): MigrationSession {
-  const ids = newMigrationId(random);
+  const ids = newMigrationIds(random);
   const { migrationId } = ids;
   const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
   const cancel = (): void => {

@@ -4,8 +4,11 @@
 
 import type { StartNodeOptions } from '../../api.ts';
 import { whyVmSharesAgentCgroup } from '../../hypervisors/control-group.ts';
-import { committableWithHugeBytes } from '../../hypervisors/free-memory.ts';
-import { hostArchitectureAndCpus, qemuProbe } from '../../hypervisors/host-machine.ts';
+import { committableWithHugePagesBytes } from '../../hypervisors/free-memory.ts';
+import {
+  createQemuCapabilityProbe,
+  hostArchitectureAndCpus,
+} from '../../hypervisors/host-machine.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
 import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
@@ -40,7 +43,7 @@ const SOLVER_TIME_LIMIT_SECONDS = 5;
 export function realDependencies(options: StartNodeOptions): NodeDependencies {
   const { dataDir, qemu, contentCache, memoryOvercommit } = options;
   const machine = hostArchitectureAndCpus();
-  const probe = qemuProbe(qemu ?? DEFAULT_QEMU);
+  const probe = createQemuCapabilityProbe(qemu ?? DEFAULT_QEMU);
   // Query QEMU's capabilities at startup. When a placement plan first needs them, this host may be
   // too busy to start QEMU in time.
   if (qemu !== undefined) probe.queryCapabilities(() => {});
@@ -65,26 +68,26 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
       ...realVmPorts(accepted),
       domains: realLocalLibvirt(accepted, {
         ...domainHost,
-        declareShared: (id, sharedDisks) => libvirt.declareShared(id, sharedDisks),
-        retryOrphanCleanup: () => libvirt.reviewOrphans(),
+        declareSharedDisks: (id, sharedDisks) => libvirt.declareSharedDisks(id, sharedDisks),
+        retryOrphanCleanup: () => libvirt.retryOrphanCleanup(),
         attach: (name, sharedDisks, done) => libvirt.attach({ name, sharedDisks }, done),
       }),
     }),
     solver: (model, done) =>
       completeFromPromise(() => solveWithHighs(model, SOLVER_TIME_LIMIT_SECONDS), done),
     openStorage: FileStorage.open,
-    makeControl: (identity, service) => createTlsControlTransport({ identity, service }),
+    makeControlTransport: (identity, service) => createTlsControlTransport({ identity, service }),
     makeRaftLog: createNodeRaftLog,
     makePbft: createNodePbft,
     digest: sha256Hex,
     capacity: () => ({
-      freeMemoryBytes: runToCompletion(committableWithHugeBytes({ memoryOvercommit })),
+      freeMemoryBytes: runToCompletion(committableWithHugePagesBytes({ memoryOvercommit })),
       machine: { ...machine, hypervisor: canRunDomains() ? ['libvirt'] : [] },
       probe,
     }),
     rdmaUnavailableReason: rdmaUnavailableReason,
     sharedCgroupReason: whyVmSharesAgentCgroup,
-    figures: createHostFiguresReader(() => committableWithHugeBytes({ memoryOvercommit })),
+    figures: createHostFiguresReader(() => committableWithHugePagesBytes({ memoryOvercommit })),
   };
 }
 

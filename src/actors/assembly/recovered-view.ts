@@ -4,12 +4,12 @@
  */
 import type { Clock } from '../../ports/clock.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
-import type { Recovery } from '../node/recovery.ts';
+import type { RecoveredNodeState } from '../node/recovery.ts';
 import { NodeView } from '../view/view.ts';
 
 const POLL_INTERVAL_US = 1_000;
 /** The wait needs a bound, because a recovered VM that ends at once is never listed. */
-const RECOVERY_POLLS_MAX = 200;
+const VM_LISTING_POLLS_MAX = 200;
 
 export function recoveredView({
   unresponsive,
@@ -17,7 +17,7 @@ export function recoveredView({
   incoming,
   arrivals,
   frozenMigrations,
-}: Recovery): NodeView {
+}: RecoveredNodeState): NodeView {
   const view = new NodeView();
   for (const { reference } of unresponsive)
     view.unresponsivePidByVm.set(reference.name, reference.pid);
@@ -32,14 +32,14 @@ export function recoveredView({
 }
 
 /** Calls `done` once the view lists what was recovered, and inside this call if it does already. */
-export function whenRecoveryListed(
+export function whenRecoveredVmsListed(
   view: NodeView,
   clock: Clock,
   done: () => void,
   polls: number = 0,
 ): void {
-  if (view.hasListedRecoveredVms() || polls === RECOVERY_POLLS_MAX) return done();
+  if (view.hasListedRecoveredVms() || polls === VM_LISTING_POLLS_MAX) return done();
   clock.setTimer(clock.nowUs() + POLL_INTERVAL_US, () =>
-    whenRecoveryListed(view, clock, done, polls + 1),
+    whenRecoveredVmsListed(view, clock, done, polls + 1),
   );
 }

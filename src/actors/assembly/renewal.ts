@@ -3,7 +3,7 @@ import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import type { Credentials } from '../../identity/credentials.ts';
 import type { CredentialRenewal } from '../../identity/online/renewal.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
-import type { SharedPortService } from '../../transports/tls-control.ts';
+import type { SharedPortAlpnService } from '../../transports/tls-control.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { SpawnedNode } from './spawn.ts';
 
@@ -11,7 +11,7 @@ const LOG_CATCH_UP_TIMEOUT_MS = 10_000;
 
 export interface NodeRenewal {
   /** Drops connections until `start`, because the port opens before the node is complete. */
-  readonly service: SharedPortService;
+  readonly service: SharedPortAlpnService;
   start(node: SpawnedNode, reload: () => void): CredentialRenewal;
 }
 
@@ -44,7 +44,7 @@ export async function loadRenewal(
     });
     return renewal;
   };
-  const serve: SharedPortService['serve'] = (socket) =>
+  const serve: SharedPortAlpnService['serve'] = (socket) =>
     renewal === null ? void socket.destroy() : renewal.service.serve(socket);
   return { service: { protocol, serve }, start };
 }

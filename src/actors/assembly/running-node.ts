@@ -38,7 +38,7 @@ import type { Flags } from '../../ports/rollout.ts';
 import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
-import { missedRecovery } from '../../protocols/recovery/record.ts';
+import { wasAbsentFromRecovery } from '../../protocols/recovery/record.ts';
 import {
   mayStillRun,
   unfinishedStopWarnings,
@@ -50,14 +50,14 @@ import { type CallOptions, type CallWatcher, PendingCalls } from '../../util/ope
 import { agentUnavailableError } from '../calls.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
-import { newMigrationId } from '../ids.ts';
+import { newMigrationIds } from '../ids.ts';
 import type { ListeningPorts } from '../link/spawn.ts';
 import type { NodeMessage } from '../node/node.ts';
 import {
-  acceptBandwidth,
-  acceptGuestName,
-  acceptMigrateOptions,
   linkMode,
+  validateBandwidth,
+  validateGuestName,
+  validateMigrateOptions,
 } from '../options/accept.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
@@ -74,13 +74,13 @@ import { domainsFacade, VmsFacade } from './vms-facade.ts';
 /** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
 const READY_POLL_MS = 100;
 
-export type RunningOptions = Pick<
+export type RunningNodeOptions = Pick<
   StartNodeOptions,
   'id' | 'peers' | 'dataDir' | 'qemu' | 'directUnderKvm' | 'linkMode' | 'logger'
 >;
 
 /** What differs between a real and a simulated node. */
-export interface RunningDependencies {
+export interface RunningNodeDependencies {
   readonly random: Random;
   readonly bulk: BulkTransport;
   readonly identity: HostIdentity;
@@ -118,16 +118,16 @@ export class RunningNode implements DwcpNode {
   readonly elect: DwcpNode['elect'];
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
-  readonly #options: RunningOptions;
+  readonly #options: RunningNodeOptions;
   readonly #node: SpawnedNode;
-  readonly #dependencies: RunningDependencies & Facades;
+  readonly #dependencies: RunningNodeDependencies & Facades;
   readonly #calls: PendingCalls;
   #stopPromise: Promise<void> | null = null;
 
   constructor(
-    options: RunningOptions,
+    options: RunningNodeOptions,
     node: SpawnedNode,
-    dependencies: RunningDependencies & Facades,
+    dependencies: RunningNodeDependencies & Facades,
   ) {
     this.#calls = new PendingCalls(dependencies.callWatcher);
     this.state = dependencies.state;
@@ -162,16 +162,18 @@ export class RunningNode implements DwcpNode {
   ready(options: CallOptions = {}): Promise<void> {
     const { view, ownership } = this.#node;
     // A dead peer that is the side that dials causes no error here.
-    const isDialSettled = ({ id }: PeerAddress): boolean =>
+    const isLinkUpOrFailed = ({ id }: PeerAddress): boolean =>
       view.links.has(id) ||
       view.linkProblemByPeer.has(id) ||
       view.unhealthyHosts.get(id) === 'dead';
     const isReady = (): boolean =>
-      ownership.group().leader !== null && this.#options.peers.every(isDialSettled);
+      ownership.group().leader !== null && this.#options.peers.every(isLinkUpOrFailed);
     const polling = new Subscription();
     const ready = this.#calls.begin<void>((done) => {
-      const triggers = merge(interval(READY_POLL_MS), view.events$).pipe(startWith(null));
-      polling.add(triggers.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))));
+      const readyCheckTriggers = merge(interval(READY_POLL_MS), view.events$).pipe(startWith(null));
+      polling.add(
+        readyCheckTriggers.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))),
+      );
     }, options);
     return ready.finally(() => polling.unsubscribe());
   }
@@ -194,7 +196,9 @@ export class RunningNode implements DwcpNode {
     const mode = this.#options.linkMode ?? NODE_DEFAULTS.linkMode;
     const { peers, view, log } = this.#node;
     const isRemoved = (id: string): boolean =>
-      !peers.isConfigured(id) && !log.machine.hosts.has(id) && missedRecovery(log.machine, id);
+      !peers.isConfigured(id) &&
+      !log.machine.hosts.has(id) &&
+      wasAbsentFromRecovery(log.machine, id);
     return peers.opened().flatMap(({ id }) => (isRemoved(id) ? [] : peerStatus(view, id, mode)));
   }
 
@@ -237,7 +241,7 @@ export class RunningNode implements DwcpNode {
     const notMountedErrors = [...this.#node.view.restartErrorByVm.values()].filter(
       ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
     );
-    const problems = [this.#node.commands.hookProblem() ?? [], notMountedErrors].flat();
+    const problems = [this.#node.commands.libvirtHookError() ?? [], notMountedErrors].flat();
     const unresponsiveVmProblems = [...this.#node.view.unresponsivePidByVm].map(
       ([vm, pid]) =>
         `${vm} (pid ${pid}) may be running, but cannot be controlled; see the agent's log`,
@@ -284,9 +288,9 @@ export class RunningNode implements DwcpNode {
     const command = (done: Completion<MoveCheck>): NodeMessage => ({
       type: 'dryRun',
       step: 'begin',
-      id: newMigrationId(this.#dependencies.random).migrationId,
-      guestName: acceptGuestName(guestName),
-      options: acceptMigrateOptions(options),
+      id: newMigrationIds(this.#dependencies.random).migrationId,
+      guestName: validateGuestName(guestName),
+      options: validateMigrateOptions(options),
       linkBytesPerSec: this.#node.placement.rates.expectedBytesPerSec(options.to),
       done,
     });
@@ -315,7 +319,7 @@ export class RunningNode implements DwcpNode {
   }
 
   setMaxBandwidth(peer: string, bytesPerSec: number): void {
-    const accepted = acceptBandwidth(bytesPerSec);
+    const accepted = validateBandwidth(bytesPerSec);
     this.#node.actor.tell({ type: 'setMaxBandwidth', peer, bytesPerSec: accepted });
   }
 
@@ -341,7 +345,7 @@ export class RunningNode implements DwcpNode {
     options?: CallOptions,
   ): Promise<void> {
     return this.#callNodeActor<void>((done) => {
-      const accepted = acceptBandwidth(bytesPerSec);
+      const accepted = validateBandwidth(bytesPerSec);
       return { type: 'setMigrationBandwidth', migrationId, bytesPerSec: accepted, done };
     }, options);
   }

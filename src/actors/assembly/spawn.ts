@@ -13,15 +13,15 @@ import type { Solver } from '../../ports/solver.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
 import type { VmPorts } from '../../ports/vms.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
-import { hasHadIdentity } from '../../protocols/recovery/record.ts';
+import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
 import { LARGE_DISKS_FEATURE } from '../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import { type ChangesMessage, membersOf, spawnChanges } from '../consensus/changes.ts';
+import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
 import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
@@ -33,12 +33,12 @@ import { membershipProtocol } from '../membership/membership.ts';
 import { OnDemandLinks } from '../membership/on-demand-links.ts';
 import { PeerBook, readLearnedPeers } from '../membership/peers.ts';
 import { HostAddressSync } from '../membership/residence.ts';
-import { EndReports } from '../node/custody/end-reports.ts';
-import { OffRecords } from '../node/custody/off-records.ts';
+import { VmEndReports } from '../node/custody/end-reports.ts';
+import { VmOffRecords } from '../node/custody/off-records.ts';
 import type { CpuBudget } from '../node/governor.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
 import type { NodeActorOptions } from '../node/options.ts';
-import { type Hypervisors, type Recovery, recover } from '../node/recovery.ts';
+import { type Hypervisors, type RecoveredNodeState, recover } from '../node/recovery.ts';
 import { upgradeDataDirectory } from '../node/upgrade.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
@@ -48,15 +48,15 @@ import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
-import { Adoption } from '../vms/adoption.ts';
-import { SpawnedVms } from '../vms/spawn.ts';
+import { VmAdopter } from '../vms/adoption.ts';
+import { VmSubsystem } from '../vms/spawn.ts';
 import { HostVolumes, VOLUMES_FEATURE } from '../volumes/volumes.ts';
 import { NodeCommands } from './commands.ts';
 import { linksOptions, peerOptionsFor } from './link-options.ts';
 import { withHostRecord } from './members.ts';
 import { recoveredView } from './recovered-view.ts';
 
-export const PROTOCOLS: readonly Protocol[] = [membershipProtocol, hostRecordsProtocol];
+export const BASE_PROTOCOLS: readonly Protocol[] = [membershipProtocol, hostRecordsProtocol];
 
 /** The node's options, without those that only configure the production I/O implementations. */
 export interface SpawnNodeOptions
@@ -68,7 +68,8 @@ export interface SpawnNodeOptions
   readonly formerPeers?: StartNodeOptions['peers'];
   readonly rdma?: RdmaPlan | null;
   /**
-   * The protocols to run besides links, migrations and consensus; all of `PROTOCOLS` when absent.
+   * The protocols to run besides links, migrations and consensus; all of `BASE_PROTOCOLS` when
+   * absent.
    */
   readonly protocols?: readonly Protocol[];
   /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
@@ -92,7 +93,7 @@ export interface SpawnNodeDependencies extends Pick<ProtocolDependencies, 'notar
   /** Opens this host's Raft log. The replica closes it. */
   readonly openRaftLog: OpenRaftLog;
   readonly pbft: PbftDependencies;
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
   readonly clock: Clock;
   /** The CPU time that this process has used, in microseconds, for enforcing `maxCpuPercent`. */
   readonly cpuUsedUs: () => number;
@@ -106,12 +107,12 @@ export interface SpawnedNode {
   readonly recovery: RecoveryCommands;
   readonly view: NodeView;
   readonly actor: ActorRef<NodeMessage>;
-  readonly adoption: Adoption;
+  readonly adoption: VmAdopter;
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly placement: SpawnedPlacement;
-  readonly vms: SpawnedVms;
-  readonly changes: ActorRef<ChangesMessage>;
+  readonly vms: VmSubsystem;
+  readonly changes: ActorRef<GroupChangeMessage>;
   /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
   readonly stateDigest: () => StateDigest;
   readonly members: () => readonly GroupMember[];
@@ -133,7 +134,7 @@ export function spawnNode(
   const voters = configuredInitialVoters(options);
   const { id } = options;
   const { bootId } = dependencies.vms;
-  const endReports = bootId === undefined ? null : new EndReports(id, bootId, storage);
+  const endReports = bootId === undefined ? null : new VmEndReports(id, bootId, storage);
   recoverLocalState(dependencies, endReports, options.dataDir, (recovered) => {
     if (!recovered.ok) return done(recovered);
     readLearnedPeers(storage, (storedPeers) => {
@@ -151,7 +152,7 @@ export function spawnNode(
         if (!group.ok) return done(group);
         const { bootCount, cluster } = group.value.boot;
         if (bootCount > 1 && !supportsFormat4(cluster.history.at(-2)?.nonce ?? ''))
-          endReports?.markAllUnexplained();
+          endReports?.markAllEndsUnexplained();
         const openedState = { recovery: recovered.value, group: group.value, peers, endReports };
         spawnActors(host, options, dependencies, openedState, done);
       };
@@ -162,9 +163,9 @@ export function spawnNode(
 
 function recoverLocalState(
   { storage, hypervisors }: SpawnNodeDependencies,
-  endReports: EndReports | null,
+  endReports: VmEndReports | null,
   dataDir: string,
-  done: Completion<Recovery>,
+  done: Completion<RecoveredNodeState>,
 ): void {
   upgradeDataDirectory(storage, dataDir, (upgraded) => {
     if (!upgraded.ok) return done(upgraded);
@@ -174,8 +175,8 @@ function recoverLocalState(
 }
 
 interface LoadedNodeState {
-  readonly endReports: EndReports | null;
-  readonly recovery: Recovery;
+  readonly endReports: VmEndReports | null;
+  readonly recovery: RecoveredNodeState;
   readonly group: OpenedGroup;
   readonly peers: PeerBook;
 }
@@ -212,19 +213,19 @@ function spawnActors(
   };
   const volumes =
     dependencies.vms.volumes && new HostVolumes(host, dependencies.vms.volumes, commonDependencies);
-  const hasChangedCluster = (): boolean =>
-    !!formerIdentity && !hasHadIdentity(log.machine, formerIdentity);
+  const hasJoinedOtherCluster = (): boolean =>
+    !!formerIdentity && !hasHadClusterIdentity(log.machine, formerIdentity);
   const state = {
     view,
     ownership,
     volumes,
     endReports,
-    hasChangedCluster,
+    hasChangedCluster: hasJoinedOtherCluster,
     recovery: opened.recovery,
   };
   const { actor, offRecords } = spawnNodeActor(host, options, dependencies, state, onDemandLinks);
-  const checks = (): SpawnedVms => vms;
-  const adoption = new Adoption({
+  const checks = (): VmSubsystem => vms;
+  const adoption = new VmAdopter({
     host: options.id,
     ownership,
     node: actor,
@@ -232,17 +233,17 @@ function spawnActors(
     offRecords,
     checks,
   });
-  log.beforeLeaving = (done) => {
+  log.cleanUpBeforeLeaving = (done) => {
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
   log.killVmsExcept = (vmsToKeep) =>
-    void actor.tell({ type: 'removed', allowedVms: vmsToKeep, done: () => {} });
+    void actor.tell({ type: 'removed', vmsToKeep: vmsToKeep, done: () => {} });
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(onDemandLinks.routes))
     report.register(prefix, ref, 'lose');
   if (volumes) report.register(VOLUMES_FEATURE, volumes.calls, 'lose');
-  const { protocols = PROTOCOLS } = options;
+  const { protocols = BASE_PROTOCOLS } = options;
   for (const { routePrefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: routePrefix, to: routePrefix, body });
@@ -287,7 +288,7 @@ function spawnActors(
   };
   const placement = onDemandLinks.serve(spawnPlacement(host, placementDependencies));
   const { fencing, shutdown, warn = options.log } = options;
-  const vms = new SpawnedVms(host, {
+  const vms = new VmSubsystem(host, {
     ...wiring,
     adoption,
     endReports,
@@ -311,11 +312,11 @@ function spawnActors(
     healthOf,
     dialHost: call,
   };
-  const changes = spawnChanges(host, group);
+  const changes = spawnGroupChangeActor(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
       ...withHostRecord(member, view, self, guard.predatesDataFormat3(member.host)),
-      ...vms.shutdownWaitOf(member.host),
+      ...vms.remainingShutdownWaitOf(member.host),
       ...(placement.drains.isWitness(member.host)
         ? { isWitness: true }
         : view.isDrained(member.host) && { isDrained: true }),
@@ -412,10 +413,10 @@ function spawnNodeActor(
     'view' | 'recovery' | 'ownership' | 'volumes' | 'endReports' | 'hasChangedCluster'
   >,
   onDemandLinks: OnDemandLinks,
-): Pick<SpawnedNode, 'actor'> & { readonly offRecords: OffRecords } {
+): Pick<SpawnedNode, 'actor'> & { readonly offRecords: VmOffRecords } {
   const { recovery, ownership } = state;
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
-  const offRecords = new OffRecords({ host: id, storage, ownership }, recovery.off);
+  const offRecords = new VmOffRecords({ host: id, storage, ownership }, recovery.off);
   const actor = host.spawn(
     nodeActor({
       id,
@@ -440,7 +441,7 @@ function spawnNodeActor(
 
 function cpuBudget(
   maxCpuPercent: number,
-  usedUs: () => number,
+  cpuUsedUs: () => number,
 ): { readonly cpuBudget?: CpuBudget } {
-  return maxCpuPercent === 0 ? {} : { cpuBudget: { maxCpuPercent, usedUs } };
+  return maxCpuPercent === 0 ? {} : { cpuBudget: { maxCpuPercent, cpuUsedUs } };
 }

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { Credentials } from '../../identity/credentials.ts';
-import { refusesPeersWithin } from '../../identity/expiry.ts';
+import { credentialsExpireWithin } from '../../identity/expiry.ts';
 import { CertificateNotary } from '../../identity/notary.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HostFigures } from '../../ports/group/host-record.ts';
@@ -13,27 +13,27 @@ import type { Solver } from '../../ports/solver.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport } from '../../ports/transport.ts';
 import type { VmPorts } from '../../ports/vms.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { createLinkSampleStore } from '../../system/link-samples.ts';
-import { lastAddressOf, resolveHost } from '../../transports/host-names.ts';
+import { lastResolvedAddressOf, resolveHost } from '../../transports/host-names.ts';
 import { FileShelf } from '../../transports/state/file-shelf.ts';
-import type { SharedPortService } from '../../transports/tls-control.ts';
+import type { SharedPortAlpnService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import { encryptionPolicy } from '../link/encryption.ts';
 import { rdmaPlan } from '../link/rdma.ts';
 import type { Hypervisors } from '../node/recovery.ts';
-import { acceptNodeOptions } from '../options/accept.ts';
+import { validateNodeOptions } from '../options/accept.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDownActors } from './assembly.ts';
 import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './founder.ts';
 import { IdentityOnDisk } from './host-identity.ts';
-import { whenRecoveryListed } from './recovered-view.ts';
+import { whenRecoveredVmsListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
 
@@ -47,10 +47,13 @@ export interface NodeDependencies {
   readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
   readonly solver: Solver;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
-  readonly makeControl: (identity: Credentials, service?: SharedPortService) => ControlTransport;
+  readonly makeControlTransport: (
+    identity: Credentials,
+    service?: SharedPortAlpnService,
+  ) => ControlTransport;
   readonly makeRaftLog: (dataDir: string) => NodeRaftLog;
   readonly makePbft: (dataDir: string) => NodePbft;
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
   readonly capacity: () => HostCapacity;
   readonly figures: () => HostFigures;
   /** Why this host has no RDMA, or null. */
@@ -119,7 +122,7 @@ export async function startNodeFrom(
       stateStore: new FileShelf(join(options.dataDir, 'state')),
       linkSamples: createLinkSampleStore(join(options.dataDir, 'links')),
     });
-    const admitVms = assembly.holdAdmissions();
+    const admitVms = assembly.blockVmArrivals();
     const protocols = [...assembly.protocols, stateCarrier.state.protocol];
     const node = await toPromise<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
@@ -128,7 +131,7 @@ export async function startNodeFrom(
         logger?.[fields['what'] === 'different' ? 'error' : 'info'](fields, message);
       const warn: typeof log = (fields, message) => logger?.warn(fields, message);
       const { random, bulk, hypervisors, digest, solver } = dependencies;
-      const control = dependencies.makeControl(credentials, renewal?.service);
+      const control = dependencies.makeControlTransport(credentials, renewal?.service);
       const ports = {
         random,
         bulk,
@@ -150,9 +153,9 @@ export async function startNodeFrom(
       };
       spawnNode(host, { ...options, ...joinOptions, log, warn, rdma, protocols }, ports, done);
     });
-    await new Promise<void>((done) => whenRecoveryListed(node.view, dependencies.clock, done));
+    await new Promise<void>((done) => whenRecoveredVmsListed(node.view, dependencies.clock, done));
     if (halt.error !== null) throw halt.error;
-    node.view.credentialsExpireWithin = (ms) => refusesPeersWithin(credentials, ms);
+    node.view.credentialsExpireWithin = (ms) => credentialsExpireWithin(credentials, ms);
     keepPeersFileUpdated(options, node);
     dependencies.onSpawned?.(node);
     const identity = new IdentityOnDisk(credentials, dependencies.sharedCgroupReason);
@@ -229,11 +232,11 @@ async function openNode(
   dependencies: NodeDependencies,
 ): Promise<OpenedNode> {
   try {
-    const { listen, ...accepted } = acceptNodeOptions(rawOptions);
+    const { listen, ...accepted } = validateNodeOptions(rawOptions);
     const host = await toPromise<string>((done) => resolveHost(listen.host, done));
     // Resolve the peers' names now, so that native streams have the addresses by the time a link is
     // up.
-    for (const peer of accepted.peers) lastAddressOf(peer.host);
+    for (const peer of accepted.peers) lastResolvedAddressOf(peer.host);
     const options = { ...accepted, listen: { ...listen, host } };
     const credentials = Credentials.load(options.identity);
     checkCertificateNodeId(options, credentials);

@@ -17,7 +17,7 @@ export function domainsFacade(commands: NodeCommands, calls: PendingCalls): Doma
     local: (which = 'all') => calls.begin((done) => commands.listLocalDomainNames(which, done)),
     list: () => toPromise((done) => commands.domains(done)),
     summaries: () => toPromise((done) => commands.domainSummaries(done)),
-    objectionTo: (vm) => commands.objectionToDomain(vm),
+    objectionTo: (vm) => commands.domainAllowListError(vm),
   };
 }
 

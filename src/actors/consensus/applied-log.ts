@@ -5,7 +5,7 @@
  */
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { EngineName, VmOwnership } from '../../ports/ownership/types.ts';
-import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { Application, SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { LogPoint, StateDigest } from '../../protocols/consensus/digests.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { LogTail, ReplicaStatus } from './messages.ts';
@@ -19,7 +19,7 @@ export interface ReplicaHooks {
   readonly onTail?: (tail: () => LogTail) => void;
 }
 
-export interface AppliedHooks extends ReplicaHooks {
+export interface OwnershipReplicaHooks extends ReplicaHooks {
   readonly application: OwnershipMachine;
 }
 
@@ -70,7 +70,7 @@ export class AppliedLog {
   /** Kills this host's processes of all other VMs, once the cluster has gone on without it. */
   killVmsExcept: (vms: readonly string[]) => void = () => {};
   /** Cleanup that a removed host runs before it shuts down. */
-  beforeLeaving: (done: () => void) => void = (done) => done();
+  cleanUpBeforeLeaving: (done: () => void) => void = (done) => done();
   /** The hosts whose state digest differs from ours at the same log index. */
   disagreeingHosts: readonly string[] = [];
   /**
@@ -122,7 +122,7 @@ export class AppliedLog {
   }
 
   /** Expensive: encodes the whole state. */
-  stateDigest(digest: SnapshotDigest): StateDigest {
+  stateDigest(digest: SnapshotHasher): StateDigest {
     return { ...this.lastAppliedPoint, digest: digest(this.machine.encode()) };
   }
 
@@ -130,7 +130,7 @@ export class AppliedLog {
    * The log position at which this host's replicated state diverged from the majority's, or null. A
    * diverged host must make no decisions about VMs.
    */
-  get outvotedAt(): LogPoint | null {
+  get divergedAt(): LogPoint | null {
     return this.#divergence?.at ?? null;
   }
 
@@ -138,7 +138,7 @@ export class AppliedLog {
    * Records where this host's state diverged from the majority's, or null once it agrees again.
    * Listeners hear of no VM changes in between, and are brought up to date afterwards.
    */
-  setOutvoted(at: LogPoint | null): void {
+  setDivergedAt(at: LogPoint | null): void {
     const before = this.#divergence;
     this.#divergence = at === null ? null : { at, vms: this.machine.list() };
     if (before !== null) this.#notifyAllVms(before.vms);
@@ -150,7 +150,7 @@ export class AppliedLog {
   }
 
   /** Hooks for the first replica or follower that applies the log. */
-  activeStateHooks(): AppliedHooks {
+  activeStateHooks(): OwnershipReplicaHooks {
     return this.#hooksOf(this.#currentState, () => {});
   }
 
@@ -158,11 +158,11 @@ export class AppliedLog {
    * Creates a second state machine for a new replica and returns its callbacks. It replaces the
    * active state machine once it has applied at least as much of the log and `mayTakeOver` agrees.
    */
-  createSuccessorHooks(
+  createNextReplicaHooks(
     initialVoters: readonly string[],
     mayTakeOver: (machine: OwnershipMachine) => boolean,
     onTakeOver: () => void,
-  ): AppliedHooks {
+  ): OwnershipReplicaHooks {
     const next = this.#begin(initialVoters);
     return this.#hooksOf(next, () => {
       const before = this.#currentState;
@@ -202,8 +202,8 @@ export class AppliedLog {
   }
 
   group(): GroupView {
-    const { status, appliedIndex: seenIndex, machine } = this.#currentState;
-    const appliedIndex = Math.max(seenIndex, status?.appliedIndex ?? 0);
+    const { status, appliedIndex: hookAppliedIndex, machine } = this.#currentState;
+    const appliedIndex = Math.max(hookAppliedIndex, status?.appliedIndex ?? 0);
     return {
       voters: status?.voters ?? machine.hosts.voters(),
       leader: status?.leader ?? null,
@@ -223,7 +223,7 @@ export class AppliedLog {
     return logState;
   }
 
-  #hooksOf(logState: LogState, onApplied: () => void): AppliedHooks {
+  #hooksOf(logState: LogState, onApplied: () => void): OwnershipReplicaHooks {
     return {
       application: logState.machine,
       onTail: (tail) => {

@@ -4,7 +4,7 @@
  * indexes while the log is busy.
  */
 import type { Storage } from '../../ports/storage.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import {
   compareLogPoints,
   DIGEST_EVERY_ENTRIES,
@@ -17,16 +17,16 @@ import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { PeerEvent } from '../router.ts';
 import { stateDivergedError } from './cluster-errors.ts';
-import { storeOutvoted } from './cluster-records.ts';
+import { storeDivergedAt } from './cluster-records.ts';
 import { decodeDigest, encodeDigest } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
 
-export const DIGEST_PATH = 'digest';
+export const DIGEST_ACTOR_PATH = 'digest';
 
 export interface AuditorOptions extends Pick<EngineWiring, 'log' | 'send' | 'report'> {
   readonly host: string;
   readonly storage: Storage;
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
 }
 
 type AuditorMessage =
@@ -37,7 +37,7 @@ type AuditorMessage =
 
 type Context = ActorContext<AuditorMessage>;
 
-const IDLE_DELAY_US = 1_000_000;
+const IDLE_BEFORE_DIGEST_US = 1_000_000;
 
 export function auditorActor(options: AuditorOptions): SpawnOptions<Auditor, AuditorMessage> {
   return {
@@ -66,9 +66,9 @@ class Auditor {
   constructor(options: AuditorOptions, context: Context) {
     this.#options = options;
     const { host, log } = options;
-    this.#comparison = new DigestComparison(host, log.outvotedAt);
+    this.#comparison = new DigestComparison(host, log.divergedAt);
     const tell = context.listener<AuditorMessage>((message) => message);
-    const onEntries = (): void => {
+    const onEntriesApplied = (): void => {
       if (!log.machine.hasReachedFormat3) return;
       // Compute the digest here, because the state may change before the actor handles a message.
       if (log.lastAppliedPoint.index % DIGEST_EVERY_ENTRIES === 0) {
@@ -76,8 +76,8 @@ class Auditor {
       }
       if (!this.#isAwaitingIdle) this.#isAwaitingIdle = tell({ type: 'applied' }) === 'accepted';
     };
-    log.entryListeners.push(onEntries);
-    context.effect(onEntries);
+    log.entryListeners.push(onEntriesApplied);
+    context.effect(onEntriesApplied);
   }
 
   receive(message: AuditorMessage, context: Context): void {
@@ -100,7 +100,7 @@ class Auditor {
 
   #awaitIdle(context: Context): void {
     const idleSincePoint = this.#options.log.lastAppliedPoint;
-    context.setTimer('rest', context.nowUs() + IDLE_DELAY_US, {
+    context.setTimer('rest', context.nowUs() + IDLE_BEFORE_DIGEST_US, {
       type: 'idleDelayElapsed',
       idleSincePoint,
     });
@@ -149,8 +149,8 @@ class Auditor {
     const { latestOwnDigest } = this.#comparison;
     if (latestOwnDigest === null) return;
     this.#options.send(peer, {
-      from: DIGEST_PATH,
-      to: DIGEST_PATH,
+      from: DIGEST_ACTOR_PATH,
+      to: DIGEST_ACTOR_PATH,
       body: encodeDigest(latestOwnDigest),
     });
   }
@@ -166,10 +166,10 @@ class Auditor {
       } else if (effect.type === 'outvoted') {
         const { code, message, hint } = stateDivergedError(host, effect.at);
         report({ what: 'different', code, hint }, message);
-        this.#setOutvoted(effect.at);
+        this.#setDivergedAt(effect.at);
       } else {
         report({}, "this host's replicated state matches the majority of voters again");
-        this.#setOutvoted(null);
+        this.#setDivergedAt(null);
       }
     }
   }
@@ -179,10 +179,10 @@ class Auditor {
    * record is stored on disk, so a restarted agent still refuses VM operations until the states
    * match.
    */
-  #setOutvoted(at: LogPoint | null): void {
+  #setDivergedAt(at: LogPoint | null): void {
     const { log, storage, report } = this.#options;
-    log.setOutvoted(at);
-    storeOutvoted(storage, at, (stored) => {
+    log.setDivergedAt(at);
+    storeDivergedAt(storage, at, (stored) => {
       if (!stored.ok) report({ code: stored.error.code }, stored.error.message);
     });
   }

@@ -54,7 +54,7 @@ export function hostOwnsVmsError({ host, vms }: Pick<GroupMember, 'host' | 'vms'
   });
 }
 
-export function lastCopiesError(host: string, vms: readonly string[]): DwcpError {
+export function hostHoldsLastCopiesError(host: string, vms: readonly string[]): DwcpError {
   const names = vms.map((vm) => `"${vm}"`).join(', ');
   const what = `removing "${host}" could lose the data of ${names}: that host holds the only up-to-date disks, or a paused VM process that a migration left as the last copy`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {

@@ -17,22 +17,22 @@ import type { HostPort } from '../../ports/transport.ts';
 import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
   changeInProgressError,
   changeRejectedError,
+  hostHoldsLastCopiesError,
   hostOwnsVmsError,
   hostStillAliveError,
-  lastCopiesError,
   noLeaderError,
   notConnectedError,
   unknownHostError,
   upgradeRequiredError,
 } from './change-errors.ts';
 
-export interface ChangesOptions {
+export interface GroupChangeActorOptions {
   readonly self: string;
   readonly log: AppliedLog;
   readonly ownership: Ownership;
@@ -55,7 +55,7 @@ export interface ChangesOptions {
 type ChangeCompletion = Completion<readonly GroupMember[]>;
 
 /** If `tell` returns `full` or `dead`, the sender must complete `done` itself. */
-export type ChangesMessage =
+export type GroupChangeMessage =
   | {
       readonly type: 'change';
       readonly change: GroupChange;
@@ -84,13 +84,13 @@ interface ActiveChange {
   readonly startedAtUs: number;
 }
 
-type ChangesContext = ActorContext<ChangesMessage>;
+type GroupChangeContext = ActorContext<GroupChangeMessage>;
 
 const PROPOSAL_TIMEOUT_MS = 5_000;
 /** How long a cluster change may take, apart from copying the cluster's state to a host. */
 const CHANGE_TIMEOUT_US = 25_000_000;
 /** That copy may be as slow as about 1 Mbit/s. */
-const COPY_TIMEOUT_US_PER_MIB = 8_000_000;
+const STATE_COPY_TIMEOUT_US_PER_MIB = 8_000_000;
 const POLL_INTERVAL_US = 50_000;
 /**
  * How long to delay a host's removal when it still seems to hold a VM's last copy. The log records
@@ -98,11 +98,11 @@ const POLL_INTERVAL_US = 50_000;
  */
 const REMOVAL_DELAY_US = 2_000_000;
 
-export function spawnChanges(
+export function spawnGroupChangeActor(
   host: { spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> },
-  options: ChangesOptions,
-): ActorRef<ChangesMessage> {
-  return host.spawn<GroupChangeActor, ChangesMessage>({
+  options: GroupChangeActorOptions,
+): ActorRef<GroupChangeMessage> {
+  return host.spawn<GroupChangeActor, GroupChangeMessage>({
     name: 'group-changes',
     mailboxLimit: 64,
     initialState: () => new GroupChangeActor(options),
@@ -120,7 +120,7 @@ export function membersOf({
   log,
   isConnected,
   healthOf,
-}: ChangesOptions): readonly GroupMember[] {
+}: GroupChangeActorOptions): readonly GroupMember[] {
   const { machine } = log;
   const hosts = machine.hosts.list();
   // One pass over the VMs for all hosts, because the web UI polls four times a second.
@@ -141,15 +141,15 @@ export function membersOf({
 }
 
 class GroupChangeActor {
-  readonly #options: ChangesOptions;
+  readonly #options: GroupChangeActorOptions;
   #activeChange: ActiveChange | null = null;
   #isDelayingRemoval = false;
 
-  constructor(options: ChangesOptions) {
+  constructor(options: GroupChangeActorOptions) {
     this.#options = options;
   }
 
-  receive(message: ChangesMessage, context: ChangesContext): void {
+  receive(message: GroupChangeMessage, context: GroupChangeContext): void {
     switch (message.type) {
       case 'change':
         return this.#begin(message, context);
@@ -175,7 +175,7 @@ class GroupChangeActor {
     );
   }
 
-  #begin(message: ChangesMessage & { type: 'change' }, context: ChangesContext): void {
+  #begin(message: GroupChangeMessage & { type: 'change' }, context: GroupChangeContext): void {
     const { change, done, hasWaited = false } = message;
     if (hasWaited) this.#isDelayingRemoval = false;
     else if (!this.#isDelayingRemoval && this.#vmsWithLastCopy(change).length > 0) {
@@ -186,7 +186,7 @@ class GroupChangeActor {
     const changesVoters =
       change.type === 'add' || change.type === 'remove' || change.type === 'replace';
     if (!changesVoters || this.#options.log.machine.eraVoting.era.engine === 'pbft')
-      return this.#askSteward(change, done);
+      return this.#requestEraChange(change, done);
     const refusal =
       this.#activeChange === null ? this.#refusal(change) : busyErrorFor(this.#activeChange.change);
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
@@ -205,14 +205,17 @@ class GroupChangeActor {
     return machine.vmsOnHost(change.host).length > 0 ? [] : machine.vmsWithLastCopyOn(change.host);
   }
 
-  #askSteward(change: GroupChange, onChanged: ChangeCompletion): void {
+  #requestEraChange(change: GroupChange, onChanged: ChangeCompletion): void {
     const done: Completion<void> = (outcome) =>
       onChanged(outcome.ok ? succeeded(membersOf(this.#options)) : outcome);
     if (this.#options.steward.tell({ type: 'change', change, done }) !== 'accepted')
       done(failed(changeInProgressError(change.type)));
   }
 
-  #join({ address, done }: ChangesMessage & { type: 'join' }, context: ChangesContext): void {
+  #join(
+    { address, done }: GroupChangeMessage & { type: 'join' },
+    context: GroupChangeContext,
+  ): void {
     const { self, log, dialHost } = this.#options;
     const voters = log.group().voters.join(', ');
     const refusal =
@@ -223,7 +226,7 @@ class GroupChangeActor {
               'ERR_DWCP_CONFIG',
               `"${self}" is already in a cluster, whose voters are ${voters}`,
               {
-                hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DIRECTORY_HINT}`,
+                hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
               },
             )
           : null;
@@ -234,14 +237,14 @@ class GroupChangeActor {
     context.effect(() => dialHost(address, onDialled));
   }
 
-  #propose(command: HostCommand, context: ChangesContext): void {
+  #propose(command: HostCommand, context: GroupChangeContext): void {
     const onAnswer = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'answered', outcome };
     });
     context.effect(() => this.#options.ownership.propose(command, PROPOSAL_TIMEOUT_MS, onAnswer));
   }
 
-  #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: ChangesContext): void {
+  #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: GroupChangeContext): void {
     const activeChange = this.#activeChange;
     if (activeChange === null) return;
     if (!outcome.ok) return this.#end(outcome, context);
@@ -253,7 +256,7 @@ class GroupChangeActor {
     this.#end(failed(refusal), context);
   }
 
-  #poll(context: ChangesContext): void {
+  #poll(context: GroupChangeContext): void {
     const activeChange = this.#activeChange;
     if (activeChange === null) return;
     const members = membersOf(this.#options);
@@ -274,7 +277,7 @@ class GroupChangeActor {
     const waitedUs = nowUs - activeChange.startedAtUs;
     if (
       waitedUs <
-      CHANGE_TIMEOUT_US + COPY_TIMEOUT_US_PER_MIB * this.#estimateCopiedStateMib(change)
+      CHANGE_TIMEOUT_US + STATE_COPY_TIMEOUT_US_PER_MIB * this.#estimateCopiedStateMib(change)
     ) {
       return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     }
@@ -299,7 +302,7 @@ class GroupChangeActor {
   #failTimedOutChange(
     change: MembershipChange | JoinRequest,
     seconds: number,
-    context: ChangesContext,
+    context: GroupChangeContext,
   ): void {
     if (change.type === 'join') {
       const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(null);
@@ -324,7 +327,7 @@ class GroupChangeActor {
     this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
   }
 
-  #end(outcome: Outcome<readonly GroupMember[]>, context: ChangesContext): void {
+  #end(outcome: Outcome<readonly GroupMember[]>, context: GroupChangeContext): void {
     const done = this.#activeChange?.done;
     this.#activeChange = null;
     context.effect(() => done?.(outcome));
@@ -356,7 +359,7 @@ class GroupChangeActor {
       if (departingMember.vms.length > 0 && departingMember.connected !== false)
         return hostStillAliveError(departingMember);
       const vmsWithLastCopy = this.#vmsWithLastCopy(change);
-      if (vmsWithLastCopy.length > 0) return lastCopiesError(change.host, vmsWithLastCopy);
+      if (vmsWithLastCopy.length > 0) return hostHoldsLastCopiesError(change.host, vmsWithLastCopy);
     }
     if (change.type !== 'remove') {
       const host = newcomerOf(change);

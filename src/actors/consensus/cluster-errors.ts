@@ -4,7 +4,7 @@ import type { LogPoint } from '../../protocols/consensus/digests.ts';
 import type { IntroducedHost } from '../../protocols/consensus/introduction.ts';
 import type { PeerStartReport } from '../../protocols/consensus/start-verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 
 const REJOIN_HINT = 'start its agent with an empty data directory and "group: { join: true }"';
 
@@ -29,7 +29,7 @@ export function differentClustersError(localHost: IntroducedHost, peer: Introduc
   );
   const what = `"${localHost.host}" (${localIdentity}) and "${peer.host}" (${peerIdentity}) are in two different clusters, probably because wiped hosts were bootstrapped again`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
-    hint: `Choose the cluster to keep. For each host of the other one: shut down its VMs, stop its agent, and run "dwcp host rejoin" on it. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY_HINT}`,
+    hint: `Choose the cluster to keep. For each host of the other one: shut down its VMs, stop its agent, and run "dwcp host rejoin" on it. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
   });
 }
 
@@ -42,7 +42,7 @@ export function hostExcludedError(host: string): DwcpError {
 }
 
 /** Ends a node that must start again from its data directory. An agent does that by itself. */
-export class RestartNeeded extends DwcpError {
+export class RestartNeededError extends DwcpError {
   constructor(why: string) {
     super('ERR_DWCP_CLOSED', `the agent must restart: ${why}`, {
       hint: 'Start it again with the same data directory. Its VMs keep running.',
@@ -51,16 +51,16 @@ export class RestartNeeded extends DwcpError {
 }
 
 /** Ends a node that would end the same way at every start, until its host rejoins the cluster. */
-export class RejoinNeeded extends DwcpError {}
+export class RejoinNeededError extends DwcpError {}
 
-export function earlierClusterError(peer: string): DwcpError {
+export function peerInEarlierClusterError(peer: string): DwcpError {
   const what = `cannot start a VM: "${peer}" is in an earlier cluster, from before these hosts were bootstrapped again, and the VM may still be running in that cluster`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
-    hint: `To abandon that cluster, shut down the VMs on "${peer}" and ${REJOIN_HINT}. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DIRECTORY_HINT}`,
+    hint: `To abandon that cluster, shut down the VMs on "${peer}" and ${REJOIN_HINT}. See "A second bootstrap" in docs/how-to/recovery.md. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
   });
 }
 
-export function siblingClusterError(host: string, peer: string): DwcpError {
+export function separatelyRecoveredError(host: string, peer: string): DwcpError {
   const what = `"${host}" and "${peer}" were recovered separately from one cluster, so either may run its VMs, and neither starts one`;
   return new DwcpError('ERR_DWCP_IDENTITY', what, {
     hint: 'Keep the side that ran the VMs last. On each host of the other side, run: dwcp host rejoin. If you power those off instead, restart the remaining agents.',
@@ -73,8 +73,8 @@ export function outdatedDirectoryError(
   startReport: PeerStartReport,
 ): DwcpError {
   const what = `the data directory ${dataDir} is a copy, or was emptied, so it is out of date: host "${startReport.peer}" saw the agent of "${host}" start (start number ${startReport.start.bootCount}), but this directory has no record of that start`;
-  return new RejoinNeeded('ERR_DWCP_STORAGE', what, {
-    hint: `Voting with it is unsafe: the host may have forgotten cluster changes that it confirmed. Use the data directory that ran last. If that is lost, as after a reinstallation, run on ${host}: dwcp host rejoin. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DIRECTORY_HINT}`,
+  return new RejoinNeededError('ERR_DWCP_STORAGE', what, {
+    hint: `Voting with it is unsafe: the host may have forgotten cluster changes that it confirmed. Use the data directory that ran last. If that is lost, as after a reinstallation, run on ${host}: dwcp host rejoin. Under PBFT, start it with an empty directory and run "dwcp group add ${host}". ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
   });
 }
 

@@ -10,7 +10,7 @@ import { corruptRecordError, encodeJsonRecord, type OwnerRecordReader } from './
 export interface StoredClusterState {
   readonly introduction: Introduction;
   readonly history: readonly PastAgentStart[];
-  readonly outvotedAt: LogPoint | null;
+  readonly divergedAt: LogPoint | null;
 }
 
 /** One past start of the agent, as stored on disk. `life` is its boot count. */
@@ -19,9 +19,9 @@ interface StoredAgentStart {
   readonly nonce: string;
 }
 
-const DIRECTORY_KEY = 'owner/directory';
-const CLUSTER_KEY = 'owner/cluster';
-const OUTVOTED_KEY = 'owner/outvoted';
+const DATA_DIRECTORY_RECORD_KEY = 'owner/directory';
+const CLUSTER_INTRODUCTION_KEY = 'owner/cluster';
+const DIVERGED_AT_KEY = 'owner/outvoted';
 /**
  * How many agent starts a data directory remembers. Peers' reports are compared with this history
  * to detect a directory restored from a backup. A copy that is started more often than this without
@@ -37,18 +37,19 @@ export function readStoredClusterState(
   records: OwnerRecordReader,
   newDirectoryId: () => string,
 ): StoredClusterState {
-  const { id = newDirectoryId(), history = [] } = records.fields(DIRECTORY_KEY) ?? {};
-  if (typeof id !== 'string' || !isStartHistory(history)) throw corruptRecordError(DIRECTORY_KEY);
-  const bytes = records.bytes(CLUSTER_KEY);
+  const { id = newDirectoryId(), history = [] } = records.fields(DATA_DIRECTORY_RECORD_KEY) ?? {};
+  if (typeof id !== 'string' || !isStartHistory(history))
+    throw corruptRecordError(DATA_DIRECTORY_RECORD_KEY);
+  const bytes = records.bytes(CLUSTER_INTRODUCTION_KEY);
   const introduction = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
-  if (introduction === null) throw corruptRecordError(CLUSTER_KEY);
-  const point = records.fields(OUTVOTED_KEY);
-  const outvotedAt = point && { era: Number(point['era']), index: Number(point['index']) };
-  if (outvotedAt !== null && !Number.isSafeInteger(outvotedAt.era + outvotedAt.index)) {
-    throw corruptRecordError(OUTVOTED_KEY);
+  if (introduction === null) throw corruptRecordError(CLUSTER_INTRODUCTION_KEY);
+  const point = records.fields(DIVERGED_AT_KEY);
+  const divergedAt = point && { era: Number(point['era']), index: Number(point['index']) };
+  if (divergedAt !== null && !Number.isSafeInteger(divergedAt.era + divergedAt.index)) {
+    throw corruptRecordError(DIVERGED_AT_KEY);
   }
   const starts = history.map(({ life, nonce }) => ({ bootCount: life, nonce }));
-  return { introduction: { ...introduction, directoryId: id }, history: starts, outvotedAt };
+  return { introduction: { ...introduction, directoryId: id }, history: starts, divergedAt };
 }
 
 /**
@@ -72,15 +73,19 @@ export function storeDirectoryRecord(
     ({ bootCount, nonce }): StoredAgentStart => ({ life: bootCount, nonce }),
   );
   storage.put(
-    DIRECTORY_KEY,
+    DATA_DIRECTORY_RECORD_KEY,
     encodeJsonRecord({ id: introduction.directoryId, history: stored }),
     done,
   );
 }
 
-export function storeOutvoted(storage: Storage, at: LogPoint | null, done: Completion<void>): void {
-  if (at === null) storage.remove(OUTVOTED_KEY, done);
-  else storage.put(OUTVOTED_KEY, encodeJsonRecord(at), done);
+export function storeDivergedAt(
+  storage: Storage,
+  at: LogPoint | null,
+  done: Completion<void>,
+): void {
+  if (at === null) storage.remove(DIVERGED_AT_KEY, done);
+  else storage.put(DIVERGED_AT_KEY, encodeJsonRecord(at), done);
 }
 
 /**
@@ -102,7 +107,7 @@ export class IntroductionStore {
     this.#queuedIntroduction = this.#isWriting ? introduction : null;
     if (this.#isWriting) return;
     this.#isWriting = true;
-    this.#storage.put(CLUSTER_KEY, encodeIntroduction(introduction), (outcome) => {
+    this.#storage.put(CLUSTER_INTRODUCTION_KEY, encodeIntroduction(introduction), (outcome) => {
       this.#isWriting = false;
       if (!outcome.ok) this.#onFailure(outcome.error);
       if (this.#queuedIntroduction !== null) this.store(this.#queuedIntroduction);

@@ -13,7 +13,7 @@ import {
 import { DwcpError } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
-import { hostRemovedError, storeDismissed } from './owner-records.ts';
+import { hostRemovedError, storeDismissedMarker } from './owner-records.ts';
 
 export interface DepartureOptions {
   readonly host: string;
@@ -32,7 +32,7 @@ const POLL_INTERVAL_US = 100_000;
  * How long a removed host waits before shutting down, so that the reply to the operator's `host
  * leave` command is still delivered.
  */
-const LINGER_US = 1_000_000;
+const SHUTDOWN_DELAY_US = 1_000_000;
 
 export function departureActor(
   options: DepartureOptions,
@@ -69,9 +69,9 @@ class DepartureActor {
     const decision = decideDeparture({ ...facts, leaderlessUs });
     log.isLeaving = decision !== 'stay';
     this.#leavingSinceUs = log.isLeaving ? (this.#leavingSinceUs ?? nowUs) : null;
-    if (this.#leavingSinceUs !== null && nowUs - this.#leavingSinceUs >= LINGER_US) {
+    if (this.#leavingSinceUs !== null && nowUs - this.#leavingSinceUs >= SHUTDOWN_DELAY_US) {
       this.#isShuttingDown = true;
-      return context.effect(() => log.beforeLeaving(() => this.#halt(decision)));
+      return context.effect(() => log.cleanUpBeforeLeaving(() => this.#halt(decision)));
     }
     if (!facts.isDismissed && !log.isLeaving) return;
     context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
@@ -80,7 +80,7 @@ class DepartureActor {
   #halt(decision: DepartureDecision): void {
     const { host, storage, onHalt } = this.#options;
     if (decision === 'giveUp') return onHalt(removalUnconfirmedError(host));
-    storeDismissed(storage, () => onHalt(hostRemovedError(host)));
+    storeDismissedMarker(storage, () => onHalt(hostRemovedError(host)));
   }
 }
 

@@ -6,11 +6,11 @@
 import type { dwcp } from '#wire';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { FlagChoices } from '../view/flag-choices.ts';
+import type { MigrationFlagTracker } from '../view/flag-choices.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
 import type { StoredReplicaIdentity } from './owner-records.ts';
@@ -30,7 +30,7 @@ export interface OpenedEngine {
    * Whether the record under this host's name in `machine` belongs to an earlier host that had the
    * same name but another data directory.
    */
-  readonly listsNamesakeHost: (machine: OwnershipMachine) => boolean;
+  readonly listsEarlierSameNameHost: (machine: OwnershipMachine) => boolean;
   /** This host's replica number when the log was started, or null if it has no replica. */
   readonly replicaNumber: number | null;
   /**
@@ -43,9 +43,9 @@ export interface EngineDependencies {
   readonly host: string;
   readonly storage: Storage;
   readonly random: Random;
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
   /** Feature flags. If absent, every flag is on. */
-  readonly flags?: Pick<FlagChoices, 'isOn'>;
+  readonly flags?: Pick<MigrationFlagTracker, 'isOn'>;
 }
 
 /**
@@ -103,7 +103,7 @@ const GROUP_NAME_HEX_DIGITS = 16;
  */
 export function consensusGroupNameOf(
   initialVoters: readonly string[],
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
 ): string {
   const name = digest(new TextEncoder().encode(initialVoters.join('\n')));
   return `owners-${name.slice(0, GROUP_NAME_HEX_DIGITS)}`;

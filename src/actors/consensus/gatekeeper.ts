@@ -29,15 +29,15 @@ import type { PeerEvent } from '../router.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
   differentClustersError,
-  earlierClusterError,
   hostExcludedError,
   olderReleaseError,
-  siblingClusterError,
+  peerInEarlierClusterError,
+  separatelyRecoveredError,
 } from './cluster-errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
 
-export const INTRODUCTION_PATH = 'introduction';
+export const INTRODUCTION_ACTOR_PATH = 'introduction';
 
 export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
   readonly host: string;
@@ -69,7 +69,7 @@ interface CheckedPeer {
  */
 const REMEMBERED_PEERS_MAX = 4096;
 /** Keeps the handshake small. An absent host kills any further VMs, as it was declared off. */
-const OWNED_VMS_MAX = 200;
+const EXCLUSION_LISTED_VMS_MAX = 200;
 
 export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   readonly path = '/gatekeeper';
@@ -87,7 +87,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
    * The current and former voters. For each, this host tells its peers about the most recent start
    * of that voter's agent process that it knows of.
    */
-  #watchedVoters: readonly string[] = [];
+  #currentAndFormerVoters: readonly string[] = [];
   #era = 0;
   #mayVote = true;
   #isExcluded: boolean;
@@ -114,7 +114,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   }
 
   /** Whether the peer runs a current release. Older releases send no introduction message. */
-  isUpgraded(peer: string): boolean {
+  hasSentIntroduction(peer: string): boolean {
     return (this.#peers.get(peer)?.introduction ?? null) !== null;
   }
 
@@ -129,7 +129,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
    * neither a faulty member nor the hosts of a later bootstrap can block this cluster. A peer that
    * was recovered separately is no member, whatever our log says.
    */
-  refusalToStart(): DwcpError | null {
+  refusalToStartVm(): DwcpError | null {
     const { host, start } = this.#options;
     if (this.#isExcluded) return hostExcludedError(host);
     // Do not refuse until the log has recorded this agent's start. Before that, our copy of the log
@@ -140,19 +140,19 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
       if (introduction === null) continue;
       const mayBeSibling = refusal !== null && machine.eraVoting.era.engine === 'raft';
       if (mayBeSibling && areSiblingClusters(this.#ownIntroduction(), introduction))
-        return siblingClusterError(host, peer);
+        return separatelyRecoveredError(host, peer);
       if (machine.lastBootOf(peer) !== null || knownStartOf(this.#knownIntroduction, peer) !== null)
         continue;
       const { initialVoters } = machine.hosts;
       const sharesInitialVoter = initialVoters.some(
         (each) => knownStartOf(introduction, each) !== null,
       );
-      const knewThisHost = isStartOnOtherDirectory(
+      const knewOurOtherDataDir = isStartOnOtherDirectory(
         knownStartOf(introduction, host),
         start.directoryId,
       );
-      if (sharesInitialVoter && (refusal !== null || knewThisHost))
-        return earlierClusterError(peer);
+      if (sharesInitialVoter && (refusal !== null || knewOurOtherDataDir))
+        return peerInEarlierClusterError(peer);
     }
     return null;
   }
@@ -162,7 +162,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     if (!own.formerIdentities?.length || this.#isSurvivingMember(peer))
       return encodeIntroduction(own);
     const owned = this.#log?.machine.list().filter(({ owner }) => owner === peer) ?? [];
-    const ownedVms = owned.slice(0, OWNED_VMS_MAX).map(({ vm }) => vm);
+    const ownedVms = owned.slice(0, EXCLUSION_LISTED_VMS_MAX).map(({ vm }) => vm);
     return encodeIntroduction({ ...own, exclusion: { ownedVms } });
   }
 
@@ -171,7 +171,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     this.#checkPeer(peer, introduction === null ? null : { ...introduction, host: peer });
     const [oldest] = this.#peers.keys();
     if (this.#peers.size > REMEMBERED_PEERS_MAX && oldest !== undefined) this.#peers.delete(oldest);
-    this.#checkOwnStart();
+    this.#checkDataDirIsCurrent();
     const isUnderRaft = this.#log?.machine.eraVoting.era.engine === 'raft';
     if (
       !introduction?.exclusion ||
@@ -210,7 +210,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
       .list()
       .flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
     const formerVoters = this.#knownIntroduction.starts.map(({ host }) => host);
-    this.#watchedVoters = [
+    this.#currentAndFormerVoters = [
       ...new Set([...hosts.initialVoters, ...consensusMembers, ...formerVoters]),
     ];
     this.#updateFromLog(log);
@@ -218,7 +218,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
 
   #updateFromLog({ machine }: AppliedLog): void {
     const era = machine.eraVoting.era.number;
-    const starts = this.#watchedVoters.flatMap((host): KnownAgentStart[] => {
+    const starts = this.#currentAndFormerVoters.flatMap((host): KnownAgentStart[] => {
       const [boot, number] = [machine.lastBootOf(host), machine.hosts.get(host)?.number];
       return boot === null || number === undefined ? [] : [{ host, number, era, ...boot }];
     });
@@ -240,13 +240,13 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
       for (const [peer, { introduction }] of [...this.#peers]) this.#checkPeer(peer, introduction);
       for (const peer of this.#linkedPeers) this.#sendIntroduction(peer);
     }
-    if (era !== this.#era) this.#checkOwnStart();
+    if (era !== this.#era) this.#checkDataDirIsCurrent();
     this.#era = era;
   }
 
   #sendIntroduction(peer: string): void {
-    if (!this.isUpgraded(peer)) return;
-    const path = INTRODUCTION_PATH;
+    if (!this.hasSentIntroduction(peer)) return;
+    const path = INTRODUCTION_ACTOR_PATH;
     this.#options.send(peer, { from: path, to: path, body: this.introduction(peer) });
   }
 
@@ -261,7 +261,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     if (introduction === null) {
       return own.identity === null ? null : olderReleaseError(peer, own.identity, '0.2.0');
     }
-    if (areSiblingClusters(own, introduction)) return siblingClusterError(own.host, peer);
+    if (areSiblingClusters(own, introduction)) return separatelyRecoveredError(own.host, peer);
     if (isSuccessorCluster(introduction, own))
       return introduction.exclusion ? hostExcludedError(own.host) : null;
     const lastDirectoryId = directoryIdOf(this.#log?.machine.lastBootOf(peer)?.nonce ?? '');
@@ -290,7 +290,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     return machine?.hosts.has(peer) === true && !absentHosts(machine).includes(peer);
   }
 
-  #checkOwnStart(): void {
+  #checkDataDirIsCurrent(): void {
     const { host, start: own, replicaIdentity, onDirectoryOutdated } = this.#options;
     const startReports = [...this.#peers].flatMap(
       ([peer, { introduction, refusal }]): PeerStartReport[] => {

@@ -89,7 +89,7 @@ export interface ReplicaStatus {
   readonly appliedIndex: number;
   /** How many whole MiB a non-voter has of the snapshot that it is receiving. */
   readonly snapshotMibReceived?: number;
-  readonly waitingProposals: number;
+  readonly waitingProposalCount: number;
   readonly waitingBytes: number;
   /** A human-readable reason why there is no leader, or null if there is one. */
   readonly problem: string | null;

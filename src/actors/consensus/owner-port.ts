@@ -18,7 +18,7 @@ import type { EngineDependencies } from './engine.ts';
 import type { Gatekeeper } from './gatekeeper.ts';
 import type { OwnerMessage } from './owner.ts';
 
-export type ClusterGate = Pick<Gatekeeper, 'identity' | 'isUpgraded' | 'refusalToStart'>;
+export type ClusterGate = Pick<Gatekeeper, 'identity' | 'hasSentIntroduction' | 'refusalToStartVm'>;
 
 export interface OwnerPortDependencies extends Pick<EngineDependencies, 'host' | 'flags'> {
   readonly log: AppliedLog;
@@ -46,8 +46,8 @@ export class OwnerPort implements Ownership {
     // state differs from the majority's, or that a peer still belongs to an older cluster that may
     // run the same VMs. Reporting failure is safe, because no VM is started.
     const onAnswer: Completion<OwnershipAnswer> = (outcome) => {
-      const lateRefusal = this.#untrustedResultError(command);
-      done(lateRefusal === null ? outcome : failed(lateRefusal));
+      const untrustedResultError = this.#untrustedResultError(command);
+      done(untrustedResultError === null ? outcome : failed(untrustedResultError));
     };
     const tellResult = this.#dependencies.owner.tell({
       type: 'propose',
@@ -89,7 +89,7 @@ export class OwnerPort implements Ownership {
   }
 
   highestRetiredEpoch(): number {
-    return this.#log.machine.highestRetiredEpoch;
+    return this.#log.machine.highestUnregisteredVmEpoch;
   }
 
   group(): GroupView {
@@ -97,15 +97,15 @@ export class OwnerPort implements Ownership {
   }
 
   #clusterView(): ClusterView {
-    const { machine, disagreeingHosts, outvotedAt } = this.#log;
+    const { machine, disagreeingHosts, divergedAt } = this.#log;
     const identity = this.#dependencies.gate?.identity ?? machine.upgrade.identity;
-    const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStart() ?? null;
+    const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStartVm() ?? null;
     return {
       identity,
       upgradeWaitsFor:
         identity === null || this.#log.hasCaughtUp ? machine.upgrade.hostsBlockingUpgrade() : [],
       disagreeing: disagreeingHosts,
-      isOutvoted: outvotedAt !== null,
+      isOutvoted: divergedAt !== null,
       problem: problem === null ? null : `${problem.message}. ${problem.hint}`,
     };
   }
@@ -127,12 +127,12 @@ export class OwnerPort implements Ownership {
     const startsVm = type === 'register' || type === 'claim';
     return (
       this.#divergenceError() ??
-      (startsVm ? (this.#dependencies.gate?.refusalToStart() ?? null) : null)
+      (startsVm ? (this.#dependencies.gate?.refusalToStartVm() ?? null) : null)
     );
   }
 
   #divergenceError(): DwcpError | null {
-    const { outvotedAt } = this.#log;
-    return outvotedAt === null ? null : stateDivergedError(this.#dependencies.host, outvotedAt);
+    const { divergedAt } = this.#log;
+    return divergedAt === null ? null : stateDivergedError(this.#dependencies.host, divergedAt);
   }
 }

@@ -12,8 +12,8 @@ import {
 } from '../../protocols/ownership/upgrade.ts';
 import { FORMER_CLUSTER_KEY } from '../../storage/forget-cluster.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
-import { RejoinNeeded } from './cluster-errors.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
+import { RejoinNeededError } from './cluster-errors.ts';
 import {
   readStoredClusterState,
   type StoredClusterState,
@@ -176,7 +176,7 @@ export function lockOutOlderReleases(
   });
 }
 
-export function storeJoined(storage: Storage, at: LogPosition, done: Completion<void>): void {
+export function storeJoinPosition(storage: Storage, at: LogPosition, done: Completion<void>): void {
   storage.put(JOINED_KEY, encodeJsonRecord(at), done);
 }
 
@@ -188,11 +188,11 @@ export function saveReplicaIdentity(
   storage.put(REPLICA_IDENTITY_KEY, encodeJsonRecord(replicaIdentity), done);
 }
 
-export function storeDismissed(storage: Storage, done: Completion<void>): void {
+export function storeDismissedMarker(storage: Storage, done: Completion<void>): void {
   storage.put(DISMISSED_KEY, encodeJsonRecord({}), done);
 }
 
-export function storeExcluded(storage: Storage, done: Completion<void>): void {
+export function storeExcludedMarker(storage: Storage, done: Completion<void>): void {
   storage.put(EXCLUDED_KEY, encodeJsonRecord({}), done);
 }
 
@@ -263,11 +263,11 @@ function isStringArray(value: unknown): value is readonly string[] {
 }
 
 export function hostRemovedError(host: string): DwcpError {
-  return new RejoinNeeded(
+  return new RejoinNeededError(
     'ERR_DWCP_CONFIG',
     `"${host}" was removed from its group (the cluster of dwcp hosts), so its agent can no longer take part in it`,
     {
-      hint: `To let it join again, run "dwcp host rejoin" on it, or start it with an empty data directory. ${KEEP_OLD_DIRECTORY_HINT}`,
+      hint: `To let it join again, run "dwcp host rejoin" on it, or start it with an empty data directory. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
     },
   );
 }

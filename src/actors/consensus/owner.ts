@@ -12,7 +12,7 @@ import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts'
 import { clusterIdFromNonce } from '../../protocols/ownership/upgrade.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type AgentBoot, hostRemovedError, undoBoot } from './owner-records.ts';
@@ -108,7 +108,7 @@ export function ownerActor(options: OwnerOptions): SpawnOptions<OwnerActor, Owne
 
 class OwnerActor {
   readonly #options: OwnerOptions;
-  readonly #beginProposal: Proposal;
+  readonly #agentStartProposal: Proposal;
   /**
    * The proposal that adds this host to the cluster. If the host is not a member yet, it is sent
    * before the proposal that records the agent's start.
@@ -127,9 +127,9 @@ class OwnerActor {
     const { bootCount, nonce } = boot;
     const command: OwnershipCommand = { type: 'begin', host, bootCount, nonce };
     const proposal = { id: 0, deadlineUs: null, done: () => {} };
-    this.#beginProposal = { ...proposal, command };
+    this.#agentStartProposal = { ...proposal, command };
     this.#joinProposal = { ...proposal, command: { type: 'join', host } };
-    if (options.isJoined) this.#send(this.#beginProposal, context);
+    if (options.isJoined) this.#send(this.#agentStartProposal, context);
     else if (!options.isRejoining) this.#send(this.#joinProposal, context);
   }
 
@@ -156,7 +156,7 @@ class OwnerActor {
       case 'mayJoin':
         return this.#send(this.#joinProposal, context);
       case 'keptJoined':
-        if (message.outcome.ok) return this.#send(this.#beginProposal, context);
+        if (message.outcome.ok) return this.#send(this.#agentStartProposal, context);
         return this.#end(message.outcome.error, context);
       case 'rolledBack':
         return this.#end(message.error, context);
@@ -232,7 +232,7 @@ class OwnerActor {
       return this.#retry(proposal, UPGRADE_RETRY_US, answer, context);
     }
     if (proposal === this.#joinProposal) return this.#onJoinAnswer(answer, context);
-    if (proposal === this.#beginProposal) return this.#onBeginAnswer(answer, context);
+    if (proposal === this.#agentStartProposal) return this.#onAgentStartAnswer(answer, context);
     context.effect(() => proposal.done(answer));
   }
 
@@ -257,14 +257,14 @@ class OwnerActor {
    */
   #onJoinAnswer(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);
-    if (!answer.value.ok) return this.#onRefused(answer.value.code, context);
+    if (!answer.value.ok) return this.#onJoinOrStartRefused(answer.value.code, context);
     const onStored = context.completion<void>((outcome) => ({ type: 'keptJoined', outcome }));
     context.effect(() => this.#options.storeJoined(onStored));
   }
 
-  #onBeginAnswer(answer: Outcome<OwnershipAnswer>, context: Context): void {
+  #onAgentStartAnswer(answer: Outcome<OwnershipAnswer>, context: Context): void {
     if (!answer.ok) return this.#fail(answer.error, context);
-    if (!answer.value.ok) return this.#onRefused(answer.value.code, context);
+    if (!answer.value.ok) return this.#onJoinOrStartRefused(answer.value.code, context);
     if (this.#phase === 'over') return;
     this.#phase = 'awaitingUpgrade';
     this.#options.onStartRecorded();
@@ -285,7 +285,7 @@ class OwnerActor {
     this.#send({ id: this.#lastProposalId, command, deadlineUs: null, done }, context);
   }
 
-  #onRefused(code: string, context: Context): void {
+  #onJoinOrStartRefused(code: string, context: Context): void {
     if (code === 'unknownHost') {
       this.#fail(hostRemovedError(this.#options.host), context);
       return context.effect(() => this.#options.onDismissed());
@@ -367,7 +367,7 @@ function hostLimitError({ host }: OwnerOptions): DwcpError {
     'ERR_DWCP_LIMIT',
     `"${host}" cannot join: the cluster has reached its limit of known hosts`,
     {
-      hint: `Bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY_HINT}`,
+      hint: `Bootstrap a new cluster with empty data directories. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
       isRetryable: false,
     },
   );

@@ -46,7 +46,7 @@ type DocumentsByName = ReadonlyMap<string, LoggedDocument>;
 /** What was parsed of one kind. All its shelves share it, so each revision is parsed once. */
 interface ParseCache<T> {
   readonly values: WeakMap<LoggedDocument, T | null>;
-  readonly lists: WeakMap<DocumentsByName, ReadonlyMap<string, T>>;
+  readonly valuesByDocumentMap: WeakMap<DocumentsByName, ReadonlyMap<string, T>>;
 }
 
 const parseCacheByKind = new WeakMap<object, ParseCache<unknown>>();
@@ -63,7 +63,7 @@ export class Shelf<T> {
     this.#kind = kind;
     const parseCache = parseCacheByKind.get(kind) ?? {
       values: new WeakMap(),
-      lists: new WeakMap(),
+      valuesByDocumentMap: new WeakMap(),
     };
     parseCacheByKind.set(kind, parseCache);
     this.#parseCache = parseCache as ParseCache<T>;
@@ -88,14 +88,14 @@ export class Shelf<T> {
    */
   all(): ReadonlyMap<string, T> {
     const documents = this.#documents();
-    const cachedList = this.#parseCache.lists.get(documents);
-    if (cachedList !== undefined) return cachedList;
+    const cachedValuesByName = this.#parseCache.valuesByDocumentMap.get(documents);
+    if (cachedValuesByName !== undefined) return cachedValuesByName;
     const all = new Map<string, T>();
     for (const [name, document] of documents) {
       const value = this.#valueOf(document);
       if (value !== null) all.set(name, value);
     }
-    this.#parseCache.lists.set(documents, all);
+    this.#parseCache.valuesByDocumentMap.set(documents, all);
     return all;
   }
 
@@ -106,8 +106,8 @@ export class Shelf<T> {
 
   /** Parses the documents that are new. It ends in a turn in which none is left. */
   *parseAll(): InterruptibleWork<void> {
-    const { values, lists } = this.#parseCache;
-    while (!lists.has(this.#documents())) {
+    const { values, valuesByDocumentMap } = this.#parseCache;
+    while (!valuesByDocumentMap.has(this.#documents())) {
       const unparsedDocuments = [...this.#documents().values()].filter((each) => !values.has(each));
       if (unparsedDocuments.length === 0) return;
       for (const document of unparsedDocuments) {
@@ -221,7 +221,10 @@ export class Shelf<T> {
       return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
     }
     if (code === 'notVouched' && command.type === 'put') {
-      const missingVoterCount = Math.max(1, applied.machine.documents.countMissingVoters(command));
+      const missingVoterCount = Math.max(
+        1,
+        applied.machine.documents.countMissingDraftVotes(command),
+      );
       const what = `the change requested on ${self} is recorded, but not in effect yet: under consensus "pbft" (Byzantine fault tolerance), other voters must confirm it`;
       const hint = `Run the same command on ${missingVoterCount} more of the voters (the hosts that vote on cluster changes).`;
       return new DwcpError('ERR_DWCP_CONSENT', what, { hint });

@@ -17,7 +17,7 @@ import {
   type AgentBoot,
   hostRemovedError,
   type LogPosition,
-  storeJoined,
+  storeJoinPosition,
 } from './owner-records.ts';
 import { UpgradeWatch } from './upgrade-watch.ts';
 
@@ -42,7 +42,7 @@ export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
    * Whether this host's name in `machine` refers to the host as it was before it left and rejoined
    * with an empty data directory.
    */
-  readonly listsNamesakeHost?: (machine: OwnershipMachine) => boolean;
+  readonly listsEarlierSameNameHost?: (machine: OwnershipMachine) => boolean;
   readonly storage: Storage;
   /**
    * Supplies the cluster's id, and may refuse a VM's start. Absent in setups without links between
@@ -82,11 +82,11 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const logRefersToThisHost = (): boolean =>
     isJoined &&
     (joinedAt === null || !isBefore(appliedPosition(), joinedAt)) &&
-    options.listsNamesakeHost?.(log.machine) !== true;
+    options.listsEarlierSameNameHost?.(log.machine) !== true;
   const departureFacts: DepartureOptions['facts'] = () => {
     const { machine, status } = log;
     const isDismissed =
-      machine.hosts.wasDismissed(host) && log.outvotedAt === null && logRefersToThisHost();
+      machine.hosts.wasDismissed(host) && log.divergedAt === null && logRefersToThisHost();
     return { isDismissed, vote: status === null ? 'needed' : (status.vote ?? 'none') };
   };
   const checkForDeparture = (): void => {
@@ -115,7 +115,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     departureActor({ host, log, storage, facts: departureFacts, onHalt }),
   );
   const replica = options.spawnReplica(log.activeStateHooks(), log);
-  const onStartRecorded = (): void => {
+  const onAgentStartRecorded = (): void => {
     log.hasCaughtUp = true;
     upgradeWatch.check();
   };
@@ -126,7 +126,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const recordJoin = (done: Completion<void>): void => {
     isJoined = true;
     joinedAt = appliedPosition();
-    storeJoined(storage, joinedAt, done);
+    storeJoinPosition(storage, joinedAt, done);
   };
   const dependencies = {
     host,
@@ -135,7 +135,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     isJoined,
     storage,
     replica,
-    onStartRecorded,
+    onStartRecorded: onAgentStartRecorded,
     onDismissed,
     onHalt,
   };

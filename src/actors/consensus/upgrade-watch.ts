@@ -23,7 +23,7 @@ export class UpgradeWatch {
   readonly #dependencies: UpgradeWatchDependencies;
   #isUpgradeProposed = false;
   /** The format with which the data directory is marked. */
-  #markedFormat = 0;
+  #dataDirFormat = 0;
 
   constructor(dependencies: UpgradeWatchDependencies) {
     this.#dependencies = dependencies;
@@ -36,7 +36,9 @@ export class UpgradeWatch {
   get isUpgradeImminent(): boolean {
     const { log, gate } = this.#dependencies;
     if (log.machine.hasReachedFormat3 || gate === undefined) return false;
-    return log.machine.upgrade.hostsBlockingUpgrade().every((host) => gate.isUpgraded(host));
+    return log.machine.upgrade
+      .hostsBlockingUpgrade()
+      .every((host) => gate.hasSentIntroduction(host));
   }
 
   /** Call after every entry, and after every change of the replica's status. */
@@ -44,12 +46,12 @@ export class UpgradeWatch {
     const { log, storage, tellOwner } = this.#dependencies;
     const { hasReachedFormat3, upgrade } = log.machine;
     const { format } = upgrade;
-    if (hasReachedFormat3 && this.#markedFormat < format) {
-      this.#markedFormat = format;
+    if (hasReachedFormat3 && this.#dataDirFormat < format) {
+      this.#dataDirFormat = format;
       tellOwner({ type: 'upgradeOver' });
       lockOutOlderReleases(storage, format, (outcome) => {
         // If marking the data directory against older releases failed, retry after the next entry.
-        if (!outcome.ok) this.#markedFormat = 0;
+        if (!outcome.ok) this.#dataDirFormat = 0;
       });
     }
     if (upgrade.hasReachedFormat4 || this.#isUpgradeProposed || !this.#canProposeUpgrade()) return;

@@ -14,7 +14,7 @@ import {
 } from '../../hypervisors/vmm/command-line.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
 import { diskLocationOf } from '../../protocols/vmm/disks/written-disks.ts';
 import { attempt } from '../../util/steps.ts';
 import { writableImagesOf } from './definition.ts';
@@ -36,13 +36,13 @@ export function writableDisksOfSpec(spec: StoredSpec): readonly WritableDisk[] {
 function parseWritableDisks(spec: StoredSpec): readonly WritableDisk[] {
   if (spec.kind === 'libvirt') return domainContentsOf(spec)?.disks ?? [];
   if (spec.kind === 'memory' || spec.args.some((arg) => /^--?snapshot$/.test(arg))) return [];
-  const shareableFiles = shareableImagesOf(spec.args).map(imageFile);
-  const sharedFiles = spec.sharedDisks.map(imageFile);
+  const shareableFiles = shareableImagesOf(spec.args).map(filePathOfImageName);
+  const sharedFiles = spec.sharedDisks.map(filePathOfImageName);
   const argsWithReadOnlySnapshots = spec.args.map((arg) =>
     TEMPORARY_OVERLAY_PATTERN.test(arg) ? `${arg},readonly=on` : arg,
   );
   return writableImagesOf(argsWithReadOnlySnapshots)
-    .map(imageFile)
+    .map(filePathOfImageName)
     .flatMap((file) => {
       const location = diskLocationOf(file, sharedFiles.includes(file));
       return location === null ? [] : { ...location, isShareable: shareableFiles.includes(file) };

@@ -20,7 +20,7 @@ import type { BackingFileFingerprint, StoredSpec, VmSpec } from '../../ports/vms
 import { vmFactsFromXml } from '../../protocols/libvirt/definition.ts';
 import { EMPTY_VM, type VmFacts } from '../../protocols/placement/cluster.ts';
 import type { UnconfirmedReason } from '../../protocols/recovery/unconfirmed.ts';
-import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
@@ -84,7 +84,7 @@ const domainSchema: z.ZodType<DomainSpec> = z.object({
   unusedOverlays: z.array(z.object({ file: name, modifiedMs: z.number() })).optional(),
 });
 
-export function acceptDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
+export function validateDomainSpec(vm: string, spec: DomainSpec): DomainSpec {
   const hint = 'Shorten its description or metadata, or name directories with --shared-disk.';
   return validate(domainSchema, spec, `the definition of "${vm}"`, hint);
 }
@@ -118,7 +118,7 @@ export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
  * Validates a VM's spec, and throws a `DwcpError` if it is invalid. Called when the VM is defined,
  * and again by the host that starts it.
  */
-export function acceptSpec(submittedSpec: unknown): VmSpec {
+export function validateVmSpec(submittedSpec: unknown): VmSpec {
   const spec = validate(specSchema, submittedSpec, 'the definition', DEFINE_HELP_HINT);
   if (spec.kind === 'memory') return spec;
   for (const arg of withoutConfinement(spec.args)) checkArgumentPortable(arg);
@@ -133,7 +133,7 @@ export function acceptSpec(submittedSpec: unknown): VmSpec {
       );
     }
     const declaredDisks = [...spec.sharedDisks, ...spec.localDisks];
-    if (declaredDisks.includes(file) || declaredDisks.includes(imageFile(file))) continue;
+    if (declaredDisks.includes(file) || declaredDisks.includes(filePathOfImageName(file))) continue;
     throw new DwcpError(
       'ERR_DWCP_LOCAL_DISK',
       `cannot tell whether a disk is shared or local: the VM writes to ${file}, which is not declared`,
@@ -228,7 +228,7 @@ function writableFilesOf(option: CommandOption): readonly string[] {
     ['readonly', 'read-only'].some((key) => settings.isOn(key));
   if (isReadOnly) return [];
   const nestedFilenames = [...value.matchAll(FILENAME_PATTERN)].map(
-    ([, json, plain]) => json ?? plain?.replaceAll(',,', ','),
+    ([, json, plainFilename]) => json ?? plainFilename?.replaceAll(',,', ','),
   );
   return [drive?.get('file'), ...nestedFilenames].flatMap((file) => file || []);
 }

@@ -12,7 +12,7 @@ const abortSignalValidator: Validator<AbortSignal> = {
   read: (value) => (value instanceof AbortSignal ? value : null),
 };
 
-export function acceptCallOptions(options: unknown = {}, defaultTimeoutMs?: number): CallOptions {
+export function validateCallOptions(options: unknown = {}, defaultTimeoutMs?: number): CallOptions {
   const { signal, timeoutMs = defaultTimeoutMs } = validateInput(
     record,
     'the options of the call',

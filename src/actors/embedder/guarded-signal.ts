@@ -14,7 +14,7 @@ export function guardedAbortController(report: (thrown: unknown) => void): Abort
   // Any number of calls may wait on it at once.
   setMaxListeners(0, signal);
   const guardedListeners = new WeakMap<Listener, Listener>();
-  const guardOf = (listener: Listener): Listener => {
+  const guardedListenerFor = (listener: Listener): Listener => {
     if (Object(listener) !== listener) return listener;
     const guard =
       guardedListeners.get(listener) ??
@@ -23,9 +23,9 @@ export function guardedAbortController(report: (thrown: unknown) => void): Abort
     return guard;
   };
   for (const method of ['addEventListener', 'removeEventListener'] as const) {
-    const original = signal[method];
+    const originalMethod = signal[method];
     const value = (type: string, listener: Listener, options?: unknown): void =>
-      Reflect.apply(original, signal, [type, guardOf(listener), options]);
+      Reflect.apply(originalMethod, signal, [type, guardedListenerFor(listener), options]);
     Object.defineProperty(signal, method, { value, configurable: true, writable: true });
   }
   return controller;

@@ -25,7 +25,7 @@ export class EmbedderServices {
     this.#actors = new EmbedderActors(options.actors ?? [], (dependencies, scheduler) => {
       const { succession } = this.#actors;
       this.#eachVm = new EachVm(dependencies, { scheduler, gate: this.gate, succession });
-      dependencies.view.preparations = this.#eachVm;
+      dependencies.view.embedderPreparations = this.#eachVm;
     });
     this.#streams = new EmbedderStreams(options, this.#actors.succession);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(

@@ -39,7 +39,7 @@ export const startupGates: WeakMap<DwcpNode, StartupGate> = new WeakMap();
  * the node has started, and the returned function just before returning. The gate then opens once
  * the event loop has turned, by when the caller's `await` has continued.
  */
-export function holdAdmissions(node: DwcpNode): () => void {
+export function blockVmArrivals(node: DwcpNode): () => void {
   const release = startupGates.get(node)?.hold() ?? (() => {});
   return () => void setImmediate(release);
 }

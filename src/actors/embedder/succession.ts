@@ -9,13 +9,13 @@
  */
 
 /** One instance of an actor. */
-export interface Caller {
+export interface CallingActorInstance {
   readonly actor: string;
   readonly hasEnded: boolean;
 }
 
 /** True if the code that runs now succeeds the crashed instance that made a registration. */
-export type IsSuperseded = () => boolean;
+export type SupersededCheck = () => boolean;
 
 /** The time from an actor's crash until one of its instances has completed `initialState`. */
 export interface ActorOutage {
@@ -27,22 +27,22 @@ export interface ActorOutage {
 
 export class ActorRestartTracker {
   readonly #outages = new Map<string, ActorOutage>();
-  #runningCaller: Caller | null = null;
+  #runningCaller: CallingActorInstance | null = null;
   /** By actor: its instance, if that awaits, or has crashed and has no successor yet. */
-  readonly #backgroundCallers = new Map<string, Caller>();
+  readonly #backgroundCallers = new Map<string, CallingActorInstance>();
 
   /**
    * Call it when the embedder registers something under a name. Ask the result when that name is
    * registered again. It may guess, because the alternative is to refuse the call.
    */
-  trackNamedRegistration(): IsSuperseded {
+  trackNamedRegistration(): SupersededCheck {
     return createSupersededCheck(() =>
       this.#runningCaller ? [this.#runningCaller] : [...this.#backgroundCallers.values()],
     );
   }
 
   /** The same for something of which there may be many. A wrong guess would end another's work. */
-  trackUnnamedRegistration(): IsSuperseded {
+  trackUnnamedRegistration(): SupersededCheck {
     return createSupersededCheck(() => (this.#runningCaller ? [this.#runningCaller] : []));
   }
 
@@ -52,18 +52,18 @@ export class ActorRestartTracker {
     return () => (registrant?.hasEnded ? this.#outages.get(registrant.actor) : undefined);
   }
 
-  recordCrash({ actor }: Caller, cause: string): void {
+  recordCrash({ actor }: CallingActorInstance, cause: string): void {
     const outage = this.#outages.get(actor);
     if (outage?.isOver === false) outage.cause = cause;
     else this.#outages.set(actor, { actor, cause, isOver: false });
   }
 
-  started({ actor }: Caller): void {
+  started({ actor }: CallingActorInstance): void {
     const outage = this.#outages.get(actor);
     if (outage !== undefined) outage.isOver = true;
   }
 
-  run<T>(caller: Caller, code: () => T): T {
+  run<T>(caller: CallingActorInstance, code: () => T): T {
     this.#runningCaller = caller;
     try {
       return code();
@@ -72,20 +72,22 @@ export class ActorRestartTracker {
     }
   }
 
-  isRunning(caller: Caller): boolean {
+  isRunning(caller: CallingActorInstance): boolean {
     return this.#runningCaller === caller;
   }
 
-  enterBackground(caller: Caller): void {
+  addBackgroundCaller(caller: CallingActorInstance): void {
     this.#backgroundCallers.set(caller.actor, caller);
   }
 
-  leaveBackground({ actor }: Caller): void {
+  removeBackgroundCaller({ actor }: CallingActorInstance): void {
     this.#backgroundCallers.delete(actor);
   }
 }
 
-function createSupersededCheck(possibleCallers: () => readonly Caller[]): IsSuperseded {
+function createSupersededCheck(
+  possibleCallers: () => readonly CallingActorInstance[],
+): SupersededCheck {
   const registrants = possibleCallers();
   return () =>
     possibleCallers().some(

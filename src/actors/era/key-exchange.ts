@@ -13,20 +13,20 @@ import type { Keyring, OpenedKeys } from '../pbft/options.ts';
 import type { PeerEvent } from '../router.ts';
 import type { EraDependencies } from './open.ts';
 
-export const KEYS_PATH = 'keys';
+export const KEY_EXCHANGE_ACTOR_PATH = 'keys';
 
 type KeyExchangeOptions = Pick<EraDependencies, 'pbft' | 'digest'> &
   Pick<EngineWiring, 'log' | 'send' | 'onHalt'>;
 
 /**
  * A request to collect the public signing keys of `hosts`. Only one runs at a time. If the cluster
- * already runs PBFT, only `newcomer` is asked, because the replicated log has the other hosts'
+ * already runs PBFT, only `joiningHost` is asked, because the replicated log has the other hosts'
  * keys, even those of dead hosts.
  */
 interface CollectKeysRequest {
   readonly type: 'collect';
   readonly hosts: readonly string[];
-  readonly newcomer: string | null;
+  readonly joiningHost: string | null;
   readonly done: Completion<readonly VoterKey[]>;
 }
 
@@ -119,7 +119,7 @@ class KeyExchange {
     const { era } = this.#options.log.machine.eraVoting;
     const eraVoterKeys = era.number === 1 ? (initialVoters ?? []) : era.voterKeys;
     const knownKeys = [
-      ...eraVoterKeys.filter(({ nodeId }) => nodeId !== request.newcomer),
+      ...eraVoterKeys.filter(({ nodeId }) => nodeId !== request.joiningHost),
       ownVoterKey,
       ...request.receivedKeys.values(),
     ];
@@ -142,7 +142,7 @@ class KeyExchange {
   }
 
   #send(peer: string, body: Uint8Array): void {
-    this.#options.send(peer, { from: KEYS_PATH, to: KEYS_PATH, body });
+    this.#options.send(peer, { from: KEY_EXCHANGE_ACTOR_PATH, to: KEY_EXCHANGE_ACTOR_PATH, body });
   }
 }
 

@@ -71,8 +71,8 @@ export function openGroup(
       };
       // A host that joined under the name of a removed initial voter must not take over that
       // voter's replica number.
-      const isNamesake = eraConfiguration.era === 1 && !boot.value.isInitialVoter;
-      const namesakeReplicaNumber = isNamesake
+      const mayReuseVoterName = eraConfiguration.era === 1 && !boot.value.isInitialVoter;
+      const namesakeReplicaNumber = mayReuseVoterName
         ? initialVoterNumbers(eraConfiguration.initialVoters).get(dependencies.host)
         : undefined;
       const eraRecord = {

@@ -8,16 +8,16 @@ import { PBFT_HOSTS_MAX } from '../../protocols/consensus/hand-over.ts';
 import { pbftQuorumOf } from '../../protocols/consensus/quorum.ts';
 import { applyMembershipChange } from '../../protocols/ownership/era-voting.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { PBFT_SWITCH_BYTES_MAX } from '../../protocols/ownership/quota.ts';
+import { PBFT_SWITCH_DOCUMENT_BYTES_MAX } from '../../protocols/ownership/quota.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName, nodeId } from '../../util/input/name.ts';
 import { keyword } from '../../util/input/number.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { formatBytes } from '../../util/units.ts';
 import {
+  hostHoldsLastCopiesError,
   hostOwnsVmsError,
   hostStillAliveError,
-  lastCopiesError,
   unknownHostError,
 } from '../consensus/change-errors.ts';
 import { tooFewVotersError } from '../pbft/status.ts';
@@ -28,7 +28,7 @@ export type ProposalDraft = Omit<EraProposal, 'voterKeys'>;
 export type EraChange = Exclude<GroupChange, { readonly type: 'vouch' | 'withdraw' }>;
 
 /** Validates a change. Throws `ERR_DWCP_USAGE` for an invalid host, VM or engine name. */
-export function acceptChange(change: GroupChange): GroupChange {
+export function validateGroupChange(change: GroupChange): GroupChange {
   if ('host' in change) validateInput(nodeId, 'the host', change.host);
   if ('by' in change) validateInput(nodeId, 'the new host', change.by);
   if ('vm' in change) validateInput(guestName, 'the name of a VM', change.vm);
@@ -42,8 +42,12 @@ export function acceptChange(change: GroupChange): GroupChange {
 export function proposalDraftOf(change: EraChange): ProposalDraft {
   if (change.type === 'consensus') return { engine: change.engine, adds: null, removes: null };
   if (change.type === 'add') return { engine: 'pbft', adds: change.host, removes: null };
-  const removes = { host: change.host, isFenced: change.hostIsFenced === true };
-  return { engine: 'pbft', adds: change.type === 'replace' ? change.by : null, removes };
+  const hostRemoval = { host: change.host, isFenced: change.hostIsFenced === true };
+  return {
+    engine: 'pbft',
+    adds: change.type === 'replace' ? change.by : null,
+    removes: hostRemoval,
+  };
 }
 
 /** Formats a proposed change as the `dwcp group` arguments that an operator runs to agree to it. */
@@ -98,7 +102,7 @@ export function refusalOfProposal(
     if (vms.length > 0 && isReachable(removes.host))
       return hostStillAliveError({ host: removes.host, vms });
     const vmsWithLastCopy = removes.isFenced ? [] : machine.vmsWithLastCopyOn(removes.host);
-    if (vmsWithLastCopy.length > 0) return lastCopiesError(removes.host, vmsWithLastCopy);
+    if (vmsWithLastCopy.length > 0) return hostHoldsLastCopiesError(removes.host, vmsWithLastCopy);
   }
   const learner = hosts.list().find(({ seat }) => seat === 'learner');
   if (learner !== undefined) {
@@ -119,10 +123,10 @@ export function refusalOfProposal(
   }
   const { sizeBytes } = machine.documents;
   const isSwitchToPbft = draft.engine === 'pbft' && machine.eraVoting.era.engine === 'raft';
-  if (isSwitchToPbft && sizeBytes > PBFT_SWITCH_BYTES_MAX) {
+  if (isSwitchToPbft && sizeBytes > PBFT_SWITCH_DOCUMENT_BYTES_MAX) {
     return new DwcpError(
       'ERR_DWCP_LIMIT',
-      `this cluster's definitions and rules take ${formatBytes(sizeBytes)}, and a switch to consensus "pbft" allows at most ${formatBytes(PBFT_SWITCH_BYTES_MAX)}`,
+      `this cluster's definitions and rules take ${formatBytes(sizeBytes)}, and a switch to consensus "pbft" allows at most ${formatBytes(PBFT_SWITCH_DOCUMENT_BYTES_MAX)}`,
       {
         hint: 'Keep Raft, or remove definitions first, with: dwcp vm undefine VM',
         isRetryable: false,

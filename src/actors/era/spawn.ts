@@ -7,24 +7,24 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
-import { auditorActor, DIGEST_PATH } from '../consensus/auditor.ts';
+import { auditorActor, DIGEST_ACTOR_PATH } from '../consensus/auditor.ts';
 import { changeInProgressError } from '../consensus/change-errors.ts';
 import { outdatedDirectoryError } from '../consensus/cluster-errors.ts';
 import { IntroductionStore } from '../consensus/cluster-records.ts';
 import type { EngineWiring } from '../consensus/engine.ts';
-import { Gatekeeper, INTRODUCTION_PATH } from '../consensus/gatekeeper.ts';
+import { Gatekeeper, INTRODUCTION_ACTOR_PATH } from '../consensus/gatekeeper.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
 import type { OwnerMessage } from '../consensus/owner.ts';
-import { storeExcluded } from '../consensus/owner-records.ts';
+import { storeExcludedMarker } from '../consensus/owner-records.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkGuard } from '../link/spawn.ts';
 import type { PeerEvent } from '../router.ts';
-import { KEYS_PATH, keyExchangeActor } from './key-exchange.ts';
+import { KEY_EXCHANGE_ACTOR_PATH, keyExchangeActor } from './key-exchange.ts';
 import type { EraDependencies, OpenedGroup } from './open.ts';
 import { SignedRunAttestations } from './run-attestations.ts';
 import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
-import { ERA_PATH, successorActor } from './successor.ts';
+import { ERA_ACTOR_PATH, eraTransitionActor } from './successor.ts';
 import { EngineSwitch } from './switch.ts';
 import { VerifyingOwnership } from './verifying-ownership.ts';
 
@@ -44,14 +44,14 @@ export interface SpawnedGroup {
   readonly replica: ActorRef<ReplicaCommand>;
   readonly owner: ActorRef<OwnerMessage>;
   /** Stores `machine` as the first state of the next era, and then has the agent restart. */
-  readonly forceEra: (machine: OwnershipMachine, done: Completion<void>) => void;
+  readonly forceNextEra: (machine: OwnershipMachine, done: Completion<void>) => void;
   /** Message routes by path prefix. Each of these protocols retransmits lost messages itself. */
   readonly routes: Readonly<Record<string, ActorRef<PeerEvent>>>;
 }
 
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
   const { host, boot, era, electionMs, send, report, onHalt } = options;
-  const { introduction, history, outvotedAt } = boot.cluster;
+  const { introduction, history, divergedAt } = boot.cluster;
   const introductionStore = new IntroductionStore(options.storage, ({ code, message }) =>
     report({ code }, message),
   );
@@ -67,7 +67,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     onExcluded: (ownedVms) => {
       log.killVmsExcept(ownedVms);
       if (isExcluded) return;
-      storeExcluded(options.storage, ({ ok }) => {
+      storeExcludedMarker(options.storage, ({ ok }) => {
         isExcluded = ok;
       });
     },
@@ -95,11 +95,11 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     isJoined: boot.isJoined,
     isRejoining: boot.isRejoining,
     joinedAt: boot.joinedAt,
-    listsNamesakeHost: (machine) => engineSwitch.listsNamesakeHost(machine),
+    listsEarlierSameNameHost: (machine) => engineSwitch.listsEarlierSameNameHost(machine),
     spawnReplica: (_, log) => engineSwitch.start(log),
   });
   const { log } = owner;
-  log.setOutvoted(outvotedAt);
+  log.setDivergedAt(divergedAt);
   gatekeeper.watch(log);
   const auditor = actors.spawn(auditorActor({ ...options, log }));
   const ownership = new VerifyingOwnership(
@@ -108,7 +108,9 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     log,
     new SignedRunAttestations({ ...options, log }),
   );
-  const successor = actors.spawn(successorActor({ ...options, log, engineSwitch: engineSwitch }));
+  const eraTransition = actors.spawn(
+    eraTransitionActor({ ...options, log, engineSwitch: engineSwitch }),
+  );
   const keyExchange = actors.spawn(keyExchangeActor({ ...options, log }));
   const steward = actors.spawn(
     stewardActor({
@@ -126,16 +128,16 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     guard: gatekeeper,
     replica: engineSwitch,
     owner: owner.actor,
-    forceEra: (machine, done) => {
-      const tellResult = successor.tell({ type: 'force', machine, done });
+    forceNextEra: (machine, done) => {
+      const tellResult = eraTransition.tell({ type: 'force', machine, done });
       if (tellResult !== 'accepted') done(failed(changeInProgressError('a change of era')));
     },
     routes: {
       replica: engineSwitch,
-      [ERA_PATH]: successor,
-      [KEYS_PATH]: keyExchange,
-      [INTRODUCTION_PATH]: gatekeeper,
-      [DIGEST_PATH]: auditor,
+      [ERA_ACTOR_PATH]: eraTransition,
+      [KEY_EXCHANGE_ACTOR_PATH]: keyExchange,
+      [INTRODUCTION_ACTOR_PATH]: gatekeeper,
+      [DIGEST_ACTOR_PATH]: auditor,
     },
   };
 }

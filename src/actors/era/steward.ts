@@ -183,7 +183,7 @@ class Steward {
     const tellResult = keyExchange.tell({
       type: 'collect',
       hosts: hostsNeedingKeys(draft, machine),
-      newcomer: draft.adds,
+      joiningHost: draft.adds,
       done: onKeysCollected,
     });
     if (tellResult !== 'accepted')

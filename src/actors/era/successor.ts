@@ -14,7 +14,7 @@ import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
 import { type AppliedLog, createInitialMachine } from '../consensus/applied-log.ts';
-import { RestartNeeded } from '../consensus/cluster-errors.ts';
+import { RestartNeededError } from '../consensus/cluster-errors.ts';
 import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
@@ -23,9 +23,9 @@ import { type EraDependencies, type OpenedEra, type OpenedGroup, openEra } from 
 import { storeEra } from './record.ts';
 import type { EngineSwitch } from './switch.ts';
 
-export const ERA_PATH = 'era';
+export const ERA_ACTOR_PATH = 'era';
 
-export interface SuccessorOptions
+export interface EraTransitionOptions
   extends EraDependencies,
     Pick<EngineWiring, 'send' | 'report' | 'onHalt'> {
   readonly boot: OpenedGroup['boot'];
@@ -41,9 +41,9 @@ interface ForceEraRequest {
 }
 
 /** Lets the answer to `dwcp group recover` reach the operator before the agent restarts. */
-const RESTART_DELAY_US = 300_000;
+const AGENT_RESTART_DELAY_US = 300_000;
 
-type SuccessorMessage =
+type EraTransitionMessage =
   | PeerEvent
   | ForceEraRequest
   | { readonly type: 'keptForced'; readonly outcome: Outcome<void> }
@@ -51,24 +51,24 @@ type SuccessorMessage =
   | { readonly type: 'keys'; readonly outcome: Outcome<OpenedKeys> }
   | { readonly type: 'opened'; readonly outcome: Outcome<OpenedEra> };
 
-type Context = ActorContext<SuccessorMessage>;
+type Context = ActorContext<EraTransitionMessage>;
 
-export function successorActor(
-  options: SuccessorOptions,
-): SpawnOptions<EraTransitionActor, SuccessorMessage> {
+export function eraTransitionActor(
+  options: EraTransitionOptions,
+): SpawnOptions<EraTransitionActor, EraTransitionMessage> {
   return {
     name: 'successor',
     mailboxLimit: 4096,
     initialState: (context) => new EraTransitionActor(options, context),
-    behavior: (successor, message, context) => {
-      successor.receive(message, context);
-      return successor;
+    behavior: (eraTransition, message, context) => {
+      eraTransition.receive(message, context);
+      return eraTransition;
     },
   };
 }
 
 class EraTransitionActor {
-  readonly #options: SuccessorOptions;
+  readonly #options: EraTransitionOptions;
   /**
    * The state machine that moves this host to a new log, and its signing keys. Null until the
    * cluster first changes its consensus engine or PBFT voters, so the keys are loaded only if
@@ -80,13 +80,13 @@ class EraTransitionActor {
   /** Buffers each peer's latest message while the keys are loading. */
   readonly #bufferedInputs = new Map<string, EraSuccessionInput>();
 
-  constructor(options: SuccessorOptions, context: Context) {
+  constructor(options: EraTransitionOptions, context: Context) {
     this.#options = options;
-    let endedEra = 0;
+    let lastEndedEraNumber = 0;
     const checkForNewEra = (): void => {
       const { era, passedProposal } = options.log.machine.eraVoting;
-      if (passedProposal === null || era.number === endedEra) return;
-      endedEra = era.number;
+      if (passedProposal === null || era.number === lastEndedEraNumber) return;
+      lastEndedEraNumber = era.number;
       // Send this actor the message through `completion`, because a full mailbox would drop an
       // ordinary message.
       context.completion<void>(() => ({ type: 'ended' }))(succeeded(undefined));
@@ -96,7 +96,7 @@ class EraTransitionActor {
     if (options.engineSwitch.era.eraConfiguration.era > 1) this.#openKeysOnce(context);
   }
 
-  receive(message: SuccessorMessage, context: Context): void {
+  receive(message: EraTransitionMessage, context: Context): void {
     switch (message.type) {
       case 'ended':
         this.#openKeysOnce(context);
@@ -116,9 +116,11 @@ class EraTransitionActor {
       case 'keptForced':
         this.#forceRequest?.done(message.outcome);
         if (!message.outcome.ok) return this.#options.onHalt(message.outcome.error);
-        return context.setTimer('restart', context.nowUs() + RESTART_DELAY_US, { type: 'restart' });
+        return context.setTimer('restart', context.nowUs() + AGENT_RESTART_DELAY_US, {
+          type: 'restart',
+        });
       case 'restart':
-        return this.#options.onHalt(new RestartNeeded('its cluster was recovered'));
+        return this.#options.onHalt(new RestartNeededError('its cluster was recovered'));
       case 'timer':
         return this.#step({ type: 'timer' }, context);
       default:
@@ -145,13 +147,13 @@ class EraTransitionActor {
 
   #run(signer: Keyring, context: Context): void {
     const { host: self, engineSwitch, digest } = this.#options;
-    const { eraConfiguration, record: inherited } = engineSwitch.era;
+    const { eraConfiguration, record: inheritedState } = engineSwitch.era;
     this.#activeSuccession = {
       signer,
       core: new EraSuccession({
         self,
         eraConfiguration,
-        inheritedState: inherited,
+        inheritedState: inheritedState,
         signer,
         digest,
       }),
@@ -206,20 +208,23 @@ class EraTransitionActor {
         context.setTimer('again', effect.atUs, { type: 'timer' });
       else {
         const body = dwcp.EraMessage.encode(effect.message).finish();
-        this.#options.send(effect.peer, { from: ERA_PATH, to: ERA_PATH, body });
+        this.#options.send(effect.peer, { from: ERA_ACTOR_PATH, to: ERA_ACTOR_PATH, body });
       }
     }
   }
 
-  #enterEra(inherited: InheritedState, context: Context): void {
-    const eraConfiguration = inherited.chain.at(-1)?.handOver;
+  #enterEra(inheritedState: InheritedState, context: Context): void {
+    const eraConfiguration = inheritedState.chain.at(-1)?.handOver;
     assert(eraConfiguration !== undefined, 'entering an era needs a certificate');
     const record = {
-      ...inherited,
-      namesake: this.#findNamesakeNumber(eraConfiguration.initialVoters, inherited.state),
+      ...inheritedState,
+      namesake: this.#findNamesakeReplicaNumber(
+        eraConfiguration.initialVoters,
+        inheritedState.state,
+      ),
     };
     const { storage, boot, log, engineSwitch } = this.#options;
-    const isForced = inherited.chain.some(
+    const isForced = inheritedState.chain.some(
       ({ handOver }) => handOver.isForced && handOver.era > engineSwitch.era.eraConfiguration.era,
     );
     // A recovery changes epochs under running migrations and starts. A restart ends all of those,
@@ -240,7 +245,10 @@ class EraTransitionActor {
    * The replica number of an earlier host that had this host's name, or null. If this host has
    * never joined, any record of its name in the state must belong to such a host.
    */
-  #findNamesakeNumber(initialVoters: readonly string[], lastState: Uint8Array): number | null {
+  #findNamesakeReplicaNumber(
+    initialVoters: readonly string[],
+    lastState: Uint8Array,
+  ): number | null {
     const { host, boot, log } = this.#options;
     const initialState = createInitialMachine({ initialVoters, stateAfterLastEntry: lastState });
     const isThisBootRecorded = [initialState, log.machine].some(
@@ -252,7 +260,7 @@ class EraTransitionActor {
       (initialState.eraVoting.era.engine === 'raft' &&
         this.#hadOtherVoterKey(initialVoters, lastState));
     return hasNameBeenUsed && !isThisBootRecorded && !boot.isJoined
-      ? initialState.hosts.numberOf(host)
+      ? initialState.hosts.hostNumberOf(host)
       : null;
   }
 

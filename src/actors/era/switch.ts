@@ -20,7 +20,7 @@ import type { OpenedEra } from './open.ts';
  */
 const ERA_OVER_ANSWER = succeeded(encodeAnswer({ ok: false, code: 'eraOver', vm: null }));
 
-export interface SwitchWiring extends Omit<EngineWiring, 'log'> {
+export interface EngineSwitchWiring extends Omit<EngineWiring, 'log'> {
   /** While this returns false, the engine's messages are dropped in both directions. */
   readonly mayVote: () => boolean;
 }
@@ -29,14 +29,14 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
   readonly path = '/engine';
   readonly incarnation = 0;
   readonly linkedPeers: Set<string> = new Set();
-  readonly #wiring: SwitchWiring;
+  readonly #wiring: EngineSwitchWiring;
   readonly #pendingProposals = new Set<Completion<Uint8Array>>();
   readonly #actorStopCallbacks: (() => void)[] = [];
   #era: OpenedEra;
   #activeEngine: { readonly log: AppliedLog; readonly engine: ActorRef<ReplicaCommand> } | null =
     null;
 
-  constructor(era: OpenedEra, wiring: SwitchWiring) {
+  constructor(era: OpenedEra, wiring: EngineSwitchWiring) {
     this.#era = era;
     this.#wiring = wiring;
   }
@@ -52,8 +52,8 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       : { ...eraConfiguration, number: engine.replicaNumber };
   }
 
-  listsNamesakeHost(machine: OwnershipMachine): boolean {
-    return this.#era.engine.listsNamesakeHost(machine);
+  listsEarlierSameNameHost(machine: OwnershipMachine): boolean {
+    return this.#era.engine.listsEarlierSameNameHost(machine);
   }
 
   start(log: AppliedLog): this {
@@ -64,7 +64,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       log,
       actors: this.#actorHostForEra(era),
       send: (peer, envelope) => {
-        if (!mayVote() || (log.outvotedAt !== null && carriesState(envelope))) return;
+        if (!mayVote() || (log.divergedAt !== null && carriesReplicatedState(envelope))) return;
         // Append the era number to the address, so that only the peer's engine for the same log
         // gets the message. Era 1 has no suffix, for compatibility with older releases.
         send(peer, era === 1 ? envelope : { ...envelope, to: `${envelope.to}/${era}` });
@@ -131,6 +131,6 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
  * Whether a message carries replicated state, such as a snapshot. Raft peers accept these without
  * verification, so a host whose state has diverged must not send them.
  */
-function carriesState({ raftMessage, raftFollowed }: dwcp.IEnvelope): boolean {
+function carriesReplicatedState({ raftMessage, raftFollowed }: dwcp.IEnvelope): boolean {
   return Boolean(raftMessage?.snapshotOffer ?? raftMessage?.snapshotChunk ?? raftFollowed);
 }

@@ -72,7 +72,9 @@ export class VerifyingOwnership implements Ownership {
         const vm = outcome.ok ? outcome.value.vm : null;
         const isRepeatedClaim = vm?.owner === command.host && vm.epoch === command.epoch + 1;
         return done(
-          isRepeatedClaim ? succeeded({ ok: true, vm }) : failed(this.#notVouchedError(command.vm)),
+          isRepeatedClaim
+            ? succeeded({ ok: true, vm })
+            : failed(this.#claimNotVouchedError(command.vm)),
         );
       }
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
@@ -159,8 +161,8 @@ export class VerifyingOwnership implements Ownership {
     }
   }
 
-  #notVouchedError(vm: string): DwcpError {
-    const missingVouchCount = this.#log.machine.attestations.countMissingClaimVouches(
+  #claimNotVouchedError(vm: string): DwcpError {
+    const missingVouchCount = this.#log.machine.attestations.countMissingClaimAttestations(
       vm,
       this.#self,
     );

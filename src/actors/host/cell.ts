@@ -118,7 +118,7 @@ export class Cell<S, M> implements ActorContext<M> {
    * undelivered and notifies its watchers. Its children have already been torn down.
    */
   end(): void {
-    for (const armed of this.#timers.values()) armed.timer.cancel();
+    for (const armedTimer of this.#timers.values()) armedTimer.timer.cancel();
     this.#timers.clear();
     try {
       if (this.#state !== null) this.#options.onStop?.(this.#state.value);
@@ -173,14 +173,14 @@ export class Cell<S, M> implements ActorContext<M> {
   }
 
   completion<T>(toMessage: (outcome: Outcome<T>) => M): Completion<T> {
-    let called = false;
+    let wasCalled = false;
     return (outcome) => {
-      if (called) {
+      if (wasCalled) {
         const error = new AssertionError(`a completion of ${this.self.path} was called twice`);
         this.#runtime.report(this, error);
         return;
       }
-      called = true;
+      wasCalled = true;
       this.putReserved(toMessage(outcome));
     };
   }
@@ -192,22 +192,22 @@ export class Cell<S, M> implements ActorContext<M> {
   setTimer(id: string, atUs: number, message: M): void {
     this.#assertInTurn('setTimer');
     this.cancelTimer(id);
-    const armed: ArmedTimer<M> = {
+    const armedTimer: ArmedTimer<M> = {
       mailboxEntry: null,
       timer: this.#runtime.clock.setTimer(atUs, () => {
-        if (this.#timers.get(id) !== armed) return;
-        armed.mailboxEntry = this.putReserved(message, id);
+        if (this.#timers.get(id) !== armedTimer) return;
+        armedTimer.mailboxEntry = this.putReserved(message, id);
       }),
     };
-    this.#timers.set(id, armed);
+    this.#timers.set(id, armedTimer);
   }
 
   cancelTimer(id: string): void {
-    const armed = this.#timers.get(id);
-    if (armed === undefined) return;
+    const armedTimer = this.#timers.get(id);
+    if (armedTimer === undefined) return;
     this.#timers.delete(id);
-    armed.timer.cancel();
-    if (armed.mailboxEntry !== null) this.mailbox.cancel(armed.mailboxEntry);
+    armedTimer.timer.cancel();
+    if (armedTimer.mailboxEntry !== null) this.mailbox.cancel(armedTimer.mailboxEntry);
   }
 
   effect(run: () => void): void {
@@ -218,8 +218,9 @@ export class Cell<S, M> implements ActorContext<M> {
   // -------------------------------------------------------------------------------------------------
 
   #store(state: S): void {
-    const returned = state as { then?: unknown } | null | undefined;
-    const isPromise = typeof returned === 'object' && typeof returned?.then === 'function';
+    const maybeThenable = state as { then?: unknown } | null | undefined;
+    const isPromise =
+      typeof maybeThenable === 'object' && typeof maybeThenable?.then === 'function';
     // The assertion's text is built only on failure, because this runs for every message.
     if (isPromise) {
       assert(

@@ -15,14 +15,14 @@ export interface MailboxEntry<M> {
  * terminated) are always accepted, because the actor's own requests bound their number.
  */
 export class Mailbox<M> {
-  readonly #limit: number;
+  readonly #unreservedCountMax: number;
   #entries: MailboxEntry<M>[] = [];
   #headIndex = 0;
   #unreservedCount = 0;
   #deliverableCount = 0;
 
   constructor(limit: number) {
-    this.#limit = limit;
+    this.#unreservedCountMax = limit;
   }
 
   /** Messages that will still be delivered. */
@@ -32,7 +32,7 @@ export class Mailbox<M> {
 
   /** Queues an ordinary message. Returns false, without queueing it, if the mailbox is full. */
   offer(message: M): boolean {
-    if (this.#unreservedCount >= this.#limit) return false;
+    if (this.#unreservedCount >= this.#unreservedCountMax) return false;
     this.#unreservedCount += 1;
     this.#push({ message, reserved: false, timerId: null, cancelled: false });
     return true;

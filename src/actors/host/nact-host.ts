@@ -24,7 +24,7 @@ export interface NactHostOptions {
 /** Messages an actor may handle before the others get their turn. */
 const MESSAGES_PER_TURN = 64;
 /** `EX_SOFTWARE` of sysexits.h. */
-const EXIT_SOFTWARE = 70;
+const INTERNAL_ERROR_EXIT_CODE = 70;
 
 let createdHostCount = 0;
 
@@ -87,5 +87,5 @@ class NactWaker implements Waker {
 
 function exitOnFatal(error: Error): void {
   process.stderr.write(`dwcp: assertion failed, this is a bug: ${error.stack ?? error.message}\n`);
-  process.exit(EXIT_SOFTWARE);
+  process.exit(INTERNAL_ERROR_EXIT_CODE);
 }

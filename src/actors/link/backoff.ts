@@ -11,6 +11,6 @@ export function backoffUs(attempt: number, random: RandomStream): number {
     BACKOFF_MAX_MS,
     INITIAL_BACKOFF_MS * 2 ** Math.min(attempt, 16),
   );
-  const halfMs = Math.floor(backoffBeforeJitterMs / 2);
-  return (halfMs + random.below(halfMs + 1)) * 1000;
+  const halfBackoffMs = Math.floor(backoffBeforeJitterMs / 2);
+  return (halfBackoffMs + random.below(halfBackoffMs + 1)) * 1000;
 }

@@ -7,20 +7,20 @@ import type { BulkStream, BulkStreamEvent } from '../../ports/transport.ts';
  */
 export class StreamEventRelay {
   readonly stream: BulkStream;
-  #target: (event: BulkStreamEvent) => void;
+  #eventHandler: (event: BulkStreamEvent) => void;
   #closeEvent: BulkStreamEvent | null = null;
 
   constructor(stream: BulkStream, target: (event: BulkStreamEvent) => void) {
     this.stream = stream;
-    this.#target = target;
+    this.#eventHandler = target;
     stream.subscribe((event) => {
       if (event.type === 'closed') this.#closeEvent = event;
-      this.#target(event);
+      this.#eventHandler(event);
     });
   }
 
-  setTarget(target: (event: BulkStreamEvent) => void): void {
-    this.#target = target;
+  setEventHandler(target: (event: BulkStreamEvent) => void): void {
+    this.#eventHandler = target;
     if (this.#closeEvent !== null) target(this.#closeEvent);
   }
 }

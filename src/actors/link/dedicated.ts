@@ -26,11 +26,11 @@ export interface DedicatedBrokerOptions {
 }
 
 /** Tickets count up from here, far above every stream's index. */
-const FIRST_TICKET = 2 ** 31;
+const FIRST_TICKET_STREAM_INDEX = 2 ** 31;
 const TICKET_RANGE_SIZE = 2 ** 31;
 
-export function isTicket(streamIndex: number): boolean {
-  return streamIndex >= FIRST_TICKET;
+export function isDedicatedStreamIndex(streamIndex: number): boolean {
+  return streamIndex >= FIRST_TICKET_STREAM_INDEX;
 }
 
 export class DedicatedConnectionBroker implements DedicatedConnections {
@@ -45,7 +45,7 @@ export class DedicatedConnectionBroker implements DedicatedConnections {
   }
 
   expect(onConnection: (connection: DedicatedConnection) => void): ExpectedConnection {
-    const ticket = FIRST_TICKET + (this.#issuedTicketCount++ % TICKET_RANGE_SIZE);
+    const ticket = FIRST_TICKET_STREAM_INDEX + (this.#issuedTicketCount++ % TICKET_RANGE_SIZE);
     let acceptedConnection: DedicatedConnection | null = null;
     this.#callbacksByTicket.set(ticket, (connection) => {
       acceptedConnection = connection;
@@ -75,7 +75,9 @@ export class DedicatedConnectionBroker implements DedicatedConnections {
       const connection = isAuthenticated ? this.#detachConnection(stream) : null;
       if (connection !== null) return done(succeeded(connection));
       stream.close();
-      done(failed((event.type === 'closed' ? event.error : null) ?? notAcceptedError(peer)));
+      done(
+        failed((event.type === 'closed' ? event.error : null) ?? connectionNotAcceptedError(peer)),
+      );
     });
   }
 
@@ -108,7 +110,7 @@ export class DedicatedConnectionBroker implements DedicatedConnections {
   }
 }
 
-function notAcceptedError(peer: string): DwcpError {
+function connectionNotAcceptedError(peer: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${peer} did not accept the connection`, {
     hint: `Check the log of the agent on ${peer}.`,
   });

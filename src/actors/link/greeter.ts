@@ -49,7 +49,7 @@ export class LinkHandshakeFactory {
         ...requiredRdmaFeatures(rdma),
       ],
       keyRandom: links.random.bytes(KEY_RANDOM_BYTES),
-      bulkListen: { host: links.bulkListen.host, port: bulkPort },
+      bulkListenAddress: { host: links.bulkListen.host, port: bulkPort },
       introduction: links.guard?.introduction(peer.id),
       checkIntroduction: (introduction) => {
         links.guard?.onIntroduction(peer.id, introduction);

@@ -5,7 +5,7 @@ import type { BandwidthProbe, BulkLink } from '../../ports/transport.ts';
 import {
   chooseEncoding,
   type EncodingFacts,
-  isWorthProbing,
+  isBandwidthProbeUseful,
 } from '../../protocols/link/encoding.ts';
 import type { PathSample } from '../../protocols/link/mode-path.ts';
 import { NetworkRateEstimator, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
@@ -23,7 +23,7 @@ export class LinkCodecSelector {
   readonly #peer: string;
   readonly #networkRate = new NetworkRateEstimator();
   /** The migrations that asked for encoding because they do not converge. */
-  readonly #forcingMigrationIds = new Set<string>();
+  readonly #migrationIdsForcingEncoding = new Set<string>();
   #settings: CodecSettings;
   #bulk: BulkLink | null = null;
   #activeProbe: { readonly probe: BandwidthProbe; readonly startedAtUs: number } | null = null;
@@ -47,21 +47,21 @@ export class LinkCodecSelector {
 
   /** Encodes until `endForcedEncoding`. False if the link encoded already. */
   forceEncoding(migrationId: string): boolean {
-    const wasRaw = chooseEncoding(this.#facts()).kind === 'raw';
-    this.#forcingMigrationIds.add(migrationId);
+    const wasRaw = chooseEncoding(this.#encodingFacts()).kind === 'raw';
+    this.#migrationIdsForcingEncoding.add(migrationId);
     this.#applyCodecPolicy();
     return wasRaw;
   }
 
   endForcedEncoding(migrationId: string): void {
-    if (this.#forcingMigrationIds.delete(migrationId)) this.#applyCodecPolicy();
+    if (this.#migrationIdsForcingEncoding.delete(migrationId)) this.#applyCodecPolicy();
   }
 
   /** Probes the network if need be, while the destination prepares for the transfer. */
   probeBeforeTransfer(bytes: number, context: LinkContext): void {
     const nowUs = context.nowUs();
     if (this.#activeProbe !== null || this.#networkRate.isRateFresh(nowUs)) return;
-    if (bytes < PROBED_TRANSFER_BYTES_MIN || !isWorthProbing(this.#facts())) return;
+    if (bytes < PROBED_TRANSFER_BYTES_MIN || !isBandwidthProbeUseful(this.#encodingFacts())) return;
     const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
     if (probe === null) return;
     this.#activeProbe = { probe, startedAtUs: nowUs };
@@ -88,7 +88,7 @@ export class LinkCodecSelector {
     this.#endProbe();
     this.#networkRate.markStale();
     // A migration that ends while the link is down cannot call `endForcedEncoding`.
-    this.#forcingMigrationIds.clear();
+    this.#migrationIdsForcingEncoding.clear();
     this.#applyCodecPolicy();
   }
 
@@ -113,18 +113,18 @@ export class LinkCodecSelector {
     context.effect(() => this.#linksOptions.log?.(fields, text));
   }
 
-  #facts(): EncodingFacts {
+  #encodingFacts(): EncodingFacts {
     const networkBytesPerSec = this.#networkRate.bytesPerSec;
     return {
       ...this.#settings,
       networkBytesPerSec,
-      isEncodingForced: this.#forcingMigrationIds.size > 0,
+      isEncodingForced: this.#migrationIdsForcingEncoding.size > 0,
     };
   }
 
   /** Sets only a new policy, because the engine then drops its own estimate of the wire's rate. */
   #applyCodecPolicy(): void {
-    const policy = chooseEncoding(this.#facts());
+    const policy = chooseEncoding(this.#encodingFacts());
     if (JSON.stringify(policy) === JSON.stringify(this.#bulk?.codecPolicy())) return;
     this.#bulk?.setCodecPolicy(policy);
   }

@@ -39,7 +39,7 @@ import { ReusableBulkLink } from './reusable-bulk-link.ts';
 import { LinkSession } from './session.ts';
 import { LinkStreams } from './streams.ts';
 
-const TICK_US = 1_000_000;
+const LIVENESS_CHECK_INTERVAL_US = 1_000_000;
 /**
  * How often the number of parallel data streams is adjusted. The interval is short so that even a
  * transfer of a few seconds can gain streams.
@@ -54,7 +54,7 @@ const FIRST_STREAM_TIMEOUT_US = 2_000_000;
  * The most received messages that may wait for delivery to the node actor. If more arrive, the
  * connection is closed.
  */
-const WAITING_REPORTS_MAX = 1024;
+const UNDELIVERED_MESSAGES_MAX = 1024;
 
 export class Link {
   readonly #options: LinkOptions;
@@ -92,7 +92,7 @@ export class Link {
   }
 
   start(context: LinkContext): void {
-    context.setTimer('tick', context.nowUs() + TICK_US, { type: 'tick' });
+    context.setTimer('tick', context.nowUs() + LIVENESS_CHECK_INTERVAL_US, { type: 'tick' });
     if (this.#isDialler) this.#dial(context);
   }
 
@@ -110,7 +110,7 @@ export class Link {
         return this.#send(this.#session, message.envelope, context);
       case 'probe':
         if (this.#session?.isUp !== true) return;
-        this.#session.livenessCallbacks.push(message.onPeerResponse);
+        this.#session.nextFrameCallbacks.push(message.onPeerResponse);
         if (!this.#session.ping(context.nowUs()))
           this.#fail(peerNotReadingError(this.#peer), context);
         return;
@@ -118,7 +118,7 @@ export class Link {
         this.#modeController.setLimit(message);
         return this.#bulk.setMaxBandwidth(message.bytesPerSec);
       case 'press': {
-        const outcome = this.#speedUp(message.what, message.migrationId, context);
+        const outcome = this.#speedUpMigration(message.what, message.migrationId, context);
         return context.effect(() => message.done(outcome));
       }
       case 'release':
@@ -143,7 +143,7 @@ export class Link {
         if (message.session === this.#session?.number) this.#onControl(message.event, context);
         return;
       case 'join':
-        return this.#onJoin(message, context);
+        return this.#onStreamJoin(message, context);
       case 'joined':
         if (message.session !== this.#session?.number) return;
         this.#session.established?.streams.onStreamJoined(message.lane, message.stream, context);
@@ -167,10 +167,15 @@ export class Link {
     }
   }
 
-  #speedUp(what: 'compress' | 'streams', migrationId: string, context: LinkContext): Outcome<void> {
-    const established = this.#session?.established ?? null;
-    if (established === null) return failed(linkLostError(this.#peer, 'it is not connected'));
-    const { streams } = established;
+  #speedUpMigration(
+    what: 'compress' | 'streams',
+    migrationId: string,
+    context: LinkContext,
+  ): Outcome<void> {
+    const establishedSession = this.#session?.established ?? null;
+    if (establishedSession === null)
+      return failed(linkLostError(this.#peer, 'it is not connected'));
+    const { streams } = establishedSession;
     if (what === 'streams') {
       const { request, problem } = streams.addStream(context);
       if (request !== null && this.#session !== null) {
@@ -245,7 +250,7 @@ export class Link {
 
   #establish(session: LinkSession, agreement: LinkAgreement, context: LinkContext): void {
     const { links, peer } = this.#options;
-    const bulk = this.#bulk.forSession(session.channel, agreement);
+    const bulk = this.#bulk.openOrReuseForSession(session.channel, agreement);
     if (agreement.features.includes(CONTENT_CACHE_FEATURE)) bulk.shareContent();
     const key = { hmac: hmacSha256, secret: session.channel.secret };
     const { number } = session;
@@ -263,10 +268,10 @@ export class Link {
     this.#modeController.begin({ bulk, streams, takeRttSampleUs: takeRttSampleUs }, context);
   }
 
-  #onJoin(join: StreamJoin, context: LinkContext): void {
-    const established = this.#session?.established ?? null;
-    if (established === null) join.inbox.stream.close();
-    else established.streams.accept(join, context);
+  #onStreamJoin(join: StreamJoin, context: LinkContext): void {
+    const establishedSession = this.#session?.established ?? null;
+    if (establishedSession === null) join.inbox.stream.close();
+    else establishedSession.streams.accept(join, context);
   }
 
   #onStreamGone(termination: Terminated, context: LinkContext): void {
@@ -331,7 +336,7 @@ export class Link {
       );
     }
     session.lastContactUs = context.nowUs();
-    for (const onPeerResponse of session.livenessCallbacks.splice(0))
+    for (const onPeerResponse of session.nextFrameCallbacks.splice(0))
       context.effect(onPeerResponse);
     const envelope = session.decode(event.frame);
     if (envelope !== null) return this.#onEnvelope(session, envelope, context);
@@ -370,7 +375,7 @@ export class Link {
   #reportEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
     if (this.#endSessionIfRefused(session, context)) return;
     const backlogCount = session.isUp ? this.#reportQueue.waiting : session.earlyEnvelopes.length;
-    if (backlogCount >= WAITING_REPORTS_MAX) {
+    if (backlogCount >= UNDELIVERED_MESSAGES_MAX) {
       this.#fail(
         linkLostError(this.#peer, 'this host is too busy to process its messages'),
         context,
@@ -388,7 +393,9 @@ export class Link {
 
   #tick(context: LinkContext): void {
     const nowUs = context.nowUs();
-    context.setTimer('tick', nextAlignedTickUs(nowUs, TICK_US), { type: 'tick' });
+    context.setTimer('tick', nextAlignedTickUs(nowUs, LIVENESS_CHECK_INTERVAL_US), {
+      type: 'tick',
+    });
     const session = this.#session;
     if (session === null) return;
     const { silenceTimeoutMs } = this.#modeController.settings;
@@ -408,7 +415,10 @@ export class Link {
     const streams = session?.established?.streams;
     if (session === null || streams === undefined) return;
     const laneRequests = streams.tuneStreamCount(context);
-    this.#scheduleStreamTuning(context, streams.isIdle ? TICK_US : STREAM_TUNING_INTERVAL_US);
+    this.#scheduleStreamTuning(
+      context,
+      streams.isIdle ? LIVENESS_CHECK_INTERVAL_US : STREAM_TUNING_INTERVAL_US,
+    );
     for (const laneRequest of laneRequests) {
       this.#send(session, { from: 'link', to: 'link', linkLaneWish: laneRequest }, context);
     }

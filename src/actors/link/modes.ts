@@ -11,15 +11,15 @@ import {
   DEFAULT_MODE_CHANGE_LIMITS,
   ModeGovernor,
   type ModePolicy,
-  type ModeView,
+  type ModePreference,
 } from '../../protocols/link/mode-governor.ts';
 import { PathMeter, type PathSample } from '../../protocols/link/mode-path.ts';
 import { type LinkSettings, resolveLinkSettings } from '../../protocols/link/mode-settings.ts';
 import {
-  type ModeStep,
   ModeSwitch,
   type ModeSwitchEffect,
   type ModeSwitchInput,
+  type ModeSwitchStep,
 } from '../../protocols/link/mode-switch.ts';
 import { nextAlignedTickUs } from '../../util/beat.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -54,10 +54,10 @@ const BUSY_SAMPLE_INTERVAL_US = 150_000;
 const IDLE_SAMPLE_INTERVAL_US = 1_000_000;
 const MODE_SWITCH_TIMEOUT_US = 10_000_000;
 /** How often, and for how long, to check that all streams have adopted a new link mode. */
-const ADOPTION_POLL_INTERVAL_US = 20_000;
-const ADOPTION_POLL_TIMEOUT_US = 10_000_000;
+const MODE_ADOPTION_POLL_INTERVAL_US = 20_000;
+const MODE_ADOPTION_POLL_TIMEOUT_US = 10_000_000;
 /** Report how long a mode change stalled the data after this delay, even if streams are idle. */
-const STALL_REPORT_DELAY_US = 1_000_000;
+const SWITCH_STALL_REPORT_DELAY_US = 1_000_000;
 const INITIAL_AUTO_MODE: LinkMode = 'datacenter';
 
 export class LinkModeController {
@@ -71,15 +71,15 @@ export class LinkModeController {
   #settings: LinkSettings;
   #chunkTuner: ChunkTuner;
   #activeTransport: ActiveTransport | null = null;
-  #peerModeView: ModeView | null = null;
-  #lastPublishedView: string | null = null;
+  #peerModeView: ModePreference | null = null;
+  #lastSentModeViewKey: string | null = null;
   #limitBytesPerSec = 0;
   #changeDecidedAtUs = 0;
-  #detectionDelayMs: number | null = null;
+  #modeDetectionDelayMs: number | null = null;
   #lastModeChange: LinkModeChange | null = null;
   #modeAppliedAtUs = 0;
-  #isStallReported = false;
-  #isAdoptionPollDone = true;
+  #isSwitchStallReported = false;
+  #isModeAdoptionPollDone = true;
   #modeChangeCount = 0;
 
   constructor(options: LinkModesOptions) {
@@ -106,7 +106,7 @@ export class LinkModeController {
 
   /** Applies the current mode's settings to a new bulk link. */
   prepare(bulk: BulkLink): void {
-    this.#tune(bulk, this.#settings);
+    this.#applyLinkSettings(bulk, this.#settings);
     this.codecSelector.prepare(bulk);
   }
 
@@ -114,10 +114,10 @@ export class LinkModeController {
   begin(activeTransport: ActiveTransport, context: LinkContext): void {
     this.#activeTransport = activeTransport;
     this.#peerModeView = null;
-    this.#lastPublishedView = null;
+    this.#lastSentModeViewKey = null;
     this.#meter.reset();
     this.#classifier.forget();
-    if (!this.#options.isDialler) this.#publishView(context);
+    if (!this.#options.isDialler) this.#sendModeViewIfChanged(context);
     context.setTimer('mode', context.nowUs() + BUSY_SAMPLE_INTERVAL_US, {
       type: 'mode',
       what: 'sample',
@@ -130,7 +130,7 @@ export class LinkModeController {
     context.cancelTimer('mode');
     context.cancelTimer('mode-late');
     context.cancelTimer('mode-look');
-    this.#isAdoptionPollDone = true;
+    this.#isModeAdoptionPollDone = true;
     this.codecSelector.sessionEnded();
     this.#run({ type: 'linkLost', nowUs: context.nowUs() }, context);
   }
@@ -143,12 +143,12 @@ export class LinkModeController {
     this.#report(context);
     if (this.#activeTransport === null) return;
     if (this.#options.isDialler) this.#considerModeChange(context);
-    else this.#publishView(context);
+    else this.#sendModeViewIfChanged(context);
   }
 
   receive(what: 'sample' | 'late' | 'poll', context: LinkContext): void {
     if (this.#activeTransport === null) return;
-    if (what === 'sample') return this.#sample(this.#activeTransport, context);
+    if (what === 'sample') return this.#sampleNetworkPath(this.#activeTransport, context);
     if (what === 'poll') return this.#poll(this.#activeTransport, context);
     this.#run({ type: 'late', nowUs: context.nowUs() }, context);
   }
@@ -159,14 +159,14 @@ export class LinkModeController {
     const nowUs = context.nowUs();
     const { isDialler } = this.#options;
     if (linkModeView) {
-      if (isDialler) this.#onPeerView(linkModeView, context);
+      if (isDialler) this.#onPeerModeView(linkModeView, context);
     } else if (linkModeSwitch) {
       const to = parseLinkMode(linkModeSwitch.mode);
       const attempt = linkModeSwitch.attempt ?? 0;
       const reason = linkModeSwitch.reason ?? '';
       if (isDialler || to === null) return true;
       this.#changeDecidedAtUs = nowUs;
-      this.#detectionDelayMs = null;
+      this.#modeDetectionDelayMs = null;
       this.#run({ type: 'requested', nowUs, attempt, to, reason }, context);
     } else if (linkModeAnswer) {
       const attempt = linkModeAnswer.attempt ?? 0;
@@ -180,7 +180,7 @@ export class LinkModeController {
 
   // ---- measuring the network path ---------------------------------------------------------------
 
-  #sample({ bulk, takeRttSampleUs }: ActiveTransport, context: LinkContext): void {
+  #sampleNetworkPath({ bulk, takeRttSampleUs }: ActiveTransport, context: LinkContext): void {
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
     const limitBytesPerSec = this.#limitBytesPerSec;
@@ -202,33 +202,33 @@ export class LinkModeController {
     this.#tuneChunks(bulk, sample);
     this.codecSelector.onSample(sample, context);
     if (this.#options.isDialler) this.#considerModeChange(context);
-    else this.#publishView(context);
+    else this.#sendModeViewIfChanged(context);
   }
 
   /** Adjusts the chunk size, if the network is the bottleneck and no mode change is pending. */
   #tuneChunks(bulk: BulkLink, { atUs, bytesPerSec, lossShare }: PathSample): void {
-    if (bytesPerSec.upperBound === null || !this.#isAdoptionPollDone) return;
+    if (bytesPerSec.upperBound === null || !this.#isModeAdoptionPollDone) return;
     const { streams } = bulk.counters();
     if (streams === 0) return;
     const pathFacts = { bytesPerSec: bytesPerSec.upperBound, lossShare, streams };
     if (this.#chunkTuner.step({ nowUs: atUs, ...pathFacts }) !== null)
-      this.#tune(bulk, this.#settings);
+      this.#applyLinkSettings(bulk, this.#settings);
   }
 
-  #ownModeView(): ModeView {
+  #ownModeView(): ModePreference {
     return { policy: this.#policy, verdict: this.#classifier.verdict(this.#modeSwitch.mode) };
   }
 
-  #publishView(context: LinkContext): void {
+  #sendModeViewIfChanged(context: LinkContext): void {
     const { policy, verdict } = this.#ownModeView();
     const text = `${policy} ${verdict?.mode ?? ''}`;
-    if (text === this.#lastPublishedView) return;
-    this.#lastPublishedView = text;
+    if (text === this.#lastSentModeViewKey) return;
+    this.#lastSentModeViewKey = text;
     const linkModeView = { policy, verdict: verdict?.mode ?? '', reason: verdict?.reason ?? '' };
     this.#options.send({ from: 'link', to: 'link', linkModeView }, context);
   }
 
-  #onPeerView(wire: dwcp.ILinkModeView, context: LinkContext): void {
+  #onPeerModeView(wire: dwcp.ILinkModeView, context: LinkContext): void {
     const isFirst = this.#peerModeView === null;
     const mode = parseLinkMode(wire.verdict);
     const sinceUs = context.nowUs();
@@ -247,7 +247,7 @@ export class LinkModeController {
     if (decision === null) return false;
     const { to, forced, reason, sinceUs } = decision;
     this.#changeDecidedAtUs = nowUs;
-    this.#detectionDelayMs = sinceUs === null ? null : (nowUs - sinceUs) / 1000;
+    this.#modeDetectionDelayMs = sinceUs === null ? null : (nowUs - sinceUs) / 1000;
     this.#run({ type: 'begin', nowUs, to, forced, reason }, context);
     return true;
   }
@@ -304,7 +304,7 @@ export class LinkModeController {
       ...change,
       outcome: type,
       problem: effect.type === 'rolledBack' ? effect.why : null,
-      detectedMs: this.#detectionDelayMs,
+      detectedMs: this.#modeDetectionDelayMs,
       appliedMs: before?.appliedMs ?? (nowUs - this.#changeDecidedAtUs) / 1000,
       effectiveMs: before?.effectiveMs ?? null,
       stallMs: before?.stallMs ?? null,
@@ -314,9 +314,9 @@ export class LinkModeController {
       this.#classifier.forget();
       this.#meter.reset();
       this.#modeAppliedAtUs = nowUs;
-      this.#isStallReported = false;
-      this.#isAdoptionPollDone = false;
-      context.setTimer('mode-look', nowUs + ADOPTION_POLL_INTERVAL_US, {
+      this.#isSwitchStallReported = false;
+      this.#isModeAdoptionPollDone = false;
+      context.setTimer('mode-look', nowUs + MODE_ADOPTION_POLL_INTERVAL_US, {
         type: 'mode',
         what: 'poll',
       });
@@ -324,35 +324,39 @@ export class LinkModeController {
       this.#governor.onModeChanged(nowUs, change.from, change.forced);
       this.#governor.onChangeFailed(nowUs);
       context.cancelTimer('mode-look');
-      this.#isAdoptionPollDone = true;
+      this.#isModeAdoptionPollDone = true;
     }
     if (type !== 'inForce') context.cancelTimer('mode-late');
     this.#log(this.#lastModeChange, context);
     this.#report(context);
   }
 
-  /** Polls until every stream has carried a chunk under the new settings, or until `ADOPTION_POLL_TIMEOUT_US`. */
+  /**
+   * Polls until every stream has carried a chunk under the new settings, or until
+   * `MODE_ADOPTION_POLL_TIMEOUT_US`.
+   */
   #poll({ bulk, streams: { isIdle } }: ActiveTransport, context: LinkContext): void {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
     const nowUs = context.nowUs();
     const elapsedUs = nowUs - this.#modeAppliedAtUs;
     const isAdoptedByAllStreams = streams > 0 && effectiveStreams === streams;
-    const shouldContinue = !isAdoptedByAllStreams && elapsedUs < ADOPTION_POLL_TIMEOUT_US;
-    this.#isAdoptionPollDone = !shouldContinue;
+    const shouldContinue = !isAdoptedByAllStreams && elapsedUs < MODE_ADOPTION_POLL_TIMEOUT_US;
+    this.#isModeAdoptionPollDone = !shouldContinue;
     if (shouldContinue) {
       // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
       context.setTimer(
         'mode-look',
-        nowUs + (isIdle ? IDLE_SAMPLE_INTERVAL_US : ADOPTION_POLL_INTERVAL_US),
+        nowUs + (isIdle ? IDLE_SAMPLE_INTERVAL_US : MODE_ADOPTION_POLL_INTERVAL_US),
         {
           type: 'mode',
           what: 'poll',
         },
       );
     }
-    const isStallReportDue = !this.#isStallReported && elapsedUs >= STALL_REPORT_DELAY_US;
+    const isStallReportDue =
+      !this.#isSwitchStallReported && elapsedUs >= SWITCH_STALL_REPORT_DELAY_US;
     if (this.#lastModeChange === null || (shouldContinue && !isStallReportDue)) return;
-    this.#isStallReported = true;
+    this.#isSwitchStallReported = true;
     this.#lastModeChange = {
       ...this.#lastModeChange,
       effectiveMs: isAdoptedByAllStreams ? effectiveUs / 1000 : null,
@@ -361,14 +365,14 @@ export class LinkModeController {
     this.#report(context);
   }
 
-  #applyModeStep(step: ModeStep, mode: LinkMode, context: LinkContext): string | null {
+  #applyModeStep(step: ModeSwitchStep, mode: LinkMode, context: LinkContext): string | null {
     const { bulk, streams } = this.#activeTransport ?? {};
     if (bulk === undefined || streams === undefined) return 'the link is down';
     const settings = resolveLinkSettings(mode, this.#options.links);
     switch (step) {
       case 'transport':
         this.#chunkTuner = new ChunkTuner(settings.chunk);
-        return this.#tune(bulk, settings);
+        return this.#applyLinkSettings(bulk, settings);
       case 'codecs':
         this.codecSelector.set({ mode });
         return null;
@@ -382,7 +386,7 @@ export class LinkModeController {
   }
 
   /** Falls back to `cubic`, which is always available, if the kernel rejects the algorithm. */
-  #tune(bulk: BulkLink, settings: LinkSettings): string | null {
+  #applyLinkSettings(bulk: BulkLink, settings: LinkSettings): string | null {
     const { congestionControl, unreadTimeoutMs } = settings;
     const { chunkBytes } = this.#chunkTuner;
     const tuning = { congestionControl, chunkBytes, unreadTimeoutMs };

@@ -61,7 +61,7 @@ export function requiredRdmaFeatures(plan: RdmaPlan | null): readonly string[] {
 }
 
 /** The handshake's outcome for RDMA. `fallbackReason` is empty unless RDMA was requested and is unavailable. */
-export function agreedRdma(
+export function negotiatedRdmaSettings(
   plan: RdmaPlan | null,
   peer: string,
   { features }: LinkAgreement,

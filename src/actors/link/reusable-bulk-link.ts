@@ -8,7 +8,7 @@ import { equalBytesConstantTime, type LinkAgreement } from '../../protocols/link
 import { wipeSecrets } from '../../protocols/link/link-keys.ts';
 import { sessionKeys } from './encryption.ts';
 import type { LinkModeController } from './modes.ts';
-import { agreedRdma } from './rdma.ts';
+import { negotiatedRdmaSettings } from './rdma.ts';
 import type { LinksOptions } from './spawn.ts';
 
 /** The handshake feature for zero-copy chunks over TCP. */
@@ -28,12 +28,16 @@ export class ReusableBulkLink {
   }
 
   /** Returns the bulk link for a new session, with that session's keys. */
-  forSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
+  openOrReuseForSession({ secret }: ControlChannel, agreement: LinkAgreement): BulkLink {
     const { nodeId, rdma = null } = this.#linksOptions;
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
     const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
     if (keys !== null) wipeSecrets(keys);
-    const { policy, fallbackReason, isZeroCopy } = agreedRdma(rdma, this.#peer, agreement);
+    const { policy, fallbackReason, isZeroCopy } = negotiatedRdmaSettings(
+      rdma,
+      this.#peer,
+      agreement,
+    );
     bulk.setRdma(policy, fallbackReason, isZeroCopy);
     return bulk;
   }

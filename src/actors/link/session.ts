@@ -33,9 +33,9 @@ export class LinkSession {
   /**
    * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
    */
-  readonly livenessCallbacks: (() => void)[] = [];
+  readonly nextFrameCallbacks: (() => void)[] = [];
   rttUs: number | null = null;
-  #unreadRttUs: number | null = null;
+  #pendingRttSampleUs: number | null = null;
   #lastPingAtUs = 0;
   #sentPingCount = 0;
 
@@ -75,13 +75,13 @@ export class LinkSession {
 
   onPong(nowUs: number): void {
     this.rttUs = nowUs - this.#lastPingAtUs;
-    this.#unreadRttUs = this.rttUs;
+    this.#pendingRttSampleUs = this.rttUs;
   }
 
   /** The round trip of a ping answered since the last call, or null. */
   takeRttSampleUs(): number | null {
-    const rttUs = this.#unreadRttUs;
-    this.#unreadRttUs = null;
+    const rttUs = this.#pendingRttSampleUs;
+    this.#pendingRttSampleUs = null;
     return rttUs;
   }
 
@@ -100,7 +100,7 @@ export class LinkSession {
    */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
-    this.established?.streams.closeDedicated();
+    this.established?.streams.closeDedicatedConnections();
     this.channel.close();
     // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);

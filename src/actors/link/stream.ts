@@ -85,7 +85,7 @@ export function dialledStreamActor(
 class DialledStream {
   readonly #options: DialledStreamOptions;
   #stream: BulkStream | null = null;
-  #attempt = 0;
+  #dialAttemptNumber = 0;
   #consecutiveFailures = 0;
   #hasJoined = false;
   #nonce: Uint8Array = new Uint8Array(0);
@@ -100,7 +100,7 @@ class DialledStream {
         this.#dial(context);
         return;
       case 'event':
-        if (message.attempt === this.#attempt) this.#onEvent(message.event, context);
+        if (message.attempt === this.#dialAttemptNumber) this.#onEvent(message.event, context);
         return;
       case 'joinTimeout': {
         const { address } = this.#options.dial;
@@ -119,8 +119,8 @@ class DialledStream {
   }
 
   #dial(context: ActorContext<StreamMessage>): void {
-    this.#attempt += 1;
-    const attempt = this.#attempt;
+    this.#dialAttemptNumber += 1;
+    const attempt = this.#dialAttemptNumber;
     this.#stream = this.#options.bulk.dial(this.#options.dial);
     this.#stream.subscribe(context.listener((event) => ({ type: 'event', attempt, event })));
     context.setTimer('join', context.nowUs() + JOIN_TIMEOUT_US, { type: 'joinTimeout' });
@@ -158,7 +158,7 @@ class DialledStream {
         onStreamLost(event, this.#hasJoined, this.#options, context);
         // `onStreamLost` has already reported the failure of an established connection. Report it as a
         // failure to connect as well only if the transport is unsupported.
-        this.#retry(context, this.#hasJoined && !isUnsupported(event) ? null : event.error);
+        this.#retry(context, this.#hasJoined && !isClosedAsUnsupported(event) ? null : event.error);
         return;
     }
   }
@@ -167,7 +167,7 @@ class DialledStream {
     if (connectError !== null) context.effect(() => this.#options.onConnectFailed(connectError));
     this.close();
     this.#hasJoined = false;
-    this.#attempt += 1;
+    this.#dialAttemptNumber += 1;
     context.cancelTimer('join');
     context.cancelTimer('sample');
     const atUs = context.nowUs() + backoffUs(this.#consecutiveFailures, this.#options.random);
@@ -176,7 +176,7 @@ class DialledStream {
   }
 }
 
-function isUnsupported(event: BulkStreamEvent): boolean {
+function isClosedAsUnsupported(event: BulkStreamEvent): boolean {
   return event.type === 'closed' && event.error?.code === 'ERR_DWCP_UNSUPPORTED';
 }
 
@@ -192,7 +192,7 @@ export function acceptedStreamActor(
     mailboxLimit: MAILBOX_LIMIT,
     initialState: (context) => {
       const { inbox, link, onJoined } = options;
-      inbox.setTarget(context.listener((event) => ({ type: 'event', attempt: 0, event })));
+      inbox.setEventHandler(context.listener((event) => ({ type: 'event', attempt: 0, event })));
       inbox.stream.setCongestionControl(options.congestionControl);
       inbox.stream.attach(link);
       context.setTimer('sample', context.nowUs() + HEALTH_CHECK_INTERVAL_US, { type: 'sample' });

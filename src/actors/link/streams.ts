@@ -16,9 +16,9 @@ import {
   verifyJoinRequest,
 } from '../../protocols/link/stream-join.ts';
 import type { ActorRef } from '../host/system.ts';
-import { DedicatedConnectionBroker, isTicket } from './dedicated.ts';
+import { DedicatedConnectionBroker, isDedicatedStreamIndex } from './dedicated.ts';
 import type { LinkContext, StreamJoin } from './messages.ts';
-import { agreedRdma } from './rdma.ts';
+import { negotiatedRdmaSettings } from './rdma.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 import {
   acceptedStreamActor,
@@ -80,7 +80,7 @@ export class LinkStreams {
 
   start(context: LinkContext): void {
     const { isDialler, links, peer, bulk, agreement } = this.#options;
-    const isTcp = agreedRdma(links.rdma ?? null, peer.id, agreement).policy === 'off';
+    const isTcp = negotiatedRdmaSettings(links.rdma ?? null, peer.id, agreement).policy === 'off';
     bulk.dedicated = isTcp && bulk.counters().keyBits === 0 ? this.#dedicatedConnections : null;
     for (let index = 0; isDialler && index < this.#settings.streams.start; index += 1)
       this.#dial(index, context);
@@ -104,7 +104,7 @@ export class LinkStreams {
     if (!outcome.ok) return inbox.stream.close();
     const { nonce, streamIndex } = outcome.value;
     const answer = encodeJoinAccept(key, challenge, nonce);
-    if (isTicket(streamIndex))
+    if (isDedicatedStreamIndex(streamIndex))
       return this.#dedicatedConnections.accept(streamIndex, inbox.stream, answer);
     if (isDialler || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
     inbox.stream.sendJoin(answer);
@@ -116,14 +116,18 @@ export class LinkStreams {
   onStreamJoined(lane: number, stream: number, context: LinkContext): void {
     const known = this.#lanes.get(lane);
     if (known !== undefined) known.stream = stream;
-    const requested = this.#settings.congestionControl;
+    const requestedCongestionControl = this.#settings.congestionControl;
     const lanes = this.#options.bulk.lanes().lanes;
     const actualCongestionControl =
-      lanes.find((each) => each.stream === stream)?.congestionControl ?? requested;
-    if (actualCongestionControl === requested || this.#hasWarnedOfCongestionControl) return;
+      lanes.find((each) => each.stream === stream)?.congestionControl ?? requestedCongestionControl;
+    if (
+      actualCongestionControl === requestedCongestionControl ||
+      this.#hasWarnedOfCongestionControl
+    )
+      return;
     this.#hasWarnedOfCongestionControl = true;
     this.#log(
-      `the kernel uses congestion control ${actualCongestionControl} instead of ${requested}: run modprobe tcp_${requested}`,
+      `the kernel uses congestion control ${actualCongestionControl} instead of ${requestedCongestionControl}: run modprobe tcp_${requestedCongestionControl}`,
       context,
     );
   }
@@ -138,7 +142,7 @@ export class LinkStreams {
     for (const { ref } of this.#lanes.values()) context.stop(ref as ActorRef<never>);
   }
 
-  closeDedicated(): void {
+  closeDedicatedConnections(): void {
     const { bulk } = this.#options;
     if (bulk.dedicated === this.#dedicatedConnections) bulk.dedicated = null;
     this.#dedicatedConnections.close();

@@ -48,7 +48,7 @@ const JOIN_TIMEOUT_US = 5_000_000;
  * the number of streams that one peer may dial at once.
  */
 const UNIDENTIFIED_STREAMS_MAX = 512;
-const DISMISSAL_CLOSE_DELAY_US = 2_000_000;
+const REMOVED_PEER_CLOSE_DELAY_US = 2_000_000;
 const MAILBOX_LIMIT = 1024;
 const INCARNATION_BYTES = 16;
 
@@ -75,7 +75,7 @@ class Transport {
   readonly #options: LinksOptions;
   readonly #control: TrackingControlTransport;
   readonly #links = new Map<string, ActorRef<LinkMessage>>();
-  readonly #addresses = new Map<string, string>();
+  readonly #addressByPeer = new Map<string, string>();
   readonly #unidentifiedStreams = new Map<number, StreamEventRelay>();
   readonly #addressAnnouncer: AddressAnnouncer;
   #bulkPort = 0;
@@ -95,9 +95,12 @@ class Transport {
 
   start(context: Context): void {
     const { bulk, bulkListen, control, controlListen, onListening } = this.#options;
-    const tellStream = context.listener<BulkStream>((stream) => ({ type: 'stream', stream }));
+    const tellStreamAccepted = context.listener<BulkStream>((stream) => ({
+      type: 'stream',
+      stream,
+    }));
     const onStream = (stream: BulkStream): void => {
-      if (tellStream(stream) !== 'accepted') stream.close();
+      if (tellStreamAccepted(stream) !== 'accepted') stream.close();
     };
     const listenOutcome = bulk.listen(bulkListen, onStream, (refused) =>
       this.#log('bulk', refused),
@@ -109,11 +112,11 @@ class Transport {
     }
     this.#bulkPort = listenOutcome.value.port;
     const done = context.completion<ControlListener>((outcome) => ({ type: 'listening', outcome }));
-    const tellChannel = context.listener<ControlChannel>((channel) => {
+    const tellChannelAccepted = context.listener<ControlChannel>((channel) => {
       return { type: 'channel', channel };
     });
     const onChannel = (channel: ControlChannel): void => {
-      if (tellChannel(channel) !== 'accepted') channel.close();
+      if (tellChannelAccepted(channel) !== 'accepted') channel.close();
     };
     const onRefused = (refused: RefusedConnections): void => this.#log('control', refused);
     context.effect(() => control.listen(controlListen, onChannel, done, onRefused));
@@ -143,7 +146,7 @@ class Transport {
         return this.#removePeer(message.peer, context);
       case 'dismiss': {
         const { peer } = message;
-        return context.setTimer(`part-${peer}`, context.nowUs() + DISMISSAL_CLOSE_DELAY_US, {
+        return context.setTimer(`part-${peer}`, context.nowUs() + REMOVED_PEER_CLOSE_DELAY_US, {
           type: 'removePeer',
           peer,
         });
@@ -196,12 +199,12 @@ class Transport {
     if (!this.#isListening) return void this.#pendingPeers.push(peer);
     context.cancelTimer(`part-${peer.id}`);
     const address = formatAddress(peer.address);
-    if (this.#addresses.get(peer.id) === address) return;
+    if (this.#addressByPeer.get(peer.id) === address) return;
     // A replacement link needs a new actor name, because the old actor's name stays taken until the
     // current message has been handled.
     const prefix = this.#links.has(peer.id) ? `${++this.#replacedLinkCount}-` : '';
     this.#removePeer(peer.id, context);
-    this.#addresses.set(peer.id, address);
+    this.#addressByPeer.set(peer.id, address);
     const options = {
       links: this.#options,
       peer,
@@ -218,7 +221,7 @@ class Transport {
     const link = this.#links.get(peer);
     if (link === undefined) return;
     this.#links.delete(peer);
-    this.#addresses.delete(peer);
+    this.#addressByPeer.delete(peer);
     context.stop(link as ActorRef<never>);
     const error = new DwcpError(
       'ERR_DWCP_PEER_UNREACHABLE',

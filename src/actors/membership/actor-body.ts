@@ -1,6 +1,6 @@
 /** A generic actor for a protocol that keeps its state in a class and watches the host table. */
 import type { ActorContext, ActorHost, ActorRef } from '../host/system.ts';
-import type { ProtocolGroup } from '../protocols.ts';
+import type { ProtocolClusterView } from '../protocols.ts';
 
 /** The host table in the log has changed. This is also the actor's first message. */
 export interface HostsChangedMessage {
@@ -17,7 +17,7 @@ const MAILBOX_LIMIT = 4_096;
 export function spawnHostWatchingActor<M>(
   host: ActorHost,
   name: string,
-  group: Pick<ProtocolGroup, 'onHostsChanged'>,
+  group: Pick<ProtocolClusterView, 'onHostsChanged'>,
   createBody: (
     context: ActorContext<M | HostsChangedMessage>,
   ) => ActorBody<M | HostsChangedMessage>,

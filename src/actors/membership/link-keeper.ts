@@ -13,7 +13,7 @@ import { linkLostError } from '../link/errors.ts';
 import type { PeerEvent, PeerLinks } from '../router.ts';
 import type { HostsChangedMessage } from './actor-body.ts';
 import type { LinkNeeds, LinkNeedsDependencies } from './link-needs.ts';
-import { followReferral, referralFor } from './referral.ts';
+import { contactReferredVoter, voterReferralFor } from './referral.ts';
 import { NonMemberPeerExpiry } from './unlinked-peers.ts';
 
 export type LinkKeeperMessage =
@@ -21,16 +21,16 @@ export type LinkKeeperMessage =
   | HostsChangedMessage
   | { readonly type: 'poll' }
   /**
-   * Opens links to the hosts that the placement planner may migrate VMs to. `onLinked` is called
-   * when each of those links is up or has timed out.
+   * Opens links to the hosts that the placement planner may migrate VMs to. `onLinksSettled` is
+   * called when each of those links is up or has timed out.
    */
-  | { readonly type: 'survey'; readonly onLinked: () => void };
+  | { readonly type: 'survey'; readonly onLinksSettled: () => void };
 
 export interface LinkKeeperDependencies extends LinkNeedsDependencies {
   readonly needs: LinkNeeds;
   readonly links: PeerLinks;
   readonly isPlanning: () => boolean;
-  readonly onPolled: () => void;
+  readonly onLinksReviewed: () => void;
 }
 
 type Context = ActorContext<LinkKeeperMessage>;
@@ -39,15 +39,15 @@ type Context = ActorContext<LinkKeeperMessage>;
  * A message to this address asks the peer to keep the link open. It may also carry the address of a
  * voter, for a host that is joining the cluster.
  */
-export const KEEP_LINK_PATH = 'keep';
+export const KEEP_LINK_ACTOR_PATH = 'keep';
 const LINK_REVIEW_INTERVAL_US = 1_000_000;
-const SURVEY_POLL_US = 100_000;
+const PLACEMENT_LINK_POLL_US = 100_000;
 
 export class LinkKeeper {
   readonly #dependencies: LinkKeeperDependencies;
   readonly #leases = new LinkLeases();
   readonly #nonMemberExpiry: NonMemberPeerExpiry;
-  readonly #surveyCallbacks: (() => void)[] = [];
+  readonly #placementLinkCallbacks: (() => void)[] = [];
   /**
    * The peers kept connected for the placement plan in progress. They are picked by free memory,
    * and only once, because the plan's own migrations change those figures.
@@ -62,12 +62,12 @@ export class LinkKeeper {
   receive(message: LinkKeeperMessage, context: Context): void {
     switch (message.type) {
       case 'linkUp': {
-        const linkCall = referralFor(message.peer, this.#dependencies);
+        const linkCall = voterReferralFor(message.peer, this.#dependencies);
         if (linkCall)
           context.effect(() =>
             this.#dependencies.links.send(message.peer, {
-              from: KEEP_LINK_PATH,
-              to: KEEP_LINK_PATH,
+              from: KEEP_LINK_ACTOR_PATH,
+              to: KEEP_LINK_ACTOR_PATH,
               linkCall,
             }),
           );
@@ -77,11 +77,11 @@ export class LinkKeeper {
         return this.#step({ type: 'linkDown', peer: message.peer }, context);
       case 'envelope': {
         const { linkCall } = message.envelope;
-        if (linkCall) context.effect(() => followReferral(linkCall, this.#dependencies));
+        if (linkCall) context.effect(() => contactReferredVoter(linkCall, this.#dependencies));
         return this.#step({ type: 'kept', peer: message.peer }, context);
       }
       case 'survey':
-        this.#surveyCallbacks.push(message.onLinked);
+        this.#placementLinkCallbacks.push(message.onLinksSettled);
         return this.#poll(context);
       case 'hosts':
       case 'poll':
@@ -90,12 +90,12 @@ export class LinkKeeper {
   }
 
   #poll(context: Context): void {
-    const { needs, peers, view, isPlanning, onPolled } = this.#dependencies;
+    const { needs, peers, view, isPlanning, onLinksReviewed } = this.#dependencies;
     const nowUs = context.nowUs();
     const isDown = (peer: string): boolean => this.#leases.isDown(peer, nowUs);
-    const isSurveying = this.#surveyCallbacks.length > 0;
+    const isAwaitingPlacementLinks = this.#placementLinkCallbacks.length > 0;
     this.#placementCandidates =
-      isSurveying || isPlanning()
+      isAwaitingPlacementLinks || isPlanning()
         ? (this.#placementCandidates ?? needs.placementCandidates())
         : null;
     for (const peer of this.#placementCandidates ?? []) needs.use(peer);
@@ -104,7 +104,7 @@ export class LinkKeeper {
       { type: 'poll', wanted: wantedPeers, open: peers.opened().map(({ id }) => id) },
       context,
     );
-    context.effect(onPolled);
+    context.effect(onLinksReviewed);
     for (const peer of this.#nonMemberExpiry.peersToForget(nowUs))
       context.effect(() => peers.forget(peer));
     // Give each unreachable peer an error to show in the status. If the peer is the side that
@@ -112,14 +112,18 @@ export class LinkKeeper {
     for (const peer of wantedPeers) {
       const isDownWithoutError =
         isDown(peer) && !view.links.has(peer) && !view.linkProblemByPeer.has(peer);
-      if (isDownWithoutError && peers.isOnDemand(peer))
+      if (isDownWithoutError && peers.isLinkedOnDemand(peer))
         view.linkProblemByPeer.set(peer, linkLostError(peer, 'no connection could be established'));
     }
-    if (isSurveying && [...wantedPeers].every((peer) => view.links.has(peer) || isDown(peer))) {
-      for (const onLinked of this.#surveyCallbacks.splice(0)) context.effect(onLinked);
+    if (
+      isAwaitingPlacementLinks &&
+      [...wantedPeers].every((peer) => view.links.has(peer) || isDown(peer))
+    ) {
+      for (const onLinksSettled of this.#placementLinkCallbacks.splice(0))
+        context.effect(onLinksSettled);
     }
-    const atUs = isSurveying
-      ? nowUs + SURVEY_POLL_US
+    const atUs = isAwaitingPlacementLinks
+      ? nowUs + PLACEMENT_LINK_POLL_US
       : firstAlignedTickUs(nowUs, LINK_REVIEW_INTERVAL_US);
     context.setTimer('look', atUs, { type: 'poll' });
   }
@@ -140,7 +144,7 @@ export class LinkKeeper {
     // non-voter that knows no leader, because the cluster may have grown without its knowledge.
     if (!peers.isLargeCluster && !needs.isNonVoterWithoutLeader) return;
     if (type === 'close') peers.close(peer);
-    else if (type === 'requestDial') peers.requestDial(peer);
-    else links.send(peer, { from: KEEP_LINK_PATH, to: KEEP_LINK_PATH });
+    else if (type === 'requestDial') peers.askPeerToDial(peer);
+    else links.send(peer, { from: KEEP_LINK_ACTOR_PATH, to: KEEP_LINK_ACTOR_PATH });
   }
 }

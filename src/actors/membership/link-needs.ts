@@ -3,7 +3,7 @@
  * only in large ones.
  */
 import type { MigrationPhase } from '../../api.ts';
-import { feedersOf } from '../../protocols/membership/feeders.ts';
+import { logFeedersOf } from '../../protocols/membership/feeders.ts';
 import { chooseLogSources } from '../../protocols/membership/log-sources.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { NodeView } from '../view/view.ts';
@@ -23,25 +23,25 @@ const LINK_USE_TTL_US = 2_000_000;
 const FINAL_PHASES: ReadonlySet<MigrationPhase> = new Set(['completed', 'failed', 'cancelled']);
 
 export class LinkNeeds {
-  neighbours: readonly string[] = [];
+  gossipNeighbours: readonly string[] = [];
   /**
    * The peers to which `use` requested a link, and when each request expires. The time is null
    * until the next call of `wanted` sets it.
    */
   readonly #useExpiryUsByPeer = new Map<string, number | null>();
   readonly #dependencies: LinkNeedsDependencies;
-  #logSources: readonly string[] = [];
+  #chosenLogSourceHosts: readonly string[] = [];
   /**
    * The hosts from which this host should fetch the replicated log. The list is computed on demand,
    * and reset to null when the cluster's membership changes.
    */
-  #logFeeders: readonly string[] | null = null;
+  #cachedLogFeederHosts: readonly string[] | null = null;
   #leaderLastSeenUs: number | null = null;
 
   constructor(dependencies: LinkNeedsDependencies) {
     this.#dependencies = dependencies;
     dependencies.log.hostListeners.push(() => {
-      this.#logFeeders = null;
+      this.#cachedLogFeederHosts = null;
     });
   }
 
@@ -82,7 +82,9 @@ export class LinkNeeds {
     )
       return true;
     const voters = this.#voters();
-    return voters.length === 0 || voters.includes(peer) || this.#logSources.includes(peer);
+    return (
+      voters.length === 0 || voters.includes(peer) || this.#chosenLogSourceHosts.includes(peer)
+    );
   }
 
   /**
@@ -107,12 +109,12 @@ export class LinkNeeds {
       this.#leaderLastSeenUs = nowUs;
     const leaderlessUs = nowUs - this.#leaderLastSeenUs;
     const voters = this.#voters();
-    this.#logSources = this.isConsensusMember
+    this.#chosenLogSourceHosts = this.isConsensusMember
       ? voters
       : chooseLogSources({
           self,
           voters,
-          feeders: this.#feedersAmong(voters),
+          feeders: this.#logFeederHosts(voters),
           peers,
           isDown,
           leaderlessUs,
@@ -124,7 +126,11 @@ export class LinkNeeds {
     const peersInUse = [
       ...new Set([...this.#migrationPeers(), ...this.#useExpiryUsByPeer.keys()]),
     ].slice(0, ON_DEMAND_LINKS_MAX);
-    const needed = new Set([...this.neighbours, ...this.#logSources, ...peersInUse]);
+    const needed = new Set([
+      ...this.gossipNeighbours,
+      ...this.#chosenLogSourceHosts,
+      ...peersInUse,
+    ]);
     return new Set(
       peers.filter(
         (peer) =>
@@ -136,16 +142,20 @@ export class LinkNeeds {
     );
   }
 
-  #feedersAmong(voters: readonly string[]): readonly string[] {
+  #logFeederHosts(voters: readonly string[]): readonly string[] {
     const { self, log, peers } = this.#dependencies;
-    if (this.#logFeeders !== null) return this.#logFeeders;
+    if (this.#cachedLogFeederHosts !== null) return this.#cachedLogFeederHosts;
     const nonVoters = log.machine.hosts
       .list()
       .filter(({ seat }) => seat === 'none')
       .sort((a, b) => a.number - b.number)
       .map(({ host }) => host);
-    this.#logFeeders = feedersOf(self, { voters, nonVoters, fanOutMax: peers.meshHostsMax });
-    return this.#logFeeders;
+    this.#cachedLogFeederHosts = logFeedersOf(self, {
+      voters,
+      nonVoters,
+      fanOutMax: peers.meshHostsMax,
+    });
+    return this.#cachedLogFeederHosts;
   }
 
   /**

@@ -3,7 +3,7 @@ import { assert } from '../../util/assert.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerEvent, PeerLinks } from '../router.ts';
 import { spawnHostWatchingActor } from './actor-body.ts';
-import { KEEP_LINK_PATH, LinkKeeper, type LinkKeeperMessage } from './link-keeper.ts';
+import { KEEP_LINK_ACTOR_PATH, LinkKeeper, type LinkKeeperMessage } from './link-keeper.ts';
 import { LinkNeeds, type LinkNeedsDependencies } from './link-needs.ts';
 import { LogSourceFilter } from './log-gate.ts';
 
@@ -33,7 +33,7 @@ export class OnDemandLinks {
   readonly #linkKeeper: ActorRef<LinkKeeperMessage>;
   readonly #dependencies: OnDemandLinksDependencies;
   readonly #needs: LinkNeeds;
-  #plans = { isRunning: false };
+  #planRunState = { isRunning: false };
 
   constructor(host: ActorHost, dependencies: OnDemandLinksDependencies) {
     const needs = new LinkNeeds(dependencies);
@@ -45,8 +45,8 @@ export class OnDemandLinks {
     const keeper = new LinkKeeper({
       ...dependencies,
       needs,
-      isPlanning: () => this.#plans.isRunning,
-      onPolled: () => logSourceFilter.deliverAllowedLinkUps(),
+      isPlanning: () => this.#planRunState.isRunning,
+      onLinksReviewed: () => logSourceFilter.deliverAllowedLinkUps(),
     });
     const addHostListener = (listener: () => void): void =>
       void dependencies.log.hostListeners.push(listener);
@@ -59,12 +59,12 @@ export class OnDemandLinks {
     this.routes = {
       ...dependencies.routes,
       replica: logSourceFilter,
-      [KEEP_LINK_PATH]: this.#linkKeeper,
+      [KEEP_LINK_ACTOR_PATH]: this.#linkKeeper,
     };
   }
 
   setNeighbours(hosts: readonly string[]): void {
-    this.#needs.neighbours = hosts;
+    this.#needs.gossipNeighbours = hosts;
     this.#linkKeeper.tell({ type: 'poll' });
   }
 
@@ -83,7 +83,7 @@ export class OnDemandLinks {
    */
   isIdle(peer: string): boolean {
     const { peers, view } = this.#dependencies;
-    if (!peers.isOnDemand(peer) || view.links.has(peer)) return false;
+    if (!peers.isLinkedOnDemand(peer) || view.links.has(peer)) return false;
     return (
       view.unhealthyHosts.get(peer) !== 'dead' &&
       (peers.isClosed(peer) || !view.linkProblemByPeer.has(peer))
@@ -95,7 +95,7 @@ export class OnDemandLinks {
    * it.
    */
   use(peer: string): boolean {
-    if (!this.#dependencies.peers.isOnDemand(peer)) return false;
+    if (!this.#dependencies.peers.isLinkedOnDemand(peer)) return false;
     // Mark the link as in use even if it is already up, because the peer may be about to close it.
     if (this.#needs.use(peer)) this.#linkKeeper.tell({ type: 'poll' });
     return this.isIdle(peer);
@@ -107,12 +107,12 @@ export class OnDemandLinks {
    */
   serve<M, P extends Planner<M>>(planner: P & Planner<M>): P {
     const { actor, plans } = planner;
-    this.#plans = plans;
+    this.#planRunState = plans;
     const tell: ActorRef<M>['tell'] = (message) => {
       if (!this.#dependencies.peers.isLargeCluster) return actor.tell(message);
       // If the planner's mailbox is full, try again the next time the links are checked.
-      const onLinked = (): void => void (actor.tell(message) === 'full' && tell(message));
-      return this.#linkKeeper.tell({ type: 'survey', onLinked });
+      const onLinksSettled = (): void => void (actor.tell(message) === 'full' && tell(message));
+      return this.#linkKeeper.tell({ type: 'survey', onLinksSettled });
     };
     return { ...planner, actor: { path: actor.path, incarnation: actor.incarnation, tell } };
   }

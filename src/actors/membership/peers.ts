@@ -74,7 +74,7 @@ export class PeerBook {
     return this.#options.configured.some((peer) => peer.id === id);
   }
 
-  isOnDemand(id: string): boolean {
+  isLinkedOnDemand(id: string): boolean {
     return this.isLargeCluster && this.#learnedPeers.has(id);
   }
 
@@ -113,7 +113,7 @@ export class PeerBook {
   }
 
   close(id: string): void {
-    if (!this.isOnDemand(id)) return;
+    if (!this.isLinkedOnDemand(id)) return;
     this.#undialledPeers.add(id);
     this.#listeningTransport?.transport.tell({ type: 'removePeer', peer: id });
   }
@@ -121,7 +121,7 @@ export class PeerBook {
   /**
    * Asks a peer to dial us. This is needed because only the host with the lower name dials a link.
    */
-  requestDial(id: string): void {
+  askPeerToDial(id: string): void {
     const address = this.list().find((peer) => peer.id === id);
     const links = this.#listeningTransport;
     if (

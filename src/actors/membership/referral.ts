@@ -10,7 +10,7 @@ import type { LinkNeedsDependencies } from './link-needs.ts';
  * Returns the address of a reachable voter for a joining `peer` to contact. Returns null if `peer`
  * is already a member, or if this host is a voter itself.
  */
-export function referralFor(
+export function voterReferralFor(
   peer: string,
   { self, log, peers, view }: LinkNeedsDependencies,
 ): dwcp.ILinkCall | null {
@@ -24,7 +24,7 @@ export function referralFor(
 }
 
 /** Contacts the voter that a peer referred us to, unless this host is already in a cluster. */
-export function followReferral(
+export function contactReferredVoter(
   referral: dwcp.ILinkCall,
   { log, peers }: LinkNeedsDependencies,
 ): void {

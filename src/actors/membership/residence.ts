@@ -4,7 +4,7 @@
  */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
-import { missedRecovery } from '../../protocols/recovery/record.ts';
+import { wasAbsentFromRecovery } from '../../protocols/recovery/record.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { isWildcardAddress, type PeerBook } from './peers.ts';
@@ -36,7 +36,7 @@ export class HostAddressSync {
     const { hosts } = log.machine;
     if (hosts.isInInitialState) return;
     const isNeeded = (host: string): boolean =>
-      log.mayNeedVoteOf(host) || missedRecovery(log.machine, host);
+      log.mayNeedVoteOf(host) || wasAbsentFromRecovery(log.machine, host);
     peers.updateHosts(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));
     const { own } = peers;
     const ownHostRecord = hosts.get(self);

@@ -2,7 +2,7 @@
  * Expires peers that contacted this host but never joined the cluster, such as a host that died
  * while joining.
  */
-import { missedRecovery } from '../../protocols/recovery/record.ts';
+import { wasAbsentFromRecovery } from '../../protocols/recovery/record.ts';
 import type { LinkNeedsDependencies } from './link-needs.ts';
 
 /** How long to remember a silent peer that is not a member. Well above the `host join` timeout. */
@@ -25,15 +25,15 @@ export class NonMemberPeerExpiry {
     const { self, log, peers, view } = this.#dependencies;
     const { hosts } = log.machine;
     const knownPeers = hosts.get(self) !== null && log.group().leader !== null ? peers.list() : [];
-    const unlinked = knownPeers.filter(
+    const unlinkedNonMembers = knownPeers.filter(
       ({ id }) =>
         hosts.get(id) === null &&
         !view.links.has(id) &&
         !peers.isConfigured(id) &&
-        !missedRecovery(log.machine, id),
+        !wasAbsentFromRecovery(log.machine, id),
     );
     this.#unlinkedSinceUs = new Map(
-      unlinked.map(({ id }) => [id, this.#unlinkedSinceUs.get(id) ?? nowUs]),
+      unlinkedNonMembers.map(({ id }) => [id, this.#unlinkedSinceUs.get(id) ?? nowUs]),
     );
     return [...this.#unlinkedSinceUs].flatMap(([id, sinceUs]) =>
       nowUs - sinceUs >= FORGET_PEER_AFTER_US ? [id] : [],

@@ -1,6 +1,6 @@
 /** What users are told about the comparison of a migrated VM with its source. */
 import type { MigrationReceipt } from '../../api.ts';
-import type { Verification } from '../../protocols/migration/source.ts';
+import type { PageComparisonResult } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { equalityVerdictOf } from '../../protocols/migration/verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -12,7 +12,7 @@ type VerificationSummary = Pick<
 
 export function summarizeVerification(
   parameters: MigrationParameters,
-  verification: Verification | null,
+  verification: PageComparisonResult | null,
   isPostcopy: boolean,
 ): VerificationSummary {
   if (verification === null) {

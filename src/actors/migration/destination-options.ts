@@ -1,6 +1,6 @@
 /** What the node passes to the session of an incoming migration. */
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
-import type { Preparations } from '../../ports/preparations.ts';
+import type { VmPrepareHandlers } from '../../ports/preparations.ts';
 import type {
   DestinationResult,
   DestinationStartCause,
@@ -23,7 +23,7 @@ export interface DestinationSessionOptions extends DestinationSpec, SessionDepen
   readonly to: string;
   readonly hypervisor: Hypervisor | null;
   /** A function, because a recovered migration is older than the embedder's services. */
-  readonly preparations: () => Preparations;
+  readonly getEmbedderPreparations: () => VmPrepareHandlers;
   readonly link: SessionLink | null;
   readonly publishStatus: (status: SessionStatus) => void;
   /** Called when this host has become the VM's owner, so that the node starts managing the VM. */

@@ -32,7 +32,7 @@ import type { DestinationSessionOptions } from './destination-options.ts';
 import { DestinationStatusBuilder } from './destination-report.ts';
 import { EmbedderPreparation } from './embedder-preparation.ts';
 import { recheckIncoming, resumeRecoveredGuest } from './guest-operations.ts';
-import { deferUntilWritable } from './handover.ts';
+import { deferUntilDisksWritable } from './handover.ts';
 import { OpenMigrationSide } from './open-side.ts';
 import { guestDescriptionOf } from './parameters.ts';
 import {
@@ -117,7 +117,7 @@ export class DestinationSession {
       case 'incoming':
         return this.#onPrepared(message.outcome, context);
       case 'running':
-        return this.#onRunning(message, context);
+        return this.#onGuestArrived(message, context);
       case 'cancel':
         return this.#cancel(message.done, context);
       case 'applied':
@@ -160,7 +160,7 @@ export class DestinationSession {
   }
 
   #onLinkEvent(event: SessionLinkEvent, context: Context): void {
-    if (event.type === 'envelope') this.#onReturnPath(event.envelope, context);
+    if (event.type === 'envelope') this.#onReturnPathAckOrReattach(event.envelope, context);
     const input = this.#effectRunner.inputForLinkEvent(event);
     if (input === null) return;
     if (input.type === 'message' && input.message.type === 'roundDone') {
@@ -175,7 +175,7 @@ export class DestinationSession {
    * Handles acknowledgements of QEMU's return-path bytes, and resends the unacknowledged bytes when
    * the source reconnects (`reattach`). The source sends its acknowledgement first.
    */
-  #onReturnPath({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
+  #onReturnPathAckOrReattach({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
     if (returnTaken && !this.#returnPathBuffer.acknowledge(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
@@ -211,7 +211,7 @@ export class DestinationSession {
     this.#step({ type: 'prepared', outcome }, context);
   }
 
-  #onRunning({ outcome, state }: GuestArrivedMessage, context: Context): void {
+  #onGuestArrived({ outcome, state }: GuestArrivedMessage, context: Context): void {
     const { epoch } = this.#machine;
     if (outcome.ok) this.#receivedGuest = outcome.value;
     const reference: Outcome<GuestReference> = outcome.ok
@@ -235,7 +235,7 @@ export class DestinationSession {
     const incoming = this.#incoming;
     switch (effect.type) {
       case 'askProgram':
-        return this.#embedderPreparation.request(context, toInput);
+        return this.#embedderPreparation.request(context, toInputMessage);
       case 'abandonProgram':
         return context.effect(() => this.#embedderPreparation.end());
       case 'prepareIncoming':
@@ -245,7 +245,7 @@ export class DestinationSession {
       case 'hashReceived': {
         const { firstPage, pageCount, key } = effect;
         const done = context.completion<Uint8Array>((outcome) =>
-          toInput({ type: 'hashReceived', firstPage, outcome }),
+          toInputMessage({ type: 'hashReceived', firstPage, outcome }),
         );
         const { hashReceived } = requirePrepared(incoming);
         if (hashReceived === undefined)
@@ -256,20 +256,24 @@ export class DestinationSession {
       }
       case 'recheck': {
         const done = context.completion<void>((outcome) =>
-          toInput({ ...effect, type: 'rechecked', outcome }),
+          toInputMessage({ ...effect, type: 'rechecked', outcome }),
         );
         return context.effect(() => recheckIncoming(requirePrepared(incoming), done));
       }
       case 'load': {
-        const done = context.completion<void>((outcome) => toInput({ type: 'loaded', outcome }));
+        const done = context.completion<void>((outcome) =>
+          toInputMessage({ type: 'loaded', outcome }),
+        );
         return context.effect(() => requirePrepared(incoming).loaded(done));
       }
       case 'resume':
         return this.#resume(context);
       case 'arrivePaused':
-        return this.#arrivePaused(context);
+        return this.#takeOverGuestPaused(context);
       case 'discard': {
-        const done = context.completion<void>((outcome) => toInput({ type: 'discarded', outcome }));
+        const done = context.completion<void>((outcome) =>
+          toInputMessage({ type: 'discarded', outcome }),
+        );
         const recoveredGuest = this.#recoveredGuest;
         if (recoveredGuest !== null) return context.effect(() => recoveredGuest.kill(done));
         return context.effect(() => requirePrepared(incoming).discard(done));
@@ -279,14 +283,14 @@ export class DestinationSession {
       case 'digests': {
         const { firstPage, pageCount } = effect;
         const done = context.completion<Digests>((outcome) =>
-          toInput({ type: 'digests', firstPage, outcome }),
+          toInputMessage({ type: 'digests', firstPage, outcome }),
         );
         return context.effect(() => this.#readPageDigests(firstPage, pageCount, done));
       }
       case 'finished':
         return this.#finish(effect.result, context);
       default:
-        return this.#effectRunner.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInputMessage);
     }
   }
 
@@ -329,9 +333,9 @@ export class DestinationSession {
 
   #incomingOptions(parameters: MigrationParameters, context: Context): IncomingOptions | null {
     const onFailure = context.listener<DwcpError>((error) =>
-      toInput({ type: 'incomingFailed', error }),
+      toInputMessage({ type: 'incomingFailed', error }),
     );
-    const tell = context.listener<DestinationInput>(toInput);
+    const tell = context.listener<DestinationInput>(toInputMessage);
     // Fail the migration if our mailbox refuses news of a process, because the stored record of the
     // incoming VM would otherwise name none, or a dead one.
     const reportProcessChange = (input: DestinationInput): void => {
@@ -375,7 +379,7 @@ export class DestinationSession {
    * After the migration is committed, takes over the VM and leaves it paused. A VM that does not
    * support this is resumed.
    */
-  #arrivePaused(context: Context): void {
+  #takeOverGuestPaused(context: Context): void {
     const arrived = this.#recoveredGuest ?? requirePrepared(this.#incoming);
     if (arrived.arrivePaused === undefined) return this.#resume(context);
     const done = this.#arrivalCompletion('paused', context);
@@ -384,7 +388,7 @@ export class DestinationSession {
 
   #arrivalCompletion(state: GuestState, context: Context): Completion<Guest> {
     const done = context.completion<Guest>((outcome) => ({ type: 'running', outcome, state }));
-    return deferUntilWritable((text) => this.#options.log('warning', text), done);
+    return deferUntilDisksWritable((text) => this.#options.log('warning', text), done);
   }
 
   #readPageDigests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -414,7 +418,7 @@ export class DestinationSession {
   }
 }
 
-function toInput(input: DestinationInput): DestinationMessage {
+function toInputMessage(input: DestinationInput): DestinationMessage {
   return { type: 'input', input };
 }
 

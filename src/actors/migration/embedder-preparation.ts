@@ -11,10 +11,11 @@ export class EmbedderPreparation {
     this.#options = options;
   }
 
-  readonly needsPreparation = (): boolean => this.#options.preparations().isNeeded();
+  readonly needsPreparation = (): boolean =>
+    this.#options.getEmbedderPreparations().isPreparationNeeded();
 
   request<M>(context: ActorContext<M>, toMessage: (input: DestinationInput) => M): void {
-    const { preparations, from, begin } = this.#options;
+    const { getEmbedderPreparations, from, begin } = this.#options;
     const done = context.completion<void>((outcome) =>
       toMessage({ type: 'programAnswered', outcome }),
     );
@@ -25,7 +26,7 @@ export class EmbedderPreparation {
       onWait: () => void reportWaiting(null),
     };
     context.effect(() => {
-      this.#endPreparation = preparations().prepare(request, done);
+      this.#endPreparation = getEmbedderPreparations().prepare(request, done);
     });
   }
 

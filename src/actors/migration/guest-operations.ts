@@ -10,7 +10,11 @@ import type { ActorContext } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
 import { preflightGuestAndStorage } from './handover.ts';
 import { decodeFreezeRecord } from './records.ts';
-import { fixedProfileError, postcopyInterruptedError, sourceGoneError } from './session-errors.ts';
+import {
+  postcopyInterruptedError,
+  profileV1SpeedUpError,
+  sourceGoneError,
+} from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
 
 /** With `isRepeat`, this is the check for the cutover of a held migration. */
@@ -88,7 +92,7 @@ export function applyConvergenceMeasure(
 ): void {
   if (measure.type === 'throttle')
     return context.effect(() => outgoing.throttle(measure.percent, done));
-  if (asked?.profile === 'v1') return context.effect(() => done(failed(fixedProfileError())));
+  if (asked?.profile === 'v1') return context.effect(() => done(failed(profileV1SpeedUpError())));
   const speedUpCommand = {
     type: 'press',
     migrationId: parameters.migrationId,
@@ -104,10 +108,10 @@ export function checkVolumesAfterFreeze(
   { volumes, to, terms: parameters }: SourceSessionOptions,
   done: Completion<void>,
 ): Completion<void> {
-  return (frozen) =>
-    frozen.ok && volumes
+  return (freezeOutcome) =>
+    freezeOutcome.ok && volumes
       ? volumes.checkVolumesAtSwitchover(to, parameters.launchJson, done)
-      : done(frozen);
+      : done(freezeOutcome);
 }
 
 export function unfreeze(
@@ -171,15 +175,15 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
  * really is not running.
  */
 export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): void {
-  const unlessRunning = (otherwise: () => void): void =>
+  const finishIfRunningElse = (onNotRunning: () => void): void =>
     guest.state((state) => {
       if (state.ok && state.value === 'running') return done(succeeded(guest));
-      otherwise();
+      onNotRunning();
     });
-  unlessRunning(() =>
-    guest.unfence((unfrozen) => {
-      if (unfrozen.ok) return done(succeeded(guest));
-      unlessRunning(() => done(unfrozen));
+  finishIfRunningElse(() =>
+    guest.unfence((unfreezeOutcome) => {
+      if (unfreezeOutcome.ok) return done(succeeded(guest));
+      finishIfRunningElse(() => done(unfreezeOutcome));
     }),
   );
 }

@@ -1,6 +1,6 @@
 /** A migration's calls to the VM's `StorageHandover`, which kinds of VM without disks lack. */
 
-import type { HandoverParameters } from '../../ports/handover.ts';
+import type { StorageHandoverParameters } from '../../ports/handover.ts';
 import type {
   Guest,
   OutgoingMigration,
@@ -22,7 +22,7 @@ export function preflightGuestAndStorage(
 
 export function prepareAndOpenOutgoing(
   guest: Guest,
-  parameters: HandoverParameters,
+  parameters: StorageHandoverParameters,
   options: OutgoingOptions,
   done: Completion<OutgoingMigration>,
 ): void {
@@ -36,15 +36,15 @@ export function prepareAndOpenOutgoing(
  * Delays the news that a VM has arrived until it can write, because that news ends the downtime and
  * the source's process. The VM runs either way, so a failure is only a warning.
  */
-export function deferUntilWritable(
+export function deferUntilDisksWritable(
   warn: (text: string) => void,
   done: Completion<Guest>,
 ): Completion<Guest> {
   return (arrived) => {
     const handover = arrived.ok ? arrived.value.handover : undefined;
     if (!handover?.mustAcquire) return done(arrived);
-    handover.acquire((acquired) => {
-      if (!acquired.ok) warn(acquired.error.message);
+    handover.acquire((acquireOutcome) => {
+      if (!acquireOutcome.ok) warn(acquireOutcome.error.message);
       done(arrived);
     });
   };

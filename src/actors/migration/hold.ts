@@ -4,10 +4,14 @@ import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 
 /** `copying`: the migration can still be cancelled. `aborting`: it will never commit. */
-export type HoldStage = 'copying' | 'aborting';
+export type HeldMigrationStage = 'copying' | 'aborting';
 
 /** Null for a migration that was never held, or that may have committed. */
-export function holdStageOf({ hold, phase, isPastNoReturn }: SourceMachine): HoldStage | null {
+export function holdStageOf({
+  hold,
+  phase,
+  isPastNoReturn,
+}: SourceMachine): HeldMigrationStage | null {
   if (hold === null || isPastNoReturn) return null;
   return phase === 'aborting' ? 'aborting' : 'copying';
 }

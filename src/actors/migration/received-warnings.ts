@@ -4,7 +4,7 @@ import type { MigrationWarnings } from '../../ports/warnings.ts';
 import {
   combinedWarnings,
   sanitizeWarnings,
-  unmetExpectationError,
+  unmetRequirementError,
 } from '../../protocols/migration/warnings.ts';
 import type { DwcpError } from '../../util/errors.ts';
 
@@ -42,7 +42,7 @@ export class ReceivedWarnings {
   }
 
   get refusal(): DwcpError | null {
-    return unmetExpectationError(
+    return unmetRequirementError(
       this.#launchConfig,
       this.#destinationWarnings ?? sanitizeWarnings(null),
       this.#destinationHost,

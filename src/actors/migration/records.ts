@@ -8,13 +8,17 @@ import type {
   ArrivalRecord,
   FreezeRecord,
   GuestRecord,
-  IncomingRecord,
+  IncomingMigrationRecord,
   MigrationParameters,
   MigrationRecord,
-  OutgoingRecord,
+  OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { acceptBandwidth, acceptMigrateOptions, onlyMigrateOptions } from '../options/accept.ts';
+import {
+  pickKnownMigrateOptions,
+  validateBandwidth,
+  validateMigrateOptions,
+} from '../options/accept.ts';
 import { decodeParameters, encodeParameters } from './wire.ts';
 
 /** A queued migration. */
@@ -37,10 +41,10 @@ function toStoredValue(record: MigrationRecord): object {
   if (record.kind !== 'incoming' && record.kind !== 'outgoing') return record.value;
   const value = { ...record.value, terms: encodeParameters(record.value.terms) };
   if (record.kind === 'incoming' || record.value.asked === undefined) return value;
-  return { ...value, asked: onlyMigrateOptions(record.value.asked) };
+  return { ...value, asked: pickKnownMigrateOptions(record.value.asked) };
 }
 
-export function decodeIncoming(record: StoredRecord): IncomingRecord {
+export function decodeIncoming(record: StoredRecord): IncomingMigrationRecord {
   const fields = parseRecordFields(record);
   const from = text(record, fields, 'from');
   return {
@@ -50,18 +54,18 @@ export function decodeIncoming(record: StoredRecord): IncomingRecord {
   };
 }
 
-export function decodeOutgoing(record: StoredRecord): OutgoingRecord {
+export function decodeOutgoing(record: StoredRecord): OutgoingMigrationRecord {
   const fields = parseRecordFields(record);
   const to = text(record, fields, 'to');
   const options = fields['asked'] as MigrateOptions | undefined;
-  const asked = options && { asked: acceptMigrateOptions(options) };
+  const asked = options && { asked: validateMigrateOptions(options) };
   const limit = fields['maxBandwidth'] as number | undefined;
   return {
     to,
     terms: decodeStoredParameters(record, fields),
     reference: readGuestReference(record, fields),
     ...asked,
-    ...(limit !== undefined && { maxBandwidth: acceptBandwidth(limit) }),
+    ...(limit !== undefined && { maxBandwidth: validateBandwidth(limit) }),
   };
 }
 
@@ -114,7 +118,7 @@ export function decodeQueuedMigration(record: StoredRecord): QueuedMigrationReco
     guestName: text(record, fields, 'guestName'),
     migrationId: text(record, fields, 'migrationId'),
     transferId: readCountField(record, fields, 'transferId'),
-    options: acceptMigrateOptions(fields['options'] as MigrateOptions),
+    options: validateMigrateOptions(fields['options'] as MigrateOptions),
     place: readCountField(record, fields, 'place'),
     attempt: readCountField(record, fields, 'attempt'),
   };

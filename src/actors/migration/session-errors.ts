@@ -50,7 +50,7 @@ export function postcopyInterruptedError(from: string): DwcpError {
   );
 }
 
-export function fixedProfileError(): DwcpError {
+export function profileV1SpeedUpError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'profile v1 cannot add streams (parallel connections) or change the compression to speed up a migration: --profile v1 always uses one stream and zstd level 3',

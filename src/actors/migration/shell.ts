@@ -81,7 +81,7 @@ export interface SessionDependencies {
 export class MigrationEffectRunner<M> {
   readonly migrationId: string;
   readonly #dependencies: SessionDependencies;
-  readonly #durableTokens = new Set<string>();
+  readonly #completedStoreTokens = new Set<string>();
   link: SessionLink | null;
   /** At the destination, the incoming VM, whose remarks go along with the replies. */
   incoming: Pick<IncomingGuest, 'remarks'> | null = null;
@@ -119,7 +119,7 @@ export class MigrationEffectRunner<M> {
   }
 
   markDurable(input: CommonInput): void {
-    if (input.type === 'stored' && input.outcome.ok) this.#durableTokens.add(input.token);
+    if (input.type === 'stored' && input.outcome.ok) this.#completedStoreTokens.add(input.token);
   }
 
   perform(
@@ -142,7 +142,7 @@ export class MigrationEffectRunner<M> {
         return context.effect(() => this.#dependencies.storage.remove(effect.key, done));
       }
       case 'send': {
-        const isDurable = effect.after === null || this.#durableTokens.has(effect.after);
+        const isDurable = effect.after === null || this.#completedStoreTokens.has(effect.after);
         assert(
           isDurable,
           `"${effect.message.type}" must not overtake the record "${effect.after}"`,
@@ -190,7 +190,7 @@ export class MigrationEffectRunner<M> {
   }
 }
 
-export function nothingToClaimError(guestName: string): DwcpError {
+export function claimOfOwnVmError(guestName: string): DwcpError {
   return new DwcpError(
     'ERR_DWCP_GUEST_STATE',
     `cannot take the VM over from another host: this host already owns "${guestName}"`,

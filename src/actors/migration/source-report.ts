@@ -6,7 +6,11 @@ import type { OutgoingMigration, TransferProgress } from '../../ports/hypervisor
 import type { BulkLink } from '../../ports/transport.ts';
 import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { RoundRates } from '../../protocols/migration/source/types.ts';
-import type { SourceMachine, SourcePhase, Verification } from '../../protocols/migration/source.ts';
+import type {
+  PageComparisonResult,
+  SourceMachine,
+  SourcePhase,
+} from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
 import { faultOf } from '../view/view.ts';
@@ -26,7 +30,7 @@ import type { SessionStatus } from './shell.ts';
 import type { SourceSessionOptions, SourceSessionResult } from './source-options.ts';
 
 /** The phases in which the VM runs again on one of the hosts, so that the downtime is over. */
-const RESUMED_PHASES: ReadonlySet<SourcePhase> = new Set([
+const PHASES_AFTER_DOWNTIME: ReadonlySet<SourcePhase> = new Set([
   'postcopy',
   'unfencing',
   'verifying',
@@ -35,7 +39,7 @@ const RESUMED_PHASES: ReadonlySet<SourcePhase> = new Set([
   'finished',
 ]);
 
-export class SourceReport {
+export class SourceReportBuilder {
   readonly receivedWarnings: ReceivedWarnings;
   readonly #options: SourceSessionOptions;
   readonly #machine: SourceMachine;
@@ -47,9 +51,9 @@ export class SourceReport {
   /** The totals of earlier attempts, which ended when the destination's agent died. */
   #earlierAttemptTotals: TransferCounters = EMPTY_TRANSFER_PROGRESS;
   #goodputBytesPerSec = 0;
-  #lastReferencedBytes = 0;
+  #lastSharedDiskReadBytes = 0;
   #downtimeMs = 0;
-  #cutoverMs: number | null = null;
+  #cutoverDurationMs: number | null = null;
 
   constructor(options: SourceSessionOptions, machine: SourceMachine, nowUs: number) {
     this.#options = options;
@@ -69,10 +73,11 @@ export class SourceReport {
    */
   afterStep(nowUs: number): void {
     const { vmPausedAtUs, phase } = this.#machine;
-    if (vmPausedAtUs === null || this.#downtimeMs !== 0 || !RESUMED_PHASES.has(phase)) return;
+    if (vmPausedAtUs === null || this.#downtimeMs !== 0 || !PHASES_AFTER_DOWNTIME.has(phase))
+      return;
     this.#downtimeMs = (nowUs - vmPausedAtUs) / 1000;
     const requestedUs = this.#machine.hold?.cutoverRequestedAtUs ?? null;
-    if (requestedUs !== null) this.#cutoverMs = (nowUs - requestedUs) / 1000;
+    if (requestedUs !== null) this.#cutoverDurationMs = (nowUs - requestedUs) / 1000;
   }
 
   /**
@@ -86,13 +91,13 @@ export class SourceReport {
     const maxBytesPerSec =
       this.#options.maxBandwidth() * this.#compressionMeter.sample(this.#transferCounters);
     const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transferCounters;
-    const referencedBytes = Math.max(0, total - this.#lastReferencedBytes);
-    this.#lastReferencedBytes = total;
+    const referencedBytes = Math.max(0, total - this.#lastSharedDiskReadBytes);
+    this.#lastSharedDiskReadBytes = total;
     return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes };
   }
 
   receipt(
-    verification: Verification | null,
+    verification: PageComparisonResult | null,
     bulk: BulkLink | undefined,
     nowUs: number,
   ): MigrationReceipt {
@@ -107,7 +112,7 @@ export class SourceReport {
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
       stoppedMs: this.#downtimeMs,
-      cutoverMs: this.#cutoverMs,
+      cutoverMs: this.#cutoverDurationMs,
       wireBytes: this.#transferCounters.wireBytes,
       rawBytes: this.#transferCounters.rawBytes,
       zeroPages: this.#transferCounters.zeroPages,
@@ -135,7 +140,8 @@ export class SourceReport {
 
   sample(nowUs: number): void {
     const { phase } = this.#machine;
-    if (this.#outgoing === null || (RESUMED_PHASES.has(phase) && phase !== 'postcopy')) return;
+    if (this.#outgoing === null || (PHASES_AFTER_DOWNTIME.has(phase) && phase !== 'postcopy'))
+      return;
     this.#transferCounters = addCounters(this.#outgoing.progress(), this.#earlierAttemptTotals);
     this.#goodputBytesPerSec = this.#goodputMeter.sample(this.#transferCounters.ackedBytes, nowUs);
   }
@@ -198,7 +204,7 @@ export class SourceReport {
 
 function summarizeCopiedDisks(
   { disks = [] }: MigrationParameters,
-  verification: Verification | null,
+  verification: PageComparisonResult | null,
   transfer: TransferProgress,
 ): readonly MovedDisk[] {
   return disks.map(({ name, sizeBytes, usedBytes }, index) => {

@@ -9,7 +9,7 @@ import type { Digests } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import { attemptNumberOf, parametersForAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnPathReceiver } from '../../protocols/migration/return-log.ts';
-import type { VoidOperation } from '../../protocols/migration/source/types.ts';
+import type { OperationWithoutResult } from '../../protocols/migration/source/types.ts';
 import {
   type SourceEffect,
   type SourceInput,
@@ -40,7 +40,7 @@ import {
   unfreeze,
 } from './guest-operations.ts';
 import { prepareAndOpenOutgoing } from './handover.ts';
-import { type HoldStage, holdStageOf, PendingCutovers } from './hold.ts';
+import { type HeldMigrationStage, holdStageOf, PendingCutovers } from './hold.ts';
 import { OpenMigrationSide } from './open-side.ts';
 import { OutgoingRecordWrites } from './outgoing-record-writes.ts';
 import { needsImmediateStatus } from './progress.ts';
@@ -53,7 +53,7 @@ import {
   tooLateToCancelError,
 } from './shell.ts';
 import { buildOutgoingOptions, type SourceSessionOptions } from './source-options.ts';
-import { SourceReport } from './source-report.ts';
+import { SourceReportBuilder } from './source-report.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
 export type SourceMessage =
@@ -64,7 +64,7 @@ export type SourceMessage =
   | { readonly type: 'measured'; readonly outcome: Outcome<RoundReport> }
   | { readonly type: 'sample' };
 
-const SAMPLE_INTERVAL_US = 200_000;
+const PROGRESS_SAMPLE_INTERVAL_US = 200_000;
 
 type Context = ActorContext<SourceMessage>;
 
@@ -78,7 +78,7 @@ export class SourceSession {
    */
   #returnPathReceiver: ReturnPathReceiver | null = null;
   readonly #migrationSide = new OpenMigrationSide();
-  readonly #report: SourceReport;
+  readonly #report: SourceReportBuilder;
   readonly #cutovers = new PendingCutovers();
   readonly #recordWrites = new OutgoingRecordWrites();
   #outgoing: OutgoingMigration | null = null;
@@ -95,19 +95,19 @@ export class SourceSession {
     this.#ownershipHistory = history;
     const facts = { linkIsUp: link !== null, history, isFrozenProcessGone: options.guest === null };
     this.#machine = new SourceMachine({ ...options, self: from, ...facts });
-    this.#report = new SourceReport(options, this.#machine, context.nowUs());
+    this.#report = new SourceReportBuilder(options, this.#machine, context.nowUs());
     if (isRestoredFrozen) reportIfGuestRunning(options, context);
     if (isRestoredFrozen || isResumedPrecopy || options.guest === null)
       this.#step({ type: 'start' }, context);
     else this.#preflight(context);
-    context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, { type: 'sample' });
+    context.setTimer('sample', context.nowUs() + PROGRESS_SAMPLE_INTERVAL_US, { type: 'sample' });
   }
 
   get copy(): FrozenCopyStatus {
     return this.#machine.copy;
   }
 
-  get holdStage(): HoldStage | null {
+  get holdStage(): HeldMigrationStage | null {
     return holdStageOf(this.#machine);
   }
 
@@ -117,7 +117,7 @@ export class SourceSession {
   }
 
   receive(message: SourceMessage, context: Context): void {
-    if (!this.#isFinished) this.#readHistory(context);
+    if (!this.#isFinished) this.#syncOwnershipHistory(context);
     if (this.#isFinished) {
       const fail = failUnreadRequests(() => migrationEndedError(this.#options.terms.migrationId));
       return context.effect(() => fail(message));
@@ -127,13 +127,13 @@ export class SourceSession {
         if (this.#machine.hold)
           this.#step({ type: 'clock', wallMs: this.#options.wallMs() }, context);
         this.#publishStatus(context);
-        return context.setTimer('sample', context.nowUs() + SAMPLE_INTERVAL_US, message);
+        return context.setTimer('sample', context.nowUs() + PROGRESS_SAMPLE_INTERVAL_US, message);
       case 'linkEvent':
         return this.#onLinkEvent(message.event, context);
       case 'checked':
         return this.#onPreflightDone(message.outcome, context);
       case 'outgoing':
-        return this.#onOpened(message.outcome, context);
+        return this.#onOutgoingOpened(message.outcome, context);
       case 'measured': {
         const rates = this.#report.sampleRoundRates(context.nowUs());
         return this.#step({ type: 'roundDone', outcome: message.outcome, ...rates }, context);
@@ -160,7 +160,7 @@ export class SourceSession {
    * Passes the VM's ownership history to the state machine if it has changed. This runs before
    * every message, so that a reply from the log is never judged against an outdated history.
    */
-  #readHistory(context: Context): void {
+  #syncOwnershipHistory(context: Context): void {
     const history = this.#options.ownership.history(this.#options.terms.guestName);
     if (history === this.#ownershipHistory) return;
     this.#ownershipHistory = history;
@@ -231,7 +231,7 @@ export class SourceSession {
     context.effect(() => this.#effectRunner.sendEnvelope({ from: path, to: path, returnTaken }));
   }
 
-  #onOpened(outcome: Outcome<OutgoingMigration>, context: Context): void {
+  #onOutgoingOpened(outcome: Outcome<OutgoingMigration>, context: Context): void {
     if (outcome.ok) {
       this.#report.onOpened(outcome.value);
       this.#outgoing = outcome.value;
@@ -252,8 +252,11 @@ export class SourceSession {
     const nextPhase = this.#machine.phase;
     this.#report.afterStep(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
-    const isOutdatedStored = input.type === 'stored' && input.token === 'outdated';
-    if ((needsImmediateStatus(previousPhase, nextPhase) || isOutdatedStored) && !this.#isFinished)
+    const wasOutdatedMarkStored = input.type === 'stored' && input.token === 'outdated';
+    if (
+      (needsImmediateStatus(previousPhase, nextPhase) || wasOutdatedMarkStored) &&
+      !this.#isFinished
+    )
       this.#publishStatus(context);
   }
 
@@ -266,8 +269,8 @@ export class SourceSession {
 
   #perform(effect: SourceEffect, context: Context): void {
     const outgoing = this.#outgoing;
-    const done = (operation: VoidOperation): Completion<void> =>
-      context.completion((outcome) => toInput({ type: 'done', operation, outcome }));
+    const done = (operation: OperationWithoutResult): Completion<void> =>
+      context.completion((outcome) => toInputMessage({ type: 'done', operation, outcome }));
     switch (effect.type) {
       case 'openOutgoing':
         return this.#open(effect, context);
@@ -289,13 +292,13 @@ export class SourceSession {
       }
       case 'compareReceived': {
         const compared = context.completion<number>((outcome) =>
-          toInput({ type: 'compareReceived', outcome }),
+          toInputMessage({ type: 'compareReceived', outcome }),
         );
         return context.effect(() => compareReceived(requireOpened(outgoing), effect, compared));
       }
       case 'recheck': {
         const checked = context.completion<void>((outcome) =>
-          toInput({ type: 'rechecked', outcome }),
+          toInputMessage({ type: 'rechecked', outcome }),
         );
         return context.effect(() => preflight(this.#options, true, checked));
       }
@@ -304,7 +307,7 @@ export class SourceSession {
         return this.#cutovers.answer(effect.outcome, context);
       case 'help': {
         const onMeasureApplied = context.completion<void>((outcome) =>
-          toInput({ type: 'helped', outcome }),
+          toInputMessage({ type: 'helped', outcome }),
         );
         const dependencies = {
           ...this.#options,
@@ -315,7 +318,7 @@ export class SourceSession {
       }
       case 'stopAndCopy': {
         const copied = context.completion<RoundReport>((outcome) =>
-          toInput({ type: 'copied', outcome }),
+          toInputMessage({ type: 'copied', outcome }),
         );
         return context.effect(() => requireOpened(outgoing).stopAndCopy(copied));
       }
@@ -340,7 +343,7 @@ export class SourceSession {
       case 'digests': {
         const { firstPage, pageCount } = effect;
         const onDigests = context.completion<Digests>((outcome) =>
-          toInput({ type: 'digests', firstPage, outcome }),
+          toInputMessage({ type: 'digests', firstPage, outcome }),
         );
         return context.effect(() =>
           requireOpened(outgoing).digests(firstPage, pageCount, onDigests),
@@ -365,12 +368,12 @@ export class SourceSession {
         return this.#finish(effect.result, context);
       case 'persist':
         if (effect.token === 'outgoing') this.#recordWrites.begin();
-        return this.#effectRunner.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInputMessage);
       case 'forget':
         if (effect.token === 'forgetGuest' && this.#options.hasNewerVmProcess()) return;
-        return this.#effectRunner.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInputMessage);
       default:
-        return this.#effectRunner.perform(effect, context, toInput);
+        return this.#effectRunner.perform(effect, context, toInputMessage);
     }
   }
 
@@ -389,9 +392,9 @@ export class SourceSession {
       outcome,
     }));
     const onFailure = context.listener<DwcpError>((error) =>
-      toInput({ type: 'outgoingFailed', error }),
+      toInputMessage({ type: 'outgoingFailed', error }),
     );
-    const onWritten = context.listener<void>(() => toInput({ type: 'written' }));
+    const onWritten = context.listener<void>(() => toInputMessage({ type: 'written' }));
     if (guest === null || link === null) {
       return context.effect(() => onOpened(failed(linkDownError(this.#options.to))));
     }
@@ -436,7 +439,8 @@ export class SourceSession {
   }
 
   #publishStatus(context: Context): void {
-    if (this.#willRequeue(this.#machine.failure) || this.#machine.isMarkingCopyOutdated) return;
+    if (this.#willRequeue(this.#machine.failure) || this.#machine.isMarkingFrozenCopyOutdated)
+      return;
     this.#report.sample(context.nowUs());
     const status = this.#report.status(null, context.nowUs());
     context.effect(() => this.#options.publish(status));
@@ -445,7 +449,7 @@ export class SourceSession {
 
 const EMPTY_BYTES = new Uint8Array(0);
 
-function toInput(input: SourceInput): SourceMessage {
+function toInputMessage(input: SourceInput): SourceMessage {
   return { type: 'input', input };
 }
 

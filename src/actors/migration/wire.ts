@@ -23,7 +23,7 @@ import { guestName as guestNameForm } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { decodeDigests, encodeDigests } from './digest-wire.ts';
 
-const MACHINE_KEYS_MAX = 256;
+const MACHINE_PROPERTIES_MAX = 256;
 const LISTED_MISMATCH_PAGES_MAX = 64;
 
 const VERIFY_TO_WIRE: Readonly<Record<VerifyMode, dwcp.VerifyMode>> = {
@@ -67,11 +67,17 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
     case 'prepareReply': {
       const { outcome, usesDigestKey = false, canRecheck = null } = message;
       const { takesDigestRuns = null, takesDiskRuns = null } = message;
-      const runCapabilities = { takesDigestRuns, takesDiskRuns };
+      const digestRunCapabilities = { takesDigestRuns, takesDiskRuns };
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
       const endpointJson = JSON.stringify(outcome.value);
       return {
-        prepareReply: { migrationId, endpointJson, usesDigestKey, ...runCapabilities, canRecheck },
+        prepareReply: {
+          migrationId,
+          endpointJson,
+          usesDigestKey,
+          ...digestRunCapabilities,
+          canRecheck,
+        },
       };
     }
     case 'recheck':
@@ -206,8 +212,8 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   if (envelope.started) return { type: 'started' };
   if (envelope.reattach) return { type: 'reattach' };
   if (envelope.regain) return { type: 'reattachAfterRestart' };
-  if (envelope.heldRequest) return decodeHeldRequest(envelope.heldRequest);
-  if (envelope.heldPages) return decodeHeldPages(envelope.heldPages);
+  if (envelope.heldRequest) return decodePageHashRequest(envelope.heldRequest);
+  if (envelope.heldPages) return decodeReceivedPageHashes(envelope.heldPages);
   if (envelope.loaded) return { type: 'loaded' };
   if (envelope.fenced) {
     const { epoch, postcopy, held } = envelope.fenced;
@@ -251,7 +257,7 @@ function decodeRechecked(wire: dwcp.IRechecked): MigrationMessage {
   return { type: 'rechecked', serial: serial ?? 0, outcome };
 }
 
-function decodeHeldRequest({ firstPage, pageCount, key }: dwcp.IHeldRequest): MigrationMessage {
+function decodePageHashRequest({ firstPage, pageCount, key }: dwcp.IHeldRequest): MigrationMessage {
   return {
     type: 'heldRequest',
     firstPage: requireWholeNumber(firstPage, 'firstPage'),
@@ -260,7 +266,7 @@ function decodeHeldRequest({ firstPage, pageCount, key }: dwcp.IHeldRequest): Mi
   };
 }
 
-function decodeHeldPages(held: dwcp.IHeldPages): MigrationMessage {
+function decodeReceivedPageHashes(held: dwcp.IHeldPages): MigrationMessage {
   const hashes = held.hashes ?? new Uint8Array();
   requireValidMessage(
     hashes.length <= PAGES_PER_HASH_REQUEST * PAGE_HASH_BYTES,
@@ -278,7 +284,10 @@ export function decodeParameters(
   const machine = request.machine ?? {};
   requireValidMessage(guestKind !== undefined, `guest kind "${request.guestKind}"`);
   requireValidMessage(pageBytes === 4096, `page size ${pageBytes}`);
-  requireValidMessage(Object.keys(machine).length <= MACHINE_KEYS_MAX, 'too many machine keys');
+  requireValidMessage(
+    Object.keys(machine).length <= MACHINE_PROPERTIES_MAX,
+    'too many machine keys',
+  );
   const memoryBytes = requireWholeNumber(request.memoryBytes, 'memoryBytes');
   requireValidMessage(
     memoryBytes > 0 && memoryBytes % 4096 === 0,
@@ -349,7 +358,7 @@ function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
   const digestKeyFields = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
   const held = reply.canRecheck ? ({ canRecheck: true } as const) : {};
-  const runCapabilities = {
+  const digestRunCapabilities = {
     ...(reply.takesDigestRuns && ({ takesDigestRuns: true } as const)),
     ...(reply.takesDiskRuns && ({ takesDiskRuns: true } as const)),
   };
@@ -357,7 +366,7 @@ function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
     type: 'prepareReply',
     outcome: succeeded(endpoint),
     ...digestKeyFields,
-    ...runCapabilities,
+    ...digestRunCapabilities,
     ...held,
   };
 }

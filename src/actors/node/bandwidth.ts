@@ -6,7 +6,7 @@
 import type { NodeView } from '../view/view.ts';
 import type { LinkTable } from './links.ts';
 
-interface MigrationLimit {
+interface MigrationBandwidthLimit {
   readonly peer: string;
   readonly bytesPerSec: number;
 }
@@ -17,7 +17,7 @@ export class BandwidthTable {
   /** The limit for peers without a limit of their own. */
   readonly #defaultBytesPerSec: number;
   readonly #limitByPeer = new Map<string, number>();
-  readonly #limitByMigration = new Map<string, MigrationLimit>();
+  readonly #limitByMigration = new Map<string, MigrationBandwidthLimit>();
   readonly #cpuBandwidthCapByPeer = new Map<string, number>();
 
   constructor(view: NodeView, links: LinkTable, defaultBytesPerSec: number) {

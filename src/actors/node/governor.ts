@@ -7,13 +7,13 @@ import type { NodeContext } from './messages.ts';
 /** The CPU limit of this process, and the CPU time that it has used so far. */
 export interface CpuBudget {
   readonly maxCpuPercent: number;
-  readonly usedUs: () => number;
+  readonly cpuUsedUs: () => number;
 }
 
 const GOVERNOR_TICK_US = 200_000;
 const CAP_CHANGE_RATIO_MIN = 0.05;
 
-export class LinkGovernor {
+export class CpuBandwidthGovernor {
   readonly #budget: CpuBudget;
   readonly #links: ReadonlyMap<string, BulkLink>;
   readonly #bandwidth: BandwidthTable;
@@ -33,13 +33,13 @@ export class LinkGovernor {
     this.#links = links;
     this.#bandwidth = bandwidth;
     this.#governor = new CpuGovernor(budget.maxCpuPercent);
-    this.#lastCpuUs = budget.usedUs();
+    this.#lastCpuUs = budget.cpuUsedUs();
     this.#sampledAtUs = context.nowUs();
     this.#scheduleTick(context);
   }
 
   updateBandwidthCaps(context: NodeContext): void {
-    const usedUs = this.#budget.usedUs();
+    const cpuUsedUs = this.#budget.cpuUsedUs();
     const sent = [...this.#links].map(([peer, bulk]) => {
       const total = bulk.counters().wireBytesSent;
       const before = this.#sentBytesByPeer.get(peer) ?? 0;
@@ -50,10 +50,10 @@ export class LinkGovernor {
     const sentBytes = sent.reduce((sum, each) => sum + each.bytes, 0);
     const capBytesPerSec = this.#governor.step({
       elapsedUs: context.nowUs() - this.#sampledAtUs,
-      cpuUs: usedUs - this.#lastCpuUs,
+      cpuUs: cpuUsedUs - this.#lastCpuUs,
       sentBytes,
     });
-    this.#lastCpuUs = usedUs;
+    this.#lastCpuUs = cpuUsedUs;
     this.#sampledAtUs = context.nowUs();
     if (capBytesPerSec > 0) this.#divideBandwidth(capBytesPerSec, sent);
     this.#scheduleTick(context);

@@ -9,8 +9,13 @@ import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/beat.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
-import { RunReports, shouldReportImages } from './custody/run-reports.ts';
-import { freePollOffsetUs, isStatusCurrent, type ManagedGuest, statusOf } from './managed-guest.ts';
+import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
+import {
+  firstFreePollOffsetUs,
+  isStatusCurrent,
+  type ManagedGuest,
+  statusOf,
+} from './managed-guest.ts';
 import type {
   GuestMessage,
   GuestRecorded,
@@ -37,7 +42,7 @@ export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeConte
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #proposeUntilApplied: ProposeUntilApplied;
-  readonly #runReports: RunReports;
+  readonly #vmRunReporter: VmRunReporter;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
   #lastPollAtUs = -FULL_POLL_INTERVAL_US;
@@ -45,7 +50,11 @@ export class GuestTable {
   constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
     this.#options = options;
     this.#proposeUntilApplied = proposeUntilApplied;
-    this.#runReports = new RunReports(options.id, options.ownership, options.volumes?.registry);
+    this.#vmRunReporter = new VmRunReporter(
+      options.id,
+      options.ownership,
+      options.volumes?.registry,
+    );
   }
 
   get(name: string): ManagedGuest | undefined {
@@ -65,11 +74,11 @@ export class GuestTable {
       case 'observed':
         return this.#onStateObserved(message.guest, message.state, message.workload);
       case 'confirmedState':
-        return message.isRunning ? undefined : this.#resumeConfirmed(message.guest, context);
+        return message.isRunning ? undefined : this.#resumeUnlessMigrating(message.guest, context);
       case 'poll':
         return this.#poll(context);
       default:
-        return this.#runReports.receive(message, context);
+        return this.#vmRunReporter.receive(message, context);
     }
   }
 
@@ -80,7 +89,7 @@ export class GuestTable {
   flushImageReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
     if (managed && shouldReportImages(managed, this.#options.view))
-      this.#runReports.flush(managed, next, context);
+      this.#vmRunReporter.flush(managed, next, context);
     else context.effect(next);
   }
 
@@ -203,7 +212,7 @@ export class GuestTable {
     this.#options.view.machineFactsByVm.set(name, guest.description.machine);
     const initialFields = { migrationId: null, hasExited: false, needsResume: false };
     if (this.#guests.size === 0) this.#pollLater(context);
-    const offsetUs = freePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
+    const offsetUs = firstFreePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
     this.#guests.set(name, {
       guest,
       epoch,
@@ -224,7 +233,7 @@ export class GuestTable {
    */
   received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
     this.manage(guest, epoch, context, state);
-    this.#runReports.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
+    this.#vmRunReporter.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
   }
 
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
@@ -273,7 +282,7 @@ export class GuestTable {
    * being asked for its state. Resuming would then cancel that migration, or unfreeze its source
    * VM.
    */
-  #resumeConfirmed(guest: Guest, context: NodeContext): void {
+  #resumeUnlessMigrating(guest: Guest, context: NodeContext): void {
     const managed = this.#guests.get(guest.reference.name);
     if (managed?.guest !== guest) return;
     managed.needsResume = managed.migrationId !== null;
@@ -301,18 +310,20 @@ export class GuestTable {
   }
 
   #poll(context: NodeContext): void {
-    const [lastUs, nowUs] = [this.#lastPollAtUs, context.nowUs()];
+    const [lastPollAtUs, nowUs] = [this.#lastPollAtUs, context.nowUs()];
     this.#lastPollAtUs = nowUs;
     for (const managed of this.#guests.values()) {
-      const isDue =
-        nowUs >= firstAlignedTickUs(lastUs, FULL_POLL_INTERVAL_US, managed.pollOffsetUs);
-      if (isDue || !this.#isUnchanged(managed)) this.#pollState(managed.guest, context);
-      if (shouldReportImages(managed, this.#options.view)) this.#runReports.poll(managed, context);
+      const isFullPollDue =
+        nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_POLL_INTERVAL_US, managed.pollOffsetUs);
+      if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
+        this.#pollState(managed.guest, context);
+      if (shouldReportImages(managed, this.#options.view))
+        this.#vmRunReporter.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
   }
 
-  #isUnchanged(managed: ManagedGuest): boolean {
+  #isGuestStatusUnchanged(managed: ManagedGuest): boolean {
     const { guest } = managed;
     if (!guest.isUnchanged || this.#pendingPollCountByGuest.get(guest)) return false;
     return isStatusCurrent(managed, this.#options.view);

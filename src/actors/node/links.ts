@@ -11,7 +11,7 @@ export class LinkTable {
   readonly #view: NodeView;
   readonly #links = new Map<string, SessionLink>();
   /** The size of the latest transfer to each peer whose link was down when it began. */
-  readonly #unannouncedBytesByPeer = new Map<string, number>();
+  readonly #pendingTransferSizeByPeer = new Map<string, number>();
 
   constructor(view: NodeView) {
     this.#view = view;
@@ -53,14 +53,14 @@ export class LinkTable {
    * In a large cluster the link may not exist yet. It is then told by `sendPendingTransferSize`.
    */
   announceTransferSize(peer: string, bytes: number): void {
-    this.#unannouncedBytesByPeer.set(peer, bytes);
+    this.#pendingTransferSizeByPeer.set(peer, bytes);
     this.sendPendingTransferSize(peer);
   }
 
   sendPendingTransferSize(peer: string): void {
-    const [bytes, link] = [this.#unannouncedBytesByPeer.get(peer), this.#links.get(peer)?.link];
+    const [bytes, link] = [this.#pendingTransferSizeByPeer.get(peer), this.#links.get(peer)?.link];
     if (bytes === undefined || link === undefined) return;
-    this.#unannouncedBytesByPeer.delete(peer);
+    this.#pendingTransferSizeByPeer.delete(peer);
     link.tell({ type: 'willSend', bytes });
   }
 

@@ -19,7 +19,7 @@ export interface ManagedGuest {
   /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;
   /** The guest is shutting down with this host. If it migrated now, it would stay off. */
-  isEndingWithHost?: true;
+  isShuttingDownWithHost?: true;
   /**
    * True if the log confirmed this host as owner while the VM was migrating. The VM could not be
    * resumed then, so it may still have to be resumed if the migration fails.
@@ -34,7 +34,10 @@ export interface ManagedGuest {
 const VMS_PER_POLL_TICK = 7;
 
 /** The first beat that has room for another VM. Offsets beyond a check's period wrap around. */
-export function freePollOffsetUs(guests: Iterable<ManagedGuest>, tickIntervalUs: number): number {
+export function firstFreePollOffsetUs(
+  guests: Iterable<ManagedGuest>,
+  tickIntervalUs: number,
+): number {
   const counts = new Map<number, number>();
   for (const { pollOffsetUs } of guests)
     counts.set(pollOffsetUs, (counts.get(pollOffsetUs) ?? 0) + 1);

@@ -24,7 +24,7 @@ import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { ClaimEvent } from './custody/claims.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
 import type { DryRunMessage } from './migrations/dry-run.ts';
-import type { IncomingChecked } from './migrations/inbox.ts';
+import type { IncomingDryRunResult } from './migrations/inbox.ts';
 import type { SearchResult, UnresponsiveGuest } from './search.ts';
 
 export interface MigrateCommand {
@@ -145,7 +145,7 @@ export interface RecordRemoved {
  * A command to stop or release a VM that may now proceed. It was waiting until the VM's current
  * disk files were recorded in the replicated log, or until that timed out.
  */
-export interface ReadyStopOrRelease {
+export interface UnblockedStopOrRelease {
   readonly type: 'reported';
   readonly command: Extract<NodeCommand, { readonly type: 'stopGuest' | 'release' }>;
   /** Until when a stop waits for the VM's held migration to end. */
@@ -214,14 +214,17 @@ export type OwnershipLogMessage =
    */
   | { readonly type: 'proposeUntilApplied'; readonly command: OwnershipCommand }
   | { readonly type: 'retryProposals' }
-  /** This host was removed from the cluster, or absent from its recovery. It may run only `allowedVms`. */
-  | { readonly type: 'removed'; readonly allowedVms?: readonly string[]; readonly done: () => void }
+  /**
+   * This host was removed from the cluster, or absent from its recovery. It may run only
+   * `vmsToKeep`.
+   */
+  | { readonly type: 'removed'; readonly vmsToKeep?: readonly string[]; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 
 export type SessionReport =
   | GuestDescribed
   | DryRunMessage
-  | IncomingChecked
+  | IncomingDryRunResult
   | {
       readonly type: 'received';
       readonly state: GuestState;
@@ -244,7 +247,7 @@ export type SessionReport =
 export type NodeMessage =
   | LinkReport
   | NodeCommand
-  | ReadyStopOrRelease
+  | UnblockedStopOrRelease
   | GuestMessage
   | OwnershipLogMessage
   | SessionReport

@@ -7,7 +7,7 @@ import { migrationIdOfAttempt } from '../ids.ts';
 import { PLACEHOLDER_PARAMETERS } from '../migration/parameters.ts';
 import { BandwidthTable } from './bandwidth.ts';
 import { Claims } from './custody/claims.ts';
-import { LinkGovernor } from './governor.ts';
+import { CpuBandwidthGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
 import { LinkTable } from './links.ts';
 import type { MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
@@ -21,7 +21,7 @@ import { LinkModeTable } from './modes.ts';
 import { OperatorCommands } from './operations.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { NodeOwnership } from './ownership.ts';
-import type { Recovery } from './recovery.ts';
+import type { RecoveredNodeState } from './recovery.ts';
 import { type SearchResult, UnresponsiveVmSearch } from './search.ts';
 
 export type { MigrateCommand, NodeMessage } from './messages.ts';
@@ -56,7 +56,7 @@ export class NodeState {
   readonly #ownership: NodeOwnership;
   readonly #bandwidth: BandwidthTable;
   readonly #linkModes: LinkModeTable;
-  readonly #governor: LinkGovernor | null;
+  readonly #cpuBandwidthGovernor: CpuBandwidthGovernor | null;
   readonly #unresponsiveSearch: UnresponsiveVmSearch;
   readonly #options: NodeActorOptions;
 
@@ -81,7 +81,7 @@ export class NodeState {
       startedAtUs: context.nowUs(),
       admission,
       sessions,
-      isOwnershipUnsettled: (guestName) => this.#ownership.isUnsettled(guestName),
+      isOwnershipUnsettled: (guestName) => this.#ownership.isOwnershipUnsettled(guestName),
       begin: (command, callerContext) => this.#operatorCommands.begin(command, callerContext),
     });
     this.#queue = queue;
@@ -96,10 +96,10 @@ export class NodeState {
       links,
       migrationBandwidth,
     });
-    this.#governor =
+    this.#cpuBandwidthGovernor =
       options.cpuBudget === undefined
         ? null
-        : new LinkGovernor(options.cpuBudget, options.view.links, bandwidth, context);
+        : new CpuBandwidthGovernor(options.cpuBudget, options.view.links, bandwidth, context);
     const tables = { guests, links, sessions, admission };
     this.#claims = new Claims({ options, ...tables });
     this.#dryRuns = new DryRuns(options, tables);
@@ -144,7 +144,7 @@ export class NodeState {
       case 'retryProposals':
         return this.#ownership.retryPendingCommands(context);
       case 'confirmed': {
-        this.#ownership.onConfirmation(message, context);
+        this.#ownership.onOwnershipConfirmation(message, context);
         const waiting = this.#ownership.takeWaitingMigration(message);
         return waiting === null ? undefined : this.#migrate(waiting, context);
       }
@@ -165,7 +165,7 @@ export class NodeState {
       case 'cutover':
         return this.#heldMigrations.cutover(message.migrationId, message.done, context);
       case 'dropCopies':
-        return this.#heldMigrations.dropCopiesFrom(message.from, message.done, context);
+        return this.#heldMigrations.cancelHeldMigrationsFrom(message.from, message.done, context);
       case 'claim':
       case 'claimInput':
       case 'reviewClaims':
@@ -185,13 +185,13 @@ export class NodeState {
       case 'searchAgain':
         return this.#unresponsiveSearch.search(message.unresponsive, context);
       case 'searched':
-        return this.#onSearchResult(message, context);
+        return this.#onUnresponsiveVmSearched(message, context);
       case 'govern':
-        return this.#governor?.updateBandwidthCaps(context);
+        return this.#cpuBandwidthGovernor?.updateBandwidthCaps(context);
       case 'received':
         return this.#guests.received(message.guest, message.epoch, message.state, context);
       case 'removed':
-        return this.#ownership.removed(message.allowedVms ?? [], message.done, context);
+        return this.#ownership.removed(message.vmsToKeep ?? [], message.done, context);
       case 'stopGuest':
       case 'release': {
         const onImagesReported = context.completion<void>(() => ({
@@ -217,7 +217,7 @@ export class NodeState {
       case 'guestExited':
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
-        return this.#operatorCommands.cancelIfExited(message.guest.reference.name);
+        return this.#operatorCommands.cancelMigrationIfVmExited(message.guest.reference.name);
       case 'guestRecorded':
       case 'released':
       case 'recordRemoved':
@@ -259,7 +259,7 @@ export class NodeState {
   }
 
   #migrate(command: MigrateCommand, context: NodeContext): void {
-    const refusal = this.#ownership.refusalToMigrate();
+    const refusal = this.#ownership.abortBacklogError();
     if (refusal !== null) return context.effect(() => command.done(failed(refusal)));
     // Report the VM's disk images to the log before migrating. A recent snapshot may have changed
     // them, and the destination might die before it can report them itself.
@@ -272,7 +272,7 @@ export class NodeState {
     const baseMigrationId = migrationIdOfAttempt(migrationId);
     this.#bandwidth.forget(migrationId);
     this.#sessions.ended(migrationId);
-    const isWaiting = this.#queue.sessionEnded(baseMigrationId, peer, context);
+    const isWaiting = this.#queue.requeueOrRemoveEnded(baseMigrationId, peer, context);
     if (!isWaiting) this.#options.view.completeMigrationProgress(baseMigrationId);
   }
 
@@ -282,8 +282,8 @@ export class NodeState {
     if (outcome.ok && outcome.value.willRequeue)
       this.#queue.refused(migrationIdOfAttempt(migrationId));
     this.#sessions.sourceFinished(migrationId, outcome, context);
-    const stayed = outcome.ok && outcome.value.result.type === 'stayed';
-    if (!stayed || session === undefined) return;
+    const hasVmStayedOnSource = outcome.ok && outcome.value.result.type === 'stayed';
+    if (!hasVmStayedOnSource || session === undefined) return;
     this.#ownership.onMigrationFailed(session.guestName, context);
     const managed = this.#guests.get(session.guestName);
     if (managed === undefined) return;
@@ -304,7 +304,7 @@ export class NodeState {
    * Takes over the VMs and migrations from before the agent restarted. No paused VM is resumed
    * before the log confirms its owner.
    */
-  #recover(recovery: Recovery, context: NodeContext): void {
+  #recover(recovery: RecoveredNodeState, context: NodeContext): void {
     const { id: host, offRecords } = this.#options;
     for (const error of recovery.faults) reportFault(this.#options, error);
     // These VMs have a live process, so delete any stored note that says that they are off. A crash
@@ -318,8 +318,8 @@ export class NodeState {
     }
     for (const { guest, epoch } of recovery.guests) this.#guests.manage(guest, epoch, context);
     for (const frozenMigration of recovery.frozenMigrations)
-      this.#settleFrozenMigration(frozenMigration, context);
-    for (const arrival of recovery.arrivals) this.#settleArrival(arrival, context);
+      this.#recoverFrozenMigration(frozenMigration, context);
+    for (const arrival of recovery.arrivals) this.#recoverArrivedMigration(arrival, context);
     for (const incoming of recovery.incoming) this.#reattachIncoming(incoming, context);
     for (const outgoing of recovery.outgoing) this.#reattachOutgoing(outgoing, context);
     this.#queue.restore(recovery.waiting, context);
@@ -330,13 +330,13 @@ export class NodeState {
   }
 
   /** Completes the recovery of a VM that did not respond at startup. */
-  #onSearchResult(searched: SearchResult, context: NodeContext): void {
-    const { unresponsive } = searched;
-    const guest = this.#unresponsiveSearch.onSearchResult(searched, context);
+  #onUnresponsiveVmSearched(searchResult: SearchResult, context: NodeContext): void {
+    const { unresponsive } = searchResult;
+    const guest = this.#unresponsiveSearch.onSearchResult(searchResult, context);
     if (guest === undefined) return;
     const { name } = unresponsive.reference;
     if (unresponsive.type === 'arrival') {
-      return this.#settleArrival({ record: unresponsive.record, guest }, context);
+      return this.#recoverArrivedMigration({ record: unresponsive.record, guest }, context);
     }
     const { epoch, freezeRecord } = unresponsive;
     if (guest !== null) this.#guests.manage(guest, epoch, context);
@@ -345,7 +345,7 @@ export class NodeState {
       this.#guests.ended(name, epoch, context);
     }
     if (freezeRecord !== null)
-      this.#settleFrozenMigration({ record: freezeRecord, guest }, context);
+      this.#recoverFrozenMigration({ record: freezeRecord, guest }, context);
     else if (guest !== null) this.#ownership.requestOwnerConfirmation(guest, context);
   }
 
@@ -353,8 +353,8 @@ export class NodeState {
    * Recovers a migration whose source VM was frozen for switchover, and whose outcome was unknown
    * when the agent stopped.
    */
-  #settleFrozenMigration(
-    { record, guest }: Recovery['frozenMigrations'][number],
+  #recoverFrozenMigration(
+    { record, guest }: RecoveredNodeState['frozenMigrations'][number],
     context: NodeContext,
   ): void {
     const { migrationId, guestName, epoch, reference, to, postcopy, isOutdated = false } = record;
@@ -380,7 +380,10 @@ export class NodeState {
   /**
    * Recovers an incoming migration that was partly received, so that the source can continue it.
    */
-  #reattachIncoming({ record, guest }: Recovery['incoming'][number], context: NodeContext): void {
+  #reattachIncoming(
+    { record, guest }: RecoveredNodeState['incoming'][number],
+    context: NodeContext,
+  ): void {
     const { from, terms: parameters } = record;
     const { migrationId } = parameters;
     const begin = { type: 'partial', record } as const;
@@ -388,7 +391,10 @@ export class NodeState {
   }
 
   /** Recovers an outgoing migration that was in pre-copy when the agent stopped. */
-  #reattachOutgoing({ record, guest }: Recovery['outgoing'][number], context: NodeContext): void {
+  #reattachOutgoing(
+    { record, guest }: RecoveredNodeState['outgoing'][number],
+    context: NodeContext,
+  ): void {
     const { maxBandwidth } = record.asked ?? record;
     const limit = maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
     this.#bandwidth.setMigrationLimit(record.terms.migrationId, record.to, limit);
@@ -399,7 +405,10 @@ export class NodeState {
    * Recovers an incoming migration that had fully arrived, and whose source was frozen, when the
    * agent stopped.
    */
-  #settleArrival({ record, guest }: Recovery['arrivals'][number], context: NodeContext): void {
+  #recoverArrivedMigration(
+    { record, guest }: RecoveredNodeState['arrivals'][number],
+    context: NodeContext,
+  ): void {
     const { migrationId, from } = record;
     const begin = { type: 'arrived', record, isAlive: guest !== null } as const;
     this.#sessions.spawnDestination({ migrationId, from, begin, recoveredGuest: guest }, context);

@@ -2,7 +2,7 @@
 
 import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
-import { tooManyHoldsError } from '../../protocols/migration/unholdable.ts';
+import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { newDigestKey } from '../ids.ts';
 import {
@@ -22,7 +22,7 @@ import type { MigrationQueue } from './migrations/queue.ts';
 import type { SessionTable } from './migrations/sessions.ts';
 import type { NodeActorOptions } from './options.ts';
 
-export interface OperationDependencies {
+export interface OperatorCommandsDependencies {
   readonly options: NodeActorOptions;
   readonly guests: GuestTable;
   readonly sessions: SessionTable;
@@ -35,9 +35,9 @@ export interface OperationDependencies {
 }
 
 export class OperatorCommands {
-  readonly #dependencies: OperationDependencies;
+  readonly #dependencies: OperatorCommandsDependencies;
 
-  constructor(dependencies: OperationDependencies) {
+  constructor(dependencies: OperatorCommandsDependencies) {
     this.#dependencies = dependencies;
   }
 
@@ -46,7 +46,7 @@ export class OperatorCommands {
     const { guestName, migrationId } = command;
     const managed = this.#dependencies.guests.get(guestName);
     const mayUseDirectPath = () =>
-      this.#dependencies.options.view.flags.choose('direct-memory', migrationId);
+      this.#dependencies.options.view.flags.evaluateAndRecord('direct-memory', migrationId);
     if (managed !== undefined)
       return requestGuestDescription(
         managed.guest,
@@ -95,12 +95,13 @@ export class OperatorCommands {
     );
     if (!builtParameters.ok)
       return queue.removeAndFail(migrationId, builtParameters.error, context);
-    const holdRefusal = tooManyHoldsError(
+    const heldMigrationLimitError = tooManyHeldMigrationsError(
       builtParameters.value,
       to,
       sessions.heldTransferCountTo(to),
     );
-    if (holdRefusal !== null) return queue.removeAndFail(migrationId, holdRefusal, context);
+    if (heldMigrationLimitError !== null)
+      return queue.removeAndFail(migrationId, heldMigrationLimitError, context);
     if (
       queue.requeueIfLinkFull(migrationId, countTransfers(builtParameters.value, 'source'), context)
     )
@@ -119,7 +120,8 @@ export class OperatorCommands {
     if (isAloneOnLink) links.announceTransferSize(to, firstRoundBytesOf(parameters));
     const { reference } = guest;
     const { flags } = this.#dependencies.options.view;
-    const profile = options.profile ?? (flags.choose('encoding-v3', migrationId) ? 'v3' : 'v1');
+    const profile =
+      options.profile ?? (flags.evaluateAndRecord('encoding-v3', migrationId) ? 'v3' : 'v1');
     const requestedOptions = { ...options, profile };
     sessions.spawnSource(
       { terms: parameters, to, guest, reference, asked: requestedOptions, mayWait },
@@ -151,11 +153,11 @@ export class OperatorCommands {
       this.#dependencies.sessions.sourceSessionOf(guestName)?.holdStage?.() === 'aborting';
     const { guest, epoch, migrationId } = managed;
     if (migrationId !== null && !isAborted) {
-      const refusal = inMigrationError(`stop "${guestName}"`, migrationId);
+      const refusal = vmIsMigratingError(`stop "${guestName}"`, migrationId);
       return context.effect(() => done(failed(refusal)));
     }
     const ends = isHostShutdown ? null : this.#dependencies.options.endReports;
-    if (isHostShutdown) managed.isEndingWithHost = true;
+    if (isHostShutdown) managed.isShuttingDownWithHost = true;
     else managed.isStopping = true;
     // The guest may outlive this agent, and the next one must not take its end for a loss.
     const onPowerButtonPressed: Completion<void> = (outcome) =>
@@ -178,7 +180,7 @@ export class OperatorCommands {
    * A migration that waits for its destination or its link would not notice the exit, and would
    * keep the VM from restarting.
    */
-  cancelIfExited(name: string): void {
+  cancelMigrationIfVmExited(name: string): void {
     const { guests, sessions } = this.#dependencies;
     if (!guests.get(name)?.hasExited) return;
     const reason = sourceGoneError(name);
@@ -190,7 +192,7 @@ export class OperatorCommands {
     const managed = this.#dependencies.guests.get(name);
     const entry = ownership.get(name);
     if (managed?.migrationId !== null || entry?.owner !== id || entry.migration !== null) return;
-    managed.isEndingWithHost = true;
+    managed.isShuttingDownWithHost = true;
     context.effect(() => managed.guest.unpause?.(() => {}));
   }
 
@@ -261,14 +263,14 @@ function requestGuestDescription(
 function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): DwcpError | null {
   if (migrationId !== null) {
     const action = `release "${name}" (leave it running outside the control of dwcp)`;
-    return inMigrationError(action, migrationId);
+    return vmIsMigratingError(action, migrationId);
   }
   if (guest.release !== undefined) return null;
   const what = `"${name}" cannot be released (left running outside the control of dwcp): only a dwcp agent can manage this kind of VM`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Stop the VM instead.' });
 }
 
-function inMigrationError(action: string, migrationId: string): DwcpError {
+function vmIsMigratingError(action: string, migrationId: string): DwcpError {
   const what = `cannot ${action} while it is in migration ${migrationId}`;
   const hint = 'Wait until the migration has ended, or cancel it.';
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });

@@ -6,10 +6,10 @@ import type { Storage } from '../../ports/storage.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { MigrationHostSettings } from '../migration/parameters.ts';
 import type { NodeView } from '../view/view.ts';
-import type { EndReports } from './custody/end-reports.ts';
-import type { OffRecords } from './custody/off-records.ts';
+import type { VmEndReports } from './custody/end-reports.ts';
+import type { VmOffRecords } from './custody/off-records.ts';
 import type { CpuBudget } from './governor.ts';
-import type { Hypervisors, Recovery } from './recovery.ts';
+import type { Hypervisors, RecoveredNodeState } from './recovery.ts';
 
 export interface NodeActorOptions extends MigrationHostSettings {
   readonly id: string;
@@ -19,11 +19,11 @@ export interface NodeActorOptions extends MigrationHostSettings {
   /** The time of day, in milliseconds since 1970. */
   readonly wallMs: () => number;
   readonly ownership: Ownership;
-  readonly recovery: Recovery;
+  readonly recovery: RecoveredNodeState;
   /** Whether the VMs of `recovery` got their epochs in another cluster than this one. */
   readonly hasChangedCluster?: () => boolean;
-  readonly offRecords: OffRecords;
-  readonly endReports?: EndReports | null;
+  readonly offRecords: VmOffRecords;
+  readonly endReports?: VmEndReports | null;
   readonly maxConcurrentMigrations: number;
   /** The default limits of a link and of a migration, in bytes per second. */
   readonly maxBandwidth?: number;

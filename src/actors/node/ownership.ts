@@ -13,7 +13,10 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
-import { foreignProcessVerdict, localProcessVerdict } from '../../protocols/ownership/custody.ts';
+import {
+  localProcessVerdict,
+  otherClusterProcessVerdict,
+} from '../../protocols/ownership/custody.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
 import type { GuestTable } from './guests.ts';
@@ -26,7 +29,7 @@ import type {
 } from './messages.ts';
 import type { SessionTable } from './migrations/sessions.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
-import { killUnresponsive } from './search.ts';
+import { killUnresponsiveGuest } from './search.ts';
 import { predatesLogRecordKey } from './upgrade.ts';
 
 /** The delay before a command that the replicated log refused is proposed again. */
@@ -46,7 +49,7 @@ export class NodeOwnership {
   /** The keys of the retried commands (`#pendingCommands`) that currently await the log's answer. */
   readonly #inflightCommandKeys = new Set<string>();
   /** VMs with an ownership query that the log has not answered yet. */
-  readonly #queriedGuests = new Set<Guest>();
+  readonly #guestsAwaitingOwnerQuery = new Set<Guest>();
   /**
    * Migration requests, by VM name, that wait until the log has confirmed the VM's owner. The
    * confirmation resumes a paused VM, which would otherwise stay paused for the whole migration.
@@ -87,7 +90,7 @@ export class NodeOwnership {
    * Returns an error if too many abort commands are waiting for the replicated log, since a new
    * migration might add another. Otherwise null.
    */
-  refusalToMigrate(): DwcpError | null {
+  abortBacklogError(): DwcpError | null {
     if (this.#pendingCommands.size < PENDING_COMMANDS_MAX) return null;
     const what = `no new migration can start: ${this.#pendingCommands.size} aborted migrations are waiting for a quorum`;
     return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
@@ -100,11 +103,11 @@ export class NodeOwnership {
    * still shows an earlier migration. False if the cluster has no leader, since no answer would
    * come.
    */
-  isUnsettled(guestName: string): boolean {
+  isOwnershipUnsettled(guestName: string): boolean {
     const { ownership } = this.#options;
     if (ownership.group().leader === null) return false;
     return (
-      this.#isQueryPending(guestName) || (ownership.get(guestName)?.migration ?? null) !== null
+      this.#isOwnerQueryPending(guestName) || (ownership.get(guestName)?.migration ?? null) !== null
     );
   }
 
@@ -114,7 +117,8 @@ export class NodeOwnership {
    */
   postponeIfUnconfirmed(command: MigrateCommand): boolean {
     const { guestName } = command;
-    if (!this.#isQueryPending(guestName) || this.#postponedMigrations.has(guestName)) return false;
+    if (!this.#isOwnerQueryPending(guestName) || this.#postponedMigrations.has(guestName))
+      return false;
     // Without a leader the ownership query would never be answered. Do not postpone the migration
     // then, so that it fails at once with a "no quorum" error.
     if (this.#options.ownership.group().leader === null) return false;
@@ -187,8 +191,8 @@ export class NodeOwnership {
 
   /** Asks the log who owns the guest. The guest is left untouched until the answer is applied. */
   requestOwnerConfirmation(guest: Guest, context: NodeContext): void {
-    if (this.#queriedGuests.has(guest)) return;
-    this.#queriedGuests.add(guest);
+    if (this.#guestsAwaitingOwnerQuery.has(guest)) return;
+    this.#guestsAwaitingOwnerQuery.add(guest);
     // Query the owner by proposing an `unregister` with epoch 0: no VM has that epoch, so it
     // changes nothing, but the answer names the owner. Asking with a `register` would instead bring
     // back a VM that was stopped on another host.
@@ -196,11 +200,11 @@ export class NodeOwnership {
     this.#queryOwner(guest, { type: 'unregister', vm, host: this.#options.id, epoch: 0 }, context);
   }
 
-  onConfirmation(
+  onOwnershipConfirmation(
     { guest, isRegistration, outcome }: OwnershipConfirmation,
     context: NodeContext,
   ): void {
-    this.#queriedGuests.delete(guest);
+    this.#guestsAwaitingOwnerQuery.delete(guest);
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
@@ -223,13 +227,13 @@ export class NodeOwnership {
     const lastEpoch = history?.lastEpoch ?? ownership.highestRetiredEpoch();
     switch (
       isFromOtherCluster
-        ? foreignProcessVerdict(host, vm, history)
+        ? otherClusterProcessVerdict(host, vm, history)
         : localProcessVerdict(copy, vm, lastEpoch)
     ) {
       case 'keep':
-        return vm === null ? undefined : this.#keepOwnership(vm, context);
+        return vm === null ? undefined : this.#applyConfirmedOwnership(vm, context);
       case 'register':
-        this.#queriedGuests.add(guest);
+        this.#guestsAwaitingOwnerQuery.add(guest);
         return this.#queryOwner(guest, { type: 'register', vm: name, host }, context);
       case 'namesake':
         return reportFault(this.#options, duplicateVmNameError(name, vm?.owner ?? ''));
@@ -271,7 +275,7 @@ export class NodeOwnership {
     for (const reference of unresponsive) {
       reportFault(this.#options, killedByRemovalError(id, reference.name));
       context.effect(() =>
-        killUnresponsive(hypervisors, reference, (killed) => {
+        killUnresponsiveGuest(hypervisors, reference, (killed) => {
           if (!killed.ok) reportFault(this.#options, killed.error);
           onVmKilled();
         }),
@@ -287,15 +291,17 @@ export class NodeOwnership {
     context.effect(() => this.#options.ownership.propose(command, null, done));
   }
 
-  #keepOwnership(vm: VmOwnership, context: NodeContext): void {
+  #applyConfirmedOwnership(vm: VmOwnership, context: NodeContext): void {
     this.#unconfirmedRecoveredVms.delete(vm.vm);
     this.#guests.onOwnerConfirmed(vm.vm, vm.epoch, context);
     this.#markRegistered(vm.vm, context);
     this.#abortOrphanedMigration(vm, context);
   }
 
-  #isQueryPending(guestName: string): boolean {
-    return [...this.#queriedGuests].some(({ reference }) => reference.name === guestName);
+  #isOwnerQueryPending(guestName: string): boolean {
+    return [...this.#guestsAwaitingOwnerQuery].some(
+      ({ reference }) => reference.name === guestName,
+    );
   }
 
   #markRegistered(name: string, context: NodeContext): void {

@@ -9,8 +9,8 @@ import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type {
   ArrivalRecord,
   FreezeRecord,
-  IncomingRecord,
-  OutgoingRecord,
+  IncomingMigrationRecord,
+  OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
 import type { VmOffRecord } from '../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
@@ -24,11 +24,16 @@ import {
   decodeQueuedMigration,
   type QueuedMigrationRecord,
 } from '../migration/records.ts';
-import type { EndReports } from './custody/end-reports.ts';
+import type { VmEndReports } from './custody/end-reports.ts';
 import { decodeOffRecords, storeOffRecord } from './custody/off-records.ts';
-import { type FoundGuest, findArrival, findGuest, type UnresponsiveGuest } from './search.ts';
+import {
+  type FoundGuest,
+  findGuest,
+  findUsableArrivedGuest,
+  type UnresponsiveGuest,
+} from './search.ts';
 
-export interface Recovery {
+export interface RecoveredNodeState {
   readonly guests: readonly RecoveredGuest[];
   readonly frozenMigrations: readonly {
     readonly record: FreezeRecord;
@@ -42,8 +47,8 @@ export interface Recovery {
   /**
    * Incoming and outgoing migrations that were in pre-copy, and whose VM processes are still alive.
    */
-  readonly incoming: readonly { readonly record: IncomingRecord; readonly guest: Guest }[];
-  readonly outgoing: readonly { readonly record: OutgoingRecord; readonly guest: Guest }[];
+  readonly incoming: readonly { readonly record: IncomingMigrationRecord; readonly guest: Guest }[];
+  readonly outgoing: readonly { readonly record: OutgoingMigrationRecord; readonly guest: Guest }[];
   /** Queued migrations that had not begun. */
   readonly waiting: readonly QueuedMigrationRecord[];
   /**
@@ -71,10 +76,10 @@ export type Hypervisors = ReadonlyMap<GuestKind, Hypervisor>;
 export function recover(
   storage: Storage,
   hypervisors: Hypervisors,
-  done: Completion<Recovery>,
-  ends?: EndReports,
+  done: Completion<RecoveredNodeState>,
+  ends?: VmEndReports,
 ): void {
-  function* steps(): Steps<Recovery> {
+  function* steps(): Steps<RecoveredNodeState> {
     return yield* new RecoveryRun(storage, hypervisors, yield* readRecords(storage), ends).run();
   }
   runStepsWithoutClock(steps(), done);
@@ -85,8 +90,8 @@ interface RecoveryRecords {
   readonly arrivals: readonly ArrivalRecord[];
   readonly guests: readonly ReturnType<typeof decodeGuestRecord>[];
   readonly guestsPredatingLog: readonly ReturnType<typeof decodeGuestRecord>[];
-  readonly incoming: readonly IncomingRecord[];
-  readonly outgoing: readonly OutgoingRecord[];
+  readonly incoming: readonly IncomingMigrationRecord[];
+  readonly outgoing: readonly OutgoingMigrationRecord[];
   readonly waiting: readonly QueuedMigrationRecord[];
   readonly off: ReadonlyMap<string, VmOffRecord>;
 }
@@ -113,19 +118,19 @@ class RecoveryRun {
   readonly #freezeRecords: readonly FreezeRecord[];
   readonly #frozenGuestNames: ReadonlySet<string>;
   readonly #guests = new Map<string, RecoveredGuest>();
-  readonly #arrivals: Recovery['arrivals'][number][] = [];
-  readonly #incoming: Recovery['incoming'][number][] = [];
-  readonly #outgoing: Recovery['outgoing'][number][] = [];
+  readonly #fullyArrivedVms: RecoveredNodeState['arrivals'][number][] = [];
+  readonly #incomingMigrations: RecoveredNodeState['incoming'][number][] = [];
+  readonly #outgoingMigrations: RecoveredNodeState['outgoing'][number][] = [];
   readonly #offRecords: Map<string, VmOffRecord>;
-  readonly #endReports: EndReports | undefined;
-  readonly #unresponsive: UnresponsiveGuest[] = [];
+  readonly #endReports: VmEndReports | undefined;
+  readonly #unresponsiveGuests: UnresponsiveGuest[] = [];
   readonly #faults: DwcpError[] = [];
 
   constructor(
     storage: Storage,
     hypervisors: Hypervisors,
     records: RecoveryRecords,
-    ends?: EndReports,
+    ends?: VmEndReports,
   ) {
     this.#endReports = ends;
     this.#storage = storage;
@@ -140,20 +145,20 @@ class RecoveryRun {
     );
   }
 
-  *run(): Steps<Recovery> {
+  *run(): Steps<RecoveredNodeState> {
     const { frozenMigrations, guests, arrivals, incoming, outgoing } = this.#records;
     for (const freezeRecord of frozenMigrations)
       if (this.#isStale(freezeRecord))
         yield* this.#removeRecord(`fence/${freezeRecord.migrationId}`);
-    for (const record of guests) yield* this.#adopt(record);
-    for (const record of arrivals) yield* this.#findArrival(record);
-    for (const record of incoming) yield* this.#findIncoming(record);
-    for (const record of outgoing) yield* this.#findOutgoing(record);
+    for (const record of guests) yield* this.#recoverGuest(record);
+    for (const record of arrivals) yield* this.#recoverArrivedVm(record);
+    for (const record of incoming) yield* this.#recoverIncomingMigration(record);
+    for (const record of outgoing) yield* this.#recoverOutgoingMigration(record);
     yield* this.#removeOrphans();
-    return this.#buildRecovery();
+    return this.#buildRecoveredState();
   }
 
-  *#adopt({ reference, epoch }: RecoveryRecords['guests'][number]): Steps<void> {
+  *#recoverGuest({ reference, epoch }: RecoveryRecords['guests'][number]): Steps<void> {
     const { name } = reference;
     const found = yield* tryCall<FoundGuest>((done) =>
       findGuest(this.#hypervisors, reference, done),
@@ -179,7 +184,7 @@ class RecoveryRun {
   }
 
   #markUnresponsive(unresponsive: UnresponsiveGuest, error: DwcpError): void {
-    this.#unresponsive.push(unresponsive);
+    this.#unresponsiveGuests.push(unresponsive);
     this.#faults.push(error);
   }
 
@@ -187,16 +192,16 @@ class RecoveryRun {
    * Looks for the process of a VM that a migration had fully delivered. The temporary record of its
    * arrival is removed if the same process already has a permanent record.
    */
-  *#findArrival(record: ArrivalRecord): Steps<void> {
+  *#recoverArrivedVm(record: ArrivalRecord): Steps<void> {
     const { guestName, migrationId, reference } = record;
     const guestRecord = this.#records.guests.find((guest) => guest.reference.name === guestName);
     if (guestRecord !== undefined && isSameProcess(guestRecord.reference, reference)) {
       return yield* this.#removeRecord(`arrival/${migrationId}`);
     }
     const found = yield* tryCall<FoundGuest>((done) =>
-      findArrival(this.#hypervisors, record, done),
+      findUsableArrivedGuest(this.#hypervisors, record, done),
     );
-    if (found.ok) this.#arrivals.push({ record, guest: found.value });
+    if (found.ok) this.#fullyArrivedVms.push({ record, guest: found.value });
     else this.#markUnresponsive({ type: 'arrival', reference, record }, found.error);
   }
 
@@ -204,7 +209,7 @@ class RecoveryRun {
    * Recovers a VM that a migration had only partly delivered. The record of that migration is
    * obsolete if the VM has since fully arrived or its process is gone.
    */
-  *#findIncoming(record: IncomingRecord): Steps<void> {
+  *#recoverIncomingMigration(record: IncomingMigrationRecord): Steps<void> {
     const { reference, terms: parameters } = record;
     const { guests, arrivals } = this.#records;
     const hasFullyArrived = [...guests, ...arrivals].some((whole) => {
@@ -219,14 +224,14 @@ class RecoveryRun {
     // orphan.
     if (!found.ok) this.#faults.push(found.error);
     if (!found.ok || found.value === null) return yield* this.#removeRecord(key);
-    this.#incoming.push({ record, guest: found.value });
+    this.#incomingMigrations.push({ record, guest: found.value });
   }
 
   /**
    * Recovers an outgoing migration that was in pre-copy. Its record is removed instead if the VM is
    * gone, or was already frozen for switchover (it has a `fence/` record).
    */
-  *#findOutgoing(record: OutgoingRecord): Steps<void> {
+  *#recoverOutgoingMigration(record: OutgoingMigrationRecord): Steps<void> {
     const { reference, terms: parameters } = record;
     const { guestName, migrationId } = parameters;
     const guest = this.#guests.get(guestName)?.guest ?? null;
@@ -234,14 +239,14 @@ class RecoveryRun {
     if (!isSameVmRunning || this.#frozenGuestNames.has(guestName)) {
       return yield* this.#removeRecord(`outgoing/${migrationId}`);
     }
-    this.#outgoing.push({ record, guest });
+    this.#outgoingMigrations.push({ record, guest });
   }
 
   *#removeOrphans(): Steps<void> {
     const socketPathsToKeep = new Set(
       [
         ...[...this.#records.guests, ...this.#records.arrivals, ...this.#freezeRecords],
-        ...this.#incoming.map(({ record }) => record),
+        ...this.#incomingMigrations.map(({ record }) => record),
       ].map(({ reference }) => reference.socketPath),
     );
     for (const hypervisor of this.#hypervisors.values())
@@ -253,9 +258,9 @@ class RecoveryRun {
    * is certain once a newer process has the VM's name, or the same one was frozen in a later epoch.
    */
   #isStale({ guestName, reference, epoch }: FreezeRecord): boolean {
-    const isLater = (other: FreezeRecord): boolean =>
+    const isLaterFreezeOfSameProcess = (other: FreezeRecord): boolean =>
       other.epoch > epoch && isSameProcess(other.reference, reference);
-    if (this.#records.frozenMigrations.some(isLater)) return true;
+    if (this.#records.frozenMigrations.some(isLaterFreezeOfSameProcess)) return true;
     const guestRecord = this.#records.guests.find((guest) => guest.reference.name === guestName);
     return guestRecord !== undefined && !isSameProcess(guestRecord.reference, reference);
   }
@@ -274,8 +279,10 @@ class RecoveryRun {
       .map(({ name }) => name);
   }
 
-  #buildRecovery(): Recovery {
-    const unresponsiveNames = new Set(this.#unresponsive.map(({ reference }) => reference.name));
+  #buildRecoveredState(): RecoveredNodeState {
+    const unresponsiveNames = new Set(
+      this.#unresponsiveGuests.map(({ reference }) => reference.name),
+    );
     const isGuestStateKnown = ({ guestName }: FreezeRecord): boolean =>
       !unresponsiveNames.has(guestName);
     return {
@@ -283,12 +290,12 @@ class RecoveryRun {
       frozenMigrations: this.#freezeRecords.filter(isGuestStateKnown).map((record) => {
         return { record, guest: this.#guests.get(record.guestName)?.guest ?? null };
       }),
-      arrivals: this.#arrivals,
-      incoming: this.#incoming,
-      outgoing: this.#outgoing,
+      arrivals: this.#fullyArrivedVms,
+      incoming: this.#incomingMigrations,
+      outgoing: this.#outgoingMigrations,
       waiting: this.#records.waiting,
       off: this.#offRecords,
-      unresponsive: this.#unresponsive,
+      unresponsive: this.#unresponsiveGuests,
       vmsPredatingLog: new Set(this.#vmsPredatingLog()),
       faults: this.#faults,
     };

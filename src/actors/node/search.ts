@@ -55,7 +55,7 @@ export class UnresponsiveVmSearch {
       unresponsive,
       outcome,
     }));
-    context.effect(() => findUnresponsive(this.#hypervisors, unresponsive, done));
+    context.effect(() => findUnresponsiveGuest(this.#hypervisors, unresponsive, done));
   }
 
   /**
@@ -96,7 +96,7 @@ export function findGuest(
   hypervisor.adopt(reference, done);
 }
 
-export function killUnresponsive(
+export function killUnresponsiveGuest(
   hypervisors: Hypervisors,
   reference: GuestReference,
   done: Completion<void>,
@@ -118,7 +118,7 @@ function unsupportedKindError({ name, kind }: GuestReference): DwcpError {
  * neither runs nor has all of its memory, because the stream with the remaining pages ended when
  * the agent stopped. A VM that does not respond may be the only complete copy, so it is kept.
  */
-export function findArrival(
+export function findUsableArrivedGuest(
   hypervisors: Hypervisors,
   { reference, postcopy }: ArrivalRecord,
   done: Completion<FoundGuest>,
@@ -126,7 +126,7 @@ export function findArrival(
   findGuest(hypervisors, reference, (searchResult) => {
     if (!searchResult.ok || searchResult.value === null || !postcopy) return done(searchResult);
     const guest = searchResult.value;
-    checkRunningOrComplete(guest, (isUsable) => {
+    checkRunningOrFullyReceived(guest, (isUsable) => {
       if (!isUsable.ok) {
         guest.detach();
         return done(isUsable);
@@ -137,7 +137,7 @@ export function findArrival(
   });
 }
 
-function checkRunningOrComplete(guest: Guest, done: Completion<boolean>): void {
+function checkRunningOrFullyReceived(guest: Guest, done: Completion<boolean>): void {
   guest.state((state) => {
     if (!state.ok) return done(state);
     if (state.value === 'running') return done(succeeded(true));
@@ -146,11 +146,12 @@ function checkRunningOrComplete(guest: Guest, done: Completion<boolean>): void {
   });
 }
 
-function findUnresponsive(
+function findUnresponsiveGuest(
   hypervisors: Hypervisors,
   unresponsive: UnresponsiveGuest,
   done: Completion<FoundGuest>,
 ): void {
-  if (unresponsive.type === 'arrival') return findArrival(hypervisors, unresponsive.record, done);
+  if (unresponsive.type === 'arrival')
+    return findUsableArrivedGuest(hypervisors, unresponsive.record, done);
   findGuest(hypervisors, unresponsive.reference, done);
 }

@@ -48,9 +48,9 @@ function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
 
 function unfinishedMigrationsError(dataDir: string, keys: readonly string[]): DwcpError {
   const keyList = keys.slice(0, KEYS_IN_ERROR_MAX).join(', ');
-  const more =
+  const omittedKeysSuffix =
     keys.length > KEYS_IN_ERROR_MAX ? ` and ${keys.length - KEYS_IN_ERROR_MAX} more` : '';
-  const what = `the data directory ${dataDir} has migrations that a version of dwcp before 0.1.0 did not finish: ${keyList}${more}`;
+  const what = `the data directory ${dataDir} has migrations that a version of dwcp before 0.1.0 did not finish: ${keyList}${omittedKeysSuffix}`;
   return new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: 'Nothing was changed. Run that version on all hosts until its migrations have ended, then start this one.',
   });

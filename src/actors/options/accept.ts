@@ -169,8 +169,8 @@ const COMPOUND_OPTIONS = [
 ] as const;
 
 /** Throws `ERR_DWCP_USAGE`, naming the option and its allowed values. */
-export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
-  refuseMisspelt(options, COMPOUND_OPTIONS);
+export function validateNodeOptions(options: StartNodeOptions): StartNodeOptions {
+  refuseWrongCaseKeys(options, COMPOUND_OPTIONS);
   const scalarOptions = validateFields<ScalarOptions>('', options, NODE_VALIDATORS, [
     'id',
     'dataDir',
@@ -182,7 +182,7 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
     ...scalarOptions,
     listen: validateFields('listen', listen, LISTEN_VALIDATORS, ['host', 'port']),
     identity: validateFields('identity', identity, IDENTITY_VALIDATORS, requiredFileKeys),
-    peers: acceptPeers(peers, scalarOptions.id),
+    peers: validatePeers(peers, scalarOptions.id),
     ...(group && { group: { ...group, ...validateFields('group', group, GROUP_VALIDATORS) } }),
     ...(placement && { placement: validateFields('placement', placement, HOST_LIMIT_VALIDATORS) }),
     ...(options.network && {
@@ -198,7 +198,7 @@ export function acceptNodeOptions(options: StartNodeOptions): StartNodeOptions {
   };
 }
 
-function acceptPeers(peers: unknown, id: string): readonly PeerAddress[] {
+function validatePeers(peers: unknown, id: string): readonly PeerAddress[] {
   const seenIds = new Set([id]);
   return validateInput(list, 'peers', peers).map((input, index) => {
     const peer = validateFields(`peers.${index}`, input, PEER_VALIDATORS, ['id', 'host', 'port']);
@@ -208,17 +208,17 @@ function acceptPeers(peers: unknown, id: string): readonly PeerAddress[] {
   });
 }
 
-export function acceptGuestName(name: string): string {
+export function validateGuestName(name: string): string {
   return validateInput(guestName, 'the name of a VM', name);
 }
 
 /** Bytes per second; 0 is unlimited. */
-export function acceptBandwidth(bytesPerSec: number): number {
+export function validateBandwidth(bytesPerSec: number): number {
   return validateInput(bandwidthValidator, 'maxBandwidth', bytesPerSec);
 }
 
 /** Returns the normalised options of a migration. Throws `ERR_DWCP_USAGE` for an invalid option. */
-export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
+export function validateMigrateOptions(options: MigrateOptions): MigrateOptions {
   const accepted = validateFields('', options, MIGRATE_VALIDATORS, ['to']);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
   validateInput(integerInRange({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
@@ -231,7 +231,7 @@ export function acceptMigrateOptions(options: MigrateOptions): MigrateOptions {
 }
 
 /** Drops the properties that are not options. A caller's own may be secret, or not fit into JSON. */
-export function onlyMigrateOptions(options: MigrateOptions): MigrateOptions {
+export function pickKnownMigrateOptions(options: MigrateOptions): MigrateOptions {
   const known = Object.entries(options).filter(([name]) => Object.hasOwn(MIGRATE_VALIDATORS, name));
   return { ...Object.fromEntries(known), to: options.to };
 }
@@ -249,7 +249,7 @@ function validateFields<T extends object>(
   const accepted: Record<string, unknown> = {
     ...validateInput(record, optionPath || 'the options', input),
   };
-  refuseMisspelt(accepted, Object.keys(validators));
+  refuseWrongCaseKeys(accepted, Object.keys(validators));
   for (const [name, validator] of Object.entries<Validator<unknown>>(validators)) {
     const value = accepted[name];
     if (value === undefined && !requiredKeys.includes(name as keyof T)) continue;
@@ -263,7 +263,7 @@ function validateFields<T extends object>(
 }
 
 /** Refuses an option name with the wrong case, which would otherwise be silently ignored. */
-function refuseMisspelt(input: object, knownKeys: readonly string[]): void {
+function refuseWrongCaseKeys(input: object, knownKeys: readonly string[]): void {
   for (const name of Object.keys(input)) {
     const intendedName = knownKeys.find((each) => each.toLowerCase() === name.toLowerCase());
     if (intendedName === undefined || intendedName === name) continue;

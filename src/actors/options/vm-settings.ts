@@ -17,8 +17,11 @@ const fenceCommandValidator: Validator<readonly string[]> = {
   read: (value) => {
     if (!Array.isArray(value)) return null;
     const args = value.flatMap((arg) => commandArgument.read(arg) ?? []);
-    const namesHost = args.length === 0 || args.some((arg) => arg.includes('@HOST@'));
-    return args.length === value.length && args[0] !== '' && namesHost ? args : null;
+    const isEmptyOrHasHostPlaceholder =
+      args.length === 0 || args.some((arg) => arg.includes('@HOST@'));
+    return args.length === value.length && args[0] !== '' && isEmptyOrHasHostPlaceholder
+      ? args
+      : null;
   },
 };
 

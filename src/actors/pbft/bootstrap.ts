@@ -20,7 +20,7 @@ export class BootstrapKeyExchange {
   readonly #voterKeys = new Map<string, VoterKey>();
   readonly #self: string;
   /** The other replicas know this host by a key that it no longer has. */
-  isKeyLost = false;
+  isOwnKeyLost = false;
 
   constructor(options: BootstrapOptions, ownVoterKey: VoterKey) {
     this.#options = options;
@@ -31,7 +31,9 @@ export class BootstrapKeyExchange {
   /** The certified keys of all replicas, sorted by host name. Null while any is missing. */
   get initialVoters(): readonly VoterKey[] | null {
     const voterKeys = this.#options.members.flatMap((member) => this.#voterKeys.get(member) ?? []);
-    return !this.isKeyLost && voterKeys.length === this.#options.members.length ? voterKeys : null;
+    return !this.isOwnKeyLost && voterKeys.length === this.#options.members.length
+      ? voterKeys
+      : null;
   }
 
   get missing(): readonly string[] {
@@ -51,7 +53,7 @@ export class BootstrapKeyExchange {
       if (existingKey?.publicKey === voterKey.publicKey) continue;
       const problem = problemOf(voterKey);
       if (problem !== null) return problem;
-      this.isKeyLost ||= voterKey.nodeId === this.#self;
+      this.isOwnKeyLost ||= voterKey.nodeId === this.#self;
       if (existingKey !== undefined)
         return `${voterKey.nodeId} presented two different voting keys, so the cluster cannot bootstrap`;
       this.#voterKeys.set(voterKey.nodeId, voterKey);

@@ -22,7 +22,7 @@ import { pbftStatus } from './status.ts';
  * PBFT's request timeout as a multiple of the configured election timeout. It is longer because it
  * must cover ordering and executing a request, not just a heartbeat.
  */
-const REQUEST_TIMEOUT_FACTOR = 8;
+const REQUEST_TO_ELECTION_TIMEOUT_RATIO = 8;
 const PBFT_ACTOR_PATH = 'replica/pbft';
 
 export const pbftEngine: Engine<{ readonly pbft: PbftDependencies }> = (
@@ -58,8 +58,8 @@ function memberEngine(
 ): OpenedEngine {
   const { era } = initialState.eraVoting;
   return {
-    replicaNumber: initialState.hosts.numberOf(host),
-    listsNamesakeHost: () => false,
+    replicaNumber: initialState.hosts.hostNumberOf(host),
+    listsEarlierSameNameHost: () => false,
     spawn: ({
       actors,
       log: applied,
@@ -78,7 +78,7 @@ function memberEngine(
         self: host,
         members: initialState.hosts.voters(),
         application: new AuthorCheckingApplication(applied.machine),
-        timing: { requestTimeoutUs: electionMs * 1000 * REQUEST_TIMEOUT_FACTOR },
+        timing: { requestTimeoutUs: electionMs * 1000 * REQUEST_TO_ELECTION_TIMEOUT_RATIO },
         log,
         digest,
         report,
@@ -113,7 +113,8 @@ function statusOnlyEngine(
   });
   return {
     replicaNumber: null,
-    listsNamesakeHost: ({ hosts }) => namesakeReplicaNumber !== null || !hosts.wasDismissed(host),
+    listsEarlierSameNameHost: ({ hosts }) =>
+      namesakeReplicaNumber !== null || !hosts.wasDismissed(host),
     spawn: ({ log }) => {
       log.activeStateHooks().onStatus(status);
       return null;

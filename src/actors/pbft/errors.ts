@@ -2,7 +2,7 @@
 
 import { CLUSTER_STUCK_TEXT } from '../../ports/group/ownership.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 
 export function clusterStuckError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_STUCK', `${CLUSTER_STUCK_TEXT}: ${why}`, {
@@ -10,10 +10,14 @@ export function clusterStuckError(why: string): DwcpError {
   });
 }
 
-export function directoryRolledBackError(self: string, reporter: string, what: string): DwcpError {
-  const message = `the data directory of "${self}" is an old copy, such as a restored backup: it has no record of a consensus message that ${reporter} holds with the signature of "${self}" (${what})`;
+export function directoryRolledBackError(
+  self: string,
+  reportingHost: string,
+  what: string,
+): DwcpError {
+  const message = `the data directory of "${self}" is an old copy, such as a restored backup: it has no record of a consensus message that ${reportingHost} holds with the signature of "${self}" (${what})`;
   return new DwcpError('ERR_DWCP_STORAGE', message, {
-    hint: `This host has lost track of its earlier votes, so it must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters. ${KEEP_OLD_DIRECTORY_HINT}`,
+    hint: `This host has lost track of its earlier votes, so it must not vote with its current key again. Start it with an empty data directory, and run "dwcp group add ${self}" on the other voters. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
   });
 }
 

@@ -6,7 +6,7 @@ import { checkVoterKey } from '../../identity/voter-key.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
-import { evaluateProof } from '../../protocols/pbft/evidence/evidence.ts';
+import { evaluateFaultProof } from '../../protocols/pbft/evidence/evidence.ts';
 import { decodeStatement } from '../../protocols/pbft/statement.ts';
 import type { SignedStatement, SigningDomain, StatementBody } from '../../protocols/pbft/types.ts';
 import { isSignedBy } from '../../system/ed25519.ts';
@@ -117,7 +117,7 @@ export function checkEvidence(text: string, authorityPem: string): EvidenceVerdi
     throw invalidEvidenceError('its voters are not sorted by name');
   }
   const publicKeys = publicKeysOf(initialVoters);
-  const conviction = evaluateProof(
+  const conviction = evaluateFaultProof(
     {
       domain: signingDomainOf(genesis),
       members: initialVoters.length,

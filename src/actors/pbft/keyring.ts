@@ -10,14 +10,14 @@ import type { VoterKey } from '../../ports/group/signatures.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { createEd25519Signatures, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { Keyring } from './options.ts';
 
-const PRIVATE_KEY_RECORD = 'voter/key';
-const OWN_VOTER_KEY_RECORD = 'voter/card';
-const INITIAL_VOTERS_RECORD = 'voter/founders';
-const BOOT_COUNT_RECORD = 'voter/life';
+const PRIVATE_KEY_STORAGE_KEY = 'voter/key';
+const OWN_VOTER_KEY_STORAGE_KEY = 'voter/card';
+const INITIAL_VOTERS_STORAGE_KEY = 'voter/founders';
+const BOOT_COUNT_STORAGE_KEY = 'voter/life';
 /** The size limit of one certified key. Correct hosts must be able to forward many in one frame. */
 const VOTER_KEY_BYTES_MAX = 4096;
 
@@ -41,31 +41,31 @@ export async function openKeyring(
   );
   const put = (key: string, text: string): Promise<void> =>
     toPromise<void>((done) => storage.put(key, new TextEncoder().encode(text), done));
-  const bootCount = Number(textByKey.get(BOOT_COUNT_RECORD) ?? 0) + 1;
-  const initialVoters = JSON.parse(textByKey.get(INITIAL_VOTERS_RECORD) ?? 'null') as
+  const bootCount = Number(textByKey.get(BOOT_COUNT_STORAGE_KEY) ?? 0) + 1;
+  const initialVoters = JSON.parse(textByKey.get(INITIAL_VOTERS_STORAGE_KEY) ?? 'null') as
     | readonly VoterKey[]
     | null;
-  const privateKeyPem = textByKey.get(PRIVATE_KEY_RECORD);
+  const privateKeyPem = textByKey.get(PRIVATE_KEY_STORAGE_KEY);
   const privateKey =
     privateKeyPem === undefined
       ? generateKeyPairSync('ed25519').privateKey
       : createPrivateKey(privateKeyPem);
   if (privateKeyPem === undefined) {
-    await put(PRIVATE_KEY_RECORD, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
+    await put(PRIVATE_KEY_STORAGE_KEY, `${privateKey.export({ format: 'pem', type: 'pkcs8' })}`);
   }
-  await put(BOOT_COUNT_RECORD, `${bootCount}`);
+  await put(BOOT_COUNT_STORAGE_KEY, `${bootCount}`);
   // Reuse the stored signature on this host's voting key. Signing the key again would give
   // different bytes, and hosts' proposals for a cluster change match only if their signed keys are
   // identical.
   const storedVoterKey = JSON.parse(
-    textByKey.get(OWN_VOTER_KEY_RECORD) ?? 'null',
+    textByKey.get(OWN_VOTER_KEY_STORAGE_KEY) ?? 'null',
   ) as VoterKey | null;
   const publicKey = Buffer.from(rawPublicKey(privateKey)).toString('hex');
   const isCurrent =
     storedVoterKey?.certificatePem === identity.certificatePem &&
     storedVoterKey.publicKey === publicKey;
   const ownVoterKey = isCurrent ? storedVoterKey : issueVoterKey(identity, group, publicKey);
-  if (!isCurrent) await put(OWN_VOTER_KEY_RECORD, JSON.stringify(ownVoterKey));
+  if (!isCurrent) await put(OWN_VOTER_KEY_STORAGE_KEY, JSON.stringify(ownVoterKey));
   const keyring = keyringOf({ storage, identity, own: ownVoterKey, initialVoters, privateKey });
   return { keyring, privateKey, bootCount };
 }
@@ -109,7 +109,11 @@ function keyringOf({
       isSignedBy(publicKeysOf([voterKey]), { member: 1, statement, signature }),
     storeInitialVoters: (voterKeys, done) => {
       knownVoters = voterKeys;
-      storage.put(INITIAL_VOTERS_RECORD, new TextEncoder().encode(JSON.stringify(voterKeys)), done);
+      storage.put(
+        INITIAL_VOTERS_STORAGE_KEY,
+        new TextEncoder().encode(JSON.stringify(voterKeys)),
+        done,
+      );
     },
     signatures: (voterKeys) =>
       createEd25519Signatures({ privateKey, publicKeys: publicKeysOf(voterKeys) }),
@@ -124,7 +128,7 @@ export function publicKeysOf(voterKeys: readonly VoterKey[]): readonly Uint8Arra
  * Throws `ERR_DWCP_CONFIG` unless the data directory is new or was bootstrapped in this cluster.
  * `members` must be sorted by name.
  */
-export function refuseOtherGroup(
+export function refuseKeyringOfOtherCluster(
   { initialVoters: voterKeys }: Keyring,
   group: string,
   members: readonly string[],
@@ -137,7 +141,7 @@ export function refuseOtherGroup(
     'ERR_DWCP_CONFIG',
     `this data directory belongs to cluster "${voterKeys[0]?.group}" of ${names.join(', ')}, not to "${group}" of ${members.join(', ')}`,
     {
-      hint: `Configure the original name and members, or bootstrap a new cluster with empty data directories. ${KEEP_OLD_DIRECTORY_HINT}`,
+      hint: `Configure the original name and members, or bootstrap a new cluster with empty data directories. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
     },
   );
 }

@@ -15,7 +15,7 @@ export interface PbftResources {
 }
 
 /** Makes a replica Byzantine for demonstrations. Like a real attacker, it has only its own key. */
-export type Tamper = (privateKey: KeyObject) => OpenedKeys['tamperMessage'];
+export type MessageTampererFactory = (privateKey: KeyObject) => OpenedKeys['tamperMessage'];
 
 /**
  * Returns the functions that open PBFT's keys and logs. Nothing is read or written until they are
@@ -23,7 +23,7 @@ export type Tamper = (privateKey: KeyObject) => OpenedKeys['tamperMessage'];
  */
 export function createPbftDependencies(
   { disk, storage, identity }: PbftResources,
-  tamper?: Tamper,
+  tamper?: MessageTampererFactory,
 ): PbftDependencies {
   let keys: Promise<OpenedKeys> | null = null;
   const open = async (group: string): Promise<OpenedKeys> => {

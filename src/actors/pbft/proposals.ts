@@ -64,17 +64,18 @@ export class PbftProposals {
   }
 
   onAnswer(requestId: number, answer: Uint8Array): void {
-    this.#take(requestId)?.done(succeeded(answer));
+    this.#removeProposal(requestId)?.done(succeeded(answer));
   }
 
   expire(nowUs: number, error: () => DwcpError): void {
     for (const [id, { deadlineUs }] of this.#proposals) {
-      if (deadlineUs !== null && deadlineUs <= nowUs) this.#take(id)?.done(failed(error()));
+      if (deadlineUs !== null && deadlineUs <= nowUs)
+        this.#removeProposal(id)?.done(failed(error()));
     }
   }
 
   close(error: DwcpError): void {
-    for (const id of this.#proposals.keys()) this.#take(id)?.done(failed(error));
+    for (const id of this.#proposals.keys()) this.#removeProposal(id)?.done(failed(error));
   }
 
   #refusal({ length }: Uint8Array, waiting: number): DwcpError | null {
@@ -100,7 +101,7 @@ export class PbftProposals {
     );
   }
 
-  #take(id: number): Proposal | null {
+  #removeProposal(id: number): Proposal | null {
     const proposal = this.#proposals.get(id) ?? null;
     if (proposal !== null) this.bytes -= proposal.command.length;
     this.#proposals.delete(id);

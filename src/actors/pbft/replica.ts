@@ -5,7 +5,7 @@
  */
 
 import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
-import { checkedLimits } from '../../protocols/pbft/limits.ts';
+import { resolvePbftLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
 import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/pbft/types.ts';
 import { assert } from '../../util/assert.ts';
@@ -53,7 +53,7 @@ const MAILBOX_LIMIT = 16_384;
  * The size limit for a PBFT message; larger ones are not sent. A faulty peer may send a message of
  * the maximum frame size, which would overflow the frame once this host wraps it for forwarding.
  */
-const BODY_BYTES_MAX = 2 ** 20 - 1024;
+const MESSAGE_BODY_BYTES_MAX = 2 ** 20 - 1024;
 const KEY_BROADCAST_INTERVAL_US = 500_000;
 const DEADLINE_POLL_INTERVAL_US = 50_000;
 
@@ -96,7 +96,7 @@ class PbftReplica {
   readonly #bootstrap: BootstrapKeyExchange;
   readonly #proposals: PbftProposals;
   readonly #peersWithLoggedRefusal = new Set<string>();
-  #running: RunningPbft | null = null;
+  #runningPbft: RunningPbft | null = null;
   #isBootstrapped = false;
   #isDeadlineTimerSet = false;
   #isFlushQueued = false;
@@ -108,7 +108,7 @@ class PbftReplica {
     const { group, members, keyring, era } = options;
     assert(/^[A-Za-z0-9._-]{1,64}$/.test(group), `the group name is valid, got ${group}`);
     this.#options = options;
-    this.#proposals = new PbftProposals(checkedLimits(options.limits).batchBytes);
+    this.#proposals = new PbftProposals(resolvePbftLimits(options.limits).batchBytes);
     this.#voters = [...members].sort();
     const isVoter = ({ nodeId }: VoterKey): boolean => members.includes(nodeId);
     const nonVoterKeys = era?.voterKeys.filter((voterKey) => !isVoter(voterKey)) ?? [];
@@ -135,7 +135,7 @@ class PbftReplica {
       case 'status':
         return message.done(succeeded(this.#status()));
       case 'linkUp':
-        return this.#linkUp(message.peer, context);
+        return this.#onLinkUp(message.peer, context);
       case 'linkDown':
         this.#linkedPeers.delete(message.peer);
         return this.#reportStatus();
@@ -170,11 +170,11 @@ class PbftReplica {
     });
   }
 
-  #takeVoterKeys(peer: string, voterKeys: readonly VoterKey[], context: Context): void {
-    if (this.#running !== null) {
+  #onVoterKeysReceived(peer: string, voterKeys: readonly VoterKey[], context: Context): void {
+    if (this.#runningPbft !== null) {
       // We are already running. A peer that sent an incomplete key list is still bootstrapping or
       // has lost its state, so send it the full list.
-      const { founders: initialVoters } = this.#running.genesis;
+      const { founders: initialVoters } = this.#runningPbft.genesis;
       const isComplete = voterKeys.length === initialVoters.length;
       if (!isComplete)
         this.#options.send(peer, encodeVoterKeys(this.#options.group, initialVoters));
@@ -208,7 +208,7 @@ class PbftReplica {
   ): void {
     const { group, self, bootCount, log, keyring, digest, application, timing, limits } =
       this.#options;
-    const { checkpointEvery, window } = checkedLimits(limits);
+    const { checkpointEvery, window } = resolvePbftLimits(limits);
     const era = this.#options.era?.number ?? 1;
     const genesis = { group, era, founders: initialVoters, checkpointEvery, window };
     const domain = { group: genesisDigest(digest, genesis), epoch: era };
@@ -228,7 +228,7 @@ class PbftReplica {
       ...(timing === undefined ? {} : { timing }),
       ...(limits === undefined ? {} : { limits }),
     });
-    this.#running = {
+    this.#runningPbft = {
       pbft,
       genesis,
       signatures: keyring.signatures([...initialVoters, ...nonVoterKeys]),
@@ -249,10 +249,10 @@ class PbftReplica {
     if (this.#haltError !== null) return done(failed(this.#haltError));
     const nowUs = context.nowUs();
     const deadlineUs = timeoutMs === null ? null : nowUs + Math.ceil(timeoutMs * 1000);
-    const queued = this.#running?.pbft.status().waiting ?? 0;
+    const queued = this.#runningPbft?.pbft.status().waiting ?? 0;
     if (!this.#proposals.add({ command, deadlineUs, done }, queued)) return;
     if (timeoutMs !== null) this.#watchDeadlines(context);
-    if (this.#running === null || this.#isFlushQueued) return;
+    if (this.#runningPbft === null || this.#isFlushQueued) return;
     this.#isFlushQueued = true;
     // Uses a completion because, unlike an ordinary message, it cannot be dropped by a full
     // mailbox.
@@ -269,7 +269,7 @@ class PbftReplica {
    * execute, which proves that all earlier writes have executed here too.
    */
   #read({ guarantee, timeoutMs, done }: MessageOf<'read'>, context: Context): void {
-    const index = (): number => this.#running?.pbft.status().executed ?? 0;
+    const index = (): number => this.#runningPbft?.pbft.status().executed ?? 0;
     if (guarantee.kind === 'stale') {
       return done(succeeded({ index: index(), guarantee: 'stale' }));
     }
@@ -287,10 +287,10 @@ class PbftReplica {
 
   #onTimer(id: MessageOf<'timer'>['id'], context: Context): void {
     if (id === 'introduce')
-      return this.#running === null ? this.#broadcastVoterKeys(context) : undefined;
+      return this.#runningPbft === null ? this.#broadcastVoterKeys(context) : undefined;
     if (id !== 'patience') return this.#step({ type: 'timer', id }, context);
     this.#isDeadlineTimerSet = false;
-    const why = this.#running?.pbft.status().stuckReason ?? null;
+    const why = this.#runningPbft?.pbft.status().stuckReason ?? null;
     this.#proposals.expire(context.nowUs(), () =>
       why === null ? noQuorumError(this.#status()) : clusterStuckError(why),
     );
@@ -299,12 +299,12 @@ class PbftReplica {
 
   // ---- from peers ---------------------------------------------------------------------------------
 
-  #linkUp(peer: string, context: Context): void {
+  #onLinkUp(peer: string, context: Context): void {
     const member = this.#memberIdByHost.get(peer);
     if (member === undefined) return;
     this.#linkedPeers.add(peer);
     this.#reportStatus();
-    if (this.#running !== null) return this.#step({ type: 'linkUp', member }, context);
+    if (this.#runningPbft !== null) return this.#step({ type: 'linkUp', member }, context);
     this.#options.send(peer, this.#bootstrap.encode());
   }
 
@@ -313,11 +313,11 @@ class PbftReplica {
     const bytes = envelope.body ?? new Uint8Array();
     if (from === undefined) return this.#refuse(peer, 'its sender is not a member of the cluster');
     // The `linkUp` event may have been dropped by a full mailbox.
-    if (!this.#linkedPeers.has(peer)) this.#linkUp(peer, context);
+    if (!this.#linkedPeers.has(peer)) this.#onLinkUp(peer, context);
     const message = decodeMessage(this.#options.group, bytes);
     if (message !== null) return this.#step({ type: 'message', from, message }, context);
     const voterKeys = decodeVoterKeys(bytes);
-    if (voterKeys !== null) return this.#takeVoterKeys(peer, voterKeys, context);
+    if (voterKeys !== null) return this.#onVoterKeysReceived(peer, voterKeys, context);
     this.#options.onSuspicion?.(peer, 'unreadable messages');
     this.#refuse(peer, 'it is malformed or belongs to another cluster');
   }
@@ -337,21 +337,21 @@ class PbftReplica {
   // ---- the core -----------------------------------------------------------------------------------
 
   #step(input: Input, context: Context): void {
-    const { pbft } = this.#running ?? {};
+    const { pbft } = this.#runningPbft ?? {};
     if (pbft === undefined || this.#haltError !== null) return;
     const before = pbft.status();
     for (const effect of pbft.step(input, context.nowUs())) {
       this.#begin(effect, context);
     }
     const { executed, workingView, stuckReason: why } = pbft.status();
-    if (why !== null && before.stuckReason === null) this.#onStuck(clusterStuckError(why));
+    if (why !== null && before.stuckReason === null) this.#onClusterStuck(clusterStuckError(why));
     if (workingView !== before.workingView || why !== before.stuckReason) this.#reportStatus();
     if (executed !== before.executed) this.#options.onApplied?.(executed);
   }
 
   #begin(effect: Effect, context: Context): void {
     const { group, log, report } = this.#options;
-    const { signatures } = this.#running as RunningPbft;
+    const { signatures } = this.#runningPbft as RunningPbft;
     switch (effect.type) {
       case 'sign': {
         const { id, statement } = effect;
@@ -409,7 +409,7 @@ class PbftReplica {
     const { group, send } = this.#options;
     if (this.#lastEncoded?.message !== message)
       this.#lastEncoded = { message, body: encodeMessage(group, message) };
-    if (this.#lastEncoded.body.length <= BODY_BYTES_MAX)
+    if (this.#lastEncoded.body.length <= MESSAGE_BODY_BYTES_MAX)
       send(this.#hostOf(to), this.#lastEncoded.body);
   }
 
@@ -422,7 +422,7 @@ class PbftReplica {
    * Handles a cluster that can make no progress: fails the proposals that have a timeout. Those
    * without one keep waiting, because a VM frozen for switchover must learn the log's decision.
    */
-  #onStuck(error: DwcpError): void {
+  #onClusterStuck(error: DwcpError): void {
     const { group, report } = this.#options;
     report?.({ group, code: error.code }, error.message);
     this.#proposals.expire(Number.POSITIVE_INFINITY, () => error);
@@ -430,7 +430,7 @@ class PbftReplica {
 
   #onConviction({ accused, offence, proof }: Conviction): void {
     const { group, report, onEvidence } = this.#options;
-    const { genesis } = this.#running as RunningPbft;
+    const { genesis } = this.#runningPbft as RunningPbft;
     const name = this.#hostOf(accused);
     report?.({ group, accused: name, offence }, 'signed evidence proves that a host is faulty');
     onEvidence?.({ genesis, accused: name, offence, proof });
@@ -447,12 +447,12 @@ class PbftReplica {
       self,
       voters: this.#voters,
       waiting: this.#proposals,
-      status: this.#running?.pbft.status() ?? null,
+      status: this.#runningPbft?.pbft.status() ?? null,
       missingVoters:
-        this.#running === null
+        this.#runningPbft === null
           ? this.#bootstrap.missing
           : this.#voters.filter((host) => host !== self && !this.#linkedPeers.has(host)),
-      isOwnKeyUnknown: this.#bootstrap.isKeyLost,
+      isOwnKeyUnknown: this.#bootstrap.isOwnKeyLost,
       haltReason: this.#haltError?.message ?? null,
     });
   }

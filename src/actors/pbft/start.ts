@@ -5,13 +5,13 @@ import { sha256Hex } from '../../system/sha256.ts';
 import { toPromise } from '../../util/promised.ts';
 import { type StandaloneMember, type StandaloneOptions, startStandalone } from '../standalone.ts';
 import { storeEvidence } from './evidence.ts';
-import { refuseOtherGroup } from './keyring.ts';
-import { createPbftDependencies, type Tamper } from './open.ts';
+import { refuseKeyringOfOtherCluster } from './keyring.ts';
+import { createPbftDependencies, type MessageTampererFactory } from './open.ts';
 import type { OpenedKeys, PbftReplicaOptions } from './options.ts';
 import { spawnPbftReplica } from './replica.ts';
 import { tooFewVotersError } from './status.ts';
 
-type ForwardedOption =
+type PassThroughOptionName =
   | 'group'
   | 'application'
   | 'timing'
@@ -22,9 +22,9 @@ type ForwardedOption =
 
 export interface StartPbftOptions
   extends StandaloneOptions,
-    Pick<PbftReplicaOptions, ForwardedOption | 'onEvidence'> {
+    Pick<PbftReplicaOptions, PassThroughOptionName | 'onEvidence'> {
   /** A hook that makes the replica Byzantine, for demonstrations. */
-  readonly tamper?: Tamper;
+  readonly tamper?: MessageTampererFactory;
 }
 
 export function startPbft(options: StartPbftOptions): Promise<StandaloneMember> {
@@ -36,7 +36,7 @@ export function startPbft(options: StartPbftOptions): Promise<StandaloneMember> 
     const { openKeys, openLog } = createPbftDependencies({ disk, storage, identity }, tamper);
     const log = await toPromise<OpenedPbftLog>((done) => openLog(1, done));
     const { tamperMessage, ...keys } = await toPromise<OpenedKeys>((done) => openKeys(group, done));
-    refuseOtherGroup(keys.keyring, group, [...members].sort());
+    refuseKeyringOfOtherCluster(keys.keyring, group, [...members].sort());
     return spawnPbftReplica(host, {
       ...options,
       ...keys,

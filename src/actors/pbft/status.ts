@@ -10,7 +10,7 @@ import type { PbftStatus } from '../../protocols/pbft/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 
-export interface PbftStatusDependencies {
+export interface PbftStatusInputs {
   readonly group: string;
   readonly self: string;
   readonly voters: readonly string[];
@@ -24,7 +24,7 @@ export interface PbftStatusDependencies {
   readonly haltReason: string | null;
 }
 
-export function pbftStatus(dependencies: PbftStatusDependencies): ReplicaStatus {
+export function pbftStatus(dependencies: PbftStatusInputs): ReplicaStatus {
   const { group, self, voters, status, missingVoters, haltReason, waiting } = dependencies;
   const problem = haltReason ?? problemOf(dependencies);
   const term = status?.workingView ?? status?.view ?? 0;
@@ -41,7 +41,7 @@ export function pbftStatus(dependencies: PbftStatusDependencies): ReplicaStatus 
     missing: missingVoters,
     commitIndex: applied,
     appliedIndex: applied,
-    waitingProposals: waiting.count,
+    waitingProposalCount: waiting.count,
     waitingBytes: waiting.bytes,
     problem,
   };
@@ -53,7 +53,7 @@ function problemOf({
   status,
   missingVoters,
   isOwnKeyUnknown,
-}: PbftStatusDependencies): string | null {
+}: PbftStatusInputs): string | null {
   if (isOwnKeyUnknown)
     return `the cluster does not know this host's voting key: run "dwcp group add ${self}" on its voters`;
   const unreachableText = `${missingVoters.join(', ')} unreachable`;

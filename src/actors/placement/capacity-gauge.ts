@@ -9,7 +9,7 @@ import type { HostCapacity } from './own-facts.ts';
 
 type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
-const READING_TTL_US = 2_000_000;
+const CACHE_TTL_WHEN_IDLE_US = 2_000_000;
 /**
  * How long a measurement stays cached during a migration. This can be long, because a migration
  * changes the VMs' memory and the free memory, but hardly their sum, which is what is cached.
@@ -29,13 +29,14 @@ export function cachedCapacityReader(
     );
     if (
       lastReading !== null &&
-      nowUs - readAtUs < (hasNoActiveMigration ? READING_TTL_US : CACHE_TTL_DURING_MIGRATIONS_US)
+      nowUs - readAtUs <
+        (hasNoActiveMigration ? CACHE_TTL_WHEN_IDLE_US : CACHE_TTL_DURING_MIGRATIONS_US)
     )
       return lastReading;
     const { freeMemoryBytes, machine } = capacity();
     const vms = [...view.guests.values(), ...startingVms(view)];
     const usedBytes = vms.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-    const held = sumBytes(heldCopyBytesByVm(view));
+    const held = sumBytes(heldMigrationBytesByVm(view));
     lastReading = { memoryBytes: Math.max(0, freeMemoryBytes) + usedBytes + held, machine };
     readAtUs = nowUs;
     return lastReading;
@@ -43,7 +44,7 @@ export function cachedCapacityReader(
 }
 
 /** The memory that held migrations have reserved on this host, by VM. A reading includes it. */
-export function heldCopyBytesByVm({
+export function heldMigrationBytesByVm({
   migrations,
   guests,
 }: NodeView): Readonly<Record<string, number>> {

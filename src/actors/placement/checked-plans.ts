@@ -8,17 +8,17 @@ import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { type PlannedSteps, planInterruptibly } from '../../protocols/placement/planning.ts';
 import { untrustedPeerProblem } from '../../protocols/placement/plans/orders.ts';
 import {
-  type CheckReport,
-  type ChecksInput,
+  type DryRunReport,
+  type DryRunsInput,
   PlanDryRuns,
 } from '../../protocols/placement/plans/plan-checks.ts';
 import { assert } from '../../util/assert.ts';
 import { failed, type Outcome } from '../../util/errors.ts';
 import type { InterruptibleWork } from '../../util/slices.ts';
 import type { ActorContext } from '../host/system.ts';
-import { newMigrationId, randomHex } from '../ids.ts';
+import { newMigrationIds, randomHex } from '../ids.ts';
 import { tooManyDryRunsError } from '../node/migrations/dry-run.ts';
-import type { OrderedMigrationsDependencies } from './ordered-migrations.ts';
+import type { OrderExecutorDependencies } from './ordered-migrations.ts';
 import type { DryRunRequest, PlacementMessage } from './wire.ts';
 
 export type PlanCheckMessage =
@@ -27,7 +27,7 @@ export type PlanCheckMessage =
       readonly type: 'moveChecked';
       readonly planner: string;
       readonly order: DryRunRequest;
-      readonly report: CheckReport;
+      readonly report: DryRunReport;
     };
 
 type Context<M> = ActorContext<M | PlanCheckMessage>;
@@ -37,7 +37,7 @@ interface PlanCheckRun<Q> {
   readonly checks: PlanDryRuns;
 }
 
-export interface PlanCheckerDependencies<Q, M> extends OrderedMigrationsDependencies {
+export interface PlanCheckerDependencies<Q, M> extends OrderExecutorDependencies {
   readonly send: (peer: string, message: PlacementMessage) => void;
   /** Runs `work` in slices. */
   readonly runInSlices: <T>(
@@ -77,16 +77,21 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     if (message.type === 'checksLate') return this.#step(message.id, { type: 'timeout' }, context);
     const { self, send } = this.#dependencies;
     const { planner, order, report } = message;
-    if (planner === self) return this.onReport(self, order, report, context);
+    if (planner === self) return this.onDryRunReport(self, order, report, context);
     context.effect(() => send(planner, { ...order, type: 'checkReport', report }));
   }
 
-  onReport(from: string, order: DryRunRequest, report: CheckReport, context: Context<M>): void {
+  onDryRunReport(
+    from: string,
+    order: DryRunRequest,
+    report: DryRunReport,
+    context: Context<M>,
+  ): void {
     const { id, vm, to } = order;
     this.#step(id, { type: 'report', route: { vm, from, to }, report }, context);
   }
 
-  onOrder(planner: string, order: DryRunRequest, context: Context<M>): void {
+  onDryRunRequest(planner: string, order: DryRunRequest, context: Context<M>): void {
     const { self, node, ownership, random } = this.#dependencies;
     const messageFields = { type: 'moveChecked', planner, order } as const;
     if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
@@ -98,7 +103,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
       report: reportOf(check),
     }));
     const { vm: guestName, to, disks } = order;
-    const id = newMigrationId(random).migrationId;
+    const id = newMigrationIds(random).migrationId;
     const run = { id, guestName, options: { to, ...(disks && { disks }) }, linkBytesPerSec: 0 };
     context.effect(() => {
       const tellResult = node.tell({ type: 'dryRun', step: 'begin', ...run, done });
@@ -106,7 +111,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     });
   }
 
-  #step(id: string, input: ChecksInput, context: Context<M>): void {
+  #step(id: string, input: DryRunsInput, context: Context<M>): void {
     const { self, send, runInSlices, propose } = this.#dependencies;
     const run = this.#runs.get(id);
     if (run === undefined) return;
@@ -125,13 +130,13 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
       }
       const { vm, from, to } = effect.route;
       const order = { id, vm, to, disks: run.planRequest.goal.disks };
-      if (from === self) this.onOrder(self, order, context);
+      if (from === self) this.onDryRunRequest(self, order, context);
       else context.effect(() => send(from, { type: 'checkOrder', ...order }));
     }
   }
 }
 
-function reportOf(check: Outcome<MoveCheck>): CheckReport {
+function reportOf(check: Outcome<MoveCheck>): DryRunReport {
   if (!check.ok) {
     const { code, message, hint } = check.error;
     return { type: 'refused', problem: { code, message, hint } };

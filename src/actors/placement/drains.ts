@@ -4,7 +4,7 @@ import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownersh
 import { upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
-import { vmName } from '../schemas.ts';
+import { vmNameSchema } from '../schemas.ts';
 
 interface Drain {
   readonly isDrained: boolean;
@@ -19,7 +19,7 @@ const DRAIN_DOCUMENT_KIND: DocumentKind<Drain> = {
   purpose: 'drain',
   schema: z.object({
     isDrained: z.boolean(),
-    vms: z.array(vmName).max(OWNERSHIP_LIMITS.vms),
+    vms: z.array(vmNameSchema).max(OWNERSHIP_LIMITS.vms),
     isWitness: z.boolean().optional(),
   }),
   // Voters agree on a drain even if a VM came or went between their commands.
@@ -41,7 +41,7 @@ export class Drains {
   }
 
   /** The VMs that `host` had when it was last drained. */
-  formerVms(host: string): readonly string[] {
+  vmsAtLastDrain(host: string): readonly string[] {
     return this.#shelf.get(host)?.vms ?? [];
   }
 
@@ -51,7 +51,7 @@ export class Drains {
       const refusal = refusalToDrain(host, machine);
       if (refusal !== null) return failed(refusal);
       // A repeated drain must not forget the VMs that have left since the first.
-      const previousVms = this.has(host) ? this.formerVms(host) : [];
+      const previousVms = this.has(host) ? this.vmsAtLastDrain(host) : [];
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
       const vms = [...new Set([...previousVms, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
       return succeeded({ ...this.#shelf.get(host), isDrained: true, vms });
@@ -75,7 +75,7 @@ export class Drains {
     this.#shelf.change(host, nextDrainDocument, done);
   }
 
-  reopen(host: string, done: Completion<void>): void {
+  undrain(host: string, done: Completion<void>): void {
     const nextDrainDocument = (): Outcome<Drain | null> => {
       const drain = this.#shelf.get(host);
       if (drain !== null) return succeeded({ vms: drain.vms, isDrained: false });

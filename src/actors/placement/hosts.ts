@@ -3,7 +3,7 @@ import type { HostRepute } from '../../ports/group/group.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import type { Drains } from './drains.ts';
 
-export interface HostReader {
+export interface HostFactsReader {
   /** Asks every host again. The answers arrive later. */
   queryHosts(): void;
   /** Whether every reachable host has answered the last query. */
@@ -19,13 +19,13 @@ export interface HostTableDependencies {
   readonly ownFacts: (nowUs: number) => HostFacts;
   readonly query: (peer: string) => void;
   readonly rules: () => Cluster['rules'];
-  readonly drains: Pick<Drains, 'has' | 'formerVms'>;
+  readonly drains: Pick<Drains, 'has' | 'vmsAtLastDrain'>;
   readonly isShuttingDown: (host: string) => boolean;
   readonly ownerOf: (vm: string) => string | null;
   readonly reputes: () => readonly HostRepute[];
 }
 
-export class HostTable implements HostReader {
+export class HostTable implements HostFactsReader {
   readonly #dependencies: HostTableDependencies;
   readonly #linkedPeers = new Set<string>();
   readonly #peersYetToAnswer = new Set<string>();
@@ -82,14 +82,14 @@ export class HostTable implements HostReader {
     const { rules, ownerOf, drains } = this.#dependencies;
     const drained = byName.flatMap(({ name }) => (drains.has(name) ? name : []));
     const shuttingDown = byName.map(({ name }) => name).filter(this.#dependencies.isShuttingDown);
-    const formerVmsOf = (host: string): readonly string[] => drains.formerVms(host);
+    const vmsAtLastDrainOf = (host: string): readonly string[] => drains.vmsAtLastDrain(host);
     return {
       hosts: byName,
       unresponsiveHosts: silentHosts,
       quarantined,
       drained,
       shuttingDown,
-      formerVmsOf,
+      vmsAtLastDrainOf,
       rules: rules(),
       ownerOf,
     };

@@ -5,9 +5,12 @@
  */
 
 import type { PeerForecast } from '../../ports/placement.ts';
-import { LinkForecaster, SAMPLE_SECONDS } from '../../protocols/forecast/link-forecast.ts';
+import {
+  LinkForecaster,
+  RATE_SAMPLE_DURATION_SECONDS,
+} from '../../protocols/forecast/link-forecast.ts';
 import { PathMeter } from '../../protocols/link/mode-path.ts';
-import type { LinkBandwidthSamples } from '../../system/link-samples.ts';
+import type { LinkSampleStore } from '../../system/link-samples.ts';
 import { nextAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
@@ -18,8 +21,8 @@ interface WatchedLink {
   readonly meter: PathMeter;
   readonly forecaster: LinkForecaster;
   /**
-   * One throughput value for each second in which the link was saturated. Every `SAMPLE_SECONDS`
-   * values are averaged into one sample for the forecaster.
+   * One throughput value for each second in which the link was saturated. Every
+   * `RATE_SAMPLE_DURATION_SECONDS` values are averaged into one sample for the forecaster.
    */
   perSecondRates: readonly number[];
   samples: number;
@@ -27,10 +30,10 @@ interface WatchedLink {
 
 export class LinkForecasts {
   readonly #view: NodeView;
-  readonly #samples: LinkBandwidthSamples;
+  readonly #samples: LinkSampleStore;
   readonly #links = new Map<string, WatchedLink>();
 
-  constructor(view: NodeView, samples: LinkBandwidthSamples) {
+  constructor(view: NodeView, samples: LinkSampleStore) {
     this.#view = view;
     this.#samples = samples;
   }
@@ -46,12 +49,13 @@ export class LinkForecasts {
       const rate = linkSample?.bytesPerSec.upperBound ?? null;
       if (rate === null) continue;
       link.perSecondRates = [...link.perSecondRates, rate];
-      if (link.perSecondRates.length < SAMPLE_SECONDS) continue;
-      const mean = link.perSecondRates.reduce((sum, each) => sum + each, 0) / SAMPLE_SECONDS;
+      if (link.perSecondRates.length < RATE_SAMPLE_DURATION_SECONDS) continue;
+      const mean =
+        link.perSecondRates.reduce((sum, each) => sum + each, 0) / RATE_SAMPLE_DURATION_SECONDS;
       link.perSecondRates = [];
       link.samples += 1;
       link.forecaster.add(mean);
-      this.#samples.add(peer, link.samples * SAMPLE_SECONDS, mean);
+      this.#samples.add(peer, link.samples * RATE_SAMPLE_DURATION_SECONDS, mean);
     }
   }
 

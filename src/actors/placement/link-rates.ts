@@ -23,7 +23,7 @@ export class LinkRates {
   forecasts: () => readonly PeerForecast[] = () => [];
   readonly #view: NodeView;
   readonly #history: MigrationHistory;
-  readonly #migrationBandwidth: number;
+  readonly #migrationBandwidthLimit: number;
   /**
    * Each link's configured bandwidth limit. An entry is refreshed only when its link is idle,
    * because a placement plan temporarily changes the limit while its migrations run.
@@ -33,7 +33,7 @@ export class LinkRates {
   constructor(view: NodeView, history: MigrationHistory, migrationBandwidth: number) {
     this.#view = view;
     this.#history = history;
-    this.#migrationBandwidth = migrationBandwidth;
+    this.#migrationBandwidthLimit = migrationBandwidth;
   }
 
   /** The forecasts by peer; empty while the feature flag `prediction` is off. */
@@ -52,7 +52,7 @@ export class LinkRates {
    * link. 0 if there were none.
    */
   #recentPeakRate(peer: string): number {
-    return Math.max(0, ...this.#history.ratesTo(peer).slice(-RECENT_MIGRATION_COUNT));
+    return Math.max(0, ...this.#history.measuredBandwidthsTo(peer).slice(-RECENT_MIGRATION_COUNT));
   }
 
   /** The bandwidth estimate of each link that is up. Links of unknown bandwidth are omitted. */
@@ -64,7 +64,7 @@ export class LinkRates {
       }
       const limit = lowestLimit(
         this.#bandwidthLimitByPeer.get(peer) ?? 0,
-        this.#migrationBandwidth,
+        this.#migrationBandwidthLimit,
       );
       const forecast = forecasts.get(peer);
       const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.#recentPeakRate(peer), limit);

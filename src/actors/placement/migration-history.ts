@@ -22,7 +22,7 @@ const REQUESTERS_MAX = 2_048;
  * How long after a migration has ended its link still counts as busy. The delay is needed because
  * the migration's bandwidth limit is removed from the link slightly after the end.
  */
-const LINK_IDLE_DELAY_US = 1_000_000;
+const LINK_BUSY_AFTER_MIGRATION_US = 1_000_000;
 const STATE_BY_FINAL_PHASE: Partial<Record<MigrationPhase, GroupMove['state']>> = {
   completed: 'moved',
   failed: 'failed',
@@ -66,21 +66,21 @@ export class MigrationHistory {
       state: STATE_BY_FINAL_PHASE[status.phase] ?? (status.isWaiting ? 'waiting' : 'moving'),
       ageMs: Math.round((nowUs - requestedAtUs) / 1000),
       ...(this.#requesters.get(migrationId) ?? { operator: null, planId: null }),
-      profile: predictsNextMigration(status) ? meter.profile() : null,
+      profile: hasRepresentativeSpeed(status) ? meter.profile() : null,
     }));
   }
 
   /** The bandwidths that migrations to `peer` reached, in bytes per second, oldest first. */
-  ratesTo(peer: string): readonly number[] {
-    const predictiveEntries = this.#entriesTo(peer).filter(({ status }) =>
-      predictsNextMigration(status),
+  measuredBandwidthsTo(peer: string): readonly number[] {
+    const representativeEntries = this.#entriesTo(peer).filter(({ status }) =>
+      hasRepresentativeSpeed(status),
     );
-    return predictiveEntries.flatMap(({ meter }) => meter.linkBytesPerSec() ?? []);
+    return representativeEntries.flatMap(({ meter }) => meter.linkBytesPerSec() ?? []);
   }
 
   isLinkIdle(peer: string, nowUs: number): boolean {
     const isOver = ({ status, updatedAtUs }: HistoryEntry): boolean =>
-      status.phase in STATE_BY_FINAL_PHASE && nowUs - updatedAtUs > LINK_IDLE_DELAY_US;
+      status.phase in STATE_BY_FINAL_PHASE && nowUs - updatedAtUs > LINK_BUSY_AFTER_MIGRATION_US;
     return this.#entriesTo(peer).every(isOver);
   }
 
@@ -93,7 +93,7 @@ export class MigrationHistory {
  * Whether a finished migration can predict the speed of the next one. It cannot if it was
  * interrupted or held, copied disks or used post-copy.
  */
-function predictsNextMigration({ receipt }: MigrationStatus): boolean {
+function hasRepresentativeSpeed({ receipt }: MigrationStatus): boolean {
   if (receipt === null || receipt.cutoverMs !== null) return false;
   return receipt.cuts + receipt.restarts + receipt.disks.length === 0 && !receipt.postcopy;
 }

@@ -14,7 +14,7 @@ import {
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
-import { newMigrationId } from '../ids.ts';
+import { newMigrationIds } from '../ids.ts';
 import { mismatchErrorOf } from '../migration/comparison.ts';
 import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeMessage } from '../node/messages.ts';
@@ -24,7 +24,7 @@ import type { MigrationHistory } from './migration-history.ts';
 
 export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;
 
-export interface OrderedMigrationsDependencies {
+export interface OrderExecutorDependencies {
   readonly self: string;
   readonly node: ActorRef<NodeMessage>;
   readonly ownership: Ownership;
@@ -35,14 +35,14 @@ export interface OrderedMigrationsDependencies {
   readonly migrationBandwidth: number;
 }
 
-export class OrderedMigrations {
-  readonly #dependencies: OrderedMigrationsDependencies;
-  readonly #orders: MigrationOrderHandler;
+export class MigrationOrderExecutor {
+  readonly #dependencies: OrderExecutorDependencies;
+  readonly #orderHandler: MigrationOrderHandler;
 
-  constructor(dependencies: OrderedMigrationsDependencies) {
+  constructor(dependencies: OrderExecutorDependencies) {
     const { self, ownership, view } = dependencies;
     this.#dependencies = dependencies;
-    this.#orders = new MigrationOrderHandler({
+    this.#orderHandler = new MigrationOrderHandler({
       self,
       trustsPeers: () => ownership.group().consensus?.engine !== 'pbft',
       ownershipOf: (vm) => ownership.get(vm),
@@ -55,13 +55,13 @@ export class OrderedMigrations {
         } = [...view.migrations.values()].find(
           ({ guest, side, hold }) => guest === vm && side === 'source' && hold !== null,
         ) ?? {};
-        const isInherited = view.inheritedMigrationIds.has(migrationId);
+        const predatesAgentStart = view.recoveredMigrationIds.has(migrationId);
         return hold === null
           ? undefined
-          : { ...hold, migrationId, to, predatesAgentStart: isInherited };
+          : { ...hold, migrationId, to, predatesAgentStart: predatesAgentStart };
       },
       verificationProblemOf: (vm) => {
-        const receipt = this.#receiptOf(vm);
+        const receipt = this.#lastOutgoingReceiptOf(vm);
         return receipt ? faultOf(mismatchErrorOf(receipt)) : null;
       },
     });
@@ -72,15 +72,15 @@ export class OrderedMigrations {
    * report to the host that runs the plan.
    */
   step<M>(input: OrderInput, context: ActorContext<M | MigrationEnded>): PlannedMigrationReport {
-    const { effects, report } = this.#orders.step(input);
+    const { effects, report } = this.#orderHandler.step(input);
     for (const effect of effects) this.#perform(effect, input, context);
     if (report.type !== 'moved') return report;
-    const { warnings = [] } = this.#receiptOf(input.migration.vm) ?? {};
+    const { warnings = [] } = this.#lastOutgoingReceiptOf(input.migration.vm) ?? {};
     return warnings.length === 0 ? report : { ...report, warnings };
   }
 
   /** The result of the VM's last migration from this host. */
-  #receiptOf(vm: string): MigrationReceipt | null {
+  #lastOutgoingReceiptOf(vm: string): MigrationReceipt | null {
     const all = [...this.#dependencies.view.migrations.values()];
     return all.findLast(({ guest, side }) => guest === vm && side === 'source')?.receipt ?? null;
   }
@@ -121,11 +121,11 @@ export class OrderedMigrations {
     const holdOptions = migration.hold === 'keep' && { hold: true, allowPostcopy: false };
     const migrateOptions = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
     const options = { to, maxBandwidth, ...holdOptions, ...migrateOptions };
-    const ids = newMigrationId(random);
+    const ids = newMigrationIds(random);
     history.recordRequester(ids.migrationId, { operator, planId });
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the
     // flag can judge the result. The flag decided which bandwidth estimates the plan used.
-    view.flags.choose('prediction', ids.migrationId);
+    view.flags.evaluateAndRecord('prediction', ids.migrationId);
     context.effect(() => {
       const tellResult = node.tell({ type: 'migrate', guestName, options, done, ...ids });
       if (tellResult !== 'accepted')

@@ -7,7 +7,7 @@ import { LIBVIRT_MACHINE_PROPERTY } from '../../protocols/libvirt/definition.ts'
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import type { NodeView } from '../view/view.ts';
-import { heldCopyBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
+import { heldMigrationBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
@@ -36,14 +36,14 @@ export interface OwnFactsDependencies {
 /** Built once for all VMs, because a running plan asks for the facts several times a second. */
 const featureSetCache = new WeakMap<readonly string[], ReadonlySet<string>>();
 
-export function ownFacts(dependencies: OwnFactsDependencies, nowUs: number): HostFacts {
+export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: number): HostFacts {
   const { self: name, labels, limits, migrationsMax, view, plans } = dependencies;
   const { memoryBytes: measuredBytes, machine: hardware } = dependencies.readCapacity(nowUs);
   const offer = dependencies.probe?.offer();
   const machine = { ...hardware, ...offer?.machine };
   const cpuFeatures = offer?.cpuFeatures ?? {};
   const guests = [...view.guests.values()];
-  const heldBytesByVm = heldCopyBytesByVm(view);
+  const heldBytesByVm = heldMigrationBytesByVm(view);
   return {
     ...limits,
     name,
@@ -64,9 +64,9 @@ export function ownFacts(dependencies: OwnFactsDependencies, nowUs: number): Hos
     vms: [
       ...guests.map((guest) => {
         const facts = vmFacts(guest, machine, view.machineFactsByVm.get(guest.name) ?? {});
-        const canCheck = guest.kind !== 'memory' && dependencies.probe !== undefined;
-        return withNeeds(
-          { ...facts, ...(canCheck && { canCheck }) },
+        const canDryRunMigration = guest.kind !== 'memory' && dependencies.probe !== undefined;
+        return withCpuNeedsAndBlocker(
+          { ...facts, ...(canDryRunMigration && { canCheck: canDryRunMigration }) },
           view.needsByVm.get(guest.name),
           cpuFeatures,
         );
@@ -96,7 +96,7 @@ function vmFacts(
     dirtyBytesPerSec: workload?.dirtyBytesPerSec ?? 0,
     held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
     machine: {
-      ...machineNeeds(description, host),
+      ...requiredHostProperties(description, host),
       ...(isDomain && LIBVIRT_MACHINE_PROPERTY),
     },
   };
@@ -108,20 +108,21 @@ function vmFacts(
  * options, are omitted, because no host would list them. The migration's preflight check covers
  * them.
  */
-export function withNeeds(
+export function withCpuNeedsAndBlocker(
   vm: VmFacts,
   needs: GuestNeeds | undefined,
   ownCpuFeatures: QemuCapabilities['cpuFeatures'],
 ): VmFacts {
   const { cpu = null, blocker = null } = needs ?? {};
-  const pinReason = vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
+  const unmovableReason =
+    vm.held ?? (blocker === null ? null : `QEMU cannot migrate the VM: ${blocker}`);
   const names = cpu && ownCpuFeatures[cpu.kind];
-  if (cpu === null || !names?.length) return { ...vm, held: pinReason };
+  if (cpu === null || !names?.length) return { ...vm, held: unmovableReason };
   const featureSet = featureSetCache.get(names) ?? new Set(names);
   featureSetCache.set(names, featureSet);
   return {
     ...vm,
-    held: pinReason,
+    held: unmovableReason,
     cpu: { ...cpu, features: cpu.features.filter((name) => featureSet.has(name)) },
   };
 }
@@ -130,7 +131,7 @@ export function withNeeds(
  * Translates a VM's machine description into the keys and values with which hosts describe
  * themselves.
  */
-export function machineNeeds(
+export function requiredHostProperties(
   { cpu = '', machine, ...rest }: Readonly<Record<string, string>>,
   host: HostCapacity['machine'],
 ): Readonly<Record<string, string>> {

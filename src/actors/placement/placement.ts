@@ -14,7 +14,7 @@ import type { MigrationAttempt, OrderInput } from '../../protocols/placement/pla
 import { supportsDryRun } from '../../protocols/placement/plans/plan-checks.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import {
-  type PlanOrder,
+  type OrderForSourceHost,
   type PlanTable,
   searchPlan,
 } from '../../protocols/placement/plans/plan-table.ts';
@@ -28,13 +28,13 @@ import type { Drains } from './drains.ts';
 import { HostTable } from './hosts.ts';
 import {
   type MigrationEnded,
-  OrderedMigrations,
-  type OrderedMigrationsDependencies,
+  MigrationOrderExecutor,
+  type OrderExecutorDependencies,
 } from './ordered-migrations.ts';
 import { PlanRecords } from './plan-records.ts';
 import { decodePlacement, encodePlacement, type PlacementMessage } from './wire.ts';
 
-interface ProposeRequest {
+interface ProposePlanRequest {
   readonly type: 'propose';
   readonly goal: PlanGoal;
   readonly done: Completion<Plan>;
@@ -42,14 +42,14 @@ interface ProposeRequest {
 
 /** A plan whose migrations have not been checked yet. */
 interface DraftPlan {
-  readonly request: ProposeRequest;
+  readonly request: ProposePlanRequest;
   readonly cluster: Cluster;
   readonly planned: PlannedSteps;
 }
 
 /** A request that is answered only after the hosts have reported their current state. */
 type PlacementRequest =
-  | ProposeRequest
+  | ProposePlanRequest
   | { readonly type: 'survey'; readonly done: Completion<Cluster> }
   | {
       readonly type: 'run';
@@ -83,7 +83,7 @@ export type PlacementActorMessage =
   | { readonly type: 'probed' }
   | { readonly type: 'beat' };
 
-export interface PlacementOptions extends OrderedMigrationsDependencies {
+export interface PlacementOptions extends OrderExecutorDependencies {
   readonly storage: Storage;
   readonly wallMs: () => number;
   /** The configured peers. */
@@ -133,15 +133,15 @@ interface WaitingRequest {
 class PlacementActor {
   readonly #options: PlacementOptions;
   readonly #hosts: HostTable;
-  readonly #orderedMigrations: OrderedMigrations;
-  readonly #planChecker: PlanChecker<ProposeRequest, PlacementActorMessage>;
+  readonly #migrationOrderExecutor: MigrationOrderExecutor;
+  readonly #planChecker: PlanChecker<ProposePlanRequest, PlacementActorMessage>;
   readonly #plans: PlanTable;
   readonly #planRecords: PlanRecords;
   /** The requests that wait for the answers of hosts. */
   #waitingRequests: readonly WaitingRequest[] = [];
   #isTicking = false;
   /** Gives each interrupted search a timer of its own. */
-  #searchTimerCount = 0;
+  #lastSliceTimerId = 0;
   /** The number of plans being written to disk. No plan starts a migration until this is 0. */
   #pendingPlanWrites = 0;
   /**
@@ -153,7 +153,7 @@ class PlacementActor {
    * Whether the log has been replayed. Until then a restarted agent knows no placement rules, so it
    * orders no migration.
    */
-  #hasReadLog = false;
+  #hasReplayedLog = false;
   /**
    * The state of the query for this host's QEMU capabilities. The host reports nothing to planners
    * until it is answered, or the first plan would ignore machine types and CPU features.
@@ -175,7 +175,7 @@ class PlacementActor {
       reputes: () => options.ownership.group().consensus?.reputes ?? [],
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
-    this.#orderedMigrations = new OrderedMigrations(options);
+    this.#migrationOrderExecutor = new MigrationOrderExecutor(options);
     this.#planChecker = new PlanChecker({
       ...options,
       send: (peer, message) => this.#send(peer, message),
@@ -204,7 +204,7 @@ class PlacementActor {
         return message === null ? undefined : this.#onMessage(event.peer, message, context);
       }
       case 'ended':
-        return this.#stepOrder(event, context);
+        return this.#handleMigrationOrderInput(event, context);
       case 'propose':
       case 'survey':
       case 'run': {
@@ -263,13 +263,16 @@ class PlacementActor {
         this.#hosts.recordFacts({ ...message.facts, name: peer }, context.nowUs());
         return this.#answerWaitingRequests(context);
       case 'moveOrder':
-        return this.#stepOrder({ type: 'order', migration: message, planner: peer }, context);
+        return this.#handleMigrationOrderInput(
+          { type: 'order', migration: message, planner: peer },
+          context,
+        );
       case 'moveReport':
-        return this.#onReport(peer, message, message.report, context);
+        return this.#onMigrationReport(peer, message, message.report, context);
       case 'checkOrder':
-        return this.#planChecker.onOrder(peer, message, context);
+        return this.#planChecker.onDryRunRequest(peer, message, context);
       case 'checkReport':
-        return this.#planChecker.onReport(peer, message, message.report, context);
+        return this.#planChecker.onDryRunReport(peer, message, message.report, context);
     }
   }
 
@@ -287,9 +290,9 @@ class PlacementActor {
   #tick(context: Context): void {
     this.#answerWaitingRequests(context);
     const { leader, appliedIndex, commitIndex } = this.#options.ownership.group();
-    this.#hasReadLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
+    this.#hasReplayedLog ||= leader !== null && appliedIndex >= Math.max(1, commitIndex);
     const mayOrderMigrations =
-      this.#plans.isRunning && this.#hasReadLog && this.#pendingPlanWrites === 0;
+      this.#plans.isRunning && this.#hasReplayedLog && this.#pendingPlanWrites === 0;
     if (mayOrderMigrations && this.#ensureQemuProbed(context)) {
       const cluster = this.#hosts.cluster(context.nowUs());
       this.#plans.cutOverDuePlans(this.#options.wallMs());
@@ -354,15 +357,15 @@ class PlacementActor {
   ): void {
     const step = runSlice(context, work);
     if (step.done) return done(step.value, context);
-    this.#searchTimerCount += 1;
-    context.setTimer(`search-${this.#searchTimerCount}`, context.nowUs(), {
+    this.#lastSliceTimerId += 1;
+    context.setTimer(`search-${this.#lastSliceTimerId}`, context.nowUs(), {
       type: 'search',
       resume: (now) => this.#runInSlices(work, now, done),
     });
   }
 
   #improvePlanWithSolver(
-    request: ProposeRequest,
+    request: ProposePlanRequest,
     cluster: Cluster,
     heuristicPlan: Outcome<PlannedSteps>,
     context: Context,
@@ -383,12 +386,12 @@ class PlacementActor {
   }
 
   #check({ request, cluster, planned }: DraftPlan, context: Context): void {
-    const needsChecks = planned.steps.some((step) => supportsDryRun(cluster, step));
-    if (needsChecks) this.#planChecker.begin(request, cluster, planned, context);
+    const needsDryRuns = planned.steps.some((step) => supportsDryRun(cluster, step));
+    if (needsDryRuns) this.#planChecker.begin(request, cluster, planned, context);
     else this.#propose(request, planned, context);
   }
 
-  #propose({ goal, done }: ProposeRequest, planned: PlannedSteps, context: Context): void {
+  #propose({ goal, done }: ProposePlanRequest, planned: PlannedSteps, context: Context): void {
     const plan = this.#plans.propose(
       randomHex(this.#options.random, 4),
       goal,
@@ -398,21 +401,22 @@ class PlacementActor {
     context.effect(() => done(succeeded(plan)));
   }
 
-  #sendMigrationOrder({ from, migration }: PlanOrder, context: Context): void {
+  #sendMigrationOrder({ from, migration }: OrderForSourceHost, context: Context): void {
     const { self } = this.#options;
     if (from !== self)
       return context.effect(() => this.#send(from, { type: 'moveOrder', ...migration }));
-    this.#stepOrder({ type: 'order', migration, planner: self }, context);
+    this.#handleMigrationOrderInput({ type: 'order', migration, planner: self }, context);
   }
 
-  #stepOrder(input: OrderInput, context: Context): void {
+  #handleMigrationOrderInput(input: OrderInput, context: Context): void {
     const { planner, migration } = input;
-    const report = this.#orderedMigrations.step(input, context);
-    if (planner === this.#options.self) return this.#onReport(planner, migration, report, context);
+    const report = this.#migrationOrderExecutor.step(input, context);
+    if (planner === this.#options.self)
+      return this.#onMigrationReport(planner, migration, report, context);
     context.effect(() => this.#send(planner, { ...migration, type: 'moveReport', report }));
   }
 
-  #onReport(
+  #onMigrationReport(
     source: string,
     attempt: MigrationAttempt,
     report: PlannedMigrationReport,

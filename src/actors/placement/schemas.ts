@@ -40,7 +40,7 @@ export const goalSchema: z.ZodType<PlanGoal> = z.object({
   disks: z.enum(DISK_POLICIES).optional(),
 });
 
-const routeFields = {
+const commonMigrationFields = {
   vm: name,
   from: name,
   to: name,
@@ -70,7 +70,7 @@ export const planSchema: z.ZodType<Plan> = z.object({
   operator: textOrNull,
   moves: listOf(
     z.object({
-      ...routeFields,
+      ...commonMigrationFields,
       problem: orNull(problemSchema),
       estimate: estimateSchema.optional(),
       retries: amount.optional(),
@@ -82,17 +82,17 @@ export const planSchema: z.ZodType<Plan> = z.object({
   stays: listOf(z.object({ vm: name, refusals: z.array(refusal), conflict: listOf(name) })),
 });
 
-const clusterMigrationObject = z.object({
-  ...routeFields,
+const clusterMigrationBaseSchema = z.object({
+  ...commonMigrationFields,
   migrationId: textOrNull,
   planId: textOrNull,
   operator: textOrNull,
   ageMs: amount,
 });
 
-export const clusterMigrationSchema: z.ZodType<GroupMove> = clusterMigrationObject;
+export const clusterMigrationSchema: z.ZodType<GroupMove> = clusterMigrationBaseSchema;
 
-const migrationFactsSchema: z.ZodType<MigrationFacts> = clusterMigrationObject.extend({
+const migrationFactsSchema: z.ZodType<MigrationFacts> = clusterMigrationBaseSchema.extend({
   profile: orNull(
     z.object({
       filledBytes: amount,

@@ -9,7 +9,7 @@ import { cachedCapacityReader } from './capacity-gauge.ts';
 import { Drains } from './drains.ts';
 import { LinkRates } from './link-rates.ts';
 import { MigrationHistory } from './migration-history.ts';
-import { type HostCapacity, type OwnFactsDependencies, ownFacts } from './own-facts.ts';
+import { buildOwnHostFacts, type HostCapacity, type OwnFactsDependencies } from './own-facts.ts';
 import { type PlacementActorMessage, type PlacementOptions, placementActor } from './placement.ts';
 import { RULES_DOCUMENT_KIND } from './rules-json.ts';
 
@@ -81,7 +81,7 @@ export function spawnPlacement(
       history,
       migrationBandwidth,
       peers: () => peers.list().flatMap(({ id }) => (isMember(id) ? id : [])),
-      ownFacts: (nowUs) => ownFacts(ownFactsDependencies, nowUs),
+      ownFacts: (nowUs) => buildOwnHostFacts(ownFactsDependencies, nowUs),
       send: (peer, body) =>
         links.send(peer, { from: PLACEMENT_ROUTE_PREFIX, to: PLACEMENT_ROUTE_PREFIX, body }),
     }),

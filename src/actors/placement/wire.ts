@@ -4,9 +4,12 @@ import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import type { MigrationAttempt, OrderedMigration } from '../../protocols/placement/plans/orders.ts';
-import type { CheckReport } from '../../protocols/placement/plans/plan-checks.ts';
-import { HOLD_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
+import type {
+  MigrationAttempt,
+  PlanMigrationOrder,
+} from '../../protocols/placement/plans/orders.ts';
+import type { DryRunReport } from '../../protocols/placement/plans/plan-checks.ts';
+import { HELD_MIGRATION_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { amount, name } from '../schemas.ts';
 import { cpuToWire } from './cpu-bits.ts';
@@ -15,18 +18,18 @@ import { hostReplySchema, problemSchema } from './schemas.ts';
 export type PlacementMessage =
   | { readonly type: 'hostQuery' }
   | { readonly type: 'hostReply'; readonly facts: Omit<HostFacts, 'name'> }
-  | ({ readonly type: 'moveOrder' } & OrderedMigration)
+  | ({ readonly type: 'moveOrder' } & PlanMigrationOrder)
   | ({ readonly type: 'moveReport'; readonly report: PlannedMigrationReport } & MigrationAttempt)
   | ({ readonly type: 'checkOrder' } & DryRunRequest)
-  | ({ readonly type: 'checkReport'; readonly report: CheckReport } & DryRunRequest);
+  | ({ readonly type: 'checkReport'; readonly report: DryRunReport } & DryRunRequest);
 
 /** Asks a VM's host for a dry run. `id` names the checks of one plan. */
-export interface DryRunRequest extends Pick<OrderedMigration, 'vm' | 'to' | 'disks'> {
+export interface DryRunRequest extends Pick<PlanMigrationOrder, 'vm' | 'to' | 'disks'> {
   readonly id: string;
 }
 
-const attemptSchema = z.object({ planId: name, vm: name, retries: amount });
-const migrationOrderSchema = attemptSchema.extend({
+const migrationAttemptSchema = z.object({ planId: name, vm: name, retries: amount });
+const migrationOrderSchema = migrationAttemptSchema.extend({
   to: name,
   operator: name,
   maxDowntimeMs: amount.max(3_600_000),
@@ -34,7 +37,7 @@ const migrationOrderSchema = attemptSchema.extend({
   isWithdrawn: z.boolean(),
 });
 const dryRunRequestSchema = z.object({ id: name, vm: name, to: name });
-const passedCheckSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
+const passedDryRunSchema = z.object({ diskBytes: amount, neededBytes: amount, roomBytes: amount });
 const migrationStateSchema = z.enum(['moving', 'moved', 'busy']);
 
 export function encodePlacement(message: PlacementMessage): Uint8Array {
@@ -79,22 +82,22 @@ function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
   }
 }
 
-function checkReportToWire(report: CheckReport): dwcp.CheckReport.$Properties {
+function checkReportToWire(report: DryRunReport): dwcp.CheckReport.$Properties {
   if (report.type === 'passed')
     return { diskBytes: report.diskBytes, ...report.space, warnings: [...(report.warnings ?? [])] };
   const { code, message, hint } = report.problem;
   return { errorCode: code, errorMessage: message, errorHint: hint };
 }
 
-function checkReportFromWire(wire: dwcp.CheckReport.$Properties): CheckReport {
+function checkReportFromWire(wire: dwcp.CheckReport.$Properties): DryRunReport {
   const { errorCode: code, errorMessage: message, errorHint: hint } = wire;
   if (code) return { type: 'refused', problem: problemSchema.parse({ code, message, hint }) };
-  const { diskBytes, ...space } = passedCheckSchema.parse(wire);
+  const { diskBytes, ...space } = passedDryRunSchema.parse(wire);
   const { warnings } = sanitizeWarnings({ warnings: wire.warnings });
   return { type: 'passed', diskBytes, space, ...(warnings.length > 0 && { warnings }) };
 }
 
-function disksFromWire(disks: string | null | undefined): Pick<OrderedMigration, 'disks'> {
+function disksFromWire(disks: string | null | undefined): Pick<PlanMigrationOrder, 'disks'> {
   return disks ? { disks: z.enum(DISK_POLICIES).parse(disks) } : {};
 }
 
@@ -134,7 +137,9 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   if (hostQuery) return { type: 'hostQuery' };
   if (hostReply) return { type: 'hostReply', facts: hostReplySchema.parse(hostReply) };
   if (moveOrder) {
-    const hold = moveOrder.hold ? { hold: z.enum(HOLD_ORDERS).parse(moveOrder.hold) } : {};
+    const hold = moveOrder.hold
+      ? { hold: z.enum(HELD_MIGRATION_ORDERS).parse(moveOrder.hold) }
+      : {};
     return {
       type: 'moveOrder',
       ...migrationOrderSchema.parse(moveOrder),
@@ -155,6 +160,6 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
   return {
     type: 'moveReport',
     report: { ...report, ...hold, ...warningFields },
-    ...attemptSchema.parse(moveReport),
+    ...migrationAttemptSchema.parse(moveReport),
   };
 }

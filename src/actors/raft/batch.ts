@@ -6,7 +6,7 @@
 import type { dwcp } from '#wire';
 import type { Command, RejectionCode } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
-import { encodeProposals, isForwardRejection, type RejectedProposal } from './wire.ts';
+import { encodeProposals, isForwardRejectionCode, type RejectedProposal } from './wire.ts';
 
 /** A batch of this size is proposed at once, without waiting for more commands. */
 const FULL_BATCH_BYTES = 4 << 20;
@@ -43,7 +43,7 @@ export class ProposalBatch {
 
   recordRejection(requestId: number, code: RejectionCode): void {
     const origin = this.#takeNextOrigin(requestId);
-    assert(isForwardRejection(code), `${code} is a valid rejection of a proposal`);
+    assert(isForwardRejectionCode(code), `${code} is a valid rejection of a proposal`);
     const rejected = { requestId, code };
     const list = this.#rejectedByOrigin.get(origin);
     if (list === undefined) this.#rejectedByOrigin.set(origin, [rejected]);

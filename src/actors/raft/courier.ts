@@ -77,8 +77,9 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
     const { snapshotReply, snapshotChunk } = envelope.raftMessage ?? {};
     if (snapshotReply) {
       const last = this.#incomingTransfer;
-      const wasTried = last?.digest === snapshotReply.digest && last?.phase !== 'underWay';
-      if (!wasTried && isClusterMember(peer)) snapshotReply.takesBulk = true;
+      const wasBulkTransferTried =
+        last?.digest === snapshotReply.digest && last?.phase !== 'underWay';
+      if (!wasBulkTransferTried && isClusterMember(peer)) snapshotReply.takesBulk = true;
     }
     const chunk =
       snapshotChunk?.offset === 0 && this.#outgoingTransferByPeer.has(peer)
@@ -130,7 +131,7 @@ export class SnapshotCourier implements ActorRef<ReplicaMessage> {
       return;
     const incomingTransfer: SnapshotTransfer = { digest, phase: 'underWay' };
     this.#incomingTransfer = incomingTransfer;
-    this.#options.carrier.collect(peer, transferNameFor(envelope), (outcome) => {
+    this.#options.carrier.takeDelivered(peer, transferNameFor(envelope), (outcome) => {
       if (!outcome.ok) return this.#fail(peer, incomingTransfer, outcome.error);
       incomingTransfer.phase = 'done';
       if (outcome.value === null) return;

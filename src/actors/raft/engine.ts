@@ -9,7 +9,7 @@ import { founder, joiner } from '../../protocols/raft/fresh.ts';
 import type { OpenedRaftLog, OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import type { Restored } from '../../protocols/raft/types.ts';
 import { succeeded } from '../../util/errors.ts';
-import type { AppliedHooks } from '../consensus/applied-log.ts';
+import type { OwnershipReplicaHooks } from '../consensus/applied-log.ts';
 import {
   consensusGroupNameOf,
   type Engine,
@@ -66,7 +66,8 @@ export const raftEngine: Engine<RaftDependencies> = (dependencies, eraMembership
       return done(succeeded(followerEngine(dependencies, eraMembership, log)));
     const voterEngine: OpenedEngine = {
       replicaNumber: ownHostEntry.number,
-      listsNamesakeHost: ({ hosts }) => hosts.numberOf(dependencies.host) !== ownHostEntry.number,
+      listsEarlierSameNameHost: ({ hosts }) =>
+        hosts.hostNumberOf(dependencies.host) !== ownHostEntry.number,
       spawn: (wiring) =>
         spawnOwnReplica(
           { ...dependencies, ...eraMembership, ...wiring },
@@ -87,9 +88,9 @@ function followerEngine(
 ): OpenedEngine {
   return {
     replicaNumber: eraMembership.replicaIdentity?.number ?? null,
-    listsNamesakeHost: ({ hosts }) =>
+    listsEarlierSameNameHost: ({ hosts }) =>
       eraMembership.namesakeReplicaNumber !== null &&
-      hosts.numberOf(dependencies.host) === eraMembership.namesakeReplicaNumber,
+      hosts.hostNumberOf(dependencies.host) === eraMembership.namesakeReplicaNumber,
     spawn: (wiring) =>
       new NonVotingHost({ ...dependencies, ...eraMembership, ...wiring }, log).member,
   };
@@ -110,7 +111,7 @@ function spawnOwnReplica(
   initialVoters: readonly string[],
   replicaIdentity: StoredReplicaIdentity | null,
   log: OpenedRaftLog,
-  hooks: AppliedHooks,
+  hooks: OwnershipReplicaHooks,
 ): ActorRef<ReplicaMessage> {
   const { digest, random, electionMs, report } = options;
   const group = consensusGroupNameOf(initialVoters, digest);
@@ -218,10 +219,10 @@ class NonVotingHost {
   #startLearner(replicaIdentity: StoredReplicaIdentity, log: OpenedRaftLog): void {
     this.#hasReplica = true;
     const { host } = this.#options;
-    const hooks = this.#options.log.createSuccessorHooks(
+    const hooks = this.#options.log.createNextReplicaHooks(
       this.#initialVoters,
       ({ hosts }) =>
-        hosts.get(host)?.seat === 'voter' && hosts.numberOf(host) === replicaIdentity.number,
+        hosts.get(host)?.seat === 'voter' && hosts.hostNumberOf(host) === replicaIdentity.number,
       () => this.#options.actors.stop(this.member.promoteLearner()),
     );
     const replica = spawnOwnReplica(

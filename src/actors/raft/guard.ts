@@ -6,7 +6,7 @@
 import type { Message } from '../../protocols/raft/data.ts';
 import type { Persist, Restored } from '../../protocols/raft/types.ts';
 
-export class ReplicaGuard {
+export class MessagePlausibilityGuard {
   /**
    * The last term in which this replica sent messages as leader. A message from another leader in
    * that term is impossible.
@@ -35,22 +35,22 @@ export class ReplicaGuard {
   }
 
   /** Describes why the message is impossible, or returns null if it is plausible. */
-  implausibilityOf(message: Message): string | null {
+  whyImplausible(message: Message): string | null {
     if (message.term !== this.#lastTermAsLeader) return null;
     if (isFromLeader(message)) return `a second leader in term ${message.term}`;
     switch (message.type) {
       case 'heartbeatReply':
-        return this.#implausibilityOfReply(message.round, 0);
+        return this.#whyReplyImplausible(message.round, 0);
       case 'appendReply':
-        return this.#implausibilityOfReply(message.round, message.matchIndex ?? 0);
+        return this.#whyReplyImplausible(message.round, message.matchIndex ?? 0);
       case 'snapshotReply':
-        return this.#implausibilityOfReply(message.round, message.installed ? message.index : 0);
+        return this.#whyReplyImplausible(message.round, message.installed ? message.index : 0);
       default:
         return null;
     }
   }
 
-  #implausibilityOfReply(round: number, ackedIndex: number): string | null {
+  #whyReplyImplausible(round: number, ackedIndex: number): string | null {
     if (round > this.#heartbeatRound)
       return `a reply to heartbeat round ${round}, which never began`;
     if (ackedIndex > this.#lastIndex)

@@ -16,9 +16,12 @@ import { assert } from '../../util/assert.ts';
 import type { LogTail } from '../consensus/messages.ts';
 import { type ReplicaProposals, SESSION_LIMITS } from './proposals.ts';
 
-export type MachineWork = Extract<Effect, { readonly type: 'apply' | 'restore' | 'takeSnapshot' }>;
+export type StateMachineEffect = Extract<
+  Effect,
+  { readonly type: 'apply' | 'restore' | 'takeSnapshot' }
+>;
 
-export interface MachineDriver {
+export interface StateMachineDriver {
   /** Starts reading a snapshot. The driver must then call `restored`, or halt the replica. */
   readonly loadSnapshot: (snapshot: Snapshot) => void;
   readonly saveSnapshot: (at: SnapshotMetadata, parts: readonly Uint8Array[]) => void;
@@ -30,18 +33,18 @@ export interface MachineDriver {
 export type SnapshotMetadata = Pick<Snapshot, 'index' | 'term' | 'configuration'>;
 
 /** A replica that restarts or catches up may have a whole log to apply. */
-const PAUSE_EVERY_BYTES = 2 ** 20;
+const APPLIED_BYTES_PER_YIELD = 2 ** 20;
 
 export class ReplicaMachine {
   readonly #sessions: SessionMachine;
   readonly #proposals: ReplicaProposals;
-  readonly #driver: MachineDriver;
-  readonly #queue: MachineWork[] = [];
+  readonly #driver: StateMachineDriver;
+  readonly #queue: StateMachineEffect[] = [];
   #restoringSnapshot: Snapshot | null = null;
-  #isRunning = false;
-  #bytesSincePause = 0;
+  #isRunningQueue = false;
+  #bytesSinceYield = 0;
 
-  constructor(application: Application, proposals: ReplicaProposals, driver: MachineDriver) {
+  constructor(application: Application, proposals: ReplicaProposals, driver: StateMachineDriver) {
     this.#sessions = new SessionMachine(application, SESSION_LIMITS);
     this.#proposals = proposals;
     this.#driver = driver;
@@ -66,13 +69,13 @@ export class ReplicaMachine {
     return { lastTerm, lastIndex, election, applyTo };
   }
 
-  work(work: MachineWork): void {
+  work(work: StateMachineEffect): void {
     this.#queue.push(work);
     this.#run();
   }
 
   resume(): void {
-    this.#bytesSincePause = 0;
+    this.#bytesSinceYield = 0;
     this.#run();
   }
 
@@ -93,16 +96,16 @@ export class ReplicaMachine {
 
   /** Reporting progress can bring more work, which must wait for the rest of the current one. */
   #run(): void {
-    if (this.#isRunning) return;
-    this.#isRunning = true;
+    if (this.#isRunningQueue) return;
+    this.#isRunningQueue = true;
     this.#runQueue();
-    this.#isRunning = false;
+    this.#isRunningQueue = false;
   }
 
   #runQueue(): void {
     while (this.#restoringSnapshot === null) {
       const { pause } = this.#driver;
-      if (pause && this.#bytesSincePause >= PAUSE_EVERY_BYTES) return pause();
+      if (pause && this.#bytesSinceYield >= APPLIED_BYTES_PER_YIELD) return pause();
       const work = this.#queue.shift();
       if (work === undefined) return;
       if (work.type === 'apply') this.#apply(work.entries);
@@ -129,7 +132,7 @@ export class ReplicaMachine {
 
   #applyBatch(entries: readonly Entry[]): void {
     for (const entry of entries) {
-      this.#bytesSincePause += entryBytes(entry);
+      this.#bytesSinceYield += entryBytes(entry);
       if (entry.kind !== 'command') continue;
       const requestId = this.#proposals.pendingRequestIdOf(entry.data);
       if (requestId !== null) this.#sessions.proposed(requestId, entry.index, entry.term);
@@ -143,7 +146,7 @@ export class ReplicaMachine {
     index,
     term,
     configuration,
-  }: Extract<MachineWork, { type: 'takeSnapshot' }>): void {
+  }: Extract<StateMachineEffect, { type: 'takeSnapshot' }>): void {
     assert(
       index === this.appliedIndex,
       `a snapshot at ${index} is taken at that applied index, not at ${this.appliedIndex}`,

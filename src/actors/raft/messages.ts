@@ -7,10 +7,10 @@ import type { Input, TimerId } from '../../protocols/raft/types.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
 
-export type ReplicaMessage = ReplicaCommand | ReplicaInternal;
+export type ReplicaMessage = ReplicaCommand | ReplicaInternalMessage;
 
 /** The timers and completions that a replica asked for. */
-export type ReplicaInternal =
+export type ReplicaInternalMessage =
   /**
    * Queued behind the messages already in the mailbox, so that their proposals and replies are
    * batched.

@@ -6,7 +6,7 @@
 import type { dwcp } from '#wire';
 import type { HostTable } from '../../protocols/ownership/hosts.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
-import { replicaPath } from './wire.ts';
+import { replicaActorPath } from './wire.ts';
 
 const REPORTED_HOSTS_MAX = 1024;
 
@@ -14,7 +14,7 @@ export class ReplicaNumbers {
   readonly #initialVoterNumbers: ReadonlyMap<string, number>;
   readonly #hosts: HostTable | null;
   /** The host names that peers reported, by number. */
-  readonly #reportedHosts = new Map<number, string>();
+  readonly #reportedHostByNumber = new Map<number, string>();
 
   /**
    * `hosts` is the replicated table of the cluster's hosts. If it is null, the membership is fixed
@@ -27,14 +27,14 @@ export class ReplicaNumbers {
 
   /** The host's latest number. A host that left and rejoined has a new one. */
   idOf(host: string): number | undefined {
-    let newest = this.#hosts?.numberOf(host) ?? this.#initialVoterNumbers.get(host);
-    for (const [id, name] of this.#reportedHosts)
+    let newest = this.#hosts?.hostNumberOf(host) ?? this.#initialVoterNumbers.get(host);
+    for (const [id, name] of this.#reportedHostByNumber)
       if (name === host && id > (newest ?? 0)) newest = id;
     return newest;
   }
 
   hostOf(id: number): string | null {
-    const knownHost = this.#hosts?.hostOf(id) ?? this.#reportedHosts.get(id);
+    const knownHost = this.#hosts?.hostOf(id) ?? this.#reportedHostByNumber.get(id);
     if (knownHost !== undefined) return knownHost;
     for (const [host, memberId] of this.#initialVoterNumbers) if (memberId === id) return host;
     return null;
@@ -44,7 +44,7 @@ export class ReplicaNumbers {
    * Whether replica `id` is a voter or a learner. Raft messages from any other host are refused.
    */
   isVoterOrLearner(id: number): boolean {
-    if (this.#hosts === null || this.#reportedHosts.has(id)) return true;
+    if (this.#hosts === null || this.#reportedHostByNumber.has(id)) return true;
     const host = this.#hosts.hostOf(id);
     return host !== null && this.#hosts.get(host)?.seat !== 'none';
   }
@@ -55,12 +55,16 @@ export class ReplicaNumbers {
    */
   recordReportedHosts(hosts: readonly dwcp.IRaftHost[]): void {
     for (const { host, number } of hosts) {
-      if (!host || !Number.isSafeInteger(number) || this.#reportedHosts.size >= REPORTED_HOSTS_MAX)
+      if (
+        !host ||
+        !Number.isSafeInteger(number) ||
+        this.#reportedHostByNumber.size >= REPORTED_HOSTS_MAX
+      )
         continue;
       const id = number ?? 0;
       const registeredHost = this.#hosts?.hostOf(id) ?? null;
       if (registeredHost === null || (registeredHost === host && !this.isVoterOrLearner(id)))
-        this.#reportedHosts.set(id, host);
+        this.#reportedHostByNumber.set(id, host);
     }
   }
 
@@ -77,7 +81,7 @@ export class ReplicaNumbers {
     const table = this.#hosts;
     if (table === null || table.isInInitialState) return null;
     const hosts = table.list().filter(({ seat }) => seat !== 'none');
-    const path = replicaPath(group);
+    const path = replicaActorPath(group);
     return { from: path, to: path, raftHosts: { group, appliedIndex, hosts: [...hosts] } };
   }
 }

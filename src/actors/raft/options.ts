@@ -1,7 +1,7 @@
 /** The options of a Raft replica: its identity, its peers, and its disk and network interfaces. */
 import type { dwcp } from '#wire';
 import type { Random } from '../../ports/random.ts';
-import type { Application, SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { Application, SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { DEFAULT_LIMITS, DEFAULT_TIMING } from '../../protocols/raft/limits.ts';
 import type { OpenedRaftLog } from '../../protocols/raft/log-storage.ts';
@@ -25,7 +25,7 @@ export interface ReplicaOptions {
   readonly reconfiguration?: OwnershipMachine;
   /** Closed when the actor stops. */
   readonly log: OpenedRaftLog;
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
   /** The state machine. It must be empty initially, and runs inside this actor. */
   readonly application: Application;
   readonly random: Random;

@@ -22,7 +22,7 @@ import type { Command } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ProposalLimits } from './options.ts';
-import type { ForwardRejection } from './wire.ts';
+import type { ForwardRejectionCode } from './wire.ts';
 
 /**
  * Limits on client sessions. They affect the replicated state, so all replicas must use the same.
@@ -45,7 +45,7 @@ interface Proposal {
 }
 
 const EMPTY_BYTES = new Uint8Array();
-const CONSUMED_PREFIX_MAX = 1024;
+const QUEUE_COMPACTION_THRESHOLD = 1024;
 
 export class ReplicaProposals {
   readonly #limits: ProposalLimits;
@@ -61,7 +61,7 @@ export class ReplicaProposals {
   #inflightBytes = 0;
   /** A lower bound on the sequence numbers of the proposals in flight. */
   #oldestSequenceCursor = 1;
-  #hasUnsent = false;
+  #hasUnsentProposals = false;
   #pendingCount = 0;
   #bytes = 0;
 
@@ -85,7 +85,7 @@ export class ReplicaProposals {
     if (this.#pendingCount === 0) return false;
     if (this.#sessionId === null)
       return this.#openSessionRequest === null || this.#openSessionRequest.sentUs === null;
-    if (this.#hasUnsent) return true;
+    if (this.#hasUnsentProposals) return true;
     return this.#waitingHeadIndex < this.#waitingProposals.length && this.#hasCapacity();
   }
 
@@ -126,13 +126,13 @@ export class ReplicaProposals {
       this.#openSessionRequest.sentUs = nowUs;
       return [{ requestId: OPEN_SESSION_REQUEST_ID, data: this.#openSessionRequest.data }];
     }
-    if (this.#hasUnsent) this.#takeUnsent(commands, nowUs);
-    this.#takeWaiting(this.#sessionId, commands, nowUs);
+    if (this.#hasUnsentProposals) this.#takeUnsentProposals(commands, nowUs);
+    this.#takeWaitingProposals(this.#sessionId, commands, nowUs);
     return commands;
   }
 
-  #takeUnsent(commands: Command[], nowUs: number): void {
-    this.#hasUnsent = false;
+  #takeUnsentProposals(commands: Command[], nowUs: number): void {
+    this.#hasUnsentProposals = false;
     for (const [requestId, proposal] of this.#inflightBySequence) {
       if (proposal.sentUs !== null) continue;
       proposal.sentUs = nowUs;
@@ -140,7 +140,7 @@ export class ReplicaProposals {
     }
   }
 
-  #takeWaiting(session: number, commands: Command[], nowUs: number): void {
+  #takeWaitingProposals(session: number, commands: Command[], nowUs: number): void {
     const taken: Proposal[] = [];
     let bytes = 0;
     while (this.#waitingHeadIndex < this.#waitingProposals.length && this.#hasCapacity()) {
@@ -158,7 +158,7 @@ export class ReplicaProposals {
     // Discard the consumed front of the queue when it is all consumed or has grown long. Under
     // steady load the queue never empties, so waiting for that would leak memory.
     const isQueueDrained = this.#waitingHeadIndex === this.#waitingProposals.length;
-    if (!isQueueDrained && this.#waitingHeadIndex < CONSUMED_PREFIX_MAX) return;
+    if (!isQueueDrained && this.#waitingHeadIndex < QUEUE_COMPACTION_THRESHOLD) return;
     this.#waitingProposals = this.#waitingProposals.slice(this.#waitingHeadIndex);
     this.#waitingHeadIndex = 0;
   }
@@ -265,7 +265,7 @@ export class ReplicaProposals {
     }
     this.#inflightBySequence.clear();
     this.#inflightBytes = 0;
-    this.#hasUnsent = false;
+    this.#hasUnsentProposals = false;
     this.#lastSequence = 0;
     this.#oldestSequenceCursor = 1;
     this.#waitingProposals = [
@@ -276,7 +276,7 @@ export class ReplicaProposals {
   }
 
   /** The leader did not append the command. It is marked for resending, unless it is too large. */
-  onRejected(requestId: number, code: ForwardRejection): void {
+  onRejected(requestId: number, code: ForwardRejectionCode): void {
     if (requestId === OPEN_SESSION_REQUEST_ID) {
       if (this.#openSessionRequest !== null) this.#openSessionRequest.sentUs = null;
       return;
@@ -288,24 +288,24 @@ export class ReplicaProposals {
       return proposal.done(failed(tooLargeError(proposal.command.length, this.#commandBytesMax)));
     }
     proposal.sentUs = null;
-    this.#hasUnsent = true;
+    this.#hasUnsentProposals = true;
   }
 
   /**
    * Marks all unanswered commands for resending. A leader change or broken link may have lost them.
    */
   markAllForResend(): void {
-    this.markForResendUpTo(Number.POSITIVE_INFINITY);
+    this.markForResendIfSentBy(Number.POSITIVE_INFINITY);
   }
 
   /** Unanswered commands that were sent at or before `sentUs` are to be sent again. */
-  markForResendUpTo(sentUs: number): void {
+  markForResendIfSentBy(sentUs: number): void {
     const opening = this.#openSessionRequest;
     if (opening?.sentUs != null && opening.sentUs <= sentUs) opening.sentUs = null;
     for (const proposal of this.#inflightBySequence.values()) {
       if (proposal.sentUs === null || proposal.sentUs > sentUs) continue;
       proposal.sentUs = null;
-      this.#hasUnsent = true;
+      this.#hasUnsentProposals = true;
     }
   }
 

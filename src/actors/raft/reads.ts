@@ -15,14 +15,14 @@ interface WaitingRead {
 type ReadInput = Extract<Input, { readonly type: 'read' }>;
 
 export class ReplicaReads {
-  readonly #waitingMax: number;
+  readonly #waitingReadsMax: number;
   /** The pending reads, by the request id under which they were passed to Raft. */
   readonly #pendingReads = new Map<number, WaitingRead>();
   #rejectedReads: WaitingRead[] = [];
   #lastRequestId = 0;
 
-  constructor(waitingMax: number) {
-    this.#waitingMax = waitingMax;
+  constructor(waitingReadsMax: number) {
+    this.#waitingReadsMax = waitingReadsMax;
   }
 
   get count(): number {
@@ -38,7 +38,7 @@ export class ReplicaReads {
     deadlineUs: number | null,
     done: Completion<ReadPoint>,
   ): ReadInput | null {
-    if (this.count < this.#waitingMax) return this.#submit({ guarantee, deadlineUs, done });
+    if (this.count < this.#waitingReadsMax) return this.#submit({ guarantee, deadlineUs, done });
     done(
       failed(
         new DwcpError(

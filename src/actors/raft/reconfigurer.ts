@@ -21,7 +21,7 @@ const PROPOSAL_TIMEOUT_US = 5_000_000;
  * A peer counts as down after this many election timeouts of silence. That is also the longest that
  * a follower waits before it starts an election.
  */
-const SILENCE_MAX_ELECTION_TIMEOUTS = 2;
+const ELECTION_TIMEOUTS_UNTIL_DOWN = 2;
 
 export interface ReconfigurerOptions {
   readonly machine: OwnershipMachine;
@@ -64,7 +64,7 @@ export class Reconfigurer {
     const step = nextReconfiguration(
       machine,
       status,
-      nowUs - SILENCE_MAX_ELECTION_TIMEOUTS * electionUs,
+      nowUs - ELECTION_TIMEOUTS_UNTIL_DOWN * electionUs,
     );
     if (step.type === 'settled') return { input: null, nextCheckUs: null };
     if (step.type === 'changeConfiguration') {

@@ -22,7 +22,7 @@ import { failUnreadRequests } from '../host/unread.ts';
 import { ProposalBatch, packForwardedCommands } from './batch.ts';
 import { ReplicaDisk } from './disk.ts';
 import { ReplicaFeed } from './following/feed.ts';
-import { ReplicaGuard } from './guard.ts';
+import { MessagePlausibilityGuard } from './guard.ts';
 import { ReplicaMachine } from './machine.ts';
 import { FLUSH_MESSAGE, type ReplicaMessage, TIMER_MESSAGES, WAKE_INPUT } from './messages.ts';
 import { ReplicaNumbers } from './numbers.ts';
@@ -84,13 +84,13 @@ class Replica {
   readonly #reads: ReplicaReads;
   readonly #batch = new ProposalBatch();
   readonly #leadershipTransfer = new LeadershipTransfer();
-  readonly #guard: ReplicaGuard;
+  readonly #plausibilityGuard: MessagePlausibilityGuard;
   readonly #statusReporter: ReplicaStatusReporter;
-  readonly #feed: ReplicaFeed;
+  readonly #nonVoterFeed: ReplicaFeed;
   readonly #retirement: ReplicaRetirement;
   /** Drives configuration changes. Null if the membership is fixed. */
   readonly #reconfigurer: Reconfigurer | null;
-  readonly #retryUs: number;
+  readonly #proposalResendDelayUs: number;
   readonly #messageBytesMax: number;
   readonly #queuedInputs: Input[] = [];
   readonly #peersWithLoggedRefusal = new Set<string>();
@@ -118,14 +118,14 @@ class Replica {
     const limits = { ...REPLICA_LIMITS, ...options.limits };
     const timing = { ...REPLICA_TIMING, ...options.timing };
     const proposalLimits = { ...PROPOSAL_LIMITS, ...options.proposals };
-    this.#retryUs = proposalLimits.retryUs;
+    this.#proposalResendDelayUs = proposalLimits.retryUs;
     const { random, log } = options;
     this.#proposals = new ReplicaProposals(proposalLimits, limits.messageBytes, () =>
       makeNonce((count) => random.bytes(count)),
     );
     this.#reads = new ReplicaReads(proposalLimits.waiting);
     this.#messageBytesMax = limits.messageBytes;
-    this.#guard = new ReplicaGuard(log.restored);
+    this.#plausibilityGuard = new MessagePlausibilityGuard(log.restored);
     this.#statusReporter = new ReplicaStatusReporter(
       options,
       this.#replicaNumbers,
@@ -149,7 +149,7 @@ class Replica {
     this.#retirement = new ReplicaRetirement(options, this.#raft.status);
     const encode = (): ReturnType<ReplicaMachine['encode']> => this.#machine.encode();
     const status = { status: this.#raft.status, leader: () => this.#leaderName() };
-    this.#feed = new ReplicaFeed({ ...options, ...status, encode }, snapshot.index);
+    this.#nonVoterFeed = new ReplicaFeed({ ...options, ...status, encode }, snapshot.index);
     const parts = { raft: this.#raft, proposals: this.#proposals, electionUs: timing.electionUs };
     this.#reconfigurer =
       reconfiguration === undefined
@@ -196,11 +196,11 @@ class Replica {
       case 'loaded':
         return this.#onSnapshotLoaded(message.snapshot, message.outcome);
       default:
-        if (this.#phase === 'running') this.#onInternal(message, context);
+        if (this.#phase === 'running') this.#onInternalMessage(message, context);
     }
   }
 
-  #onInternal(
+  #onInternalMessage(
     message: MessageOf<'flush' | 'tick' | 'resume' | 'timer' | 'seats' | 'written' | 'input'>,
     context: ReplicaContext,
   ): void {
@@ -277,7 +277,7 @@ class Replica {
     // Drop messages while loading or halted. That is safe, because Raft peers retransmit.
     if (this.#phase !== 'running') return;
     const { raftFollow, raftHosts } = envelope;
-    if (raftFollow) return this.#feed.onFollowRequest(peer, raftFollow, context.nowUs());
+    if (raftFollow) return this.#nonVoterFeed.onFollowRequest(peer, raftFollow, context.nowUs());
     const id = this.#replicaNumbers.idOf(peer) ?? NON_MEMBER_ID;
     const { group } = this.#options;
     const decoded = decodeRaft(envelope, { group, peer: id, self: this.#id });
@@ -297,8 +297,9 @@ class Replica {
     this.#statusReporter.recordContact(peer, context.nowUs());
     this.#retirement.release(id);
     if (payload.type === 'message') {
-      const implausibility = this.#guard.implausibilityOf(payload.message);
-      if (implausibility !== null) return this.#refuse(peer, `the peer reported ${implausibility}`);
+      const implausibleReason = this.#plausibilityGuard.whyImplausible(payload.message);
+      if (implausibleReason !== null)
+        return this.#refuse(peer, `the peer reported ${implausibleReason}`);
       return this.#step({ type: 'message', message: payload.message });
     }
     if (payload.type === 'rejections') {
@@ -377,20 +378,20 @@ class Replica {
   #begin(effect: Effect): void {
     switch (effect.type) {
       case 'persist':
-        this.#guard.onPersist(effect);
+        this.#plausibilityGuard.onPersist(effect);
         return this.#write(effect);
       case 'persistSnapshotChunk':
       case 'compact':
       case 'discardSnapshot':
         return this.#write(effect);
       case 'send':
-        this.#guard.sent(effect.message);
+        this.#plausibilityGuard.sent(effect.message);
         return this.#disk.send(effect);
       case 'apply':
-        this.#feed.onEntriesCommitted(effect.entries);
+        this.#nonVoterFeed.onEntriesCommitted(effect.entries);
         return this.#machine.work(effect);
       case 'restore':
-        this.#feed.restored(effect.snapshot.index);
+        this.#nonVoterFeed.restored(effect.snapshot.index);
         return this.#machine.work(effect);
       case 'takeSnapshot':
         return this.#machine.work(effect);
@@ -510,7 +511,10 @@ class Replica {
   /** After each message, schedules a flush if output is ready, and a tick if requests wait. */
   #scheduleFlushAndTick(context: ReplicaContext): void {
     const isReady = this.#batch.count > 0 || (this.#leader !== null && this.#proposals.isReady);
-    if ((isReady || this.#outbox.holds || this.#feed.hasNewEntries) && !this.#isFlushQueued) {
+    if (
+      (isReady || this.#outbox.holds || this.#nonVoterFeed.hasNewEntries) &&
+      !this.#isFlushQueued
+    ) {
       this.#isFlushQueued = true;
       const done = context.completion<void>(() => FLUSH_MESSAGE);
       context.effect(() => done(succeeded(undefined)));
@@ -526,7 +530,7 @@ class Replica {
       this.#sendOwnProposals(this.#leader, this.#proposals.take(context.nowUs()));
     if (this.#batch.count > 0) this.#proposeBatch();
     this.#outbox.release();
-    if (this.#feed.hasNewEntries) this.#feed.flush();
+    if (this.#nonVoterFeed.hasNewEntries) this.#nonVoterFeed.flush();
   }
 
   #proposeBatch(): void {
@@ -567,7 +571,8 @@ class Replica {
     this.#proposals.expire(nowUs, error);
     this.#reads.expire(nowUs, error);
     // Resend unanswered proposals, unless we lead: a leader's own entries cannot get lost.
-    if (this.#leader !== this.#id) this.#proposals.markForResendUpTo(nowUs - this.#retryUs);
+    if (this.#leader !== this.#id)
+      this.#proposals.markForResendIfSentBy(nowUs - this.#proposalResendDelayUs);
     for (const input of this.#reads.retryRejected()) this.#step(input);
   }
 

@@ -8,7 +8,7 @@ import { isJoint, isVoter } from '../../protocols/raft/configuration/configurati
 import type { RaftStatus } from '../../protocols/raft/types.ts';
 import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaOptions } from './options.ts';
-import { replicaPath } from './wire.ts';
+import { replicaActorPath } from './wire.ts';
 
 export class ReplicaRetirement {
   readonly #options: ReplicaOptions;
@@ -60,7 +60,7 @@ export class ReplicaRetirement {
     if (host === null || host === self || reconfiguration?.hosts.wasDismissed(host) !== true)
       return;
     if (!isRemovalCommitted(this.#status(), id)) return;
-    const path = replicaPath(group);
+    const path = replicaActorPath(group);
     send(host, { from: path, to: path, raftHosts: { group, released: id } });
   }
 

@@ -14,7 +14,7 @@ import { type StandaloneMember, type StandaloneOptions, startStandalone } from '
 import type { ReplicaOptions } from './options.ts';
 import { spawnReplica } from './replica.ts';
 
-type ForwardedOption =
+type PassThroughOptionName =
   | 'group'
   | 'timing'
   | 'limits'
@@ -25,7 +25,7 @@ type ForwardedOption =
 
 export interface StartReplicaOptions
   extends StandaloneOptions,
-    Pick<ReplicaOptions, ForwardedOption> {
+    Pick<ReplicaOptions, PassThroughOptionName> {
   /**
    * The state machine to replicate. It must start empty and be changed only by this replica. To see
    * current data, inspect it after a `read` has completed.

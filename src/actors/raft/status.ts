@@ -11,7 +11,7 @@ import type { ReplicaOptions } from './options.ts';
  * A voter is reported missing after this many election timeouts of silence. Without a leader, every
  * live voter sends or answers several vote requests in that time.
  */
-const SILENCE_MAX_ELECTION_TIMEOUTS = 8;
+const ELECTION_TIMEOUTS_UNTIL_MISSING = 8;
 
 export class ReplicaStatusReporter {
   readonly #options: ReplicaOptions;
@@ -22,7 +22,7 @@ export class ReplicaStatusReporter {
   constructor(options: ReplicaOptions, numbers: ReplicaNumbers, electionUs: number) {
     this.#options = options;
     this.#replicaNumbers = numbers;
-    this.#silenceMaxUs = SILENCE_MAX_ELECTION_TIMEOUTS * electionUs;
+    this.#silenceMaxUs = ELECTION_TIMEOUTS_UNTIL_MISSING * electionUs;
   }
 
   /** Null if this replica does not know which host has that number. */
@@ -53,9 +53,10 @@ export class ReplicaStatusReporter {
     // In joint consensus the old voters still need a majority of their own. A new voter cannot stand
     // in for one of them yet, so it is not shown.
     const voters = isJoint(configuration) ? hostNamesOf(configuration.votersOutgoing) : voterNames;
-    const contactsAllVoters = phase === 'running' && (leader === null || raft.role === 'leader');
-    const missing = contactsAllVoters
-      ? voterNames.filter((host) => this.#isMissing(host, nowUs))
+    const expectsContactFromAllVoters =
+      phase === 'running' && (leader === null || raft.role === 'leader');
+    const missing = expectsContactFromAllVoters
+      ? voterNames.filter((host) => this.#isHostUnreachable(host, nowUs))
       : [];
     return {
       group,
@@ -68,13 +69,13 @@ export class ReplicaStatusReporter {
       missing,
       commitIndex: raft.commitIndex,
       appliedIndex: raft.appliedIndex,
-      waitingProposals: waiting.count,
+      waitingProposalCount: waiting.count,
       waitingBytes: waiting.bytes,
       problem: problemOf(phase, raft, voterSets.map(hostNamesOf), missing),
     };
   }
 
-  #isMissing(host: string, nowUs: number): boolean {
+  #isHostUnreachable(host: string, nowUs: number): boolean {
     if (host === this.#options.self) return false;
     const lastContactUs = this.#lastContactUsByHost.get(host);
     return lastContactUs === undefined || nowUs - lastContactUs > this.#silenceMaxUs;

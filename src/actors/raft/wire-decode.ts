@@ -7,7 +7,7 @@ import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration/configur
 import type { Configuration, Entry, Message, Snapshot } from '../../protocols/raft/data.ts';
 import type { Command } from '../../protocols/raft/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { type ForwardRejection, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
+import { type ForwardRejectionCode, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
 import {
   invalidMessageError,
   requireDigest,
@@ -31,7 +31,7 @@ export type RaftPayload =
     };
 
 /** The group, sender and receiver that a message must name. */
-export interface RaftAddress {
+export interface ExpectedRaftAddressing {
   readonly group: string;
   readonly peer: number;
   readonly self: number;
@@ -47,7 +47,7 @@ const GROUP_NAME_PATTERN = /^[A-Za-z0-9._-]{1,64}$/;
 /** Null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one. */
 export function decodeRaft(
   envelope: dwcp.IEnvelope,
-  address: RaftAddress,
+  address: ExpectedRaftAddressing,
 ): Outcome<RaftPayload | null> {
   try {
     return succeeded(decode(envelope, address));
@@ -57,7 +57,7 @@ export function decodeRaft(
   }
 }
 
-function decode(envelope: dwcp.IEnvelope, address: RaftAddress): RaftPayload | null {
+function decode(envelope: dwcp.IEnvelope, address: ExpectedRaftAddressing): RaftPayload | null {
   const { raftMessage, raftProposals, raftRejections } = envelope;
   if (raftMessage) {
     checkGroup(raftMessage.group, address);
@@ -75,12 +75,12 @@ function decode(envelope: dwcp.IEnvelope, address: RaftAddress): RaftPayload | n
   return null;
 }
 
-function checkGroup(group: string | null | undefined, address: RaftAddress): void {
+function checkGroup(group: string | null | undefined, address: ExpectedRaftAddressing): void {
   const what = (): string => `a message for another cluster, "${String(group).slice(0, 64)}"`;
   requireValid(group === address.group, what);
 }
 
-function decodeMessage(wire: dwcp.IRaftMessage, address: RaftAddress): Message {
+function decodeMessage(wire: dwcp.IRaftMessage, address: ExpectedRaftAddressing): Message {
   const from = requireInteger(wire.from, 'from', 1);
   const to = requireInteger(wire.to, 'to', 1);
   requireValid(from === address.peer, () => `a message that claims to be from replica ${from}`);
@@ -361,8 +361,8 @@ function decodeProposals(wire: dwcp.IRaftProposals): readonly Command[] {
   }));
 }
 
-const REJECTION_FROM_WIRE: ReadonlyMap<number, ForwardRejection> = new Map(
-  (Object.keys(REJECTION_TO_WIRE) as ForwardRejection[]).map((code) => [
+const REJECTION_FROM_WIRE: ReadonlyMap<number, ForwardRejectionCode> = new Map(
+  (Object.keys(REJECTION_TO_WIRE) as ForwardRejectionCode[]).map((code) => [
     REJECTION_TO_WIRE[code],
     code,
   ]),

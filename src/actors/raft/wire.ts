@@ -11,17 +11,17 @@ import type { RejectionCode } from '../../protocols/raft/types.ts';
 import { unreachable } from '../../util/assert.ts';
 
 /** The reasons for which another host's replica may reject a forwarded command. */
-export type ForwardRejection = Extract<
+export type ForwardRejectionCode = Extract<
   RejectionCode,
   'notLeader' | 'transferring' | 'uncommittedLimit' | 'tooLarge' | 'halted'
 >;
 
 export interface RejectedProposal {
   readonly requestId: number;
-  readonly code: ForwardRejection;
+  readonly code: ForwardRejectionCode;
 }
 
-export const REJECTION_TO_WIRE: Readonly<Record<ForwardRejection, dwcp.RaftRejectionCode>> = {
+export const REJECTION_TO_WIRE: Readonly<Record<ForwardRejectionCode, dwcp.RaftRejectionCode>> = {
   notLeader: dwcp.RaftRejectionCode.RAFT_REJECTION_NOT_LEADER,
   transferring: dwcp.RaftRejectionCode.RAFT_REJECTION_TRANSFERRING,
   uncommittedLimit: dwcp.RaftRejectionCode.RAFT_REJECTION_UNCOMMITTED_LIMIT,
@@ -29,11 +29,11 @@ export const REJECTION_TO_WIRE: Readonly<Record<ForwardRejection, dwcp.RaftRejec
   halted: dwcp.RaftRejectionCode.RAFT_REJECTION_HALTED,
 };
 
-export function isForwardRejection(code: RejectionCode): code is ForwardRejection {
+export function isForwardRejectionCode(code: RejectionCode): code is ForwardRejectionCode {
   return code in REJECTION_TO_WIRE;
 }
 
-export function replicaPath(group: string): string {
+export function replicaActorPath(group: string): string {
   return `replica/${group}`;
 }
 
@@ -43,7 +43,7 @@ export function encodeProposals(
   proposals: readonly dwcp.IRaftProposal[],
   isRelayed = false,
 ): dwcp.IEnvelope {
-  const path = replicaPath(group);
+  const path = replicaActorPath(group);
   const raftProposals = { group, proposals: proposals as never[], relayed: isRelayed };
   return { from: path, to: path, raftProposals };
 }
@@ -53,7 +53,7 @@ export function encodeRejections(
   leader: number | null,
   rejected: readonly RejectedProposal[],
 ): dwcp.IEnvelope {
-  const path = replicaPath(group);
+  const path = replicaActorPath(group);
   const rejections = rejected.map(({ requestId, code }) => ({
     requestId,
     code: REJECTION_TO_WIRE[code],
@@ -62,7 +62,7 @@ export function encodeRejections(
 }
 
 export function encodeRaftMessage(group: string, message: Message): dwcp.IEnvelope {
-  const path = replicaPath(group);
+  const path = replicaActorPath(group);
   const raftMessage: dwcp.IRaftMessage = bodyToWire(message);
   raftMessage.group = group;
   raftMessage.from = message.from;

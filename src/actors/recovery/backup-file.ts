@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import type { Clock } from '../../ports/clock.ts';
 import type { VmRules } from '../../ports/placement.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
 import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
@@ -14,8 +14,12 @@ import { mapInterruptibly, runInSlices } from '../../util/slices.ts';
 import { call, type Steps } from '../../util/steps.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
-import { vmName } from '../schemas.ts';
-import { type DiskFacts, hostWithCurrentDisks, specWithCurrentImages } from '../vms/boot-spec.ts';
+import { vmNameSchema } from '../schemas.ts';
+import {
+  type DiskLocationFacts,
+  hostWithCurrentDisks,
+  specWithCurrentImages,
+} from '../vms/boot-spec.ts';
 import { parseJsonParts, stringifyInParts } from './json-parts.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
 
@@ -38,10 +42,10 @@ const BACKUP_FORMAT = 'dwcp backup 1';
 const FORMAT_WITH_DOCUMENTS = 'dwcp backup 2';
 
 /** The file, its content and the list of VMs. Each VM is below these levels of the JSON. */
-const JSON_OUTLINE_DEPTH = 3;
+const JSON_SPLIT_DEPTH = 3;
 
 const vmSchema: z.ZodType<SavedVm> = z.object({
-  vm: vmName,
+  vm: vmNameSchema,
   definition: DEFINITION_DOCUMENT_KIND.schema.nullable(),
   rules: RULES_DOCUMENT_KIND.schema.nullable(),
 });
@@ -54,27 +58,30 @@ const backupContentSchema = z.object({
 const backupFileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
 
 /** A backup can have 100 MB, so it is written and read in slices. */
-export interface BackupTools {
-  readonly digest: SnapshotDigest;
+export interface BackupCodecDependencies {
+  readonly digest: SnapshotHasher;
   readonly clock: Clock;
 }
 
 /** Returns the file's text in parts. */
 export function* encodeBackup(
   content: BackupContent,
-  tools: BackupTools,
+  tools: BackupCodecDependencies,
 ): Steps<readonly string[]> {
   const format = content.documents === undefined ? BACKUP_FORMAT : FORMAT_WITH_DOCUMENTS;
   const file = { format, sha256: yield* checksum(content, tools), content };
-  const parts = mapInterruptibly(stringifyInParts(file, JSON_OUTLINE_DEPTH, '  '), (part) => part);
+  const parts = mapInterruptibly(stringifyInParts(file, JSON_SPLIT_DEPTH, '  '), (part) => part);
   return [...(yield* runInSlices(tools.clock, parts)), '\n'];
 }
 
 /** Throws a `DwcpError` unless the whole file is sound. */
-export function* decodeBackup(parts: readonly string[], tools: BackupTools): Steps<BackupContent> {
+export function* decodeBackup(
+  parts: readonly string[],
+  tools: BackupCodecDependencies,
+): Steps<BackupContent> {
   const [first = '', ...rest] = parts.filter((part) => part !== '');
-  const parsing = parseJsonParts([first.replace(/^\uFEFF/, ''), ...rest], JSON_OUTLINE_DEPTH);
-  const file = backupFileSchema.safeParse(yield* runInSlices(tools.clock, parsing)).data;
+  const parseWork = parseJsonParts([first.replace(/^\uFEFF/, ''), ...rest], JSON_SPLIT_DEPTH);
+  const file = backupFileSchema.safeParse(yield* runInSlices(tools.clock, parseWork)).data;
   if (file === undefined) throw unusableBackupError('it is truncated, or is no backup of dwcp');
   if (file.format !== BACKUP_FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
     throw unusableBackupError('another release of dwcp wrote it');
@@ -103,7 +110,7 @@ function validate<T>(schema: z.ZodType<T>, value: unknown, path: readonly Proper
 export function portableDefinition(
   vm: string,
   definition: Definition,
-  facts: DiskFacts,
+  facts: DiskLocationFacts,
 ): Definition {
   const { spec, disks: _, unconfirmed: __, ...rest } = definition;
   const history = facts.machine.histories.get(vm);
@@ -120,16 +127,20 @@ export function portableDefinition(
   return { ...rest, spec: current.value, images: host === null ? null : { host, epoch } };
 }
 
-function* checksum(content: unknown, { digest, clock }: BackupTools): Steps<string> {
+function* checksum(content: unknown, { digest, clock }: BackupCodecDependencies): Steps<string> {
   const utf8 = new TextEncoder();
-  const encoding = mapInterruptibly(stringifyInParts(content, JSON_OUTLINE_DEPTH - 1, ''), (part) =>
+  const encodeWork = mapInterruptibly(stringifyInParts(content, JSON_SPLIT_DEPTH - 1, ''), (part) =>
     utf8.encode(part),
   );
-  const parts = yield* runInSlices(clock, encoding);
+  const parts = yield* runInSlices(clock, encodeWork);
   return yield* call<string>((done) => hashParts(digest, parts, (sum) => done(succeeded(sum))));
 }
 
-function* matchesChecksum(content: unknown, sha256: string, tools: BackupTools): Steps<boolean> {
+function* matchesChecksum(
+  content: unknown,
+  sha256: string,
+  tools: BackupCodecDependencies,
+): Steps<boolean> {
   try {
     return (yield* checksum(content, tools)) === sha256;
   } catch {

@@ -4,7 +4,7 @@ import type { DwcpNode } from '../../api.ts';
 import { COLLECTION_LIMITS } from '../../ports/ownership/collections.ts';
 import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
 import type { VmPorts } from '../../ports/vms.ts';
-import { hasHadIdentity } from '../../protocols/recovery/record.ts';
+import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
 import { undefinedVmError, upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
@@ -15,8 +15,8 @@ import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import {
+  type BackupCodecDependencies,
   type BackupContent,
-  type BackupTools,
   decodeBackup,
   encodeBackup,
   portableDefinition,
@@ -25,7 +25,7 @@ import { createDocument, keyOf, type SavedDocument, savedDocuments } from './sav
 
 export interface BackupDependencies
   extends ShelfDependencies,
-    BackupTools,
+    BackupCodecDependencies,
     Pick<VmPorts, 'lastImageEpoch'> {
   readonly applied: AppliedLog;
   readonly wallMs: () => number;
@@ -38,7 +38,10 @@ type DeferredWrite = (done: Completion<void>) => void;
 /** They are encoded in one turn of the event loop, and a domain takes up to a millisecond. */
 const CONCURRENT_WRITES_MAX = 16;
 /** These failures to restore a VM do not hold up the documents, which have their own quota and drafts. */
-const VM_ONLY_ERROR_CODES: ReadonlySet<string> = new Set(['ERR_DWCP_CONSENT', 'ERR_DWCP_LIMIT']);
+const NON_FATAL_RESTORE_ERROR_CODES: ReadonlySet<string> = new Set([
+  'ERR_DWCP_CONSENT',
+  'ERR_DWCP_LIMIT',
+]);
 
 export class Backups {
   readonly #dependencies: BackupDependencies;
@@ -50,7 +53,7 @@ export class Backups {
   }
 
   take(done: Completion<Backup>): void {
-    this.takeInParts((taken) => {
+    this.takeBackupInParts((taken) => {
       if (!taken.ok) return done(taken);
       const { parts: dependencies, ...rest } = taken.value;
       // Unlike `join`, this copies nothing until the text is used.
@@ -59,7 +62,7 @@ export class Backups {
   }
 
   /** Works without a quorum too, which is when a backup is needed most. */
-  takeInParts(done: Completion<BackupInParts>): void {
+  takeBackupInParts(done: Completion<BackupInParts>): void {
     const take = (isCurrent: boolean): void =>
       runStepsWithoutClock(this.#takeBackup(isCurrent), done);
     if (this.#dependencies.applied.group().leader === null) take(false);
@@ -96,7 +99,7 @@ export class Backups {
       }
       writeInBatches(writes, CONCURRENT_WRITES_MAX, (written) => {
         const outcome = written.ok ? succeeded(report) : written;
-        const mayContinue = written.ok || VM_ONLY_ERROR_CODES.has(written.error.code);
+        const mayContinue = written.ok || NON_FATAL_RESTORE_ERROR_CODES.has(written.error.code);
         if (saved.value.documents === undefined || !mayContinue) return done(outcome);
         assert(documents !== null, 'a host that restores documents runs an embedder');
         this.#restoreDocuments(saved.value.documents, documents, (added) => {
@@ -107,7 +110,10 @@ export class Backups {
     });
   }
 
-  confirm(requestedVms: readonly string[] | null, done: Completion<readonly string[]>): void {
+  confirmVmsAreOff(
+    requestedVms: readonly string[] | null,
+    done: Completion<readonly string[]>,
+  ): void {
     const definitions = this.#definitions;
     runStepsWithoutClock(this.#catchUp(), (caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
@@ -169,8 +175,8 @@ export class Backups {
         if (missing > 0) return done(failed(awaitingVotersError(missing, saved.length)));
       }
       const restored = saved.filter((each) => created.has(each)).map(keyOf);
-      const keptKeys = saved.filter((each) => !created.has(each)).map(keyOf);
-      done(succeeded({ restored, kept: keptKeys }));
+      const alreadyExistingKeys = saved.filter((each) => !created.has(each)).map(keyOf);
+      done(succeeded({ restored, kept: alreadyExistingKeys }));
     });
   }
 
@@ -218,9 +224,9 @@ export class Backups {
     const { applied, hostsTooOldToRestore } = this.#dependencies;
     const { machine } = applied;
     const tooOldHosts = hostsTooOldToRestore();
-    if (tooOldHosts.length > 0) return olderReleaseError(tooOldHosts);
+    if (tooOldHosts.length > 0) return hostsTooOldToRestoreError(tooOldHosts);
     if (!machine.hasReachedFormat3) return upgradeRequiredRefusal('restoring a backup', machine);
-    if (hasHadIdentity(machine, cluster)) return null;
+    if (hasHadClusterIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
     const existingVms = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>
       unconfirmed === 'restored' && saved.has(vm) ? [] : vm,
@@ -270,7 +276,7 @@ function awaitingVotersError(missing: number, total: number): DwcpError {
   });
 }
 
-function olderReleaseError(hosts: readonly string[]): DwcpError {
+function hostsTooOldToRestoreError(hosts: readonly string[]): DwcpError {
   const what = `cannot restore the backup: a release before 0.2.0 on ${hosts.join(', ')} would start VMs that nobody has confirmed to be off`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Upgrade dwcp there first.' });
 }

@@ -32,7 +32,7 @@ export interface RecoveryDependencies
 const RECOVERY_ROUTE_PREFIX = 'recovery';
 
 /** Releases before 0.2.0 do not know that a restored VM waits for `vm confirm`. They report 0.1.0, or nothing. */
-export function startsUnconfirmedVms({ isOlder, record }: GroupMember): boolean {
+export function wouldStartUnconfirmedVms({ isOlder, record }: GroupMember): boolean {
   return isOlder === true && (record?.versions['dwcp']?.startsWith('0.1.') ?? true);
 }
 
@@ -45,7 +45,7 @@ export class RecoveryCommands {
     const { boot, links, router, members } = dependencies;
     this.#dependencies = dependencies;
     const hostsTooOldToRestore = () =>
-      members().flatMap((each) => (startsUnconfirmedVms(each) ? each.host : []));
+      members().flatMap((each) => (wouldStartUnconfirmedVms(each) ? each.host : []));
     this.backups = new Backups({ ...dependencies, hostsTooOldToRestore });
     this.#recoverer = host.spawn(
       recovererActor({
@@ -84,9 +84,9 @@ export class RecoveryCommands {
       recover: (operator, { isDryRun = false } = {}) =>
         calls.begin((done) => this.recover(operator, isDryRun, done)),
       backup: () => calls.begin((done) => this.backups.take(done)),
-      backupInParts: () => calls.begin((done) => this.backups.takeInParts(done)),
+      backupInParts: () => calls.begin((done) => this.backups.takeBackupInParts(done)),
       restore: (text) => calls.begin((done) => this.backups.restore(text, documents, done)),
-      confirm: (vms) => calls.begin((done) => this.backups.confirm(vms, done)),
+      confirm: (vms) => calls.begin((done) => this.backups.confirmVmsAreOff(vms, done)),
       addWitness: (host) => calls.begin((done) => this.addWitness(host, done)),
     };
   }

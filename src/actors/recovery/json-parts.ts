@@ -8,12 +8,12 @@ import type { InterruptibleWork } from '../../util/slices.ts';
 /** The parts of `JSON.stringify(value, null, indent)`, where `value` is plain data. */
 export function* stringifyInParts(
   value: unknown,
-  outlineDepth: number,
+  splitDepth: number,
   indent: string,
   newline: string = indent && '\n',
 ): Generator<string, void> {
   const isList = Array.isArray(value);
-  const entries = outlineDepth > 0 && isContainer(value) ? Object.entries(value) : [];
+  const entries = splitDepth > 0 && isContainer(value) ? Object.entries(value) : [];
   const definedEntries = entries.filter(([, each]) => each !== undefined);
   if (definedEntries.length === 0) {
     const text = JSON.stringify(value, null, indent);
@@ -23,7 +23,7 @@ export function* stringifyInParts(
   for (const [key, each] of definedEntries) {
     const label = isList ? '' : `${JSON.stringify(key)}:${indent && ' '}`;
     yield `${separator}${newline}${indent}${label}`;
-    yield* stringifyInParts(each, outlineDepth - 1, indent, newline + indent);
+    yield* stringifyInParts(each, splitDepth - 1, indent, newline + indent);
     separator = ',';
   }
   yield `${newline}${isList ? ']' : '}'}`;
@@ -31,11 +31,11 @@ export function* stringifyInParts(
 
 /**
  * Parses the concatenated parts, and returns null unless they are JSON. Each object or array below
- * `outlineDepth` is parsed by itself, and has `[INDEX]` in its place in the remaining outline.
+ * `splitDepth` is parsed by itself, and has `[INDEX]` in its place in the remaining outline.
  */
 export function* parseJsonParts(
   parts: Iterable<string>,
-  outlineDepth: number,
+  splitDepth: number,
 ): InterruptibleWork<unknown> {
   const innerValues: unknown[] = [];
   const structuralChars = /["\\[\]{}]/g;
@@ -54,10 +54,10 @@ export function* parseJsonParts(
       else if (structuralChar === '\\') next += 1;
       else if (isInString) continue;
       else if (structuralChar === '{' || structuralChar === '[') {
-        if (++depth !== outlineDepth + 1) continue;
+        if (++depth !== splitDepth + 1) continue;
         outline += text + part.slice(from, next - 1);
         [text, from] = ['', next - 1];
-      } else if (--depth === outlineDepth) {
+      } else if (--depth === splitDepth) {
         innerValues.push(readJson(text + part.slice(from, next)));
         if (innerValues.at(-1) === null) return null;
         outline += `[${innerValues.length - 1}]`;
@@ -70,21 +70,21 @@ export function* parseJsonParts(
     text += part.slice(from);
     yield;
   }
-  return depth === 0 ? fillInOutline(readJson(outline + text), outlineDepth, innerValues) : null;
+  return depth === 0 ? fillInOutline(readJson(outline + text), splitDepth, innerValues) : null;
 }
 
 function fillInOutline(
   value: unknown,
-  outlineDepth: number,
+  splitDepth: number,
   innerValues: readonly unknown[],
 ): unknown {
   if (!isContainer(value)) return value;
-  if (outlineDepth === 0) return innerValues[(value as [number])[0]];
+  if (splitDepth === 0) return innerValues[(value as [number])[0]];
   if (Array.isArray(value))
-    return value.map((each) => fillInOutline(each, outlineDepth - 1, innerValues));
+    return value.map((each) => fillInOutline(each, splitDepth - 1, innerValues));
   const entries = Object.entries(value);
   return Object.fromEntries(
-    entries.map(([key, each]) => [key, fillInOutline(each, outlineDepth - 1, innerValues)]),
+    entries.map(([key, each]) => [key, fillInOutline(each, splitDepth - 1, innerValues)]),
   );
 }
 

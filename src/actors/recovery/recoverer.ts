@@ -22,16 +22,16 @@ import { encodeJsonRecord } from '../consensus/record-fields.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
-import type { OffRecords } from '../node/custody/off-records.ts';
+import type { VmOffRecords } from '../node/custody/off-records.ts';
 import type { PeerEvent } from '../router.ts';
 import type { NodeView } from '../view/view.ts';
 
-export interface RecovererDependencies extends Pick<SpawnedGroup, 'forceEra'> {
+export interface RecovererDependencies extends Pick<SpawnedGroup, 'forceNextEra'> {
   readonly self: string;
   readonly directoryId: string;
   readonly log: AppliedLog;
   readonly view: NodeView;
-  readonly offRecords: OffRecords;
+  readonly offRecords: VmOffRecords;
   readonly random: Random;
   readonly wallMs: () => number;
   /** Opens a link that is made only on demand. True while it may still come up. */
@@ -57,7 +57,7 @@ type Context = ActorContext<RecovererMessage>;
 const countSchema = z.number().int().min(0);
 const nameSchema = z.string().min(1).max(255);
 const vmEpochSchema = z.object({ vm: nameSchema, epoch: countSchema.max(2 ** 32) });
-const electionSchema = z.object({
+const electionStateSchema = z.object({
   voterSets: z.array(z.array(countSchema).min(1)).min(1).max(2),
   isEligible: z.boolean(),
   isVoteDamaged: z.boolean(),
@@ -73,7 +73,7 @@ const inquiryMessageSchema = z.object({
       appliedIndex: countSchema,
       lastTerm: countSchema,
       lastIndex: countSchema,
-      election: electionSchema.optional(),
+      election: electionStateSchema.optional(),
       leader: nameSchema.nullable(),
       linked: z.array(nameSchema),
       isRecovering: z.boolean(),
@@ -174,7 +174,7 @@ class Recoverer {
     answers: readonly Survivor[],
     context: Context,
   ): void {
-    const { self, log, random, wallMs, forceEra } = this.#dependencies;
+    const { self, log, random, wallMs, forceNextEra } = this.#dependencies;
     const [own, machine] = [this.#describeOwnState(), log.stateAtLogEnd()];
     const isPbft = machine.eraVoting.era.engine === 'pbft';
     const refusal = isPbft ? pbftUnsupportedError() : refusalToRecover(own, answers, machine);
@@ -192,7 +192,7 @@ class Recoverer {
     const stored = context.completion<void>((outcome) => {
       return { type: 'ended', outcome: outcome.ok ? report : outcome };
     });
-    context.effect(() => forceEra(machine, stored));
+    context.effect(() => forceNextEra(machine, stored));
   }
 
   #end(outcome: Outcome<RecoveryReport>, context: Context): void {
@@ -225,7 +225,7 @@ class Recoverer {
       linked: [...view.links.keys()],
       isRecovering: this.#activeRecovery?.order.isDryRun === false,
       copies: [...managed, ...arrivingVms],
-      ended: offRecords.listEnded(),
+      ended: offRecords.listEndedVms(),
     };
   }
 

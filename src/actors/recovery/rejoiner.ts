@@ -7,10 +7,10 @@
  */
 import type { Storage } from '../../ports/storage.ts';
 import { encodeCommand } from '../../protocols/ownership/codec.ts';
-import { Phases, type Transitions } from '../../protocols/phases.ts';
+import { PhaseMachine, type Transitions } from '../../protocols/phases.ts';
 import { failed } from '../../util/errors.ts';
 import { changeInProgressError } from '../consensus/change-errors.ts';
-import type { ChangesMessage } from '../consensus/changes.ts';
+import type { GroupChangeMessage } from '../consensus/changes.ts';
 import { REJOIN_KEY } from '../consensus/owner-records.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
@@ -23,7 +23,7 @@ export interface RejoinerDependencies extends Pick<SpawnedGroup, 'log' | 'replic
   readonly storage: Storage;
   readonly view: NodeView;
   readonly peers: PeerBook;
-  readonly changes: ActorRef<ChangesMessage>;
+  readonly changes: ActorRef<GroupChangeMessage>;
 }
 
 type Phase = 'removing' | 'joining' | 'voting' | 'done';
@@ -53,11 +53,11 @@ export function rejoinerActor(dependencies: RejoinerDependencies): SpawnOptions<
 
 class Rejoiner {
   readonly #dependencies: RejoinerDependencies;
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
 
   constructor(dependencies: RejoinerDependencies, context: ActorContext<Message>) {
     this.#dependencies = dependencies;
-    this.#phases = new Phases(
+    this.#phases = new PhaseMachine(
       'rejoining',
       TRANSITIONS,
       dependencies.isJoined ? 'joining' : 'removing',
@@ -94,8 +94,8 @@ class Rejoiner {
     }
     if (this.#phases.is('joining') && log.hasCaughtUp) this.#phases.enter('voting');
     if (!this.#phases.is('voting')) return context.effect(skipRound);
-    const needsVote = voters.length < VOTER_COUNT_TARGET || voters.length % 2 === 0;
-    if (isRaft && needsVote && hosts.get(host)?.seat !== 'voter') {
+    const needsAnotherVoter = voters.length < VOTER_COUNT_TARGET || voters.length % 2 === 0;
+    if (isRaft && needsAnotherVoter && hosts.get(host)?.seat !== 'voter') {
       const message = { type: 'change', change: { type: 'add', host }, done } as const;
       return context.effect(() => void (changes.tell(message) === 'accepted' || skipRound()));
     }

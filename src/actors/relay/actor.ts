@@ -143,8 +143,8 @@ export class Relay {
       local,
       isInitiator: isInitiator,
       transferId: connectionRef.connection,
-      onSentAll: () => tellInput({ type: 'sentAll', ...connectionRef }, context),
-      onBroken: (reason) => tellInput({ type: 'broke', ...connectionRef, reason }, context),
+      onSentAll: () => tellSelfInput({ type: 'sentAll', ...connectionRef }, context),
+      onBroken: (reason) => tellSelfInput({ type: 'broke', ...connectionRef, reason }, context),
     });
     this.#connections.set(keyOf(connectionRef), relayedConnection);
     this.#scheduleProgressLog(context);
@@ -200,7 +200,7 @@ export class Relay {
       else relayedConnection.send(link);
     } catch (error) {
       if (!(error instanceof DwcpError)) throw error;
-      tellInput({ type: 'broke', peer, connection, reason: error.message }, context);
+      tellSelfInput({ type: 'broke', peer, connection, reason: error.message }, context);
     }
   }
 
@@ -220,6 +220,6 @@ export class Relay {
   }
 }
 
-function tellInput(input: RelayInput, context: Context): void {
+function tellSelfInput(input: RelayInput, context: Context): void {
   context.self.tell({ type: 'input', input });
 }

@@ -47,7 +47,9 @@ export function withOwnershipCheck(
           if (!outcome.ok || !vms.every(({ startsPaused }) => startsPaused)) return done(outcome);
           done(
             succeeded(
-              Object.assign(outcome.value, { outputInspector: commitGate(vms, fetchOwnership) }),
+              Object.assign(outcome.value, {
+                outputInspector: switchoverOwnershipGate(vms, fetchOwnership),
+              }),
             ),
           );
         });
@@ -56,7 +58,7 @@ export function withOwnershipCheck(
   };
 }
 
-function commitGate(
+function switchoverOwnershipGate(
   vms: readonly ListeningVm[],
   fetchOwnership: FetchAgentOwnership,
 ): DataInspector {

@@ -40,7 +40,7 @@ export class RelayedConnection {
   #transcoder: Transcoder | null = null;
   #receiver: ByteReceiver | null = null;
   #sender: ByteSender | null = null;
-  #gateFd: number | null = null;
+  #inspectedOutputFd: number | null = null;
   /**
    * How far the migration has got, inferred from the destination QEMU's replies. Used only when the
    * stream is not re-encoded. Null until the first reply.
@@ -50,7 +50,7 @@ export class RelayedConnection {
    * How many parts must still finish before the connection may close: the sender, and the reader
    * that inspects the destination's replies, if there is one.
    */
-  #unfinishedPartCount = 1;
+  #unfinishedDirectionCount = 1;
 
   constructor(options: RelayedConnectionOptions) {
     this.#options = options;
@@ -63,11 +63,12 @@ export class RelayedConnection {
   receive(link: BulkLink, isEncoded: boolean): void {
     const { local, transferId, isInitiator, onBroken } = this.#options;
     if (local.outputInspector !== undefined) {
-      this.#gateFd = local.tap('fromProgram', local.outputInspector, (reason) => {
+      this.#inspectedOutputFd = local.tap('fromProgram', local.outputInspector, (reason) => {
         if (reason !== null) onBroken(reason);
       });
     }
-    if (isEncoded) this.#transcoder = local.transcode(this.#gateFd ?? local.fd, onBroken);
+    if (isEncoded)
+      this.#transcoder = local.transcode(this.#inspectedOutputFd ?? local.fd, onBroken);
     const fd = this.#transcoder?.fd ?? (isInitiator ? this.#tapReplies() : local.fd);
     const transferParameters = {
       transferId,
@@ -81,7 +82,7 @@ export class RelayedConnection {
 
   send(link: BulkLink): void {
     const { local, transferId, isInitiator, onBroken } = this.#options;
-    const fd = this.#transcoder?.fd ?? this.#gateFd ?? local.fd;
+    const fd = this.#transcoder?.fd ?? this.#inspectedOutputFd ?? local.fd;
     if (this.#receiver === null || fd < 0) return;
     const transferParameters = {
       transferId,
@@ -122,14 +123,14 @@ export class RelayedConnection {
       this.#stageFromReplies = parseStage(piece) ?? this.#stageFromReplies ?? 'handshake';
       pass(null);
     };
-    this.#unfinishedPartCount += 1;
+    this.#unfinishedDirectionCount += 1;
     return local.tap('toProgram', inspect, (reason) =>
       reason === null ? this.#finishDirection() : onBroken(reason),
     );
   }
 
   #finishDirection(): void {
-    this.#unfinishedPartCount -= 1;
-    if (this.#unfinishedPartCount === 0) this.#options.onSentAll();
+    this.#unfinishedDirectionCount -= 1;
+    if (this.#unfinishedDirectionCount === 0) this.#options.onSentAll();
   }
 }

@@ -26,7 +26,7 @@ import { type FetchAgentOwnership, withOwnershipCheck } from './gate.ts';
  * How long a stopping relay waits for its shutdown notice to reach the peers. Without the notice
  * they would assume a network outage, and keep their connections waiting.
  */
-const SHUTDOWN_NOTICE_MS = 100;
+const SHUTDOWN_NOTICE_WAIT_MS = 100;
 
 export interface StartRelayOptions {
   /** Only `Credentials` can revoke a peer. */
@@ -34,7 +34,7 @@ export interface StartRelayOptions {
   readonly peers: readonly PeerOptions[];
   /** The address on which to listen for peers. Port 0 picks any free port. */
   readonly listen: HostPort;
-  readonly forwards: readonly Forward[];
+  readonly forwards: readonly ForwardingRule[];
   /** The local addresses that peers may ask this relay to connect to. */
   readonly accept: readonly SocketAddress[];
   readonly settings?: Partial<RelaySettings>;
@@ -48,7 +48,7 @@ export interface StartRelayOptions {
 }
 
 /** A client that connects to `from` on this host reaches `to` on the peer. */
-export interface Forward {
+export interface ForwardingRule {
   readonly from: SocketAddress;
   readonly peer: string;
   readonly to: SocketAddress;
@@ -73,7 +73,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
   const stop = async (): Promise<void> => {
     for (const listener of listeners.splice(0)) listener.close();
     relay.tell({ type: 'input', input: { type: 'stopping' } });
-    await delay(SHUTDOWN_NOTICE_MS);
+    await delay(SHUTDOWN_NOTICE_WAIT_MS);
     await new Promise<void>((resolve) => host.shutdown(resolve));
     cache?.close();
   };
@@ -129,7 +129,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
 }
 
 function listenForForward(
-  { from, peer, to }: Forward,
+  { from, peer, to }: ForwardingRule,
   sockets: LocalSockets,
   relay: ActorRef<RelayActorMessage>,
 ): Promise<{ close(): void }> {
@@ -151,7 +151,10 @@ function openCache(dir: string, maxBytes: number): NativePageCache {
   }
 }
 
-function requireKnownPeers(forwards: readonly Forward[], peers: readonly PeerOptions[]): void {
+function requireKnownPeers(
+  forwards: readonly ForwardingRule[],
+  peers: readonly PeerOptions[],
+): void {
   const unknownPeerForward = forwards.find(({ peer }) => !peers.some(({ id }) => id === peer));
   if (unknownPeerForward === undefined) return;
   throw new DwcpError(

@@ -7,7 +7,7 @@ import {
   ROLLOUT_PHASES,
   type RolloutOrder,
 } from '../../ports/rollout.ts';
-import { DEFAULT_PARAMETERS } from '../../protocols/rollout/orders.ts';
+import { DEFAULT_ROLLOUT_PARAMETERS } from '../../protocols/rollout/orders.ts';
 import {
   DECISIONS_MAX,
   isInProgress,
@@ -41,25 +41,25 @@ const flagRuleSchema = z.strictObject({
 });
 const flagRulesSchema = z.partialRecord(flagSchema, flagRuleSchema.partial());
 
-const parametersSchema = z.object({
+const rolloutParametersSchema = z.object({
   steps: z
     .array(z.int())
     .refine(risesTo100, 'expected percentages that rise to 100')
-    .default([...DEFAULT_PARAMETERS.steps]),
-  soakMs: z.int().min(1000).max(SOAK_MS_MAX).default(DEFAULT_PARAMETERS.soakMs),
-  minMoves: z.int().min(5).max(SAMPLES_PER_ARM_MAX).default(DEFAULT_PARAMETERS.minMoves),
-  tolerancePercent: z.int().min(0).max(10_000).default(DEFAULT_PARAMETERS.tolerancePercent),
+    .default([...DEFAULT_ROLLOUT_PARAMETERS.steps]),
+  soakMs: z.int().min(1000).max(SOAK_MS_MAX).default(DEFAULT_ROLLOUT_PARAMETERS.soakMs),
+  minMoves: z.int().min(5).max(SAMPLES_PER_ARM_MAX).default(DEFAULT_ROLLOUT_PARAMETERS.minMoves),
+  tolerancePercent: z.int().min(0).max(10_000).default(DEFAULT_ROLLOUT_PARAMETERS.tolerancePercent),
 });
 const rolloutOrderSchema = z.discriminatedUnion('type', [
   z.strictObject({
     type: z.literal('start'),
     flag: flagSchema,
-    terms: parametersSchema.strict().prefault({}),
+    terms: rolloutParametersSchema.strict().prefault({}),
   }),
   z.strictObject({ type: z.enum(ROLLOUT_ORDERS), flag: flagSchema }),
 ]);
 
-const observationSchema = z.object({
+const migrationObservationSchema = z.object({
   id: z.string().max(64),
   isOn: z.boolean(),
   msPerGib: z.number().min(0).nullable(),
@@ -67,14 +67,14 @@ const observationSchema = z.object({
 const rolloutSchema = z
   .object({
     flag: flagSchema,
-    terms: parametersSchema,
+    terms: rolloutParametersSchema,
     cuts: z.array(countSchema),
     step: countSchema,
     phase: phaseSchema,
     decisions: z
       .array(z.object({ by: text, phase: phaseSchema, percent: countSchema, reason: text }))
       .max(DECISIONS_MAX),
-    moves: z.array(observationSchema).max(2 * SAMPLES_PER_ARM_MAX),
+    moves: z.array(migrationObservationSchema).max(2 * SAMPLES_PER_ARM_MAX),
   })
   .refine((each) => each.cuts.length === each.terms.steps.length)
   // `step` must be a valid index, and must not be the last one while the roll-out is unfinished.
@@ -105,7 +105,7 @@ export function parseRolloutOrder(value: unknown): RolloutOrder {
 }
 
 export function parseMigrationObservation(note: string): MigrationObservation | null {
-  return observationSchema.safeParse(readJson(note)).data ?? null;
+  return migrationObservationSchema.safeParse(readJson(note)).data ?? null;
 }
 
 function jsonWithoutLastAuthor(value: Rollout): string {

@@ -4,7 +4,11 @@
  * decision.
  */
 import type { Flag } from '../../ports/rollout.ts';
-import { isInProgress, type Rollout, withMigrations } from '../../protocols/rollout/rollout.ts';
+import {
+  isInProgress,
+  type Rollout,
+  withMigrationObservations,
+} from '../../protocols/rollout/rollout.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { MigrationObserved } from '../view/flag-choices.ts';
 import { parseMigrationObservation, ROLLOUT_DOCUMENT_KIND } from './forms.ts';
@@ -19,7 +23,7 @@ export class Rollouts extends Shelf<Rollout> {
     const recordedMigrations = this.document(flag)?.notes.flatMap(
       (note) => parseMigrationObservation(note) ?? [],
     );
-    return rollout && withMigrations(rollout, recordedMigrations ?? []);
+    return rollout && withMigrationObservations(rollout, recordedMigrations ?? []);
   }
 
   /**
@@ -29,7 +33,7 @@ export class Rollouts extends Shelf<Rollout> {
   recordMigrationResult({ flag, migration }: MigrationObserved): void {
     const rollout = this.getWithMigrationResults(flag);
     if (rollout === null || !isInProgress(rollout)) return;
-    const isSampled = withMigrations(rollout, [migration]).moves.includes(migration);
+    const isSampled = withMigrationObservations(rollout, [migration]).moves.includes(migration);
     if (isSampled) this.annotate(flag, JSON.stringify(migration), () => {});
   }
 }

@@ -5,7 +5,7 @@ import type { ProtocolDependencies } from '../protocols.ts';
 const FREE_MEMORY_CHANGE_FRACTION = 0.1;
 const LOAD_CHANGE_FRACTION = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
-const CREDENTIAL_EXPIRY_NOTICE_MS = 300_000;
+const CREDENTIAL_EXPIRY_LEAD_TIME_MS = 300_000;
 
 export function buildOwnHostReport({
   figures,
@@ -22,7 +22,7 @@ export function buildOwnHostReport({
     guests: guests.length,
     guestBytes,
     ...(shutdownStage && { shutdown: shutdownStage }),
-    ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_NOTICE_MS) && {
+    ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_LEAD_TIME_MS) && {
       hasExpiringCredentials: true,
     }),
   };
@@ -47,7 +47,7 @@ export function hasChangedSignificantly(before: HostReport, now: HostReport): bo
 }
 
 /** Detects impossible figures, with which a faulty host could attract VMs. */
-export function isImplausible({
+export function isReportImplausible({
   roomBytes: freeMemoryBytes,
   memoryBytes,
   load,

@@ -14,7 +14,7 @@ import type { ActorContext } from '../host/system.ts';
 import { type HostsChangedMessage, spawnHostWatchingActor } from '../membership/actor-body.ts';
 import type { Protocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
-import { buildOwnHostReport, hasChangedSignificantly, isImplausible } from './own-report.ts';
+import { buildOwnHostReport, hasChangedSignificantly, isReportImplausible } from './own-report.ts';
 import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
 
 type RecordActorMessage = PeerEvent | HostsChangedMessage | { readonly type: 'round' | 'announce' };
@@ -36,7 +36,7 @@ class HostRecordActor {
   readonly #core: HostRecordGossip;
   readonly #peers = new Set<string>();
   /** Peers already logged for forwarding a forged record. Each is logged once per connection. */
-  readonly #loggedForgers = new Set<string>();
+  readonly #peersWithLoggedForgery = new Set<string>();
 
   constructor(dependencies: ProtocolDependencies, context: Context) {
     const { self, group, notary, random, view } = dependencies;
@@ -64,7 +64,7 @@ class HostRecordActor {
 
   #checkRecordPlausible(peer: string, context: Context): void {
     const record = this.#recordOf(peer, context.nowUs());
-    if (record === null || !isImplausible(record)) return;
+    if (record === null || !isReportImplausible(record)) return;
     context.effect(() => this.#dependencies.group.suspect(peer, 'impossible free memory or load'));
   }
 
@@ -92,7 +92,7 @@ class HostRecordActor {
         return { type: 'peers', peers: [...this.#peers.add(event.peer)] };
       case 'linkDown':
         this.#peers.delete(event.peer);
-        this.#loggedForgers.delete(event.peer);
+        this.#peersWithLoggedForgery.delete(event.peer);
         return { type: 'peers', peers: [...this.#peers] };
       case 'envelope': {
         const message = decodeRecords(event.envelope.body ?? new Uint8Array());
@@ -102,8 +102,8 @@ class HostRecordActor {
   }
 
   #logForgery(peer: string, host: string): void {
-    if (this.#loggedForgers.has(peer)) return;
-    this.#loggedForgers.add(peer);
+    if (this.#peersWithLoggedForgery.has(peer)) return;
+    this.#peersWithLoggedForgery.add(peer);
     const what = `refused: ${peer} forwarded a host record that ${host} has not signed`;
     this.#dependencies.log({ peer, host, code: 'ERR_DWCP_IDENTITY' }, what);
   }

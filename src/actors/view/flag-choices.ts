@@ -19,7 +19,7 @@ export interface MigrationObserved {
   readonly migration: MigrationObservation;
 }
 
-export class FlagChoices {
+export class MigrationFlagTracker {
   /**
    * Evaluates a feature flag. The default turns every flag on, for hosts that take no part in
    * staged roll-outs.
@@ -31,7 +31,7 @@ export class FlagChoices {
    * Returns whether `flag` is on, and records that this migration counts toward the flag's roll-out
    * statistics. Call it only where the flag actually affects the migration.
    */
-  choose(flag: Flag, migrationId: string): boolean {
+  evaluateAndRecord(flag: Flag, migrationId: string): boolean {
     const isOn = this.isOn(flag);
     this.#flagsByMigration.set(
       migrationId,

@@ -12,7 +12,7 @@ import type {
 } from '../../api.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
-import type { Preparations } from '../../ports/preparations.ts';
+import type { VmPrepareHandlers } from '../../ports/preparations.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
@@ -23,7 +23,7 @@ import type { DwcpError } from '../../util/errors.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
-import { FlagChoices } from './flag-choices.ts';
+import { MigrationFlagTracker } from './flag-choices.ts';
 
 /** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;
@@ -55,7 +55,7 @@ export class NodeView {
    */
   readonly vmsExitedInMigration: Set<string> = new Set();
   /** The outgoing migrations that this agent took over from its previous run. */
-  readonly inheritedMigrationIds: Set<string> = new Set();
+  readonly recoveredMigrationIds: Set<string> = new Set();
   /** Whether `guests` and `migrations` list all that this agent took over from its previous run. */
   hasListedRecoveredVms: () => boolean = () => true;
   readonly links: Map<string, BulkLink> = new Map();
@@ -66,7 +66,7 @@ export class NodeView {
   /** The mode that each peer's link last reported. A link with no entry is in its initial mode. */
   readonly linkModeByPeer: Map<string, LinkModeStatus> = new Map();
   readonly migrations: Map<string, MigrationStatus> = new Map();
-  readonly flags: FlagChoices = new FlagChoices();
+  readonly flags: MigrationFlagTracker = new MigrationFlagTracker();
   /** The health of suspect and dead hosts. All other hosts are alive. */
   readonly unhealthyHosts: Map<string, HostHealth> = new Map();
   /** Returns the latest status record that a host published about itself, or null if none came. */
@@ -76,7 +76,10 @@ export class NodeView {
   /** Whether fencing would restart the VM elsewhere if this host died. */
   canFailOver: (vm: string) => boolean = () => false;
   /** What the embedder does before a VM may run here. */
-  preparations: Preparations = { isNeeded: () => false, prepare: () => () => {} };
+  embedderPreparations: VmPrepareHandlers = {
+    isPreparationNeeded: () => false,
+    prepare: () => () => {},
+  };
   /** How far this host's own shutdown has come. Null unless it has begun. */
   shutdownStage: ShutdownStage | null = null;
   onShutdownAnnounced: () => void = () => {};

@@ -11,14 +11,14 @@ import {
   type AdoptInput,
   guestStateError,
   mayStillRunError,
-  type PreparationTime,
+  type PreparationStage,
 } from '../../protocols/vms/adoption.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
-import type { OffRecords } from '../node/custody/off-records.ts';
+import type { VmOffRecords } from '../node/custody/off-records.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import { mayAlreadyRunError } from '../node/migrations/admission.ts';
 import type { NodeView } from '../view/view.ts';
@@ -39,8 +39,8 @@ export interface AdoptionDependencies {
   readonly ownership: Ownership;
   readonly node: ActorRef<NodeMessage>;
   readonly view: NodeView;
-  readonly offRecords: OffRecords;
-  /** A function, because what it returns is built on this `Adoption`. */
+  readonly offRecords: VmOffRecords;
+  /** A function, because what it returns is built on this `VmAdopter`. */
   readonly checks: () => StartChecks;
 }
 
@@ -59,10 +59,10 @@ interface AdoptionRun {
   endPreparation?: () => void;
 }
 
-export class Adoption {
+export class VmAdopter {
   readonly #dependencies: AdoptionDependencies;
   /** Names with an adoption in progress. A second adoption could undo the first adoption's registration. */
-  readonly #busyVmNames = new Set<string>();
+  readonly #vmsBeingAdopted = new Set<string>();
 
   constructor(dependencies: AdoptionDependencies) {
     this.#dependencies = dependencies;
@@ -70,7 +70,7 @@ export class Adoption {
 
   /** The VMs that may get a process here at any moment. */
   get opening(): ReadonlySet<string> {
-    return this.#busyVmNames;
+    return this.#vmsBeingAdopted;
   }
 
   /** Completes with the guest's name once it is managed here. */
@@ -81,20 +81,20 @@ export class Adoption {
     // Refuse if an unresponsive process of this VM exists here. Registering in the log would not
     // prevent a second copy, because the log already names this host as the owner.
     if (pid !== undefined) return done(failed(mayAlreadyRunError(name, host, pid)));
-    if (this.#busyVmNames.has(name) || view.guests.has(name)) {
+    if (this.#vmsBeingAdopted.has(name) || view.guests.has(name)) {
       return done(failed(guestStateError(`"${name}" is already managed here`)));
     }
-    this.#busyVmNames.add(name);
+    this.#vmsBeingAdopted.add(name);
     const core = new Adopt(candidate, checks().knowledge, (entry) =>
-      this.#verdictOnRegistered(entry),
+      this.#startVerdictAfterRegister(entry),
     );
-    const preparation = this.#whenToPrepare(name);
+    const preparation = this.#embedderPreparationTime(name);
     this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
   }
 
-  #whenToPrepare(vm: string): PreparationTime | undefined {
+  #embedderPreparationTime(vm: string): PreparationStage | undefined {
     const { host, ownership, view } = this.#dependencies;
-    if (!view.preparations.isNeeded()) return undefined;
+    if (!view.embedderPreparations.isPreparationNeeded()) return undefined;
     if (ownership.hasCaughtUp?.() === false) return 'registered';
     return (ownership.get(vm)?.owner ?? host) === host ? 'first' : 'registered';
   }
@@ -108,7 +108,7 @@ export class Adoption {
     const { host, ownership, view } = this.#dependencies;
     const ownershipEntry = ownership.get(vm);
     const mayBeHere =
-      this.#busyVmNames.has(vm) || view.guests.has(vm) || view.unresponsivePidByVm.has(vm);
+      this.#vmsBeingAdopted.has(vm) || view.guests.has(vm) || view.unresponsivePidByVm.has(vm);
     if (ownershipEntry === null) return done(succeeded(null));
     const verdict = this.#startVerdictOf(ownershipEntry);
     if (mayBeHere || verdict === 'migrating' || (isConfirmedOff && this.#isArriving(vm))) {
@@ -119,12 +119,12 @@ export class Adoption {
     }
     // Keep a VM of this name from starting until the log answers, because the pending `unregister`
     // would remove the new VM's log entry.
-    this.#busyVmNames.add(vm);
+    this.#vmsBeingAdopted.add(vm);
     ownership.propose(
       { type: 'unregister', vm, host, epoch: ownershipEntry.epoch },
       null,
       (answered) => {
-        this.#busyVmNames.delete(vm);
+        this.#vmsBeingAdopted.delete(vm);
         done(answered);
       },
     );
@@ -158,7 +158,7 @@ export class Adoption {
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
       case 'prepare':
-        run.endPreparation = view.preparations.prepare(
+        run.endPreparation = view.embedderPreparations.prepare(
           { vm: name, from: null, onWait: onStillPreparing },
           (outcome) => step({ type: 'prepared', outcome }),
         );
@@ -189,13 +189,13 @@ export class Adoption {
       case 'unregister':
         return this.#unregister(name, effect.epoch);
       case 'finish':
-        this.#busyVmNames.delete(name);
+        this.#vmsBeingAdopted.delete(name);
         run.endPreparation?.();
         return run.done(effect.outcome);
     }
   }
 
-  #verdictOnRegistered(entry: VmOwnership): StartVerdict {
+  #startVerdictAfterRegister(entry: VmOwnership): StartVerdict {
     if (this.#isArriving(entry.vm)) return 'migrating';
     // An `unregister` for an earlier process may have been applied right after this registration.
     const isCurrent = this.#dependencies.ownership.get(entry.vm)?.epoch === entry.epoch;

@@ -10,7 +10,7 @@ type SendVmRequest = (
   timeoutMs?: number,
 ) => void;
 
-export function askAll(
+export function askAllHosts(
   action: VmAction & { type: 'askAll' },
   ask: SendVmRequest,
   done: Completion<void>,

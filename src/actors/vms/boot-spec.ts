@@ -16,15 +16,15 @@ import { onlyBootableHost, refusalToBoot } from '../../protocols/vms/domains/boo
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import {
-  acceptSpec,
   checkLocalDisksCurrent,
   type Definition,
+  validateVmSpec,
   writableImagesOf,
 } from '../definitions/definition.ts';
 import type { VolumeRegistry } from '../volumes/registry.ts';
 
 /** What a host knows about where the current disks of VMs are. */
-export interface DiskFacts extends Pick<VmPorts, 'lastImageEpoch'> {
+export interface DiskLocationFacts extends Pick<VmPorts, 'lastImageEpoch'> {
   /** This host's name. */
   readonly self: string;
   readonly machine: OwnershipMachine;
@@ -36,7 +36,11 @@ type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
 /**
  * Builds the definition to store in the log when an operator submits the spec `submittedSpec` on this host.
  */
-export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts): Definition {
+export function definitionOf(
+  vm: string,
+  submittedSpec: VmSpec,
+  facts: DiskLocationFacts,
+): Definition {
   if (submittedSpec.kind === 'memory') return { spec: submittedSpec, images: null };
   const { disksAreCurrent: areDisksCurrent = false, ...spec } = submittedSpec;
   refusePassthroughTpm(vm, spec.args);
@@ -57,7 +61,7 @@ export function definitionOf(vm: string, submittedSpec: VmSpec, facts: DiskFacts
 function refuseIfDiskIsElsewhere(
   vm: string,
   { localDisks }: QemuSpec,
-  { self, machine }: DiskFacts,
+  { self, machine }: DiskLocationFacts,
 ): void {
   if (machine.get(vm) !== null || machine.eraVoting.era.engine === 'pbft') return;
   for (const { file, host, movedAt } of machine.histories.get(vm)?.images ?? []) {
@@ -74,12 +78,12 @@ function refuseIfDiskIsElsewhere(
 export function hostWithCurrentDisks(
   vm: string,
   definition: Definition,
-  facts: DiskFacts,
+  facts: DiskLocationFacts,
 ): string | null {
   const { spec } = definition;
   if (spec.kind === 'libvirt')
     return onlyBootableHost(
-      facts.volumes?.withProvenDisks(vm, spec) ?? spec,
+      facts.volumes?.withProvenSharedDisks(vm, spec) ?? spec,
       facts.machine.histories.get(vm),
     );
   const disks = disksOf(vm, definition, facts);
@@ -98,14 +102,19 @@ export function resolveBootSpec(
   vm: string,
   definition: Definition,
   host: string,
-  facts: DiskFacts,
+  facts: DiskLocationFacts,
 ): StoredSpec {
   const unconfirmed = unconfirmedStartError(vm, facts.machine);
   if (unconfirmed !== null) throw unconfirmed;
   if (definition.spec.kind === 'libvirt') {
-    const specWithProvenDisks =
-      facts.volumes?.withProvenDisks(vm, definition.spec) ?? definition.spec;
-    const refusal = refusalToBoot(vm, specWithProvenDisks, host, facts.machine.histories.get(vm));
+    const specWithProvenSharedDisks =
+      facts.volumes?.withProvenSharedDisks(vm, definition.spec) ?? definition.spec;
+    const refusal = refusalToBoot(
+      vm,
+      specWithProvenSharedDisks,
+      host,
+      facts.machine.histories.get(vm),
+    );
     if (refusal !== null) throw refusal;
     return definition.spec;
   }
@@ -119,9 +128,9 @@ export function specWithCurrentImages(
   vm: string,
   definition: Definition,
   host: string,
-  facts: DiskFacts,
+  facts: DiskLocationFacts,
 ): VmSpec {
-  const spec = acceptSpec(definition.spec);
+  const spec = validateVmSpec(definition.spec);
   if (spec.kind === 'memory') return spec;
   const disks = disksOf(vm, definition, facts);
   if (disks.type === 'unreported') {
@@ -148,8 +157,8 @@ export function specWithCurrentImages(
     checkLocalDisksCurrent(vm, definition, host, latestKnownEpoch(vm, host, facts));
   for (const disk of followed) checkTrackedDisk(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);
-  for (const disk of followed) checkImageReplaced(vm, disk, current, definition);
-  return acceptSpec(current);
+  for (const disk of followed) checkImageReplacedInArgs(vm, disk, current, definition);
+  return validateVmSpec(current);
 }
 
 /**
@@ -162,7 +171,7 @@ export function maybeSnapshottedImages(
   history: VmHistory | null,
 ): readonly string[] {
   if (spec.kind !== 'qemu' || definition === null) return [];
-  if (history === null || isDeclaredCurrent(definition, history)) return [];
+  if (history === null || areDisksDeclaredCurrent(definition, history)) return [];
   return writableImagesOf(spec.args).filter((top) =>
     history.images.some(({ file }) => file === top),
   );
@@ -175,22 +184,31 @@ export function unloggedSnapshotError(vm: string, disk: string, overlay: string)
   );
 }
 
-function isDeclaredCurrent({ disks }: Definition, history: VmHistory): boolean {
+function areDisksDeclaredCurrent({ disks }: Definition, history: VmHistory): boolean {
   return disks?.areCurrent === true && disks.revision >= history.revision;
 }
 
 /** Whether the VM has a declared TPM directory with which it has never run. */
-function isTpmNew(vm: string, spec: QemuSpec, definition: Definition, facts: DiskFacts): boolean {
+function isTpmNew(
+  vm: string,
+  spec: QemuSpec,
+  definition: Definition,
+  facts: DiskLocationFacts,
+): boolean {
   const directory = tpmDirectoryOf(spec.args);
   if (directory === null) return false;
   const declared = [...spec.sharedDisks, ...spec.localDisks];
   if (!declared.includes(directory) && !declared.includes(`${directory}/`)) return false;
   const history = facts.machine.histories.get(vm);
-  if (history === null || isDeclaredCurrent(definition, history)) return true;
+  if (history === null || areDisksDeclaredCurrent(definition, history)) return true;
   return !history.images.some(({ drive }) => drive === TPM_DRIVE);
 }
 
-function disksOf(vm: string, { spec, disks }: Definition, { machine }: DiskFacts): CurrentDisks {
+function disksOf(
+  vm: string,
+  { spec, disks }: Definition,
+  { machine }: DiskLocationFacts,
+): CurrentDisks {
   const { args = [], sharedDisks = [], localDisks = [] } = spec.kind === 'qemu' ? spec : {};
   const { revision = 0, areCurrent = false } = disks ?? {};
   const files = {
@@ -232,7 +250,7 @@ function checkTrackedDisk(
  * Throws if an outdated image could not be replaced in the QEMU arguments. They may name a disk in
  * a form that is not parsed here, such as a `json:` name or a server address.
  */
-function checkImageReplaced(
+function checkImageReplacedInArgs(
   vm: string,
   { declaredFile, image }: DeclaredDiskImage,
   { args }: QemuSpec,
@@ -240,8 +258,8 @@ function checkImageReplaced(
 ): void {
   if (image.file === declaredFile) return;
   const topFiles = writableImagesOf(args);
-  const hasMovedSince = image.drive !== null && image.movedAt > (disks?.revision ?? 0);
-  const isNewImageMissing = hasMovedSince && !topFiles.includes(image.file);
+  const hasMovedSinceDefinition = image.drive !== null && image.movedAt > (disks?.revision ?? 0);
+  const isNewImageMissing = hasMovedSinceDefinition && !topFiles.includes(image.file);
   if (!isNewImageMissing && !topFiles.includes(declaredFile)) return;
   const what = `the disk ${declaredFile} of "${vm}" has its last writes in ${image.file}`;
   throw disksNotCurrentError(
@@ -272,14 +290,17 @@ function withCurrentImage(spec: QemuSpec, { declaredFile, image }: DeclaredDiskI
 function latestKnownEpoch(
   vm: string,
   host: string,
-  { self, machine, lastImageEpoch }: DiskFacts,
+  { self, machine, lastImageEpoch }: DiskLocationFacts,
 ): number {
   const entry = machine.get(vm);
   // Ignore the VM's ownership epoch if it rose only because `host` itself registered the VM in
   // order to start it. The VM did not change hosts then, even if that host's agent died before the
   // VM ran.
-  const isOwnStart = entry?.owner === host && entry.by.type === 'registered';
-  return Math.max(isOwnStart ? 0 : (entry?.epoch ?? 0), host === self ? lastImageEpoch(vm) : 0);
+  const wasRegisteredByHost = entry?.owner === host && entry.by.type === 'registered';
+  return Math.max(
+    wasRegisteredByHost ? 0 : (entry?.epoch ?? 0),
+    host === self ? lastImageEpoch(vm) : 0,
+  );
 }
 
 function disksNotCurrentError(vm: string, what: string, firstRemedy?: string): DwcpError {

@@ -7,7 +7,7 @@ import type { FencingDependencies } from './fencing.ts';
 
 export interface FenceMonitorDependencies
   extends Pick<FencingDependencies, 'knowledge' | 'settings' | 'warn'> {
-  readonly monitor: NonNullable<VmPorts['monitorFence']>;
+  readonly monitor: NonNullable<VmPorts['checkFenceDevice']>;
   readonly view: NodeView;
 }
 
@@ -28,12 +28,12 @@ export function fenceMonitorActor(
       actor.receive(message, context);
       return actor;
     },
-    onStop: (actor) => actor.killRunningTest(),
+    onStop: (actor) => actor.killRunningFenceTest(),
   };
 }
 
 class FenceMonitor {
-  killRunningTest: () => void = () => {};
+  killRunningFenceTest: () => void = () => {};
   readonly #dependencies: FenceMonitorDependencies;
   #untestedHosts: string[] = [];
 
@@ -44,7 +44,7 @@ class FenceMonitor {
 
   receive(message: Message, context: Context): void {
     const { knowledge, settings, monitor } = this.#dependencies;
-    if (message.type === 'late') return context.effect(this.killRunningTest);
+    if (message.type === 'late') return context.effect(this.killRunningFenceTest);
     if (message.type === 'tested') this.#onTestResult(message.host, message.outcome, context);
     else
       this.#untestedHosts = Object.keys(settings.hosts).filter((host) => host !== knowledge.self);
@@ -55,7 +55,7 @@ class FenceMonitor {
     context.setTimer('next', deadlineUsAfter(settings.timeoutMs), { type: 'late' });
     const onTestDone = context.completion<void>((outcome) => ({ type: 'tested', host, outcome }));
     context.effect(() => {
-      this.killRunningTest = monitor(host, onTestDone);
+      this.killRunningFenceTest = monitor(host, onTestDone);
     });
   }
 

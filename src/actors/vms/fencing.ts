@@ -19,7 +19,7 @@ export interface FencingDependencies extends Pick<VmPorts, 'fence'> {
   readonly failOver: (vm: string, done: Completion<void>) => void;
   readonly catchUpLog: () => void;
   /** Tells all hosts why the VM has not started. */
-  readonly publishObstacle: (vm: string, obstacle: string) => void;
+  readonly publishStartBlocker: (vm: string, obstacle: string) => void;
   readonly warn: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }
 
@@ -57,7 +57,7 @@ export function fencingActor(
       actor.receive(message, context);
       return actor;
     },
-    onStop: (actor) => actor.killCommands(),
+    onStop: (actor) => actor.killFenceCommands(),
   };
 }
 
@@ -66,7 +66,7 @@ class FencingActor {
   readonly #fencer: HostFencer<FenceCompletion>;
   readonly #failoverQueue: FailoverQueue;
   /** The kill function of each running command, by run number. */
-  readonly #killersByRun = new Map<number, () => void>();
+  readonly #killFunctionByRunNumber = new Map<number, () => void>();
 
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
@@ -83,19 +83,22 @@ class FencingActor {
       case 'poll':
         schedulePoll(context);
         this.#stepFencer({ type: 'poll', nowUs }, context);
-        return this.#stepQueue({ type: 'due', hosts: this.#fencer.hostsDueForFencing }, context);
+        return this.#stepFailoverQueue(
+          { type: 'due', hosts: this.#fencer.hostsDueForFencing },
+          context,
+        );
       case 'watchCommands':
-        if (this.#killersByRun.size > 0) scheduleCommandPoll(context);
+        if (this.#killFunctionByRunNumber.size > 0) scheduleCommandPoll(context);
         return this.#stepFencer({ type: 'poll', nowUs }, context);
       case 'commandLate':
-        return this.#kill(message.run, context);
+        return this.#killFenceCommand(message.run, context);
       case 'commandEnded':
-        this.#killersByRun.delete(message.run);
+        this.#killFunctionByRunNumber.delete(message.run);
         context.cancelTimer(`command ${message.run}`);
         return this.#stepFencer({ ...message, nowUs }, context);
       case 'slow':
       case 'tried':
-        return this.#stepQueue(message, context);
+        return this.#stepFailoverQueue(message, context);
     }
   }
 
@@ -103,19 +106,19 @@ class FencingActor {
    * Kills the running fencing commands when the agent stops. A command that outlived its agent
    * could power a host off much later.
    */
-  killCommands(): void {
-    for (const kill of this.#killersByRun.values()) kill();
+  killFenceCommands(): void {
+    for (const kill of this.#killFunctionByRunNumber.values()) kill();
   }
 
   #stepFencer(input: HostFencerInput<FenceCompletion>, context: Context): void {
     for (const effect of this.#fencer.step(input)) {
       if (effect.type === 'answer') context.effect(() => effect.asker(effect.outcome));
-      else if (effect.type === 'killCommand') this.#kill(effect.run, context);
-      else this.#runCommand(effect.run, effect.host, context);
+      else if (effect.type === 'killCommand') this.#killFenceCommand(effect.run, context);
+      else this.#runFenceCommand(effect.run, effect.host, context);
     }
   }
 
-  #runCommand(run: number, host: string, context: Context): void {
+  #runFenceCommand(run: number, host: string, context: Context): void {
     const { settings, fence, warn } = this.#dependencies;
     const deadlineUs = context.nowUs() + settings.timeoutMs * 1000;
     context.setTimer(`command ${run}`, deadlineUs, { type: 'commandLate', run });
@@ -127,23 +130,23 @@ class FencingActor {
     }));
     context.effect(() => {
       warn({ audit: 'fencing', host }, 'running the fencing command');
-      this.#killersByRun.set(run, fence(host, onCommandEnded));
+      this.#killFunctionByRunNumber.set(run, fence(host, onCommandEnded));
     });
   }
 
-  #kill(run: number, context: Context): void {
-    context.effect(() => this.#killersByRun.get(run)?.());
+  #killFenceCommand(run: number, context: Context): void {
+    context.effect(() => this.#killFunctionByRunNumber.get(run)?.());
   }
 
-  #stepQueue(input: QueueInput, context: Context): void {
-    const { failOver, catchUpLog, warn, publishObstacle } = this.#dependencies;
+  #stepFailoverQueue(input: QueueInput, context: Context): void {
+    const { failOver, catchUpLog, warn, publishStartBlocker } = this.#dependencies;
     for (const effect of this.#failoverQueue.step(input)) {
       if (effect.type === 'probeLeader') context.effect(catchUpLog);
       else if (effect.type === 'warn') {
         const { vm } = effect;
         const message = `cannot restart a VM of a dead host: ${effect.obstacle}`;
         context.effect(() => warn({ vm }, message));
-        context.effect(() => publishObstacle(vm, effect.obstacle));
+        context.effect(() => publishStartBlocker(vm, effect.obstacle));
       } else {
         const { vm } = effect;
         const onAttemptDone = context.completion<void>((outcome) => ({

@@ -15,7 +15,7 @@ import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeView } from '../view/view.ts';
-import type { Adoption } from './adoption.ts';
+import type { VmAdopter } from './adoption.ts';
 import type { FencingDependencies } from './fencing.ts';
 
 export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> {
@@ -23,7 +23,7 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
   readonly settings: ShutdownSettings;
   readonly view: NodeView;
   readonly node: ActorRef<NodeMessage>;
-  readonly adoption: Adoption;
+  readonly adoption: VmAdopter;
   readonly ownership: Ownership;
   /** This host's domains that may have a QEMU, and that `view` does not show yet. */
   readonly unlistedDomains: () => readonly string[];
@@ -38,8 +38,8 @@ export type ShutdownMessage =
 type Context = ActorContext<ShutdownMessage>;
 
 const POLL_INTERVAL_US = 250_000;
-const BARRIER_TIMEOUT_MS = 3_000;
-const EVACUATION_OPERATOR = 'shutdown';
+const LOG_CATCH_UP_TIMEOUT_MS = 3_000;
+const EVACUATION_OPERATOR_NAME = 'shutdown';
 /** For actions that the core repeats until they show an effect. */
 const IGNORE_OUTCOME = (): void => {};
 
@@ -73,7 +73,7 @@ class ShutdownActor {
     if (message.type === 'planned') return this.#onPlanned(message.outcome, context);
     if (message.type === 'flush') {
       const onCaughtUp = context.completion<unknown>(() => ({ type: 'settled' }));
-      return context.effect(() => this.#catchUp(onCaughtUp));
+      return context.effect(() => this.#catchUpLog(onCaughtUp));
     }
     if (message.type === 'prepare') this.#isPowerOff = message.isPowerOff === true;
     const effects = core.step(message.type === 'settled' ? 'settled' : this.#poll(context));
@@ -97,7 +97,7 @@ class ShutdownActor {
       }),
     );
     const unlistedDomains = this.#dependencies.unlistedDomains();
-    const otherVms = [
+    const vmsNotYetManaged = [
       ...view.unresponsivePidByVm.keys(),
       ...adoption.opening,
       ...unlistedDomains,
@@ -113,7 +113,7 @@ class ShutdownActor {
       });
     return {
       nowUs,
-      vms: [...managedVms, ...otherVms],
+      vms: [...managedVms, ...vmsNotYetManaged],
       migrations,
       plannedEvacuations: this.#vmsLeftToEvacuate(),
     };
@@ -158,14 +158,14 @@ class ShutdownActor {
   }
 
   #resume(vm: string): void {
-    this.#catchUp(
+    this.#catchUpLog(
       ({ ok }) => ok && this.#dependencies.node.tell({ type: 'resumeGuest', guestName: vm }),
     );
   }
 
-  #catchUp(done: Completion<unknown>): void {
+  #catchUpLog(done: Completion<unknown>): void {
     const { self, ownership } = this.#dependencies;
-    ownership.propose({ type: 'barrier', host: self }, BARRIER_TIMEOUT_MS, done);
+    ownership.propose({ type: 'barrier', host: self }, LOG_CATCH_UP_TIMEOUT_MS, done);
   }
 
   #evacuate(context: Context): void {
@@ -177,7 +177,7 @@ class ShutdownActor {
       if (!plan.ok) return done(plan);
       tellOrFail(
         placement.actor,
-        { type: 'run', planId: plan.value.id, operator: EVACUATION_OPERATOR, done },
+        { type: 'run', planId: plan.value.id, operator: EVACUATION_OPERATOR_NAME, done },
         done,
       );
     };

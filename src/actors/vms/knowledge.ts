@@ -14,22 +14,27 @@ import { toDwcpError } from '../../util/promised.ts';
 import type { Shelf, ShelfDependencies } from '../consensus/shelf.ts';
 import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import { type Definition, vmFactsOfSpec } from '../definitions/definition.ts';
-import type { EndReports } from '../node/custody/end-reports.ts';
+import type { VmEndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
-import type { Adoption } from './adoption.ts';
-import { type DiskFacts, hostWithCurrentDisks, resolveBootSpec } from './boot-spec.ts';
+import type { VmAdopter } from './adoption.ts';
+import { type DiskLocationFacts, hostWithCurrentDisks, resolveBootSpec } from './boot-spec.ts';
 
 export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 'applied'> {
   readonly ownership: Ownership;
   readonly view: NodeView;
-  readonly adoption: Adoption;
+  readonly adoption: VmAdopter;
   readonly ports: VmPorts;
   readonly volumes?: HostVolumes | undefined;
-  readonly endReports: EndReports | null;
+  readonly endReports: VmEndReports | null;
 }
 
-export function diskFacts({ self, applied, ports, volumes }: KnowledgeDependencies): DiskFacts {
+export function diskLocationFacts({
+  self,
+  applied,
+  ports,
+  volumes,
+}: KnowledgeDependencies): DiskLocationFacts {
   return {
     self,
     machine: applied.machine,
@@ -70,7 +75,7 @@ export function hostKnowledge(
       // A host that could not connect to this one may be healthy.
       return view.credentialsExpireWithin(0) ? [] : deadHosts;
     },
-    isLinked: (host) => view.links.has(host),
+    isLinkUpTo: (host) => view.links.has(host),
     isDrained: (host) => view.isDrained(host),
     isShuttingDown: () => view.shutdownStage !== null,
     hostRecordOf: (host) => view.hostRecordOf(host),
@@ -79,7 +84,7 @@ export function hostKnowledge(
     bootId: dependencies.ports.bootId ?? null,
     unloggedRunEnds: () => dependencies.endReports?.pending ?? new Map(),
     isStartingOrAdopting: (vm) => dependencies.adoption.opening.has(vm),
-    needsPreparation: () => view.preparations.isNeeded(),
+    needsPreparation: () => view.embedderPreparations.isPreparationNeeded(),
     isMigrating: (vm) => dependencies.adoption.isMigrating(vm),
     hasProcess: (vm) => view.guests.has(vm) || view.unresponsivePidByVm.has(vm),
     isDefined: (vm) => definitions.document(vm) !== undefined,
@@ -88,13 +93,15 @@ export function hostKnowledge(
     needsOf: (vm) =>
       fromDefinition(vm, (definition) => ({
         facts: vmFactsOfSpec(vm, definition.spec),
-        diskHost: hostWithCurrentDisks(vm, definition, diskFacts(dependencies)),
+        diskHost: hostWithCurrentDisks(vm, definition, diskLocationFacts(dependencies)),
         ...(definition.spec.kind === 'libvirt' && {
           home: homeHostOf(definition.spec, ownership.history(vm)),
         }),
       })),
     bootSpec: (vm, host) =>
-      fromDefinition(vm, (each) => resolveBootSpec(vm, each, host, diskFacts(dependencies))),
+      fromDefinition(vm, (each) =>
+        resolveBootSpec(vm, each, host, diskLocationFacts(dependencies)),
+      ),
     bootVersion: (vm) =>
       `${definitions.document(vm)?.revision} ${ownership.history(vm)?.revision ?? 0}`,
   };

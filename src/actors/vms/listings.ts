@@ -48,14 +48,14 @@ export class VmListings {
    * Catches up with the log for a procedure. That compares its VM with all running ones in one
    * step, so their definitions are parsed here.
    */
-  catchUp(done: Completion<void>): void {
+  catchUpAndParseDefinitions(done: Completion<void>): void {
     this.#definitions.catchUp((caughtUp) => {
       if (!caughtUp.ok) return done(caughtUp);
-      const parsing = mapInterruptibly(this.#dependencies.ownership.list(), ({ vm }) => {
+      const parseWork = mapInterruptibly(this.#dependencies.ownership.list(), ({ vm }) => {
         const definition = this.#definitions.get(vm);
         return definition && writableDisksOfSpec(definition.spec);
       });
-      this.#run(parsing, (parsed) => done(parsed.ok ? succeeded(undefined) : parsed));
+      this.#run(parseWork, (parsed) => done(parsed.ok ? succeeded(undefined) : parsed));
     });
   }
 

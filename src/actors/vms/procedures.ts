@@ -3,10 +3,10 @@
  * steps each operation's state machine and passes the actions that it requests to `perform`.
  */
 
-import type { VmAction, VmCore, VmInput } from '../../protocols/vms/procedure.ts';
+import type { VmAction, VmInput, VmProcedureCore } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed } from '../../util/errors.ts';
-import { attempt, callCatching } from '../../util/steps.ts';
+import { attempt, callWithThrowAsFailure } from '../../util/steps.ts';
 import { tooManyCallsError } from '../calls.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
@@ -26,7 +26,7 @@ export interface ProcedureDependencies {
 
 /** A running VM operation: its state machine, and the callback that gets its result. */
 interface RunningProcedure {
-  readonly core: VmCore<unknown>;
+  readonly core: VmProcedureCore<unknown>;
   readonly done: Completion<never>;
 }
 
@@ -60,8 +60,8 @@ class ProcedureActor {
   readonly #dependencies: ProcedureDependencies;
   readonly #runningById = new Map<number, RunningProcedure>();
   /** The operations that wait for a change in the replicated log: the VM's name by operation id. */
-  readonly #logWatchersById = new Map<number, string>();
-  readonly #cleanUps = new Map<number, () => void>();
+  readonly #watchedVmByProcedureId = new Map<number, string>();
+  readonly #cleanUpByProcedureId = new Map<number, () => void>();
   #lastProcedureId = 0;
 
   constructor(dependencies: ProcedureDependencies, context: Context) {
@@ -70,7 +70,7 @@ class ProcedureActor {
     // notices the change when its timeout fires.
     const notifyLogChanged = context.listener<string>((vm) => ({ type: 'logChanged', vm }));
     dependencies.onLogChange((vm) => {
-      if (this.#logWatchersById.size > 0) notifyLogChanged(vm);
+      if (this.#watchedVmByProcedureId.size > 0) notifyLogChanged(vm);
     });
   }
 
@@ -86,7 +86,7 @@ class ProcedureActor {
       case 'input':
         return this.#step(message.id, message.input, context);
       case 'logChanged':
-        for (const [id, vm] of [...this.#logWatchersById]) {
+        for (const [id, vm] of [...this.#watchedVmByProcedureId]) {
           if (vm === message.vm) this.#step(id, { type: 'logChanged' }, context);
         }
     }
@@ -105,10 +105,10 @@ class ProcedureActor {
       switch (effect.type) {
         case 'finish':
           this.#runningById.delete(id);
-          if (this.#logWatchersById.delete(id)) context.cancelTimer(String(id));
+          if (this.#watchedVmByProcedureId.delete(id)) context.cancelTimer(String(id));
           context.effect(() => {
-            this.#cleanUps.get(id)?.();
-            this.#cleanUps.delete(id);
+            this.#cleanUpByProcedureId.get(id)?.();
+            this.#cleanUpByProcedureId.delete(id);
             (run.done as Completion<unknown>)(effect.outcome);
           });
           break;
@@ -117,7 +117,7 @@ class ProcedureActor {
           break;
         case 'watchLog': {
           const timeoutMessage = { type: 'input', id, input: { type: 'timeout' } } as const;
-          this.#logWatchersById.set(id, vm);
+          this.#watchedVmByProcedureId.set(id, vm);
           context.setTimer(String(id), context.nowUs() + effect.timeoutMs * 1000, timeoutMessage);
           break;
         }
@@ -132,9 +132,10 @@ class ProcedureActor {
       const input: VmInput = outcome.ok ? outcome.value : { type: 'failed', error: outcome.error };
       return { type: 'input', id, input };
     });
-    const registerCleanUp = (cleanUp: () => void): void => void this.#cleanUps.set(id, cleanUp);
+    const registerCleanUp = (cleanUp: () => void): void =>
+      void this.#cleanUpByProcedureId.set(id, cleanUp);
     context.effect(() =>
-      callCatching(
+      callWithThrowAsFailure(
         (answer) => this.#dependencies.perform(vm, action, answer, registerCleanUp),
         done,
       ),

@@ -22,7 +22,7 @@ import type { GuestHandle } from '../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../ports/vmm/host.ts';
 import type { VmPorts, VmSpec } from '../../ports/vms.ts';
 import { kernelBootId } from '../../system/boot-id.ts';
-import { monitorDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
+import { checkFenceDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
 import { assert } from '../../util/assert.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
@@ -61,7 +61,7 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
         if (spec.kind === 'qemu') await refuseChangedTemplates(vm, spec.args, templates);
         return handleFor(vm, spec).open({ dataDir, qemu, directUnderKvm, onProgress });
       }, done),
-    watchExit: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
+    watchExitProgress: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
     fingerprintBackingFiles: (spec, done) =>
       completeFromPromise(
         async () =>
@@ -81,10 +81,10 @@ export function realVmPorts(options: StartNodeOptions): VmPorts {
         ? powerOff(device, done)
         : runFencingCommand(fencing?.command ?? [], host, done);
     },
-    monitorFence: (host, done) => {
+    checkFenceDevice: (host, done) => {
       const device = fenceDevices.get(host);
       assert(device !== undefined, 'only a fence agent is tested');
-      return monitorDevice(device, done);
+      return checkFenceDevice(device, done);
     },
   };
 }

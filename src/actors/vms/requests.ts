@@ -4,7 +4,7 @@ import { z } from 'zod';
 import type { FenceProof, VmRequest } from '../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
-import { amount, name, validate, vmName } from '../schemas.ts';
+import { amount, name, validate, vmNameSchema } from '../schemas.ts';
 
 const diskSchema = z.object({
   location: name,
@@ -25,22 +25,27 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
       'dropCopies',
       'follow',
     ]),
-    vm: vmName,
+    vm: vmNameSchema,
   }),
-  z.object({ type: z.literal('guard'), vm: vmName, uuid: z.guid(), adopter: name }),
+  z.object({ type: z.literal('guard'), vm: vmNameSchema, uuid: z.guid(), adopter: name }),
   z.object({
     type: z.literal('findWriters'),
-    vm: vmName,
+    vm: vmNameSchema,
     starter: name,
     disks: z.array(diskSchema).max(1024),
   }),
-  z.object({ type: z.literal('alreadyOff'), vm: vmName, epoch: amount.optional() }),
+  z.object({ type: z.literal('alreadyOff'), vm: vmNameSchema, epoch: amount.optional() }),
   z.object({
     type: z.literal('vouch'),
-    vm: vmName,
+    vm: vmNameSchema,
     heir: name.refine((id) => nodeId.read(id) === id),
   }),
-  z.object({ type: z.literal('stop'), vm: vmName, force: z.boolean(), epoch: amount.optional() }),
+  z.object({
+    type: z.literal('stop'),
+    vm: vmNameSchema,
+    force: z.boolean(),
+    epoch: amount.optional(),
+  }),
 ]);
 
 export function parseVmRequest(input: unknown): Outcome<VmRequest> {
@@ -50,15 +55,19 @@ export function parseVmRequest(input: unknown): Outcome<VmRequest> {
 }
 
 /** Whether the answer waits for a process to start or to exit. */
-export function isSlowRequest(request: object): request is VmRequest {
+export function isStartOrStopRequest(request: object): request is VmRequest {
   return ['start', 'restart', 'inherit', 'stop'].includes(Object(request).type);
 }
 
-const proofSchema = z.object({ owner: name, epoch: amount.int(), bootCount: amount.optional() });
+const fenceProofSchema = z.object({
+  owner: name,
+  epoch: amount.int(),
+  bootCount: amount.optional(),
+});
 
 export function parseFenceProof(answer: unknown): Outcome<FenceProof> {
   return outcomeOf(() => {
-    const proof = validate(proofSchema, answer, 'a proof of fencing', 'Update all agents.');
+    const proof = validate(fenceProofSchema, answer, 'a proof of fencing', 'Update all agents.');
     return { ...proof, bootCount: proof.bootCount };
   });
 }

@@ -2,33 +2,34 @@
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { RunEnd } from '../../ports/ownership/wanted.ts';
 import { isRunEndCurrent } from '../../protocols/ownership/wanted.ts';
-import type { HostKnowledge, VmCore } from '../../protocols/vms/procedure.ts';
+import type { HostKnowledge, VmProcedureCore } from '../../protocols/vms/procedure.ts';
 import {
   type AttemptResult,
   CRASHES_PER_WINDOW_MAX,
   type LoopEffect,
   RestartLoop,
-  type SlowStart,
+  type SlowVmStartInput,
 } from '../../protocols/vms/restart/loop.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { nextAlignedTickUs } from '../../util/beat.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
-import type { EndReports } from '../node/custody/end-reports.ts';
+import type { VmEndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
 import type { FencingDependencies } from './fencing.ts';
 
-export interface RestartDependencies extends Pick<FencingDependencies, 'warn' | 'publishObstacle'> {
+export interface RestartDependencies
+  extends Pick<FencingDependencies, 'warn' | 'publishStartBlocker'> {
   readonly knowledge: HostKnowledge;
-  readonly endReports: EndReports;
+  readonly endReports: VmEndReports;
   readonly ownership: Ownership;
   readonly view: NodeView;
-  readonly run: (core: VmCore<unknown>, done: Completion<unknown>) => void;
+  readonly run: (core: VmProcedureCore<unknown>, done: Completion<unknown>) => void;
 }
 
 export type RestartMessage =
-  | SlowStart
+  | SlowVmStartInput
   | AttemptResult
   | { readonly type: 'poll' }
   | { readonly type: 'reported'; readonly vm: string; readonly isDone: boolean };
@@ -36,7 +37,7 @@ export type RestartMessage =
 type Context = ActorContext<RestartMessage>;
 
 const POLL_INTERVAL_US = 1_000_000;
-const CONCURRENT_REPORTS_MAX = 32;
+const CONCURRENT_END_REPORTS_MAX = 32;
 
 export function restartActor(
   dependencies: RestartDependencies,
@@ -56,7 +57,7 @@ export function restartActor(
 class RestartActor {
   readonly #dependencies: RestartDependencies;
   readonly #restartLoop: RestartLoop;
-  readonly #vmsBeingReported = new Set<string>();
+  readonly #vmsWithEndReportInFlight = new Set<string>();
 
   constructor(dependencies: RestartDependencies, context: Context) {
     this.#dependencies = dependencies;
@@ -68,8 +69,8 @@ class RestartActor {
 
   receive(message: RestartMessage, context: Context): void {
     if (message.type === 'reported') {
-      this.#vmsBeingReported.delete(message.vm);
-      return message.isDone ? this.#reportAll(context) : undefined;
+      this.#vmsWithEndReportInFlight.delete(message.vm);
+      return message.isDone ? this.#reportPendingRunEnds(context) : undefined;
     }
     if (message.type === 'poll') {
       schedulePoll(context);
@@ -77,15 +78,18 @@ class RestartActor {
       this.#dependencies.view.setLeader(this.#dependencies.ownership.group());
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
-      this.#reportAll(context);
+      this.#reportPendingRunEnds(context);
     }
     for (const effect of this.#restartLoop.step({ ...message, nowUs: context.nowUs() }))
       this.#perform(effect, context);
   }
 
-  #reportAll(context: Context): void {
+  #reportPendingRunEnds(context: Context): void {
     for (const [vm, end] of this.#dependencies.endReports.pending) {
-      if (this.#vmsBeingReported.size < CONCURRENT_REPORTS_MAX && !this.#vmsBeingReported.has(vm))
+      if (
+        this.#vmsWithEndReportInFlight.size < CONCURRENT_END_REPORTS_MAX &&
+        !this.#vmsWithEndReportInFlight.has(vm)
+      )
         this.#report(vm, end, context);
     }
   }
@@ -93,16 +97,16 @@ class RestartActor {
   #report(vm: string, end: RunEnd, context: Context): void {
     const { knowledge, endReports, ownership } = this.#dependencies;
     const log = knowledge.log();
-    const isRelevant = knowledge.isDefined(vm) && isRunEndCurrent(end, log.histories.get(vm));
+    const isRunEndRelevant = knowledge.isDefined(vm) && isRunEndCurrent(end, log.histories.get(vm));
     // An autostart that is switched on later must not act on a boot that is long past.
     const ending =
       end.ending === 'shutDown' && !knowledge.hasAutostart(vm) ? 'stopped' : end.ending;
     // Before data format 4 the report stays here, and a VM without one stays off.
     const isStoppedAndUnowned = ending === 'stopped' && log.get(vm) === null;
-    if (isRelevant && !log.upgrade.hasReachedFormat4 && !isStoppedAndUnowned) return;
-    this.#vmsBeingReported.add(vm);
+    if (isRunEndRelevant && !log.upgrade.hasReachedFormat4 && !isStoppedAndUnowned) return;
+    this.#vmsWithEndReportInFlight.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
-    if (!isRelevant || !log.upgrade.hasReachedFormat4)
+    if (!isRunEndRelevant || !log.upgrade.hasReachedFormat4)
       return context.effect(() => endReports.remove(vm, end, done));
     const onProposed: Completion<unknown> = (answer) =>
       answer.ok ? endReports.remove(vm, end, done) : done(answer);
@@ -112,7 +116,7 @@ class RestartActor {
   }
 
   #perform(effect: LoopEffect, context: Context): void {
-    const { knowledge, endReports, warn, publishObstacle } = this.#dependencies;
+    const { knowledge, endReports, warn, publishStartBlocker } = this.#dependencies;
     const { vm } = effect;
     switch (effect.type) {
       case 'restartHere':
@@ -133,12 +137,16 @@ class RestartActor {
         return context.effect(() => {
           const { message, hint } = effect.error;
           warn({ vm, hint }, `its restart failed and will be retried: ${message}`);
-          publishObstacle(vm, message);
+          publishStartBlocker(vm, message);
         });
     }
   }
 
-  #attemptRestart(core: VmCore<unknown>, host: () => string | null, context: Context): void {
+  #attemptRestart(
+    core: VmProcedureCore<unknown>,
+    host: () => string | null,
+    context: Context,
+  ): void {
     const onAttemptDone = context.completion<unknown>((outcome) => {
       return { type: 'tried', vm: core.vm, host: host(), error: outcome.ok ? null : outcome.error };
     });

@@ -11,13 +11,13 @@ import type { NodeView } from '../view/view.ts';
 export interface SlowProcessDependencies {
   readonly self: string;
   readonly view: NodeView;
-  readonly ports: Pick<VmPorts, 'watchExit'>;
+  readonly ports: Pick<VmPorts, 'watchExitProgress'>;
 }
 
 /** Without a process, it is the embedder's program that takes long to prepare for the VM. */
 export type OnSlowStart = (process?: SlowProcess) => void;
 
-export class SlowProcesses {
+export class SlowProcessTracker {
   readonly #dependencies: SlowProcessDependencies;
   readonly #reportProgress: (vm: string) => void;
 
@@ -36,7 +36,7 @@ export class SlowProcesses {
     start: (onProgress: OnSlowStart, done: Completion<unknown>) => void,
     done: Completion<unknown>,
   ): void {
-    const { slowStartingVms, preparations } = this.#dependencies.view;
+    const { slowStartingVms, embedderPreparations } = this.#dependencies.view;
     let isMarkedStarting = false;
     const markStarting = (pid: number | null): void => {
       isMarkedStarting = true;
@@ -48,7 +48,7 @@ export class SlowProcesses {
       markStarting(slowProcess?.pid ?? null);
       this.#reportProgress(vm);
     };
-    if (preparations.isNeeded() && !slowStartingVms.has(vm)) markStarting(null);
+    if (embedderPreparations.isPreparationNeeded() && !slowStartingVms.has(vm)) markStarting(null);
     start(onProgress, (outcome) => {
       if (isMarkedStarting) slowStartingVms.delete(vm);
       done(outcome);
@@ -67,7 +67,7 @@ export class SlowProcesses {
     if (pid === undefined && slowStart)
       return done(failed(stillStartingError(vm, self, slowStart.pid)));
     const stopWatchingExit =
-      isKill && pid ? ports.watchExit?.(pid, () => this.#reportProgress(vm)) : undefined;
+      isKill && pid ? ports.watchExitProgress?.(pid, () => this.#reportProgress(vm)) : undefined;
     stop((outcome) => {
       stopWatchingExit?.();
       done(outcome);

@@ -10,7 +10,7 @@ import { fenceMonitorActor } from './fence-monitor.ts';
 import { type FencingDependencies, type FencingMessage, fencingActor } from './fencing.ts';
 import type { KnowledgeDependencies } from './knowledge.ts';
 
-interface HostDependencies
+interface SpawnFencingDependencies
   extends Pick<KnowledgeDependencies, 'ports' | 'view'>,
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
@@ -19,8 +19,8 @@ interface HostDependencies
 
 export function spawnFencing(
   host: ActorHost,
-  { fencing = {}, ports, placement, view, warn }: HostDependencies,
-  vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'catchUpLog' | 'publishObstacle'>,
+  { fencing = {}, ports, placement, view, warn }: SpawnFencingDependencies,
+  vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'>,
 ): ActorRef<FencingMessage> {
   const { knowledge } = vms;
   const definedEntries = Object.entries(fencing).filter(([, value]) => value !== undefined);
@@ -30,7 +30,7 @@ export function spawnFencing(
     const needs = knowledge.needsOf(vm);
     return needs.ok && needs.value.diskHost === null;
   };
-  const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.monitorFence;
+  const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.checkFenceDevice;
   if (monitor) host.spawn(fenceMonitorActor({ knowledge, settings, monitor, view, warn }));
   return host.spawn(
     fencingActor({

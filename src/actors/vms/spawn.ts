@@ -12,21 +12,21 @@ import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import { CheckDiskWriters } from '../../protocols/vms/disk-writers.ts';
-import { APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
+import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
 import type {
   BootAction,
   FenceProof,
   HostKnowledge,
-  VmCore,
   VmInput,
+  VmProcedureCore,
   VmRequest,
 } from '../../protocols/vms/procedure.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
-import { type CallsMessage, callActor, noAnswerError, tellOrFail } from '../calls.ts';
+import { type CallsMessage, noAnswerError, peerCallActor, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
@@ -34,13 +34,13 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
 import type { StartChecks } from './adoption.ts';
-import { askAll } from './ask-all.ts';
+import { askAllHosts } from './ask-all.ts';
 import { definitionOf, maybeSnapshottedImages, unloggedSnapshotError } from './boot-spec.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
 import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
-import { diskFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
+import { diskLocationFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
 import { VmListings } from './listings.ts';
 import {
   type PortAction,
@@ -48,9 +48,9 @@ import {
   type ProceduresMessage,
   procedureActor,
 } from './procedures.ts';
-import { isSlowRequest, parseFenceProof, parseVmRequest } from './requests.ts';
+import { isStartOrStopRequest, parseFenceProof, parseVmRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
-import { type OnSlowStart, SlowProcesses } from './slow-processes.ts';
+import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
 import { spawnFencing } from './spawn-fencing.ts';
 
 export interface VmsDependencies
@@ -66,29 +66,29 @@ export interface VmsDependencies
 const ROUTE_PREFIX = 'vms';
 const DONE_INPUT: VmInput = { type: 'done' };
 
-export class SpawnedVms implements StartChecks {
+export class VmSubsystem implements StartChecks {
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
   readonly listings: VmListings;
   readonly shutdown: ActorRef<ShutdownMessage>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
-  serveAdmin: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
+  serveForwardedAdminRequest: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
     done(failed(noAgentError(this.#dependencies.self)));
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProceduresMessage>;
   readonly #peerCalls: ActorRef<CallsMessage>;
   readonly #fencing: ActorRef<FencingMessage>;
-  readonly #restarts: ActorRef<RestartMessage> | null;
-  readonly #slowProcesses: SlowProcesses;
+  readonly #restartActor: ActorRef<RestartMessage> | null;
+  readonly #slowProcessTracker: SlowProcessTracker;
 
   constructor(host: ActorHost, dependencies: VmsDependencies) {
     const { ownership, links, router, ports, endReports, warn } = dependencies;
     this.#dependencies = dependencies;
     this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
-    this.#slowProcesses = new SlowProcesses(dependencies, (vm) => {
+    this.#slowProcessTracker = new SlowProcessTracker(dependencies, (vm) => {
       this.#peerCalls.tell({ type: 'progress', vm });
-      this.#skipSlowVm(vm);
+      this.#stopWaitingForSlowVm(vm);
     });
     this.domains = new HostDomains({
       ...dependencies,
@@ -106,19 +106,19 @@ export class SpawnedVms implements StartChecks {
       }),
     );
     this.#peerCalls = host.spawn(
-      callActor({
+      peerCallActor({
         send: (peer, body) => links.send(peer, { from: ROUTE_PREFIX, to: ROUTE_PREFIX, body }),
         serve: (request, done) => this.#servePeer(request, done),
       }),
     );
     router.register(ROUTE_PREFIX, this.#peerCalls, 'lose');
     const { knowledge, domains } = this;
-    const publishObstacle = this.#publishObstacle.bind(this);
+    const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
       failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
       catchUpLog: () => this.#definitions.catchUp(() => {}),
-      publishObstacle: publishObstacle,
+      publishStartBlocker: publishStartBlocker,
     });
     const settings = {
       vms: dependencies.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
@@ -130,7 +130,7 @@ export class SpawnedVms implements StartChecks {
       shutdownActor({ ...dependencies, settings, unlistedDomains: unlistedDomains }),
     );
     const run = this.run.bind(this);
-    this.#restarts =
+    this.#restartActor =
       endReports &&
       host.spawn(
         restartActor({
@@ -138,7 +138,7 @@ export class SpawnedVms implements StartChecks {
           knowledge,
           endReports,
           run,
-          publishObstacle: publishObstacle,
+          publishStartBlocker: publishStartBlocker,
         }),
       );
     if (ports.domains === undefined) return;
@@ -147,7 +147,7 @@ export class SpawnedVms implements StartChecks {
     );
   }
 
-  run<T>(core: VmCore<T>, done: Completion<T>): void {
+  run<T>(core: VmProcedureCore<T>, done: Completion<T>): void {
     tellOrFail(this.#procedures, { type: 'run', core, done }, done);
   }
 
@@ -155,28 +155,28 @@ export class SpawnedVms implements StartChecks {
     runStepsWithoutClock(this.#recheckBeforeStart(vm, plan, wasPrepared), done);
   }
 
-  shutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
+  remainingShutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
     const limitMs = this.#dependencies.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
     const leftMs = shutdownWaitMs(this.knowledge.hostRecordOf(host), limitMs);
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }
 
   /** Failovers and restarts take turns, but none waits for a VM that is slow to start. */
-  #skipSlowVm(vm: string): void {
+  #stopWaitingForSlowVm(vm: string): void {
     this.#fencing.tell({ type: 'slow', vm });
-    this.#restarts?.tell({ type: 'slow', vm });
+    this.#restartActor?.tell({ type: 'slow', vm });
   }
 
-  #publishObstacle(vm: string, obstacle: string): void {
+  #publishStartBlocker(vm: string, obstacle: string): void {
     const { self: host, applied, ownership } = this.#dependencies;
     const command = { type: 'waits', vm, host, obstacle } as const;
     if (applied.machine.supportsCommand(command))
-      ownership.propose(command, APPLY_TIMEOUT_MS, () => {});
+      ownership.propose(command, LOCAL_LOG_APPLY_TIMEOUT_MS, () => {});
   }
 
   #servePeer(payload: unknown, done: Completion<unknown>): void {
     const { admin } = Object(payload) as { readonly admin?: unknown };
-    if (admin !== undefined) return this.serveAdmin(admin, done);
+    if (admin !== undefined) return this.serveForwardedAdminRequest(admin, done);
     const request = parseVmRequest(payload);
     if (!request.ok) return done(request);
     const refusal = untrustedPeerRefusal(request.value, this.knowledge);
@@ -191,7 +191,7 @@ export class SpawnedVms implements StartChecks {
     const done = mapToInput(answer, () => DONE_INPUT);
     switch (action.type) {
       case 'catchUp':
-        return this.listings.catchUp(done);
+        return this.listings.catchUpAndParseDefinitions(done);
       case 'survey': {
         const onSurveyed = mapToInput<Cluster>(answer, (cluster) => ({
           type: 'surveyed',
@@ -202,7 +202,7 @@ export class SpawnedVms implements StartChecks {
       case 'ask':
         return this.#sendRequest(action.host, action.request, done);
       case 'askAll':
-        return askAll(action, this.#sendRequest.bind(this), done);
+        return askAllHosts(action, this.#sendRequest.bind(this), done);
       case 'putDefinition':
         return this.#putDefinition(vm, action, (put) => {
           const { volumes } = this.#dependencies;
@@ -248,8 +248,8 @@ export class SpawnedVms implements StartChecks {
       }
       case 'prepare': {
         const prepare = (onWait: OnSlowStart, prepared: Completion<void>): void =>
-          registerCleanUp(view.preparations.prepare({ vm, from: null, onWait }, prepared));
-        return this.#slowProcesses.start(vm, action.spec, prepare, done);
+          registerCleanUp(view.embedderPreparations.prepare({ vm, from: null, onWait }, prepared));
+        return this.#slowProcessTracker.start(vm, action.spec, prepare, done);
       }
       case 'boot':
         if (action.failoverEpoch) endReports?.add(vm, action.failoverEpoch, 'fenced');
@@ -261,7 +261,7 @@ export class SpawnedVms implements StartChecks {
           this.domains.perform(vm, action, allowed);
         if (spec === undefined) return this.domains.perform(vm, action, answer);
         return this.#ifDisksAreReady(vm, spec, answer, () =>
-          this.#slowProcesses.start(vm, spec, expect, done),
+          this.#slowProcessTracker.start(vm, spec, expect, done),
         );
       }
       case 'dropCopies':
@@ -271,7 +271,7 @@ export class SpawnedVms implements StartChecks {
       case 'stopGuest': {
         const stop = (done: Completion<void>): void =>
           tellOrFail(node, { ...action, guestName: vm, done }, done);
-        return this.#slowProcesses.stop(vm, action.force, stop, done);
+        return this.#slowProcessTracker.stop(vm, action.force, stop, done);
       }
       default:
         return this.domains.perform(vm, action, answer);
@@ -318,7 +318,7 @@ export class SpawnedVms implements StartChecks {
       yield* this.#checkDisks(vm, spec);
     } else if (isBoot && plan.wasBootChecked) {
       // A failover's check came before the fencing, while the old process could still write.
-      yield* this.#checkOverlays(vm, spec);
+      yield* this.#refuseNewerOverlays(vm, spec);
     }
   }
 
@@ -328,11 +328,11 @@ export class SpawnedVms implements StartChecks {
     const templates = this.#definitions.get(vm)?.templates ?? [];
     yield* call<void>((done) => this.run(new CheckDiskWriters(vm, spec, this.knowledge), done));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
-    if (volumes) yield* call<void>((done) => volumes.checkBoot(vm, spec, done));
-    yield* this.#checkOverlays(vm, spec);
+    if (volumes) yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done));
+    yield* this.#refuseNewerOverlays(vm, spec);
   }
 
-  *#checkOverlays(vm: string, spec: StoredSpec): Steps<void> {
+  *#refuseNewerOverlays(vm: string, spec: StoredSpec): Steps<void> {
     const { findNewerOverlay } = this.#dependencies.ports;
     if (findNewerOverlay === undefined || spec.kind !== 'qemu') return;
     const declaredDisks = [...spec.sharedDisks, ...spec.localDisks];
@@ -365,7 +365,7 @@ export class SpawnedVms implements StartChecks {
         ...(autostart && { autostart }),
         ...(unconfirmedReason && !isNowConfirmed && { unconfirmed: unconfirmedReason }),
       };
-      const facts = diskFacts(this.#dependencies);
+      const facts = diskLocationFacts(this.#dependencies);
       const definition = outcomeOf(
         () => spec && { ...definitionOf(vm, spec, facts), ...optionalFields },
       );
@@ -390,7 +390,7 @@ export class SpawnedVms implements StartChecks {
       const isDomain = spec.kind === 'libvirt';
       adoption.adopt({ name: vm, plan, open, isDomain, onStillPreparing: onProgress }, adopted);
     };
-    this.#slowProcesses.start(vm, spec, adopt, done);
+    this.#slowProcessTracker.start(vm, spec, adopt, done);
   }
 
   #sendRequest(
@@ -412,7 +412,9 @@ export class SpawnedVms implements StartChecks {
     const { view, random } = this.#dependencies;
     if (!view.links.has(peer)) return done(failed(noAnswerError(peer)));
     const id = randomHex(random, 8);
-    const onProgress = isSlowRequest(request) ? () => this.#skipSlowVm(request.vm) : undefined;
+    const onProgress = isStartOrStopRequest(request)
+      ? () => this.#stopWaitingForSlowVm(request.vm)
+      : undefined;
     tellOrFail(
       this.#peerCalls,
       { type: 'call', id, peer, request, timeoutMs, onProgress, done },

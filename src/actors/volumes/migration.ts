@@ -131,7 +131,7 @@ function* checkClaimedShared(
   }
   const compared = yield* route.compareVolumes(yield* identifyVolumes(host, files, 'migration'));
   const unprovenVolumes: NamedVolume[] = [];
-  const warnings = unexaminedPaths(files, compared).map((file) =>
+  const warnings = inaccessiblePaths(files, compared).map((file) =>
     warning(file, `the agent on ${from} cannot examine it`),
   );
   for (const { file, identity, verdict } of compared) {
@@ -152,7 +152,7 @@ function* checkClaimedShared(
 }
 
 /** The paths that QEMU has open but the agent cannot follow, as under NFS's `root_squash`. */
-function unexaminedPaths(
+function inaccessiblePaths(
   files: readonly string[],
   found: readonly NamedVolume[],
 ): readonly string[] {
@@ -167,10 +167,10 @@ function* describeSourceVolumes(
 ): Steps<readonly SourceVolume[]> {
   const topFiles = [...copied, ...images].map(({ file }) => file);
   const files = [...topFiles, ...images.flatMap(({ backingFiles }) => backingFiles)];
-  const overwritingFiles = copied
+  const filesThatMayOverwrite = copied
     .filter(({ mayOverwrite }) => mayOverwrite)
     .map(({ file }) => file);
-  const hasOverwrite = overwritingFiles.length > 0;
+  const hasOverwrite = filesThatMayOverwrite.length > 0;
   const sources: SourceVolume[] = [];
   for (const { file, identity } of yield* identifyVolumes(route.host, files)) {
     // An older destination knows a volume in use only by its lock, which a device does not show.
@@ -182,12 +182,12 @@ function* describeSourceVolumes(
   }
   // The destination would take a source that tells nothing for one of an older release.
   const identity = { isDevice: false, issued: [], inode: null, probe: null };
-  const unexaminedVolumes = unexaminedPaths(overwritingFiles, sources).map((file) => ({
+  const inaccessibleVolumes = inaccessiblePaths(filesThatMayOverwrite, sources).map((file) => ({
     file,
     identity,
     samples: null,
   }));
-  return [...sources, ...unexaminedVolumes];
+  return [...sources, ...inaccessibleVolumes];
 }
 
 function notSharedError(

@@ -73,9 +73,9 @@ const RECORD_RETRY_DELAY_US = 2_000_000;
 const PRUNE_BATCH_SIZE = 4;
 
 /** The work of recording one revision of a VM's history. */
-interface RecordingState {
+interface VolumeRecordingState {
   readonly revision: number;
-  dueUs: number;
+  nextRefreshAtUs: number;
   /** Kept for the next try, because new probes would in time displace the one in the log. */
   readonly volumesByFile: Map<string, NamedVolume>;
   readonly provenShared: Set<string>;
@@ -94,7 +94,7 @@ export class VolumeRegistry {
   readonly #findSharedFiles: FindSharedFiles;
   readonly #records: Shelf<VolumeRecord>;
   readonly #definitions: Shelf<Definition>;
-  readonly #recordings = new WeakMap<Guest, RecordingState>();
+  readonly #recordingStateByGuest = new WeakMap<Guest, VolumeRecordingState>();
 
   constructor(dependencies: ShelfDependencies, host: VolumeHost, findShared: FindSharedFiles) {
     this.#findSharedFiles = findShared;
@@ -111,14 +111,15 @@ export class VolumeRegistry {
     const revision = this.#revisionIfLastOwner(vm);
     const hasNothingToRecord = images.length === 0 && this.#records.get(vm) === null;
     if (revision === null || hasNothingToRecord || this.#isPbft) return;
-    const lastRecording = this.#recordings.get(guest);
+    const lastRecording = this.#recordingStateByGuest.get(guest);
     const recording =
       lastRecording?.revision === revision ? lastRecording : this.#begin(vm, revision);
-    if (clock.nowUs() < recording.dueUs) return;
-    this.#recordings.set(guest, recording);
-    recording.dueUs = Number.POSITIVE_INFINITY;
+    if (clock.nowUs() < recording.nextRefreshAtUs) return;
+    this.#recordingStateByGuest.set(guest, recording);
+    recording.nextRefreshAtUs = Number.POSITIVE_INFINITY;
     runSteps(clock, this.#recordVolumes(guest, images, recording), ({ ok }) => {
-      recording.dueUs = clock.nowUs() + (ok ? IDENTITY_RENEW_INTERVAL_US : RECORD_RETRY_DELAY_US);
+      recording.nextRefreshAtUs =
+        clock.nowUs() + (ok ? IDENTITY_RENEW_INTERVAL_US : RECORD_RETRY_DELAY_US);
     });
   }
 
@@ -126,14 +127,15 @@ export class VolumeRegistry {
   onDefinitionChanged(vm: string, spec: StoredSpec | null, done: Completion<void>): void {
     const { machine } = this.#dependencies.applied;
     const isRunning = machine.get(vm)?.epoch === (machine.histories.get(vm)?.ranEpoch ?? 0);
-    const isDeclaredCurrent = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
-    const isObsolete = this.#records.get(vm) !== null && (isDeclaredCurrent || !this.#vmExists(vm));
+    const areDisksDeclaredCurrent = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
+    const isObsolete =
+      this.#records.get(vm) !== null && (areDisksDeclaredCurrent || !this.#vmExists(vm));
     if (isObsolete && !this.#isPbft) this.#records.put(vm, null, done);
     else done(succeeded(undefined));
   }
 
   /** The domain as if its proven disks were declared shared. A proof lapses when the disks may have moved. */
-  withProvenDisks(vm: string, spec: DomainSpec): DomainSpec {
+  withProvenSharedDisks(vm: string, spec: DomainSpec): DomainSpec {
     const record = this.#records.get(vm);
     const revision = this.#dependencies.applied.machine.histories.get(vm)?.revision;
     if (record === null || record.revision !== revision || this.#isPbft) return spec;
@@ -143,7 +145,7 @@ export class VolumeRegistry {
   }
 
   /** Throws if a path of the VM leads to another volume here than the VM last wrote to. */
-  *checkBoot(vm: string, spec: StoredSpec): Steps<void> {
+  *checkVolumesBeforeBoot(vm: string, spec: StoredSpec): Steps<void> {
     if (spec.kind === 'memory' || this.#isPbft) return;
     const record = this.#records.get(vm);
     const { self: host, applied } = this.#dependencies;
@@ -188,7 +190,7 @@ export class VolumeRegistry {
    * The declared disks of a domain that only its home can vouch for, because the log lacks their
    * identities or an operator has overruled them. Null if the domain is at home.
    */
-  unloggedSharedDisks(
+  sharedDisksMissingFromLog(
     vm: string,
     spec: DomainSpec,
   ): { home: string; files: readonly string[] } | null {
@@ -232,9 +234,9 @@ export class VolumeRegistry {
     const images = applied.machine.histories.get(vm)?.images ?? [];
     const currentVolumes = images.map(({ file, host }): UsedVolume => {
       const identity = volumes.find((each) => each.file === file)?.identity ?? null;
-      const isKnownElsewhere =
+      const isIdentifiedOnOtherHost =
         (host ?? self) !== self && identity !== null && hasStorageIdentity(identity);
-      return { vm, file, identity, isNamedHere: !isKnownElsewhere && !isCephImage(file) };
+      return { vm, file, identity, isNamedHere: !isIdentifiedOnOtherHost && !isCephImage(file) };
     });
     const registeredFiles = new Set(
       images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]),
@@ -254,13 +256,13 @@ export class VolumeRegistry {
   }
 
   /** A restarted agent carries on with the identities that it has logged. */
-  #begin(vm: string, revision: number): RecordingState {
+  #begin(vm: string, revision: number): VolumeRecordingState {
     const logged = this.#records.get(vm);
     const { volumes = [], provenShared = [] } = logged?.revision === revision ? logged : {};
     const volumesByFile = new Map(volumes.map((each) => [each.file, each]));
     return {
       revision,
-      dueUs: 0,
+      nextRefreshAtUs: 0,
       volumesByFile: volumesByFile,
       localIdByFile: new Map(),
       sampleSummaryByChain: new Map(),
@@ -271,11 +273,11 @@ export class VolumeRegistry {
   *#recordVolumes(
     { reference: { name: vm, kind } }: Guest,
     images: readonly OpenImage[],
-    recording: RecordingState,
+    recording: VolumeRecordingState,
   ): Steps<void> {
     const { revision, provenShared } = recording;
     // The definition of a plain QEMU VM says of each disk whether it is shared.
-    if (kind === 'libvirt') yield* this.#proveUndeclaredShared(vm, images, recording);
+    if (kind === 'libvirt') yield* this.#detectUndeclaredSharedDisks(vm, images, recording);
     const volumes: NamedVolume[] = [];
     for (const file of new Set([...images.map((image) => image.file), ...provenShared])) {
       const isShared = images.some((image) => image.file === file && image.isShared);
@@ -304,7 +306,7 @@ export class VolumeRegistry {
 
   *#backingVolumesOf(
     { file: top, backingFiles, isShared }: OpenImage,
-    { sampleSummaryByChain }: RecordingState,
+    { sampleSummaryByChain }: VolumeRecordingState,
   ): Steps<readonly BackingVolume[]> {
     const volumes = yield* identifyVolumes(this.#volumeHost, backingFiles);
     if (!isShared) return volumes;
@@ -325,7 +327,7 @@ export class VolumeRegistry {
   *#renewVolumeIdentity(
     file: string,
     isShared: boolean,
-    { volumesByFile, localIdByFile }: RecordingState,
+    { volumesByFile, localIdByFile }: VolumeRecordingState,
   ): Steps<NamedVolume | undefined> {
     const previousVolume = volumesByFile.get(file);
     const isCeph = isCephImage(file);
@@ -355,10 +357,10 @@ export class VolumeRegistry {
   }
 
   /** An overlay counts as shared only together with its backing files. */
-  *#proveUndeclaredShared(
+  *#detectUndeclaredSharedDisks(
     vm: string,
     images: readonly OpenImage[],
-    recording: RecordingState,
+    recording: VolumeRecordingState,
   ): Steps<void> {
     const { provenShared, volumesByFile } = recording;
     const spec = this.#definitions.get(vm)?.spec;

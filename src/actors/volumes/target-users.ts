@@ -13,16 +13,18 @@ import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 
 const pathSchema = z.string().startsWith('/').max(4096);
-const targetSchema = namedVolumeSchema.and(z.object({ machine: z.string(), localId: z.string() }));
-const targetUserSchema: z.ZodType<TargetUser> = z.object({
+const targetVolumeSchema = namedVolumeSchema.and(
+  z.object({ machine: z.string(), localId: z.string() }),
+);
+const vmUsingTargetSchema: z.ZodType<VmUsingTarget> = z.object({
   vm: z.string().max(256),
   file: pathSchema,
   isUnreadable: z.boolean().optional(),
 });
 
-export const targetQuestionSchema: z.ZodType<TargetQuestion> = z.union([
+export const targetVolumeQuerySchema: z.ZodType<TargetVolumeQuery> = z.union([
   z.object({ identify: pathSchema }),
-  z.object({ userOf: targetSchema, except: z.string() }),
+  z.object({ userOf: targetVolumeSchema, except: z.string() }),
 ]);
 
 interface TargetVolume extends NamedVolume {
@@ -31,7 +33,7 @@ interface TargetVolume extends NamedVolume {
   readonly localId: string;
 }
 
-interface TargetUser extends DomainFile {
+interface VmUsingTarget extends DomainFile {
   /** The disk may or may not be the target. An older host takes it for the target, and refuses too. */
   readonly isUnreadable?: boolean | undefined;
 }
@@ -43,20 +45,20 @@ const INCONCLUSIVE_ERROR_CODES: readonly ErrorCode[] = [
   'ERR_DWCP_LIMIT',
 ];
 
-export type TargetQuestion =
+export type TargetVolumeQuery =
   | { readonly identify: string }
   | { readonly userOf: TargetVolume; readonly except: string };
 
 /** Returns each host's answer or `DwcpError`, without the hosts that are down. */
 export type AskHosts = (
   hosts: readonly string[],
-  question: TargetQuestion,
+  question: TargetVolumeQuery,
 ) => Steps<ReadonlyMap<string, unknown>>;
 
-export function* answerAboutTarget(
+export function* answerTargetVolumeQuery(
   host: VolumeHost,
-  question: TargetQuestion,
-): Steps<TargetVolume | TargetUser | null> {
+  question: TargetVolumeQuery,
+): Steps<TargetVolume | VmUsingTarget | null> {
   if ('identify' in question) {
     const { identify: file } = question;
     const found = yield* findVolume(host, file);
@@ -65,21 +67,21 @@ export function* answerAboutTarget(
     );
   }
   const { userOf: target, except } = question;
-  let unreadableUser: TargetUser | null = null;
+  let vmWithUnreadableDisk: VmUsingTarget | null = null;
   for (const user of host.domainFiles?.() ?? []) {
     if (user.vm === except) continue;
     // One domain's failing storage must not hide the others.
     const lookup = yield* tryCall<FoundVolume | null>((done) => host.find(user.file, done));
-    if (!lookup.ok) unreadableUser ??= { ...user, isUnreadable: true };
+    if (!lookup.ok) vmWithUnreadableDisk ??= { ...user, isUnreadable: true };
     const found = lookup.ok ? lookup.value : null;
     if (found === null) continue;
     const isSameLocalVolume = target.machine === host.machine && target.localId === found.localId;
     if (isSameLocalVolume || overlaps(found.identity, target.identity)) return user;
   }
-  return unreadableUser;
+  return vmWithUnreadableDisk;
 }
 
-export function* refuseUsedTargets(
+export function* refuseTargetVolumesInUse(
   ask: AskHosts,
   {
     vm,
@@ -92,11 +94,11 @@ export function* refuseUsedTargets(
     if (!disk.mayOverwrite || disk.target === null) continue;
     const identifyReplies = yield* ask([to], { identify: disk.target });
     throwIfInconclusive(disk, to, identifyReplies.get(to));
-    const { data: target } = targetSchema.safeParse(identifyReplies.get(to));
+    const { data: target } = targetVolumeSchema.safeParse(identifyReplies.get(to));
     if (target === undefined) continue;
     for (const [host, reply] of yield* ask(hosts, { userOf: target, except: vm })) {
       throwIfInconclusive(disk, host, reply);
-      const { data: user } = targetUserSchema.safeParse(reply);
+      const { data: user } = vmUsingTargetSchema.safeParse(reply);
       if (user === undefined) continue;
       if (user.isUnreadable)
         throw targetMayBeUsedError(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);

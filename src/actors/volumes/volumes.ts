@@ -12,7 +12,7 @@ import { checkDiskSizesForPeer } from '../../protocols/vmm/disks/copied-disks.ts
 import { wrongVolumeError } from '../../protocols/volumes/boot.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
-import { type CallsMessage, callActor, noAnswerError, tellOrFail } from '../calls.ts';
+import { type CallsMessage, noAnswerError, peerCallActor, tellOrFail } from '../calls.ts';
 import type { ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
@@ -34,10 +34,10 @@ import {
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
 import {
-  answerAboutTarget,
-  refuseUsedTargets,
-  type TargetQuestion,
-  targetQuestionSchema,
+  answerTargetVolumeQuery,
+  refuseTargetVolumesInUse,
+  type TargetVolumeQuery,
+  targetVolumeQuerySchema,
 } from './target-users.ts';
 
 /** The prefix of the calls between hosts, and the link feature of a host that answers them. */
@@ -63,8 +63,10 @@ export class HostVolumes {
   constructor(actors: ActorHost, host: VolumeHost, dependencies: VolumesDependencies) {
     this.#dependencies = dependencies;
     this.#volumeHost = host;
-    this.registry = new VolumeRegistry(dependencies, host, (files) => this.#findShared(files));
-    const actor = callActor({
+    this.registry = new VolumeRegistry(dependencies, host, (files) =>
+      this.#findFilesSharedWithPeers(files),
+    );
+    const actor = peerCallActor({
       send: (peer, body) =>
         dependencies.links.send(peer, { from: VOLUMES_FEATURE, to: VOLUMES_FEATURE, body }),
       serve: (payload, done) => runSteps(host.clock, this.#answer(payload), done),
@@ -72,8 +74,8 @@ export class HostVolumes {
     this.calls = actors.spawn({ ...actor, name: VOLUMES_FEATURE });
   }
 
-  checkBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
-    runSteps(this.#volumeHost.clock, this.#checkBoot(vm, spec), done);
+  checkVolumesBeforeBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
+    runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec), done);
   }
 
   /** `guest` must have `describe` and `images`. */
@@ -82,7 +84,7 @@ export class HostVolumes {
     options: MigrationRequestOptions & { readonly to: string },
     done: Completion<GuestDescription>,
   ): void {
-    runSteps(this.#volumeHost.clock, this.#describe(guest, options), done);
+    runSteps(this.#volumeHost.clock, this.#describeGuestForMigration(guest, options), done);
   }
 
   /** The last check before a frozen VM is handed to `to`. Completes at once if all was proven. */
@@ -95,18 +97,18 @@ export class HostVolumes {
       const hint = 'Check that the storage answers on both hosts, and migrate again.';
       return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
     };
-    const comparing = compareFlushedVolumes(this.#migrationRouteTo(to), unprovenVolumes);
-    withTimeout(this.#volumeHost.clock, SAMPLING_TIMEOUT_US, comparing, timeoutError, done);
+    const comparisonSteps = compareFlushedVolumes(this.#migrationRouteTo(to), unprovenVolumes);
+    withTimeout(this.#volumeHost.clock, SAMPLING_TIMEOUT_US, comparisonSteps, timeoutError, done);
   }
 
   #answer(payload: unknown): Steps<unknown> {
-    const { data: question } = targetQuestionSchema.safeParse(payload);
+    const { data: question } = targetVolumeQuerySchema.safeParse(payload);
     return question
-      ? answerAboutTarget(this.#volumeHost, question)
+      ? answerTargetVolumeQuery(this.#volumeHost, question)
       : answerVolumeQueries(this.#volumeHost, payload);
   }
 
-  *#describe(
+  *#describeGuestForMigration(
     guest: Guest,
     options: MigrationRequestOptions & { readonly to: string },
   ): Steps<GuestDescription> {
@@ -117,13 +119,13 @@ export class HostVolumes {
     const { self, view } = this.#dependencies;
     const migration = { vm: description.name, to, hosts: [self, ...view.links.keys()] };
     const { copied } = readDiskParameters(description);
-    yield* refuseUsedTargets(this.#askHosts.bind(this), migration, copied);
+    yield* refuseTargetVolumesInUse(this.#askHosts.bind(this), migration, copied);
     return description;
   }
 
   *#askHosts(
     hosts: readonly string[],
-    request: TargetQuestion,
+    request: TargetVolumeQuery,
   ): Steps<ReadonlyMap<string, unknown>> {
     const { self, links } = this.#dependencies;
     const answers = new Map<string, unknown>();
@@ -151,14 +153,17 @@ export class HostVolumes {
   }
 
   /** A home that is down or too old to answer cannot prevent a start. */
-  *#checkBoot(vm: string, spec: StoredSpec): Steps<void> {
-    yield* this.registry.checkBoot(vm, spec);
-    const unloggedDisks =
-      spec.kind === 'libvirt' ? this.registry.unloggedSharedDisks(vm, spec) : null;
+  *#checkVolumesBeforeBoot(vm: string, spec: StoredSpec): Steps<void> {
+    yield* this.registry.checkVolumesBeforeBoot(vm, spec);
+    const disksMissingFromLog =
+      spec.kind === 'libvirt' ? this.registry.sharedDisksMissingFromLog(vm, spec) : null;
     const { self: host, links } = this.#dependencies;
-    if (unloggedDisks === null || !links.featuresOf(unloggedDisks.home)?.includes(VOLUMES_FEATURE))
+    if (
+      disksMissingFromLog === null ||
+      !links.featuresOf(disksMissingFromLog.home)?.includes(VOLUMES_FEATURE)
+    )
       return;
-    const { home, files } = unloggedDisks;
+    const { home, files } = disksMissingFromLog;
     const volumes = yield* identifyVolumes(this.#volumeHost, files, 'migration');
     if (volumes.length === 0) return;
     const compared = yield* tryCall<readonly ComparedVolume[]>((done) =>
@@ -174,7 +179,7 @@ export class HostVolumes {
     throw wrongVolumeError({ vm, kind: 'libvirt', host }, what);
   }
 
-  *#findShared(files: readonly string[]): Steps<readonly string[]> {
+  *#findFilesSharedWithPeers(files: readonly string[]): Steps<readonly string[]> {
     const routes = [...this.#dependencies.view.links.keys()].map((peer) =>
       this.#migrationRouteTo(peer),
     );

@@ -24,7 +24,7 @@ export interface VolumeLogView {
 }
 
 /** A volume that a running VM writes to. */
-interface WrittenVolume extends NamedVolume {
+interface VolumeWithWriter extends NamedVolume {
   readonly vm: string;
   readonly owner: string;
   readonly isShareable: boolean;
@@ -67,10 +67,10 @@ export function* refuseOtherWriter(
 function volumesWrittenByOthers(
   { self, machine, records, definitions }: VolumeLogView,
   vm: string,
-): readonly WrittenVolume[] {
-  const fencedHost = machine.get(vm)?.owner;
+): readonly VolumeWithWriter[] {
+  const currentOwner = machine.get(vm)?.owner;
   return machine.list().flatMap(({ vm: other, owner }) => {
-    if (other === vm || (owner === fencedHost && owner !== self)) return [];
+    if (other === vm || (owner === currentOwner && owner !== self)) return [];
     const { images = [], isSameRun } = machine.histories.get(other) ?? {};
     const spec = definitions.get(other)?.spec;
     const disks = spec ? writableDisksOfSpec(spec) : [];

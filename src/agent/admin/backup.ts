@@ -7,13 +7,13 @@ import { pipeline } from 'node:stream/promises';
 import { StringDecoder } from 'node:string_decoder';
 import type { Client, ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { admin } from '#wire';
-import { awaitOwnLoopTurn } from '../../hypervisors/own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../hypervisors/own-turn.ts';
 import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
-import type { Sendable } from './messages.ts';
+import type { Encodable } from './messages.ts';
 import { adminMethods } from './methods.ts';
 
-type BackupPart = Sendable<admin.BackupPart>;
+type BackupPart = Encodable<admin.BackupPart>;
 type BackupCall = ServerWritableStream<object, BackupPart>;
 type RestoreCall = ServerReadableStream<admin.BackupPart, object>;
 
@@ -43,7 +43,7 @@ async function* backupMessagesOf(
     if (text.length < BACKUP_PART_BYTES) continue;
     yield { data: Buffer.from(text) };
     text = '';
-    await awaitOwnLoopTurn();
+    await awaitOwnEventLoopTurn();
   }
   yield { data: Buffer.from(text), summaryJson };
 }

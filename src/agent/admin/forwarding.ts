@@ -12,7 +12,7 @@ import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from 
 import { DwcpError } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
-import type { Sendable } from './messages.ts';
+import type { Encodable } from './messages.ts';
 import { adminMethods, type Request, type Response } from './methods.ts';
 import {
   migrateOptionsFromWire,
@@ -40,10 +40,10 @@ const requestSchema = z.object({
   operator: z.string().refine((name) => operatorName.read(name) !== null),
 });
 
-const FOLLOW_POLL_INTERVAL_MS = 200;
+const REMOTE_PROGRESS_POLL_INTERVAL_MS = 200;
 const FOLLOWED_MIGRATIONS_MAX = 256;
 
-type MigrationEvent = Sendable<admin.MigrateEvent>;
+type MigrationEvent = Encodable<admin.MigrateEvent>;
 
 /** An operator's requests about migrations. Each runs here or on the migration's source. */
 export class MigrationForwarder {
@@ -57,7 +57,7 @@ export class MigrationForwarder {
   }
 
   migrate(request: admin.MigrateRequest, operator: string): FollowedMigration {
-    const source = this.#sourceOfVm(request.guest);
+    const source = this.#remoteOwnerOfVm(request.guest);
     if (source === null) return this.#migrateHere(request, operator);
     const message = adminMethods.migrate.requestSerialize(request);
     return this.#followRemoteMigration(async () => [
@@ -76,8 +76,11 @@ export class MigrationForwarder {
     ]);
   }
 
-  async check(request: admin.MigrateRequest, operator: string): Promise<Sendable<admin.MoveCheck>> {
-    const source = this.#sourceOfVm(request.guest);
+  async check(
+    request: admin.MigrateRequest,
+    operator: string,
+  ): Promise<Encodable<admin.MoveCheck>> {
+    const source = this.#remoteOwnerOfVm(request.guest);
     if (source !== null) return this.#forwardCall(source, 'checkMove', request, operator);
     return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
   }
@@ -111,7 +114,7 @@ export class MigrationForwarder {
   }
 
   /** Null if the request is for this host. */
-  #sourceOfVm(name: string): string | null {
+  #remoteOwnerOfVm(name: string): string | null {
     const node = this.#node;
     const owner = node.owners().find(({ vm }) => vm === name)?.owner ?? node.id;
     if (owner === node.id || node.guests().some((guest) => guest.name === name)) return null;
@@ -152,7 +155,7 @@ export class MigrationForwarder {
         const { progress, receipt } = adminMethods.migrate.responseDeserialize(answer);
         if (receipt) return receiptFromWire(receipt);
         if (progress) progress$.next(progressFromWire(progress));
-        await delay(FOLLOW_POLL_INTERVAL_MS);
+        await delay(REMOTE_PROGRESS_POLL_INTERVAL_MS);
       }
       throw new DwcpError('ERR_DWCP_CANCELLED', 'nobody follows the migration any more');
     };
@@ -162,7 +165,7 @@ export class MigrationForwarder {
   async #forwardCall<M extends ForwardedUnaryMethod>(
     host: string,
     method: M,
-    request: Sendable<Request<M>>,
+    request: Encodable<Request<M>>,
     operator: string,
   ): Promise<Response<M>> {
     const { requestSerialize, responseDeserialize } = adminMethods[method];

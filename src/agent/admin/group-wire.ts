@@ -7,9 +7,9 @@ import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember, GroupView } from '../../api.ts';
 import type { GroupConsensus } from '../../ports/group/group.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { emptyAsNull, narrowToUnions, omitEmpty, type Sendable } from './messages.ts';
+import { type Encodable, emptyAsNull, narrowToUnions, omitEmpty } from './messages.ts';
 
-export function membersToWire(members: readonly GroupMember[]): Sendable<admin.GroupMembers> {
+export function membersToWire(members: readonly GroupMember[]): Encodable<admin.GroupMembers> {
   return {
     members: members.map((each) => ({ ...each, record: each.record && recordToWire(each.record) })),
   };

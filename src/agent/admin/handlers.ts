@@ -18,7 +18,7 @@ import { toGrpcFailure } from './error.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
-import type { Sendable } from './messages.ts';
+import type { Encodable } from './messages.ts';
 import type { MethodName, Request, Response } from './methods.ts';
 import { migrationToWire, progressToWire } from './migration-wire.ts';
 import { forecastToWire, goalFromWire, rulesFromWire, specFromWire } from './plan-wire.ts';
@@ -36,7 +36,7 @@ export interface HandlerOptions extends RecoveryService {
   readonly logger?: Logger;
 }
 
-type Reply<M extends MethodName> = Sendable<Response<M>>;
+type Reply<M extends MethodName> = Encodable<Response<M>>;
 
 /** The operator's name comes from the certificate, never from the request. */
 export type Handler<Input, Output> = (
@@ -209,7 +209,7 @@ function guestStatusOf(node: DwcpNode, name: string): GuestStatus {
 
 /** Streams a migration's progress and result. If the client disconnects, the migration continues. */
 async function streamMigration(
-  call: ServerWritableStream<object, Sendable<admin.MigrateEvent>>,
+  call: ServerWritableStream<object, Encodable<admin.MigrateEvent>>,
   begin: () => FollowedMigration | Promise<FollowedMigration>,
   log: RequestLog | null = null,
 ): Promise<void> {

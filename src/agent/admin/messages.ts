@@ -10,11 +10,11 @@ interface MessageClass {
 }
 
 /** What can be encoded as the message `T`. Null, undefined and a default value are all left out. */
-export type Sendable<T> = T extends Uint8Array
+export type Encodable<T> = T extends Uint8Array
   ? T
   : T extends readonly (infer Item)[]
-    ? readonly Sendable<Item>[]
-    : { readonly [K in keyof T]?: Sendable<T[K]> | null | undefined };
+    ? readonly Encodable<Item>[]
+    : { readonly [K in keyof T]?: Encodable<T[K]> | null | undefined };
 
 export function encode(type: MessageClass, message: object): Buffer {
   return Buffer.from(type.encode(message as never).finish());

@@ -1,6 +1,6 @@
 /** The gRPC service definition, for the client and the server. It follows `proto/admin.proto`. */
 import { type AdminRpcs, adminRpcs } from '#wire';
-import { decode, encode, type Sendable } from './messages.ts';
+import { decode, type Encodable, encode } from './messages.ts';
 
 /** The name of an RPC, with a small first letter. */
 export type MethodName = keyof AdminRpcs;
@@ -18,9 +18,9 @@ export interface AdminMethod<M extends MethodName> {
   readonly path: string;
   readonly requestStream: boolean;
   readonly responseStream: boolean;
-  requestSerialize(message: Sendable<Request<M>>): Buffer;
+  requestSerialize(message: Encodable<Request<M>>): Buffer;
   requestDeserialize(bytes: Buffer): Request<M>;
-  responseSerialize(message: Sendable<Response<M>>): Buffer;
+  responseSerialize(message: Encodable<Response<M>>): Buffer;
   responseDeserialize(bytes: Buffer): Response<M>;
 }
 

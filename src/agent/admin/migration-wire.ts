@@ -11,16 +11,16 @@ import type {
 import { equalityVerdictOf } from '../../protocols/migration/verdict.ts';
 import {
   defaultMessage,
+  type Encodable,
   emptyAsNull,
   narrowToUnions,
   omitEmpty,
-  type Sendable,
 } from './messages.ts';
 
 export function migrateRequestToWire(
   guest: string,
   options: MigrateOptions,
-): Sendable<admin.MigrateRequest> {
+): Encodable<admin.MigrateRequest> {
   return { guest, ...options, noSharedRam: options.sharedRam === false };
 }
 
@@ -43,7 +43,7 @@ export function problemFromWire(wire: admin.Problem | null): Problem | null {
   return wire && emptyAsNull(wire, 'hint');
 }
 
-export function progressToWire({ etaMs, ...rest }: MigrationProgress): Sendable<admin.Progress> {
+export function progressToWire({ etaMs, ...rest }: MigrationProgress): Encodable<admin.Progress> {
   return { ...rest, eta: etaMs && { lowMs: etaMs.low, highMs: etaMs.high } };
 }
 
@@ -75,7 +75,7 @@ export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
   });
 }
 
-export function migrationToWire(migration: MigrationStatus): Sendable<admin.Migration> {
+export function migrationToWire(migration: MigrationStatus): Encodable<admin.Migration> {
   const { code: errorCode, message: errorMessage, hint: errorHint } = migration.error ?? {};
   return { ...migration, progress: progressToWire(migration), errorCode, errorMessage, errorHint };
 }

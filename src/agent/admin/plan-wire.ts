@@ -15,10 +15,10 @@ import type { VmSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {
   defaultMessage,
+  type Encodable,
   emptyAsNull,
   narrowToUnions,
   omitEmpty,
-  type Sendable,
 } from './messages.ts';
 import { problemFromWire } from './migration-wire.ts';
 
@@ -58,7 +58,7 @@ function parseJsonOrNull<T>(json: string, what: string): T | null {
   }
 }
 
-export function forecastToWire({ forecast, ...rest }: PeerForecast): Sendable<admin.Forecast> {
+export function forecastToWire({ forecast, ...rest }: PeerForecast): Encodable<admin.Forecast> {
   return { ...rest, ...forecast };
 }
 

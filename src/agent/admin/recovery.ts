@@ -10,7 +10,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { toPromise } from '../../util/promised.ts';
 
-export type RecoveryOrder =
+export type RecoveryRequest =
   | { readonly type: 'recover'; readonly isDryRun: boolean }
   | { readonly type: 'backup' }
   | { readonly type: 'restore'; readonly text: string }
@@ -18,11 +18,11 @@ export type RecoveryOrder =
   | { readonly type: 'addWitness'; readonly host: string }
   | { readonly type: 'rejoin' };
 
-export type RecoveryAnswer<T extends RecoveryOrder['type']> = T extends keyof ClusterRecovery
+export type RecoveryAnswer<T extends RecoveryRequest['type']> = T extends keyof ClusterRecovery
   ? Awaited<ReturnType<ClusterRecovery[T]>>
   : null;
 
-const orderSchema: z.ZodType<RecoveryOrder> = z.discriminatedUnion('type', [
+const recoveryRequestSchema: z.ZodType<RecoveryRequest> = z.discriminatedUnion('type', [
   z.object({ type: z.literal('recover'), isDryRun: z.boolean() }),
   z.object({ type: z.literal('backup') }),
   z.object({ type: z.literal('restore'), text: z.string() }),
@@ -42,7 +42,7 @@ export async function answerRecovery(
   json: string,
   operator: string,
 ): Promise<unknown> {
-  const order = orderSchema.safeParse(readJson(json)).data;
+  const order = recoveryRequestSchema.safeParse(readJson(json)).data;
   switch (order?.type) {
     case 'recover':
       return node.recovery.recover(operator, order);

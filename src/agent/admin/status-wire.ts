@@ -16,10 +16,10 @@ import type { Health } from '../health.ts';
 import { groupFromWire } from './group-wire.ts';
 import {
   defaultMessage,
+  type Encodable,
   emptyAsNull,
   narrowToUnions,
   omitEmpty,
-  type Sendable,
 } from './messages.ts';
 import { migrationFromWire, migrationToWire, problemFromWire } from './migration-wire.ts';
 
@@ -47,7 +47,7 @@ export interface AgentStatus {
   readonly health?: Health;
 }
 
-export function statusToWire(status: AgentStatus): Sendable<admin.Status> {
+export function statusToWire(status: AgentStatus): Encodable<admin.Status> {
   return { ...status, heldMigrations: status.heldMigrations.map(migrationToWire) };
 }
 

@@ -33,7 +33,7 @@ export async function launchAgent(
   try {
     return await launch(validateAgentOptions(rawOptions), hooks, managedProcess);
   } catch (error) {
-    managedProcess?.exitUnderSystemd(error);
+    managedProcess?.exitIfUnderSystemd(error);
     throw error;
   }
 }
@@ -71,7 +71,7 @@ async function launch(
     },
   });
   const reportHalt = (error: DwcpError): void => {
-    managedProcess?.exitUnderSystemd(error);
+    managedProcess?.exitIfUnderSystemd(error);
     if (hooks.onHalt !== undefined) return hooks.onHalt(error);
     logger.error({ err: error }, 'the agent has halted; VMs keep running');
     if (managedProcess !== null) process.exit(1);

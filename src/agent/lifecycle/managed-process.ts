@@ -1,7 +1,7 @@
 /** The process of an agent that is a service: its signals, its exit status, and systemd. */
 import { type Logger, pino } from 'pino';
 import { logDestination } from '../log/destination.ts';
-import { ServiceManager } from './service-manager.ts';
+import { SystemdNotifier } from './service-manager.ts';
 
 interface SignalTarget {
   reloadIdentity(): void;
@@ -11,7 +11,7 @@ interface SignalTarget {
 }
 
 export class ManagedProcess {
-  readonly #systemd = ServiceManager.take();
+  readonly #systemd = SystemdNotifier.take();
   #removeSignalHandlers: (() => void) | null = null;
 
   /** Only the first call counts. The same signal to stop, sent again, ends the process at once. */
@@ -39,7 +39,7 @@ export class ManagedProcess {
   }
 
   /** Exits with the status that tells systemd whether to start the agent again. Otherwise returns. */
-  exitUnderSystemd(error: unknown): void {
+  exitIfUnderSystemd(error: unknown): void {
     if (this.#systemd === null) return;
     pino({ base: { node: 'dwcp' } }, logDestination('text')).error(
       { err: error },

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Logger } from 'pino';
 import { handlerFailedError } from '../../actors/embedder/guarded.ts';
 import { guardedAbortController } from '../../actors/embedder/guarded-signal.ts';
-import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
+import { blockVmArrivals } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -15,11 +15,11 @@ export class EmbedderRun {
   readonly #node: DwcpNode;
   readonly #stopController: AbortController;
   /** Null without `onStart`. Never rejects. */
-  readonly #onStartResult: Promise<unknown> | null = null;
+  readonly #onStartHookResult: Promise<unknown> | null = null;
   #hasWrappedMethods = false;
   /** Whether a registration now counts as one that a new node would lack. */
   #isTrackingRegistrations = false;
-  #unrepeatableMethodName: string | null = null;
+  #methodBlockingRestart: string | null = null;
 
   constructor(
     node: DwcpNode,
@@ -34,7 +34,7 @@ export class EmbedderRun {
     if (onStart === undefined) return;
     const { signal } = this.#stopController;
     const run = async (): Promise<unknown> => onStart(node, { signal });
-    this.#onStartResult = run().catch(async (cause) => {
+    this.#onStartHookResult = run().catch(async (cause) => {
       // A node that the program stops rejects its calls before the agent hears of the stop.
       const isClosed = cause instanceof DwcpError && cause.code === 'ERR_DWCP_CLOSED';
       if (isClosed && !cause.isRetryable)
@@ -51,7 +51,7 @@ export class EmbedderRun {
   nodeForEmbedder(): DwcpNode {
     const node = this.#node;
     this.#isTrackingRegistrations = true;
-    if (this.#onStartResult !== null) {
+    if (this.#onStartHookResult !== null) {
       queueMicrotask(() => {
         this.#isTrackingRegistrations = false;
       });
@@ -66,29 +66,29 @@ export class EmbedderRun {
 
   /** Throws if a new node would run without some of the embedder's code. */
   throwIfNotRestartable(): void {
-    if (this.#unrepeatableMethodName === null) return;
-    const what = `the program must restart: a new node would lack its call of ${this.#unrepeatableMethodName}()`;
+    if (this.#methodBlockingRestart === null) return;
+    const what = `the program must restart: a new node would lack its call of ${this.#methodBlockingRestart}()`;
     throw new DwcpError('ERR_DWCP_CLOSED', what, {
       hint: 'Start it again; its VMs keep running. To restart within the process, make that call in the option onStart of startAgent.',
     });
   }
 
   async end(): Promise<void> {
-    const onStartResult = this.#onStartResult;
-    if (onStartResult === null) return;
+    const onStartHookResult = this.#onStartHookResult;
+    if (onStartHookResult === null) return;
     // The signal may end an `eachVm` while the node still runs.
-    holdAdmissions(this.#node);
+    blockVmArrivals(this.#node);
     this.#stopController.abort();
     await new Promise((resolve) => {
       const timer = setTimeout(resolve, CLEAN_UP_TIMEOUT_MS);
-      void onStartResult.then(resolve).then(() => clearTimeout(timer));
+      void onStartHookResult.then(resolve).then(() => clearTimeout(timer));
     });
   }
 
   #trackRegistrationCalls<T extends object>(owner: T, name: keyof T & string): void {
     const method = Reflect.get(owner, name) as (...args: unknown[]) => unknown;
     Reflect.set(owner, name, (...args: unknown[]): unknown => {
-      if (this.#isTrackingRegistrations) this.#unrepeatableMethodName ??= name;
+      if (this.#isTrackingRegistrations) this.#methodBlockingRestart ??= name;
       return method.apply(owner, args);
     });
   }

@@ -1,7 +1,7 @@
 /** Runs an agent until it is stopped or halts, and restarts it for a recovery or a rejoin. */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { RestartNeeded } from '../../actors/consensus/cluster-errors.ts';
-import { holdAdmissions } from '../../actors/embedder/startup-gate.ts';
+import { RestartNeededError } from '../../actors/consensus/cluster-errors.ts';
+import { blockVmArrivals } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
 import type { DwcpNode } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -10,7 +10,7 @@ import { type AgentDependencies, type RunningAgent, runAgent } from '../agent.ts
 import type { AgentConfig } from '../config.ts';
 import { EmbedderRun } from './program-run.ts';
 
-export interface RestartingDependencies extends Omit<AgentDependencies, 'rejoin'> {
+export interface RestartingAgentDependencies extends Omit<AgentDependencies, 'rejoin'> {
   readonly onStart: StartAgentOptions['onStart'];
   /** Called at each start, once the ports listen. */
   readonly onReady: (agent: RunningAgent) => void;
@@ -34,20 +34,20 @@ export class RestartingAgent {
   /** Resolves once everything has stopped: with the reason for a halt, or with null after `stop`. */
   readonly ended: Promise<DwcpError | null>;
   readonly #config: AgentConfig;
-  readonly #dependencies: RestartingDependencies;
+  readonly #dependencies: RestartingAgentDependencies;
   #currentRun: AgentRun;
   #isStopping = false;
 
   static async start(
     config: AgentConfig,
-    dependencies: RestartingDependencies,
+    dependencies: RestartingAgentDependencies,
   ): Promise<RestartingAgent> {
     return new RestartingAgent(config, dependencies, await startRun(config, dependencies));
   }
 
   private constructor(
     config: AgentConfig,
-    dependencies: RestartingDependencies,
+    dependencies: RestartingAgentDependencies,
     firstRun: AgentRun,
   ) {
     this.#config = config;
@@ -78,7 +78,7 @@ export class RestartingAgent {
       await Promise.all([embedderRun.end(), running.stop()]);
       if (end === 'stop') return null;
       if (end === 'rejoin') await prepareRejoin(this.#config.dataDir);
-      else if (end instanceof RestartNeeded) this.#dependencies.logger.warn(end.message);
+      else if (end instanceof RestartNeededError) this.#dependencies.logger.warn(end.message);
       else return end;
       if (this.#isStopping) return null;
       embedderRun.throwIfNotRestartable();
@@ -90,7 +90,7 @@ export class RestartingAgent {
 
 async function startRun(
   config: AgentConfig,
-  dependencies: RestartingDependencies,
+  dependencies: RestartingAgentDependencies,
 ): Promise<AgentRun> {
   let isEnding = false;
   let end = (_why: StopReason): void => {};
@@ -106,7 +106,7 @@ async function startRun(
     rejoin: () => void sleep(REJOIN_REPLY_GRACE_MS).then(() => end('rejoin')),
     startNode: async (options) => {
       const node = await dependencies.startNode(options);
-      admitVms = holdAdmissions(node);
+      admitVms = blockVmArrivals(node);
       node.events$.subscribe({
         next: (event) => event.type === 'halted' && end(event.error),
         // The embedder has stopped the node itself.

@@ -1,5 +1,5 @@
 /** Tells systemd how the agent is doing, as sd_notify(3) describes. */
-import { RejoinNeeded } from '../../actors/consensus/cluster-errors.ts';
+import { RejoinNeededError } from '../../actors/consensus/cluster-errors.ts';
 import { sockets } from '../../native.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { EXIT_PERMANENT_FAILURE } from './exit-status.ts';
@@ -14,15 +14,15 @@ const STATUS_LENGTH_MAX = 1_000;
 const TRANSIENT_ERROR_PATTERN =
   /\bE(?:ADDRNOTAVAIL|AI_AGAIN|NOTFOUND|NOSPC|DQUOT|IO|STALE|NOMEM|[MN]FILE|AGAIN)\b|resolution failed|not valid before/;
 
-export class ServiceManager {
+export class SystemdNotifier {
   readonly #notifySocketPath: string;
   #wasReady = false;
 
   /** Null unless systemd listens. Removes the variable, so that no QEMU or hook inherits it. */
-  static take(): ServiceManager | null {
+  static take(): SystemdNotifier | null {
     const socket = process.env['NOTIFY_SOCKET'];
     delete process.env['NOTIFY_SOCKET'];
-    return socket ? new ServiceManager(socket) : null;
+    return socket ? new SystemdNotifier(socket) : null;
   }
 
   private constructor(socket: string) {
@@ -45,7 +45,7 @@ export class ServiceManager {
   }
 
   #isPermanentFailure(error: unknown): boolean {
-    if (error instanceof RejoinNeeded) return true;
+    if (error instanceof RejoinNeededError) return true;
     if (this.#wasReady || !(error instanceof DwcpError)) return false;
     return (
       error.code !== 'ERR_DWCP_CLOSED' &&

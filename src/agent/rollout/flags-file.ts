@@ -16,7 +16,7 @@ const FILE_POLL_INTERVAL_MS = 1000;
  * unchanged. A file that is empty at the start has no rules. One that becomes empty counts as
  * invalid, because editors truncate before they write.
  */
-export function followFlagsFile(
+export function watchFlagsFile(
   file: string,
   flags: Pick<Flags, 'setRules'>,
   logger: Logger,

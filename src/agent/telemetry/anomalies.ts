@@ -9,9 +9,13 @@ import type { DwcpNode, MigrationStatus } from '../../api.ts';
 import { Baseline } from './baseline.ts';
 
 /** For each signal, 1 if higher values are worse and -1 if lower values are worse. */
-const WORSE_DIRECTION = { move_ms_per_gib: 1, stopped_ms: 1, link_bytes_per_second: -1 } as const;
-type SignalName = keyof typeof WORSE_DIRECTION;
-type SignalSample = readonly [SignalName, number];
+const WORSE_SIGN_BY_METRIC = {
+  move_ms_per_gib: 1,
+  stopped_ms: 1,
+  link_bytes_per_second: -1,
+} as const;
+type MetricName = keyof typeof WORSE_SIGN_BY_METRIC;
+type MetricSample = readonly [MetricName, number];
 
 const LINK_SAMPLE_INTERVAL_MS = 5000;
 /**
@@ -21,13 +25,13 @@ const LINK_SAMPLE_INTERVAL_MS = 5000;
 const LINK_IDLE_GAP_MS = 1000;
 
 /** The recent measurements of migrations to one peer, with which new measurements are compared. */
-class PeerSignals {
-  readonly baselines: Readonly<Record<SignalName, Baseline>> = {
+class PeerMetricBaselines {
+  readonly baselines: Readonly<Record<MetricName, Baseline>> = {
     move_ms_per_gib: new Baseline(),
     stopped_ms: new Baseline(),
     link_bytes_per_second: new Baseline(),
   };
-  #lastProgressMs = Number.NEGATIVE_INFINITY;
+  #lastProgressAtMs = Number.NEGATIVE_INFINITY;
   #lastLinkSample = { atMs: 0, bytes: 0 };
 
   /**
@@ -37,7 +41,7 @@ class PeerSignals {
     status: MigrationStatus,
     nowMs: number,
     sentBytes: () => number,
-  ): readonly SignalSample[] {
+  ): readonly MetricSample[] {
     const { receipt, phase, totalBytes, hold } = status;
     // A held migration is slow on purpose.
     if (receipt !== null && receipt.cutoverMs !== null) return [['stopped_ms', receipt.stoppedMs]];
@@ -49,8 +53,8 @@ class PeerSignals {
       ];
     }
     if (phase !== 'precopy' || hold?.isHolding) return [];
-    const wasIdle = nowMs - this.#lastProgressMs > LINK_IDLE_GAP_MS;
-    this.#lastProgressMs = nowMs;
+    const wasIdle = nowMs - this.#lastProgressAtMs > LINK_IDLE_GAP_MS;
+    this.#lastProgressAtMs = nowMs;
     const { atMs, bytes } = this.#lastLinkSample;
     if (!wasIdle && nowMs - atMs < LINK_SAMPLE_INTERVAL_MS) return [];
     this.#lastLinkSample = { atMs: nowMs, bytes: sentBytes() };
@@ -67,12 +71,12 @@ export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logg
     labelNames: ['peer', 'signal', 'direction'],
     registers: [registry],
   });
-  const signalsByPeer = new Map<string, PeerSignals>();
+  const baselinesByPeer = new Map<string, PeerMetricBaselines>();
   return node.events$.subscribe((event) => {
     if (event.type !== 'migration' || event.status.side !== 'source') return;
     const { to: peer, migrationId } = event.status;
-    const signals = signalsByPeer.get(peer) ?? new PeerSignals();
-    signalsByPeer.set(peer, signals);
+    const signals = baselinesByPeer.get(peer) ?? new PeerMetricBaselines();
+    baselinesByPeer.set(peer, signals);
     const sentBytes = (): number => node.peers().find(({ id }) => id === peer)?.wireBytesSent ?? 0;
     for (const [signal, value] of signals.samplesOf(event.status, performance.now(), sentBytes)) {
       const outlier = signals.baselines[signal].add(value);
@@ -80,7 +84,7 @@ export function countAnomalies(registry: Registry, node: DwcpNode, logger?: Logg
       // sample is 1.
       anomalies.inc({ peer, signal, direction: 'worse' }, 0);
       if (outlier === null) continue;
-      const direction = outlier.score * WORSE_DIRECTION[signal] > 0 ? 'worse' : 'better';
+      const direction = outlier.score * WORSE_SIGN_BY_METRIC[signal] > 0 ? 'worse' : 'better';
       anomalies.inc({ peer, signal, direction });
       logger?.info({ peer, signal, migrationId, ...outlier }, `far ${direction} than usual`);
     }

@@ -17,8 +17,8 @@ const MAD_TO_STDDEV_FACTOR = 1.4826;
  * A floor for the deviation. Without it, a change of a few percent in a very steady signal would
  * count as an anomaly.
  */
-const DEVIATION_MIN = 0.1;
-const OUTLIER_SCORE_MIN = 3.5;
+const LOG_SCALE_STDDEV_FLOOR = 0.1;
+const OUTLIER_Z_SCORE_MIN = 3.5;
 
 export interface Outlier {
   readonly value: number;
@@ -43,9 +43,9 @@ export class Baseline {
     const deviation =
       MAD_TO_STDDEV_FACTOR *
       median(earlierLogarithms.map((each) => Math.abs(each - medianLogarithm)));
-    const score = (logarithm - medianLogarithm) / Math.max(DEVIATION_MIN, deviation);
-    return Math.abs(score) < OUTLIER_SCORE_MIN
+    const zScore = (logarithm - medianLogarithm) / Math.max(LOG_SCALE_STDDEV_FLOOR, deviation);
+    return Math.abs(zScore) < OUTLIER_Z_SCORE_MIN
       ? null
-      : { value, usual: Math.exp(medianLogarithm), score };
+      : { value, usual: Math.exp(medianLogarithm), score: zScore };
   }
 }

@@ -3,7 +3,7 @@ import type { Registry } from 'prom-client';
 import type { Placement } from '../../api.ts';
 import { gauge } from './gauge.ts';
 
-const ENDED_PLANS_MAX = 10;
+const ENDED_PLANS_EXPORTED_MAX = 10;
 
 export function addPlacementSeries(
   registry: Registry,
@@ -41,7 +41,7 @@ export function addPlacementSeries(
     ['plan', 'goal'],
     (series) => {
       const ended = placement.plans().filter(({ state }) => state === 'ended');
-      for (const { id, goal, moves: migrations, stays } of ended.slice(-ENDED_PLANS_MAX)) {
+      for (const { id, goal, moves: migrations, stays } of ended.slice(-ENDED_PLANS_EXPORTED_MAX)) {
         const unmovedVms = [...migrations.filter(({ state }) => state === 'failed'), ...stays];
         series.set({ plan: id, goal: goal.type }, new Set(unmovedVms.map(({ vm }) => vm)).size);
       }

@@ -25,7 +25,7 @@ export interface Span {
   readonly error: string | null;
 }
 
-interface OpenMigration {
+interface MigrationSpanState {
   readonly startMs: number;
   readonly stage: string;
   readonly stageStartMs: number;
@@ -35,15 +35,15 @@ export class MigrationSpans {
   /**
    * A finished migration stays in the map as null, because its final status may be reported twice.
    */
-  readonly #migrations = new Map<string, OpenMigration | null>();
+  readonly #migrations = new Map<string, MigrationSpanState | null>();
 
   /** Records a status update, and returns the spans that it ends. */
   recordStatus(status: MigrationStatus, nowMs: number): readonly Span[] {
     const { migrationId, side, phase } = status;
     const stage = stageOf(status);
-    const openMigration = this.#migrations.get(migrationId);
-    if (openMigration === null || openMigration?.stage === stage) return [];
-    const startMs = openMigration?.startMs ?? nowMs;
+    const spanState = this.#migrations.get(migrationId);
+    if (spanState === null || spanState?.stage === stage) return [];
+    const startMs = spanState?.startMs ?? nowMs;
     const isFinal = FINAL_PHASES.has(phase);
     this.#trackMigration(migrationId, isFinal ? null : { startMs, stage, stageStartMs: nowMs });
     const migrationSpan: Span = {
@@ -57,12 +57,12 @@ export class MigrationSpans {
       error: phase === 'failed' ? (status.error?.message ?? phase) : null,
     };
     return [
-      ...(openMigration === undefined ? [] : [stageSpan(migrationSpan, openMigration)]),
+      ...(spanState === undefined ? [] : [stageSpan(migrationSpan, spanState)]),
       ...(isFinal ? [migrationSpan] : []),
     ];
   }
 
-  #trackMigration(migrationId: string, migration: OpenMigration | null): void {
+  #trackMigration(migrationId: string, migration: MigrationSpanState | null): void {
     this.#migrations.set(migrationId, migration);
     const [oldest = ''] = this.#migrations.keys();
     if (this.#migrations.size > TRACKED_MIGRATIONS_MAX) this.#migrations.delete(oldest);
@@ -71,7 +71,7 @@ export class MigrationSpans {
 
 function stageSpan(
   migrationSpan: Span,
-  { stage: name, stageStartMs: startMs }: OpenMigration,
+  { stage: name, stageStartMs: startMs }: MigrationSpanState,
 ): Span {
   const ids = { spanId: randomBytes(8).toString('hex'), parentSpanId: migrationSpan.spanId };
   return { ...migrationSpan, ...ids, name, startMs, attributes: {}, error: null };

@@ -9,7 +9,7 @@ import { CLUSTER_STUCK_TEXT } from '../../ports/group/ownership.ts';
 import { faultyReplicasMax } from '../../protocols/consensus/quorum.ts';
 import { gauge } from './gauge.ts';
 
-export function addTrustSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
+export function addByzantineFaultSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
   const addGroupGauge = (name: string, help: string, value: (group: GroupView) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
   addGroupGauge(

@@ -21,7 +21,7 @@ interface Patch {
 export class LiveFeed {
   /** Identifies this process in event ids, because revisions restart with each process. */
   readonly #bootId: string = `${Date.now().toString(36)}${process.pid.toString(36)}`;
-  readonly #readDocuments: () => Documents;
+  readonly #readViewObjects: () => Documents;
   /** The connected clients. One that is behind gets no events until its socket drains. */
   readonly #clients = new Map<ServerResponse, { isBehind: boolean }>();
   readonly #jsonByDocument = new Map<string, string>();
@@ -36,7 +36,7 @@ export class LiveFeed {
   #timer: NodeJS.Timeout | null = null;
 
   constructor(readDocuments: () => Documents) {
-    this.#readDocuments = readDocuments;
+    this.#readViewObjects = readDocuments;
   }
 
   /** False when there are too many readers. `lastEventId` is a reconnecting browser's `Last-Event-ID`. */
@@ -83,7 +83,7 @@ export class LiveFeed {
 
   /** A patch event with the changes since the last call. Null when nothing changed. */
   #buildPatchEvent(): Buffer | null {
-    const documents = this.#readDocuments();
+    const documents = this.#readViewObjects();
     const changes: [string, string][] = [];
     for (const [name, document] of documents) {
       const text = JSON.stringify(document);

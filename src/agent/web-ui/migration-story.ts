@@ -5,20 +5,20 @@
 import type { MigrationStatus } from '../../api.ts';
 import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
 import { formatRate } from '../../util/units.ts';
-import { describeHold } from '../hold-text.ts';
+import { describeHeldMigration } from '../hold-text.ts';
 
 const STALL_THRESHOLD_MS = 10_000;
 /**
  * A migration is reported as not converging once the dirty rate reaches this fraction of its
  * throughput.
  */
-const NOT_CONVERGING_FRACTION = 0.9;
+const NOT_CONVERGING_DIRTY_RATIO = 0.9;
 /**
  * These widen the estimated time left into a range, because rates change within a round and the
  * switchover takes time too.
  */
-const ESTIMATE_LOW_FACTOR = 0.6;
-const ESTIMATE_HIGH_FACTOR = 1.8;
+const TIME_LEFT_LOW_FACTOR = 0.6;
+const TIME_LEFT_HIGH_FACTOR = 1.8;
 const SWITCHOVER_ALLOWANCE_MS = 2000;
 const COPYING_PHASES = new Set(['precopy', 'postcopy']);
 
@@ -35,17 +35,17 @@ export interface MigrationSummary {
 /** Tracks one migration across successive status samples. */
 export class MigrationSummarizer {
   #minRemainingBytes = Number.POSITIVE_INFINITY;
-  #lastProgressCount = -1;
+  #lastProgressMarker = -1;
   #lastProgressAtMs = 0;
 
   tell(migration: MigrationStatus, nowMs: number): MigrationSummary {
-    const progressCount = migration.ackedBytes + migration.zeroPages;
-    if (progressCount !== this.#lastProgressCount) {
-      this.#lastProgressCount = progressCount;
+    const progressMarker = migration.ackedBytes + migration.zeroPages;
+    if (progressMarker !== this.#lastProgressMarker) {
+      this.#lastProgressMarker = progressMarker;
       this.#lastProgressAtMs = nowMs;
     }
     // Before copying starts `remainingBytes` is 0, which must not be mistaken for being finished.
-    const isUnderWay = migration.round > 0 || (progressCount > 0 && migration.remainingBytes > 0);
+    const isUnderWay = migration.round > 0 || (progressMarker > 0 && migration.remainingBytes > 0);
     if (isUnderWay)
       this.#minRemainingBytes = Math.min(this.#minRemainingBytes, migration.remainingBytes);
     const memoryBytes = Math.max(1, migration.totalBytes);
@@ -71,7 +71,7 @@ export class MigrationSummarizer {
     }
     const isDestination = migration.side === 'destination';
     if (isDestination && migration.phase === 'completed') return `Arrived from ${migration.from}.`;
-    if (migration.hold?.isHolding) return `${capitalize(describeHold(migration))}.`;
+    if (migration.hold?.isHolding) return `${capitalize(describeHeldMigration(migration))}.`;
     if (!COPYING_PHASES.has(migration.phase)) return capitalize(migration.reason);
     // Only the source host measures rates and progress, so the destination refers the user to it.
     if (isDestination)
@@ -80,7 +80,7 @@ export class MigrationSummarizer {
     if (stalledMs >= STALL_THRESHOLD_MS) {
       return `No progress for ${Math.round(stalledMs / 1000)} s: ${migration.reason}`;
     }
-    if (migration.round > 1 && dirtyRate >= NOT_CONVERGING_FRACTION * goodput) {
+    if (migration.round > 1 && dirtyRate >= NOT_CONVERGING_DIRTY_RATIO * goodput) {
       return `Does not converge: the guest writes ${formatRate(dirtyRate)}, the link carries ${formatRate(goodput)}. ${capitalize(migration.reason)}`;
     }
     if (timeLeft === null) return capitalize(migration.reason);
@@ -99,12 +99,16 @@ function estimateTimeLeft(migration: MigrationStatus): MigrationSummary['endsInM
     goodputBytesPerSec: goodput,
     dirtyBytesPerSec: dirtyRate,
   } = migration;
-  if (migration.phase !== 'precopy' || round < 1 || dirtyRate >= NOT_CONVERGING_FRACTION * goodput)
+  if (
+    migration.phase !== 'precopy' ||
+    round < 1 ||
+    dirtyRate >= NOT_CONVERGING_DIRTY_RATIO * goodput
+  )
     return null;
   const ms = estimateTimeLeftMs(remainingBytes, goodput, dirtyRate)?.high ?? 0;
   return {
-    low: ESTIMATE_LOW_FACTOR * ms,
-    high: ESTIMATE_HIGH_FACTOR * ms + SWITCHOVER_ALLOWANCE_MS,
+    low: TIME_LEFT_LOW_FACTOR * ms,
+    high: TIME_LEFT_HIGH_FACTOR * ms + SWITCHOVER_ALLOWANCE_MS,
   };
 }
 

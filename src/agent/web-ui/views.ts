@@ -25,7 +25,7 @@ const FINAL_PHASES: ReadonlySet<string> = new Set([
 /** How many of the most recently finished migrations are shown. */
 const ENDED_MIGRATIONS_MAX = 100;
 /** How often other hosts are asked for their VMs, while somebody looks. */
-const HOST_REPORT_INTERVAL_MS = 1_000;
+const HOST_POLL_INTERVAL_MS = 1_000;
 
 export class Views {
   readonly #node: DwcpNode;
@@ -33,7 +33,7 @@ export class Views {
   #summarizers = new Map<string, MigrationSummarizer>();
   readonly #guestsOf: FetchHostGuests;
   #hostReports: HostReports = { guests: new Map(), defined: [] };
-  #nextReportAtMs = 0;
+  #nextHostPollAtMs = 0;
 
   constructor(
     node: DwcpNode,
@@ -87,19 +87,19 @@ export class Views {
       return [vm, { vm, owner, epoch, movingTo, ...guestFields(guest) }] as const;
     });
     // A VM may exist on this host before the replicated log lists it.
-    const unloggedVms = [...localGuests.values()].map((guest) => {
+    const vmsMissingFromLog = [...localGuests.values()].map((guest) => {
       const { name: vm, epoch } = guest;
       return [vm, { vm, owner: null, epoch, movingTo: null, ...guestFields(guest) }] as const;
     });
-    return [...owned, ...unloggedVms];
+    return [...owned, ...vmsMissingFromLog];
   }
 
   #inventoryDocuments(nowMs: number): readonly (readonly [string, object])[] {
-    if (nowMs >= this.#nextReportAtMs) {
-      this.#nextReportAtMs = Number.POSITIVE_INFINITY;
+    if (nowMs >= this.#nextHostPollAtMs) {
+      this.#nextHostPollAtMs = Number.POSITIVE_INFINITY;
       void collectHostReports(this.#node, this.#guestsOf).then((reports) => {
         this.#hostReports = reports;
-        this.#nextReportAtMs = nowMs + HOST_REPORT_INTERVAL_MS;
+        this.#nextHostPollAtMs = nowMs + HOST_POLL_INTERVAL_MS;
       });
     }
     return clusterVms(this.#node, this.#hostReports).map((vm) => [vm.name, vm]);
@@ -167,13 +167,13 @@ function memberFields(member: GroupMember | undefined): object {
   const { vote = null, health = null, address = null, vms, record = null } = member ?? {};
   // Leave out the age of the host's status record. It changes constantly, so every update sent to
   // the browser would have to include every host.
-  const withoutAge = record && { ...record, ageMs: undefined };
+  const recordWithoutAge = record && { ...record, ageMs: undefined };
   return {
     vote,
     health,
     address,
     vms: vms?.length ?? null,
-    record: withoutAge,
+    record: recordWithoutAge,
     ...(member?.isDrained && { isDrained: true }),
     ...(member?.isWitness && { isWitness: true }),
     ...(member?.isOlder && { isOlder: true }),

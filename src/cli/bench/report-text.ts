@@ -29,7 +29,7 @@ export function overviewText(report: Report, comparison: Comparison | null): str
 function sectionLines(section: Section, comparison: Comparison | null): readonly string[] {
   const { group, bench, results, error } = section;
   const line = (label: string, text: string): string => `    ${label.padEnd(8)}${text}`;
-  const cases = results.flatMap((result) => [
+  const caseLines = results.flatMap((result) => [
     `  ${result.case}: ${measured(result)}`,
     ...result.peers.map(({ name, median, ratio }) =>
       line('peer', `${name}: ${formatCompact(median)}, ours/theirs ${formatCompact(ratio.median)}`),
@@ -39,12 +39,12 @@ function sectionLines(section: Section, comparison: Comparison | null): readonly
       : []),
     ...annotations(bench, result, comparison).map(({ label, text }) => line(label, text)),
   ]);
-  const publishedLines = PUBLISHED.filter((figure) => figure.bench === bench).map(
+  const publishedFigureLines = PUBLISHED.filter((figure) => figure.bench === bench).map(
     (figure) => `  ${publishedLine(figure)}\n${line('source', figure.source)}`,
   );
   return [
     `${group}: ${bench}`,
-    ...(error === null ? cases : [`  FAILED ${error}`]),
-    ...publishedLines,
+    ...(error === null ? caseLines : [`  FAILED ${error}`]),
+    ...publishedFigureLines,
   ];
 }

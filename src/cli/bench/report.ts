@@ -45,6 +45,8 @@ async function runBenchmarks({ only, quick, html }: ReportOptions): Promise<Repo
     });
   }
   if (html !== undefined) writeText(html, '', 'a');
-  const { printLine: onProgress, showProgress: onShare, stop } = createBenchDisplay();
-  return runReport(entries, { quick: quick === true, onProgress, onShare }).finally(stop);
+  const { printLine: onProgress, showProgress: onFractionDone, stop } = createBenchDisplay();
+  return runReport(entries, { quick: quick === true, onProgress, onShare: onFractionDone }).finally(
+    stop,
+  );
 }

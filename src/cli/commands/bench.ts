@@ -69,8 +69,8 @@ export function addBenchCommand(program: Command): void {
 }
 
 function refuseInapplicableOptions(name: string, options: BenchCommandOptions): void {
-  const inapplicable = name === 'report' ? ['set'] : ['only', 'html', 'compare', 'from'];
-  const inapplicableOption = inapplicable.find((option) => option in options);
+  const inapplicableOptionNames = name === 'report' ? ['set'] : ['only', 'html', 'compare', 'from'];
+  const inapplicableOption = inapplicableOptionNames.find((option) => option in options);
   if (inapplicableOption === undefined) return;
   throw new DwcpError('ERR_DWCP_USAGE', `"bench ${name}" takes no --${inapplicableOption}`, {
     hint: '--set is for a single benchmark, and the other options are for a report: dwcp bench report --only NAME',

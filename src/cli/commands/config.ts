@@ -28,7 +28,7 @@ async function runConfigCheck(
   options: JsonOption,
 ): Promise<void> {
   const file = requireConfigFile(pathArgument);
-  const { config, overrides } = await loadWithOverrides(file);
+  const { config, overrides } = await loadConfigWithEnvOverrides(file);
   const { checkConfig } = await import('../../agent/config-check.ts');
   const warnings = checkConfig(config);
   const lines = [
@@ -41,7 +41,7 @@ async function runConfigCheck(
 
 async function runConfigShow(pathArgument: string | undefined, options: JsonOption): Promise<void> {
   const file = requireConfigFile(pathArgument);
-  const { config, overrides } = await loadWithOverrides(file);
+  const { config, overrides } = await loadConfigWithEnvOverrides(file);
   const { stringify } = await import('yaml');
   const notes = overrides.map((name) => `# ${name} overrides the file`);
   const { hideSecrets } = await import('../../system/fencing-command.ts');
@@ -49,7 +49,7 @@ async function runConfigShow(pathArgument: string | undefined, options: JsonOpti
   printResult(options, redactedConfig, [...notes, stringify(redactedConfig).trimEnd()].join('\n'));
 }
 
-async function loadWithOverrides(file: string) {
+async function loadConfigWithEnvOverrides(file: string) {
   const { loadAgentConfig, overridingVariables } = await import('../../agent/config.ts');
   return { config: loadAgentConfig(file), overrides: overridingVariables(process.env) };
 }

@@ -11,7 +11,7 @@ import { describeConsensus } from '../consensus-display.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { addRecoverCommand } from './recovery.ts';
 
-interface RemovalOptions extends ConnectionOptions {
+interface MemberRemovalOptions extends ConnectionOptions {
   readonly hostIsFenced?: true;
 }
 
@@ -24,7 +24,7 @@ export function addGroupCommands(program: Command): void {
     .description('manage the voters and the consensus protocol of the cluster');
   group.addHelpText('after', '\nExample:\n  dwcp group list --config agent.yaml');
   addListCommand(group);
-  addChangeCommands(group);
+  addMembershipCommands(group);
   addRecoverCommand(group);
   addConsensusCommands(group);
   addVouchCommand(group);
@@ -43,7 +43,7 @@ function addListCommand(group: Command): void {
   });
 }
 
-function addChangeCommands(group: Command): void {
+function addMembershipCommands(group: Command): void {
   const add = addCommand(
     group,
     'add <host>',
@@ -66,7 +66,7 @@ function addChangeCommands(group: Command): void {
     'remove a host from the cluster; evacuate it first',
     'dwcp group remove host-c --config agent.yaml',
   ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
-  addConnectionOptions(remove).action((host: string, options: RemovalOptions) =>
+  addConnectionOptions(remove).action((host: string, options: MemberRemovalOptions) =>
     applyGroupChange(options, {
       type: 'remove',
       host,
@@ -80,7 +80,7 @@ function addChangeCommands(group: Command): void {
     'dwcp group replace host-c host-d --config agent.yaml',
   ).option('--host-is-fenced', HOST_IS_FENCED_HELP);
   addConnectionOptions(replace).action(
-    (host: string, replacement: string, options: RemovalOptions) =>
+    (host: string, replacement: string, options: MemberRemovalOptions) =>
       applyGroupChange(options, {
         type: 'replace',
         host,

@@ -14,7 +14,7 @@ import { formatMemberTable } from './group.ts';
 import { addMaintenanceCommands } from './placement/maintenance.ts';
 import { addHostRecoveryCommands } from './recovery.ts';
 
-const COLUMNS = [
+const HOST_TABLE_HEADER = [
   'HOST',
   'VOTES',
   'HEALTH',
@@ -67,7 +67,7 @@ export function addHostCommands(program: Command): void {
   );
   addConnectionOptions(list).action(async (options: ConnectionOptions) => {
     const members = await withAgent(options, (client) => client.groupMembers());
-    printResult(options, members, formatTable(COLUMNS, members.map(hostRow)));
+    printResult(options, members, formatTable(HOST_TABLE_HEADER, members.map(hostRow)));
   });
 }
 
@@ -95,7 +95,7 @@ function hostRow({
     listenAddress ?? '-',
     `${vms.length}`,
   ];
-  if (!record) return COLUMNS.map((_, column) => memberCells[column] ?? '-');
+  if (!record) return HOST_TABLE_HEADER.map((_, column) => memberCells[column] ?? '-');
   const labels = Object.entries(record.labels).map(([key, value]) => `${key}=${value}`);
   return [
     ...memberCells,

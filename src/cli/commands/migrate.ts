@@ -1,14 +1,19 @@
 import { type Command, Option } from 'commander';
 import { mismatchErrorOf } from '../../actors/migration/comparison.ts';
-import { describeHold } from '../../agent/hold-text.ts';
+import { describeHeldMigration } from '../../agent/hold-text.ts';
 import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
-import { HOLD_INTERVAL_MS } from '../../ports/migration.ts';
+import { DEFAULT_HOLD_INTERVAL_MS } from '../../ports/migration.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, parseBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { parseCutoverTime } from '../deadline.ts';
-import { addDiskOptions, type DiskOptions, describeDisk, diskOptions } from '../disk-options.ts';
+import { parseCutoverEpochMs } from '../deadline.ts';
+import {
+  addDiskOptions,
+  type DiskOptions,
+  describeDisk,
+  parseDiskCopyOptions,
+} from '../disk-options.ts';
 import { createMigrationDisplay, describeMigrationCheck } from '../migration-display.ts';
 import { addCommand, exitCodeOf, type JsonOption, printFailure, printResult } from '../output.ts';
 
@@ -44,7 +49,7 @@ export function addMigrateCommand(program: Command): void {
     )
     .option(
       '--hold-interval <ms>',
-      `pause between the rounds of a held migration (default: ${HOLD_INTERVAL_MS})`,
+      `pause between the rounds of a held migration (default: ${DEFAULT_HOLD_INTERVAL_MS})`,
     )
     .option('--max-downtime <ms>', 'downtime limit in milliseconds (default: 300)')
     .option(
@@ -86,7 +91,7 @@ export function addMigrateCommand(program: Command): void {
     );
     if (!('phase' in result)) return printReceipt(result, options);
     const { migrationId } = result;
-    const text = `${vm} is held for ${options.to}: ${describeHold(result)}\nswitch over with: dwcp cutover ${migrationId}`;
+    const text = `${vm} is held for ${options.to}: ${describeHeldMigration(result)}\nswitch over with: dwcp cutover ${migrationId}`;
     printResult(options, { migrationId, progress: result }, text);
   });
 }
@@ -160,7 +165,7 @@ function parseMigrateOptions(options: MigrateCommandOptions): MigrateOptions {
   const profile = TRANSFER_PROFILES.find((each) => each === options.profile);
   return {
     to,
-    ...diskOptions(options),
+    ...parseDiskCopyOptions(options),
     ...(profile === undefined ? {} : { profile }),
     ...(maxDowntime === undefined ? {} : { maxDowntimeMs }),
     ...(maxDowntimeCeiling === undefined ? {} : { maxDowntimeCeilingMs }),
@@ -169,7 +174,7 @@ function parseMigrateOptions(options: MigrateCommandOptions): MigrateOptions {
     ...(maxBandwidth === undefined ? {} : { maxBandwidth: parseBytes(maxBandwidth) }),
     ...(verify === undefined ? {} : { verify }),
     ...(hold === undefined ? {} : { hold }),
-    ...(cutoverAt === undefined ? {} : { cutoverAt: parseCutoverTime(cutoverAt) }),
+    ...(cutoverAt === undefined ? {} : { cutoverAt: parseCutoverEpochMs(cutoverAt) }),
     ...(holdInterval === undefined ? {} : { holdIntervalMs }),
     ...(options.sharedRam === undefined ? {} : { sharedRam: options.sharedRam }),
   };
@@ -177,9 +182,11 @@ function parseMigrateOptions(options: MigrateCommandOptions): MigrateOptions {
 
 function describeInterruptions({ cuts, restarts, heldPages }: MigrationReceipt): string[] {
   if (cuts + restarts === 0) return [];
-  const resumedPagesText =
+  const alreadyReceivedPagesText =
     restarts === 0 ? '' : `; ${heldPages} pages were already at the destination`;
-  return [`resumed after ${cuts} link failures and ${restarts} agent restarts${resumedPagesText}`];
+  return [
+    `resumed after ${cuts} link failures and ${restarts} agent restarts${alreadyReceivedPagesText}`,
+  ];
 }
 
 function parseWholeNumber(option: string, text: string | undefined, hint: string): number {

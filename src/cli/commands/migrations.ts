@@ -1,7 +1,7 @@
 import type { Command } from 'commander';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
-import { describeHolds, PHASE_LABELS } from '../migration-display.ts';
+import { describeHeldMigrations, PHASE_LABELS } from '../migration-display.ts';
 import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -25,7 +25,7 @@ export function addMigrationsCommand(program: Command): void {
       each.error === null ? '-' : each.error.code,
     ]);
     const header = ['ID', 'VM', 'HOSTS', 'STEP', 'ROUND', 'REMAINING', 'LIMIT', 'ERROR'];
-    const table = [formatTable(header, rows), ...describeHolds(migrations)].join('\n');
+    const table = [formatTable(header, rows), ...describeHeldMigrations(migrations)].join('\n');
     printResult(options, migrations, withMigrationErrors(table, migrations));
   });
 }

@@ -4,7 +4,7 @@
  */
 import { type Command, Option } from 'commander';
 import type { FetchAgentOwnership } from '../../actors/relay/gate.ts';
-import type { Forward, StartRelayOptions } from '../../actors/relay/start.ts';
+import type { ForwardingRule, StartRelayOptions } from '../../actors/relay/start.ts';
 import type { SocketAddress } from '../../ports/local-sockets.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { formatEndpoint, parseEndpoint, parseEndpoints } from '../../protocols/relay/endpoint.ts';
@@ -35,7 +35,7 @@ interface RelayCommandOptions extends JsonOption, RelayIdentityOptions {
 }
 
 const TIMEOUT_SECONDS_MAX = 86_400;
-const EXAMPLE =
+const EXAMPLE_COMMAND =
   'dwcp relay --identity ./dwcp-keys/h1/h1.pem --listen 10.9.0.1:7100 --peer h2=10.9.0.2:7100 --forward /run/dwcp/ram=h2';
 
 export function addRelayCommand(program: Command): void {
@@ -43,7 +43,7 @@ export function addRelayCommand(program: Command): void {
     program,
     'relay',
     "tunnel libvirt's migrations to a relay on another host; needs no cluster",
-    EXAMPLE,
+    EXAMPLE_COMMAND,
   )
     .requiredOption(
       '--identity <file>',
@@ -121,13 +121,13 @@ async function runRelay(options: RelayCommandOptions): Promise<void> {
     log: (fields, message) => logger.info(fields, message),
   });
   const { controlPort } = relay.ports;
-  const descriptions = relayOptions.forwards.map(({ from, peer, to }) => {
+  const forwardLines = relayOptions.forwards.map(({ from, peer, to }) => {
     return `${formatEndpoint(from)} is forwarded to ${formatEndpoint(to)} on ${peer}`;
   });
   printResult(
     options,
     { type: 'ready', relay: name, controlPort },
-    [`the relay ${name} is ready on port ${controlPort}`, ...descriptions].join('\n'),
+    [`the relay ${name} is ready on port ${controlPort}`, ...forwardLines].join('\n'),
   );
   await new Promise((resolve) => {
     for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, resolve);
@@ -150,7 +150,7 @@ async function resolveRelayOptions(
     accept: options.accept.flatMap((text) => parseEndpointsOption(text, 'accept')),
     cache: cache === undefined ? null : { dir: cache, maxBytes: parseBytes(cacheSize) },
     uid: await resolveAllowedUid(options.user),
-    gate: options.gate === undefined ? null : await createOwnershipGate(options.gate),
+    gate: options.gate === undefined ? null : await createOwnershipFetcher(options.gate),
     settings: {
       encode: options.encode,
       maxBytesPerSec: parseBytes(options.maxBandwidth),
@@ -163,7 +163,7 @@ async function resolveRelayOptions(
   };
 }
 
-async function createOwnershipGate(config: string): Promise<FetchAgentOwnership> {
+async function createOwnershipFetcher(config: string): Promise<FetchAgentOwnership> {
   // Load the configuration now, so that a bad file fails at startup and not at the first migration.
   // No request is sent, so the agent may start later.
   await withAgent({ config }, () => Promise.resolve());
@@ -196,7 +196,7 @@ const appendOptionValue = (value: string, all: readonly string[]): readonly stri
   value,
 ];
 
-function parseForwards(text: string): readonly Forward[] {
+function parseForwards(text: string): readonly ForwardingRule[] {
   const [localSpec = '', peer = '', remoteSpec = localSpec] = splitAtEquals(text, 'forward');
   const [sources, targets] = [
     parseEndpointsOption(localSpec, 'forward'),
@@ -234,6 +234,6 @@ function parseHostPortOption(text: string, option: string, portMin: number): Hos
 
 function invalidOptionError(option: string, text: string, expectedFormat: string): DwcpError {
   return new DwcpError('ERR_DWCP_USAGE', `--${option} "${text}" is not ${expectedFormat}`, {
-    hint: `For example: ${EXAMPLE}`,
+    hint: `For example: ${EXAMPLE_COMMAND}`,
   });
 }

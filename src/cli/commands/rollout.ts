@@ -80,8 +80,8 @@ async function runRolloutCommand(
   options: ConnectionOptions,
   order?: RolloutOrder,
 ): Promise<void> {
-  const allFlags = await withAgent(options, (client) => client.rollout(order));
-  const flags = allFlags.filter((each) => flag === undefined || each.flag === flag);
+  const allFlagStatuses = await withAgent(options, (client) => client.rollout(order));
+  const flags = allFlagStatuses.filter((each) => flag === undefined || each.flag === flag);
   printResult(options, flags, flags.map(describeFlag).join('\n'));
 }
 

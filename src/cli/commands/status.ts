@@ -6,7 +6,7 @@ import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeCluster, describeConsensus } from '../consensus-display.ts';
 import { describeSlowDataPaths } from '../data-paths.ts';
-import { describeHolds } from '../migration-display.ts';
+import { describeHeldMigrations } from '../migration-display.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
 export function addStatusCommand(program: Command): void {
@@ -50,7 +50,7 @@ export function addStatusCommand(program: Command): void {
       `${status.node}: control port ${status.controlPort}, bulk port ${status.bulkPort}, up ${Math.round(status.uptimeMs / 1000)} s, ${status.guests.length === 1 ? '1 VM' : `${status.guests.length} VMs`}`,
       ...describeHealth(health),
       ...describeQueuedMigrations(status.waitingMoves),
-      ...describeHolds(status.heldMigrations),
+      ...describeHeldMigrations(status.heldMigrations),
       ...describeGroup(status.group),
       ...describeCache(status.contentCache),
       `dirty tracking of built-in test VMs: ${status.dirtyTracking}`,

@@ -5,7 +5,7 @@
 
 import { type Command, Option } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
-import { undecidedCopyError } from '../../protocols/migration/source/claimed-copy.ts';
+import { frozenCopyUndecidedError } from '../../protocols/migration/source/claimed-copy.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
@@ -154,15 +154,15 @@ function addClaimCommand(vm: Command): void {
       }
       if (options.from !== undefined) validateInput(nodeId, '--from', options.from);
       const receipt = await withAgent(options, (client) => client.claim(name, options));
-      const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${describeCopyOutcome(receipt)}`;
+      const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${describeFrozenCopyOutcome(receipt)}`;
       printResult(options, { claimed: true, ...receipt }, text);
     },
   );
 }
 
-function describeCopyOutcome({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
+function describeFrozenCopyOutcome({ guest, resumed, isCopyUndecided }: ClaimReceipt): string {
   if (resumed) return 'its frozen copy was resumed';
   if (!isCopyUndecided) return 'this host has no copy of it, so start it again';
-  const { message, hint } = undecidedCopyError(guest);
+  const { message, hint } = frozenCopyUndecidedError(guest);
   return `${message}\n${hint}`;
 }

@@ -37,13 +37,16 @@ export const LIAR_CLUSTER_OPTIONS: Pick<DemoClusterOptions, 'nodes' | 'program'>
 /** Waits for an honest host's evidence, and verifies the evidence as `dwcp evidence check` would. */
 export async function waitForAccusation({ directory, dataDirs }: DemoCluster): Promise<Accusation> {
   const [dataDir = ''] = dataDirs;
-  const authorityFile = join(directory, 'a', 'ca.pem');
+  const clusterCaFile = join(directory, 'a', 'ca.pem');
   const text = await waitForFirstEvidence(dataDir);
-  const { accused, offence } = checkEvidence(text, readFileSync(authorityFile, 'utf8'));
-  const directoryPath = mkdtempSync(join(tmpdir(), 'dwcp-evidence-'));
-  const [file, caFile] = [join(directoryPath, `${accused}.json`), join(directoryPath, 'ca.pem')];
+  const { accused, offence } = checkEvidence(text, readFileSync(clusterCaFile, 'utf8'));
+  const evidenceDirectory = mkdtempSync(join(tmpdir(), 'dwcp-evidence-'));
+  const [file, caFile] = [
+    join(evidenceDirectory, `${accused}.json`),
+    join(evidenceDirectory, 'ca.pem'),
+  ];
   writeFileSync(file, `${text}\n`);
-  copyFileSync(authorityFile, caFile);
+  copyFileSync(clusterCaFile, caFile);
   return { accused, offence, evidence: { file, caFile } };
 }
 

@@ -11,7 +11,7 @@ import {
 import { type DemoCluster, startDemoCluster } from '../../lab/cluster.ts';
 import { createDemoDiskArguments } from '../../lab/demo-disk.ts';
 import { buildFirmwareGuest } from '../../lab/firmware-guest.ts';
-import { demoQemu, prepareDemoLinuxGuest } from '../../lab/linux-guest.ts';
+import { fetchDemoQemu, prepareDemoLinuxGuest } from '../../lab/linux-guest.ts';
 import { TickWatch } from '../../lab/tick-watch.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
@@ -24,15 +24,15 @@ import { createMigrationDisplay } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import { type Accusation, LIAR_CLUSTER_OPTIONS, waitForAccusation } from './accusation.ts';
 import {
-  type DemoPath,
-  LOOPBACK_PATH,
-  parseDemoPath,
+  type DemoNetworkPath,
+  LOOPBACK_NETWORK_PATH,
+  parseDemoNetworkPath,
   rerunDemoOnWan,
-  singleAddressPath,
+  singleAddressNetworkPath,
 } from './demo-path.ts';
 import { whyLinuxFailsOnKvm, whyNoKvm } from './kvm-trial.ts';
 import type { LibvirtDemo } from './libvirt-demo.ts';
-import { type DemoDocument, type DemoOptions, runDemo } from './scenario.ts';
+import { type DemoOptions, type DemoResult, runDemo } from './scenario.ts';
 
 export async function runDemoCommand(options: DemoCommandOptions): Promise<void> {
   const report = (line: string) => process.stderr.write(`${line}\n`);
@@ -40,8 +40,8 @@ export async function runDemoCommand(options: DemoCommandOptions): Promise<void>
   if (options.inside === undefined) warnOfPostcopy(options);
   // The hosts of the libvirt demo make their own network.
   if (requestedOptions.guest === 'libvirt')
-    return await runDemoOverPath(
-      libvirtDemoPath(requestedOptions),
+    return await runDemoOverNetworkPath(
+      libvirtDemoNetworkPath(requestedOptions),
       requestedOptions,
       options,
       report,
@@ -51,7 +51,7 @@ export async function runDemoCommand(options: DemoCommandOptions): Promise<void>
     if (options.size === undefined)
       report(`internet mode: the VM has ${size}; change that with --size`);
     if (options.dirtyRate === undefined) report(`internet mode: the guest writes ${dirtyRate}`);
-    const wanResult = await rerunDemoOnWan(rerunArguments(requestedOptions, options));
+    const wanResult = await rerunDemoOnWan(wanRerunArguments(requestedOptions, options));
     if ('exitCode' in wanResult) {
       process.exitCode = wanResult.exitCode;
       return;
@@ -59,15 +59,17 @@ export async function runDemoCommand(options: DemoCommandOptions): Promise<void>
     report(`internet mode on loopback, without a WAN: ${wanResult.unavailableReason}`);
   }
   const path =
-    options.inside === undefined ? localDemoPath(requestedOptions) : parseDemoPath(options.inside);
-  await runDemoOverPath(path, requestedOptions, options, report);
+    options.inside === undefined
+      ? localDemoNetworkPath(requestedOptions)
+      : parseDemoNetworkPath(options.inside);
+  await runDemoOverNetworkPath(path, requestedOptions, options, report);
 }
 
 /**
  * The command-line arguments that run this demo again inside the network namespace that emulates a
  * WAN.
  */
-function rerunArguments(
+function wanRerunArguments(
   {
     transport,
     allowPostcopy,
@@ -98,8 +100,8 @@ function rerunArguments(
   ];
 }
 
-async function runDemoOverPath(
-  path: DemoPath,
+async function runDemoOverNetworkPath(
+  path: DemoNetworkPath,
   requestedOptions: RequestedDemoOptions,
   options: JsonOption,
   report: (line: string) => void,
@@ -132,7 +134,7 @@ async function runDemoOverPath(
     };
     let accelerator: AcceleratorChoice | null = null;
     if (guest === 'qemu') {
-      const qemu = await demoQemu();
+      const qemu = await fetchDemoQemu();
       accelerator = await chooseAccelerator(requestedOptions, {
         firmware: () => whyNoKvm(qemu, signal),
         linux: () => whyLinuxFailsOnKvm(signal),
@@ -213,8 +215,8 @@ const LIBVIRT_DEMO_ACCELERATOR: AcceleratorChoice = {
   accelReason: 'the hosts of the libvirt demo have no /dev/kvm',
 };
 
-function libvirtDemoPath({ mode }: RequestedDemoOptions): DemoPath {
-  return mode === 'internet' ? { describe: 'an emulated WAN', cluster: {} } : LOOPBACK_PATH;
+function libvirtDemoNetworkPath({ mode }: RequestedDemoOptions): DemoNetworkPath {
+  return mode === 'internet' ? { describe: 'an emulated WAN', cluster: {} } : LOOPBACK_NETWORK_PATH;
 }
 
 type RequestedDemoOptions = RequestedAccelerator &
@@ -230,12 +232,15 @@ type RequestedDemoOptions = RequestedAccelerator &
   };
 
 /** Loopback, or the RDMA device's address when RDMA is requested: loopback has no RDMA device. */
-function localDemoPath({ transport, requireTransport }: RequestedDemoOptions): DemoPath {
-  if (transport !== 'rdma') return LOOPBACK_PATH;
+function localDemoNetworkPath({
+  transport,
+  requireTransport,
+}: RequestedDemoOptions): DemoNetworkPath {
+  if (transport !== 'rdma') return LOOPBACK_NETWORK_PATH;
   const whyNoRdma = rdmaUnavailableReason();
   const address = whyNoRdma === null ? rdmaAddress() : null;
-  if (address !== null) return singleAddressPath(address);
-  if (!requireTransport) return LOOPBACK_PATH;
+  if (address !== null) return singleAddressNetworkPath(address);
+  if (!requireTransport) return LOOPBACK_NETWORK_PATH;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     `RDMA is required, but ${whyNoRdma ?? 'no RDMA device has an IPv4 address'}`,
@@ -327,13 +332,13 @@ function invalidOptionError(option: string, value: string, allowed: string): Dwc
   });
 }
 
-function describeVerification({ verified, unverifiedReason, postcopy }: DemoDocument): string {
+function describeVerification({ verified, unverifiedReason, postcopy }: DemoResult): string {
   if (postcopy) return 'no: post-copy cannot be verified';
   if (unverifiedReason !== null) return `unknown: ${unverifiedReason}`;
   return verified ? 'yes, page by page' : 'NO';
 }
 
-function describeTransport({ transport, transportFallback }: DemoDocument): string {
+function describeTransport({ transport, transportFallback }: DemoResult): string {
   const name = transport === 'rdma' ? 'RDMA' : 'TCP';
   return transportFallback === null ? name : `${name}, since ${transportFallback}`;
 }
@@ -348,7 +353,7 @@ function describeReturnMigration({
   totalMs,
   wireBytes,
   disks,
-}: NonNullable<DemoDocument['back']>): string {
+}: NonNullable<DemoResult['back']>): string {
   const migrationLine = `and back   ${(totalMs / 1000).toFixed(2)} s, ${formatBytes(wireBytes)} sent`;
   return [migrationLine, ...disks.map(describeDisk)].join('\n');
 }
@@ -360,11 +365,11 @@ function describeAccusation({ accused, offence, evidence }: Partial<Accusation>)
 }
 
 function describeDemo(
-  document: DemoDocument & { readonly path: string } & Partial<Accusation>,
+  document: DemoResult & { readonly path: string } & Partial<Accusation>,
   accelerator: AcceleratorChoice | null,
 ): string {
   const { workload, owner, pages } = document;
-  const invariant = { true: 'held', false: 'BROKEN', null: 'unknown' }[
+  const invariantStatusText = { true: 'held', false: 'BROKEN', null: 'unknown' }[
     `${workload.invariantHeld}` as 'true' | 'false' | 'null'
   ];
   return [
@@ -374,7 +379,7 @@ function describeDemo(
     `total      ${(document.totalMs / 1000).toFixed(2)} s, ${document.rounds} rounds, ${formatRate(document.goodputBytesPerSec)}`,
     `downtime   ${document.downtimeMs.toFixed(1)} ms, ${document.guest === 'memory' ? 'seen by the guest' : 'seen at its serial port'}`,
     `sent       ${formatBytes(document.wireBytes)} (pages: ${pages.raw} raw, ${pages.compressed} compressed, ${pages.delta} delta, ${pages.duplicate} duplicate, ${pages.zero} zero)`,
-    `workload   ${workload.operationsBefore} -> ${workload.operationsAfter} operations, invariant ${invariant}`,
+    `workload   ${workload.operationsBefore} -> ${workload.operationsAfter} operations, invariant ${invariantStatusText}`,
     `verified   ${describeVerification(document)}`,
     ...describeAccusation(document),
     ...document.disks.map(describeDisk),

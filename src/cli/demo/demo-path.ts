@@ -11,16 +11,16 @@ import type { Wan } from '../../lab/wan/wan.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 
-export interface DemoPath {
+export interface DemoNetworkPath {
   /** Describes the network between the demo's hosts, for the printed result and the JSON output. */
   readonly describe: string;
   readonly cluster: Pick<DemoClusterOptions, 'hosts' | 'prefix'>;
 }
 
-export const LOOPBACK_PATH: DemoPath = { describe: 'loopback', cluster: {} };
+export const LOOPBACK_NETWORK_PATH: DemoNetworkPath = { describe: 'loopback', cluster: {} };
 
 /** Puts all hosts on one address. */
-export function singleAddressPath(address: string): DemoPath {
+export function singleAddressNetworkPath(address: string): DemoNetworkPath {
   return { describe: address, cluster: { hosts: { a: address, b: address, c: address } } };
 }
 
@@ -38,7 +38,7 @@ const BITS_PER_MBIT = 1e6;
 /** Shells report death by a signal as 128 plus the signal's number. */
 const SIGNAL_EXIT_CODE_BASE = 128;
 
-export function parseDemoPath(json: string): DemoPath {
+export function parseDemoNetworkPath(json: string): DemoNetworkPath {
   const { describe, addresses, enterB } = JSON.parse(json) as EmulatedWanSpec;
   return {
     describe,
@@ -78,7 +78,7 @@ async function runInWanNamespace(wan: Wan, args: readonly string[]): Promise<num
   const emulatedNetwork: EmulatedWanSpec = { describe, addresses, enterB: enter.b };
   const program = process.argv[1];
   assert(program !== undefined, 'a command line runs a program');
-  const ownCommand = [
+  const rerunCommand = [
     process.execPath,
     program,
     'demo',
@@ -86,7 +86,7 @@ async function runInWanNamespace(wan: Wan, args: readonly string[]): Promise<num
     '--inside',
     JSON.stringify(emulatedNetwork),
   ];
-  const [first = '', ...rest] = [...enter.a, ...ownCommand];
+  const [first = '', ...rest] = [...enter.a, ...rerunCommand];
   const child = spawn(first, rest, {
     stdio: 'inherit',
     env: { ...process.env, DWCP_NO_SETUP: '1' },

@@ -3,7 +3,7 @@
  * an empty batch.
  */
 import { sign } from 'node:crypto';
-import type { Tamper } from '../../actors/pbft/open.ts';
+import type { MessageTampererFactory } from '../../actors/pbft/open.ts';
 import { decodeMessage, encodeMessage } from '../../actors/pbft/wire.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
 import { decodeDomain, decodeStatement, encodeStatement } from '../../protocols/pbft/statement.ts';
@@ -15,7 +15,7 @@ export function equivocator(
   group: string,
   self: MemberId,
   deceivedPeers: readonly string[],
-): Tamper {
+): MessageTampererFactory {
   const digest = sha256Hex(NULL_BATCH);
   return (privateKey) => (peer, body) => {
     const message = decodeMessage(group, body);
@@ -27,8 +27,8 @@ export function equivocator(
       return [body];
     const { type, vote } = decodedStatement.body;
     if (type === 'checkpoint') return [body];
-    const lie = { member: self, body: { type, vote: { ...vote, digest } } };
-    const statement = encodeStatement(domain, lie);
+    const conflictingVote = { member: self, body: { type, vote: { ...vote, digest } } };
+    const statement = encodeStatement(domain, conflictingVote);
     const signature = new Uint8Array(sign(null, statement, privateKey));
     const signed = { statement, signature };
     return [encodeMessage(group, { ...message, signed, batch: null })];

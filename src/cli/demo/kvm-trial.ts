@@ -96,10 +96,10 @@ function whyBootFails({
       const errorText = stderrText
         .split('\n')
         .find((line) => line !== '' && !line.includes('warning:'));
-      const fallbackReason = child.killed
+      const defaultFailureReason = child.killed
         ? `no sign of life within ${timeoutMs / 1000} s`
         : 'QEMU exited';
-      resolve(hasBooted ? null : (errorText ?? fallbackReason));
+      resolve(hasBooted ? null : (errorText ?? defaultFailureReason));
     });
   });
 }

@@ -35,14 +35,14 @@ export async function startLibvirtDemo(
   ) {
     await runScript('setup.mjs', '--libvirt');
   }
-  const lab = new LibvirtCluster({ ...options, dwcp: 'checkout' });
+  const libvirtCluster = new LibvirtCluster({ ...options, dwcp: 'checkout' });
   try {
-    await lab.start();
+    await libvirtCluster.start();
   } catch (error) {
-    await lab.stop();
+    await libvirtCluster.stop();
     throw error;
   }
-  const hosts = [lab.host('a'), lab.host('b')];
+  const hosts = [libvirtCluster.host('a'), libvirtCluster.host('b')];
   const plan: DomainPlan = {
     name: DEMO_VM_NAME,
     system: 'linux',
@@ -51,13 +51,15 @@ export async function startLibvirtDemo(
     dirtyBytesPerSec,
     ...(disk ? { disk: { on: 'local' }, fillPercent: 10 } : { fillPercent: 50 }),
   };
-  const clients = new Map(lab.hosts.map(({ name }) => [name, lab.client(name)]));
+  const clients = new Map(
+    libvirtCluster.hosts.map(({ name }) => [name, libvirtCluster.client(name)]),
+  );
   return {
-    cluster: { clients, stop: () => lab.stop() },
+    cluster: { clients, stop: () => libvirtCluster.stop() },
     watch: new TickWatch([], () => hosts.map((host) => serialFile(host, DEMO_VM_NAME))),
     async start() {
-      await lab.launch('a', plan);
-      await lab.client('a').adoptDomain({ name: DEMO_VM_NAME });
+      await libvirtCluster.launch('a', plan);
+      await libvirtCluster.client('a').adoptDomain({ name: DEMO_VM_NAME });
     },
     async listDomainsByHost() {
       const lines = hosts.map(async (host) => {

@@ -18,7 +18,7 @@ const DECEIVED_HOST = 'b';
 const CLAIM_INTERVAL_MS = 300;
 const CLAIM_TIMEOUT_MS = 5_000;
 
-async function lyingLibrary(): Promise<Library> {
+async function loadByzantineLibrary(): Promise<Library> {
   const library = await loadLibrary();
   return {
     ...library,
@@ -59,5 +59,5 @@ function keepClaimingOthersVms(host: string, ownership: Ownership): void {
 }
 
 const program = new Command('lying-agent');
-addAgentCommand(program, lyingLibrary);
+addAgentCommand(program, loadByzantineLibrary);
 await program.parseAsync(process.argv);

@@ -17,7 +17,7 @@ import { printResult } from '../output.ts';
 const GUEST_OPTIONS = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 const INITIAL_HOST_BY_VM = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };
 const MIGRATING_VMS = ['web', 'db'];
-const MIGRATION_PAUSE_MS = 2000;
+const DELAY_BETWEEN_MIGRATIONS_MS = 2000;
 
 export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
   const seconds = validateInput(integerInRange({ min: 1, max: 86_400 }), '--page', options.page);
@@ -52,7 +52,7 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
       while (performance.now() < endMs && !stopController.signal.aborted) {
         const outcome = await migrateAndDescribe(migrator, vm);
         if (!stopController.signal.aborted) report(`${vm}: ${outcome}`);
-        await delay(MIGRATION_PAUSE_MS);
+        await delay(DELAY_BETWEEN_MIGRATIONS_MS);
       }
     };
     await Promise.all(MIGRATING_VMS.map(keepMigrating));

@@ -28,7 +28,7 @@ const POLL_INTERVAL_MS = 50;
 const OWNER_APPLY_TIMEOUT_MS = 60_000;
 /** How long the VM runs its workload before and after the migration. */
 const WORKLOAD_RUN_MS = 1_000;
-const PROGRESS_POLLS_MAX = 15;
+const WORKLOAD_PROGRESS_POLLS_MAX = 15;
 const POSTCOPY_OPTIONS = { allowPostcopy: true } as const;
 const COPY_DISKS_OPTIONS = { disks: 'copy' } as const;
 
@@ -53,22 +53,22 @@ export interface DemoOptions {
   readonly report: (line: string) => void;
   readonly onProgress: (progress: MigrationProgress) => void;
   /** How long to wait until both hosts have applied the ownership change. Default: one minute. */
-  readonly appliedWithinMs?: number;
+  readonly ownerApplyTimeoutMs?: number;
 }
 
 export interface WorkloadWatch {
   ready(): Promise<void>;
   reset(): void;
-  report(): Workload;
+  report(): WorkloadStats;
 }
 
-type Workload = Pick<WorkloadReport, 'operations' | 'longestGapMs' | 'invariantHeld'>;
+type WorkloadStats = Pick<WorkloadReport, 'operations' | 'longestGapMs' | 'invariantHeld'>;
 
 /**
  * The output of `dwcp demo --json`. Its fields are public and must stay stable. Times are in
  * milliseconds, and may be fractional.
  */
-export interface DemoDocument {
+export interface DemoResult {
   readonly guest: GuestKind;
   readonly mode: string;
   readonly memoryBytes: number;
@@ -118,7 +118,7 @@ export interface DemoDocument {
   readonly back: Pick<MigrationReceipt, 'totalMs' | 'wireBytes' | 'verified' | 'disks'> | null;
 }
 
-export async function runDemo(cluster: DemoClients, options: DemoOptions): Promise<DemoDocument> {
+export async function runDemo(cluster: DemoClients, options: DemoOptions): Promise<DemoResult> {
   const source = clientOf(cluster, 'a');
   options.report(`agents started: ${[...cluster.clients.keys()].join(', ')}`);
   const { watch } = options;
@@ -130,7 +130,7 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
   await delay(WORKLOAD_RUN_MS);
   watch?.reset();
   const before = await findSoleOwner(cluster, watch);
-  const loggedOwnerBefore = await waitForLoggedOwner(cluster, before.node, options);
+  const committedOwnerBefore = await waitForCommittedOwner(cluster, before.node, options);
   const receipt = await source.migrate(
     DEMO_VM_NAME,
     {
@@ -141,23 +141,23 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
     },
     options.onProgress,
   );
-  const after = await waitForWorkingOwner(cluster, watch);
-  const loggedOwnerAfter = await waitForLoggedOwner(cluster, after.node, options);
+  const after = await findOwnerAfterWorkloadProgress(cluster, watch);
+  const committedOwnerAfter = await waitForCommittedOwner(cluster, after.node, options);
   const owner = {
-    before: loggedOwnerBefore.owner,
-    after: loggedOwnerAfter.owner,
-    epoch: loggedOwnerAfter.epoch,
+    before: committedOwnerBefore.owner,
+    after: committedOwnerAfter.owner,
+    epoch: committedOwnerAfter.epoch,
   };
   const peer = await waitForLink(cluster, 'a', 'b');
-  const document = buildDemoDocument(options, mode, receipt, before, after, owner, peer);
+  const document = buildDemoResult(options, mode, receipt, before, after, owner, peer);
   return options.disk ? await runWithReturnMigration(cluster, options, document) : document;
 }
 
 async function runWithReturnMigration(
   cluster: DemoClients,
   options: DemoOptions,
-  document: DemoDocument,
-): Promise<DemoDocument> {
+  document: DemoResult,
+): Promise<DemoResult> {
   options.report('migrating it back, copying only the disk blocks written since');
   const migrateOptions = { to: 'a', profile: options.profile, ...COPY_DISKS_OPTIONS } as const;
   const { totalMs, wireBytes, verified, disks } = await clientOf(cluster, 'b').migrate(
@@ -165,7 +165,7 @@ async function runWithReturnMigration(
     { ...migrateOptions, ...verifyOptionsFor(document.mode) },
     options.onProgress,
   );
-  const after = await waitForWorkingOwner(cluster, options.watch);
+  const after = await findOwnerAfterWorkloadProgress(cluster, options.watch);
   const invariantHeld = after.workload?.invariantHeld ?? null;
   const workload = { ...document.workload, invariantHeld };
   return { ...document, workload, back: { totalMs, wireBytes, verified, disks } };
@@ -222,12 +222,12 @@ async function startDemoVm(
 }
 
 /** Waits until both hosts have applied `runningHost` as the owner. Throws `ERR_DWCP_GUEST_STATE` on a time-out. */
-async function waitForLoggedOwner(
+async function waitForCommittedOwner(
   cluster: DemoClients,
   runningHost: string,
-  { appliedWithinMs = OWNER_APPLY_TIMEOUT_MS }: DemoOptions,
+  { ownerApplyTimeoutMs = OWNER_APPLY_TIMEOUT_MS }: DemoOptions,
 ): Promise<VmOwner> {
-  const deadlineMs = performance.now() + appliedWithinMs;
+  const deadlineMs = performance.now() + ownerApplyTimeoutMs;
   let observedOwners: readonly (VmOwner | undefined)[] = [];
   while (performance.now() < deadlineMs) {
     const statuses = await Promise.all(['a', 'b'].map((node) => clientOf(cluster, node).status()));
@@ -250,7 +250,7 @@ async function waitForLoggedOwner(
 interface ObservedOwner {
   readonly node: string;
   readonly guest: GuestStatus;
-  readonly workload: Workload | null;
+  readonly workload: WorkloadStats | null;
 }
 
 /** Asks every agent where the VM runs, and throws unless exactly one host runs it. */
@@ -276,12 +276,12 @@ async function findSoleOwner(
 }
 
 /** Waits until the VM's workload has made progress, then returns its owner. */
-async function waitForWorkingOwner(
+async function findOwnerAfterWorkloadProgress(
   cluster: DemoClients,
   watch: DemoOptions['watch'],
 ): Promise<ObservedOwner> {
   const { workload } = await findSoleOwner(cluster, watch);
-  for (let attempt = 0; attempt < PROGRESS_POLLS_MAX; attempt += 1) {
+  for (let attempt = 0; attempt < WORKLOAD_PROGRESS_POLLS_MAX; attempt += 1) {
     await delay(WORKLOAD_RUN_MS);
     const after = await findSoleOwner(cluster, watch);
     if (workload === null || after.workload === null) return after;
@@ -294,15 +294,15 @@ async function waitForWorkingOwner(
   );
 }
 
-function buildDemoDocument(
+function buildDemoResult(
   options: DemoOptions,
   mode: string,
   receipt: MigrationReceipt,
   before: ObservedOwner,
   after: ObservedOwner,
-  owner: DemoDocument['owner'],
+  owner: DemoResult['owner'],
   peer: PeerStatus,
-): DemoDocument {
+): DemoResult {
   const { workload } = after;
   const { fallback: _, ...rdma } = peer.rdma;
   return {

@@ -7,7 +7,7 @@ import { agentConfigOf } from './agent-config.ts';
 import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
-export function probeAllowList(host: DoctorHost): readonly Finding[] {
+export function probePathAllowList(host: DoctorHost): readonly Finding[] {
   const config = agentConfigOf(host);
   if (config === null) return [];
   const { file, dataDir, libvirt } = config;

@@ -11,7 +11,7 @@ const TCG_QEMU_MAJOR_MIN = 8;
 /** `query-accelerators` replaces `query-kvm`, and a QEMU may lack either. */
 const KVM_TRIAL_QMP_COMMANDS = ['qmp_capabilities', 'query-accelerators', 'query-kvm', 'quit'];
 
-interface Qemu extends QemuBinary {
+interface QemuBinaryWithVersion extends QemuBinary {
   readonly version: string;
 }
 
@@ -29,16 +29,18 @@ function probeSwtpm(host: DoctorHost): Finding {
 }
 
 /** The QEMU that the demo and the tests would use. Nothing is downloaded. */
-function findQemu(host: DoctorHost): Qemu | null {
-  const presenceCheck = host.run({
+function findQemu(host: DoctorHost): QemuBinaryWithVersion | null {
+  const fetchedQemuLookup = host.run({
     command: process.execPath,
     args: [QEMU_FETCH_SCRIPT, '--present'],
   });
-  return presenceCheck.succeeded ? (JSON.parse(presenceCheck.stdout) as Qemu | null) : null;
+  return fetchedQemuLookup.succeeded
+    ? (JSON.parse(fetchedQemuLookup.stdout) as QemuBinaryWithVersion | null)
+    : null;
 }
 
 /** The probe creates a virtual CPU, because inside a VM /dev/kvm may open and still not work. */
-function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
+function probeKvm(host: DoctorHost, qemu: QemuBinaryWithVersion | null): Finding {
   const access = host.access('/dev/kvm');
   if (access === 'absent') {
     return missingFinding(
@@ -77,7 +79,7 @@ function probeKvm(host: DoctorHost, qemu: Qemu | null): Finding {
   );
 }
 
-function probeQemu(qemu: Qemu | null, hasKvm: boolean): Finding {
+function probeQemu(qemu: QemuBinaryWithVersion | null, hasKvm: boolean): Finding {
   if (qemu === null) {
     return missingFinding(
       'qemu',

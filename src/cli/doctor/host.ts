@@ -23,7 +23,7 @@ import {
 import type { KernelTrackingBackend } from '../../ports/memory.ts';
 import { HOST_FILES, type HostFiles, nullOnError } from '../../system/host-files.ts';
 
-const PROGRAM_TIMEOUT_MS = 5_000;
+const SUBPROCESS_TIMEOUT_MS = 5_000;
 
 export interface DoctorHost extends HostFiles {
   readonly nodeVersion: string;
@@ -43,7 +43,7 @@ export interface DoctorHost extends HostFiles {
   /** Tests a method of dirty page tracking. Throws the kernel's error if it does not work. */
   tryWriteTracking(backend: KernelTrackingBackend | 'outside'): void;
   /** Tries a tmpfs with huge pages, as for a VM's RAM. Returns null on success, otherwise the reason. */
-  tryHugeTmpfs(): string | null;
+  whyHugeTmpfsFails(): string | null;
   /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;
   /** The libraries that can encrypt here, of which links use the first. */
@@ -52,7 +52,7 @@ export interface DoctorHost extends HostFiles {
    * Creates, freezes and removes a cgroup under `parent`. Returns null on success, otherwise the
    * errno name.
    */
-  tryFreezer(parent: string): string | null;
+  whyCgroupFreezeFails(parent: string): string | null;
 }
 
 export interface ProgramInvocation {
@@ -90,10 +90,10 @@ export function thisHost(): DoctorHost {
         return { freeBytes: bavail * bsize, type };
       }),
     tryWriteTracking: probeWriteTracking,
-    tryHugeTmpfs: hugeTmpfsProblem,
+    whyHugeTmpfsFails: hugeTmpfsProblem,
     rdmaPorts,
     aesGcmLibraries,
-    tryFreezer: tryFreezeCgroup,
+    whyCgroupFreezeFails: whyCgroupFreezeFails,
   };
 }
 
@@ -110,7 +110,7 @@ function accessOf(path: string): 'usable' | 'denied' | 'absent' {
 function runProgram(program: ProgramInvocation): ProgramResult {
   const result = spawnSync(program.command, program.args, {
     encoding: 'utf8',
-    timeout: PROGRAM_TIMEOUT_MS,
+    timeout: SUBPROCESS_TIMEOUT_MS,
     killSignal: 'SIGKILL',
     input: program.input ?? '',
     env: { ...process.env, ...program.environment },
@@ -119,7 +119,7 @@ function runProgram(program: ProgramInvocation): ProgramResult {
   return { succeeded, stdout: result.stdout ?? '', stderr: result.stderr ?? '' };
 }
 
-function tryFreezeCgroup(parent: string): string | null {
+function whyCgroupFreezeFails(parent: string): string | null {
   const group = join(parent, `dwcp-doctor-${process.pid}`);
   try {
     mkdirSync(group);

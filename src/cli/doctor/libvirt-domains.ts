@@ -4,13 +4,13 @@ import { dirname } from 'node:path';
 import { guardedUuidsFileOf, hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import {
   parseGuardedUuids,
-  QUESTIONS_PIPE_NAME,
+  START_QUERY_PIPE_NAME,
 } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { candidateSocketsFor } from '../../hypervisors/libvirt/real/installation.ts';
 import { missingAppArmorRule } from '../../hypervisors/libvirt/real/stream-socket.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { agentConfigOf } from './agent-config.ts';
-import { probeAllowList } from './allow-list.ts';
+import { probePathAllowList } from './allow-list.ts';
 import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost, ProgramResult } from './host.ts';
 
@@ -48,8 +48,8 @@ export function probeDomains(host: DoctorHost, configuredSocket: string): readon
       probeVersion(Number(version[1]), Number(version[2])),
       hook,
       probeImageOwnership(host),
-      probeConfinement(host, virsh, dirname(socket)),
-      ...probeAllowList(host),
+      probeSecurityDriver(host, virsh, dirname(socket)),
+      ...probePathAllowList(host),
     ];
   }
   const what =
@@ -113,7 +113,7 @@ function probeHook(host: DoctorHost, file: string): Finding {
   const pipeDirectory = /^pipes='?(.*?)'?$/m.exec(hookScript)?.[1]?.replaceAll("'\\''", "'");
   // Opening a pipe without blocking fails unless somebody reads it. Nothing is written.
   const args = [
-    `of=${pipeDirectory}/${QUESTIONS_PIPE_NAME}`,
+    `of=${pipeDirectory}/${START_QUERY_PIPE_NAME}`,
     'count=0',
     'oflag=nonblock',
     'conv=nocreat',
@@ -142,7 +142,7 @@ function probeImageOwnership(host: DoctorHost): Finding {
   );
 }
 
-function probeConfinement(host: DoctorHost, virsh: Virsh, runDirectory: string): Finding {
+function probeSecurityDriver(host: DoctorHost, virsh: Virsh, runDirectory: string): Finding {
   const name = 'confinement';
   const model = /<model>(apparmor|selinux)<\/model>/.exec(virsh('capabilities').stdout)?.[1];
   if (model === undefined)

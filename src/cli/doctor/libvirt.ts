@@ -5,7 +5,7 @@ import { formatEndpoint, parseEndpoints } from '../../protocols/relay/endpoint.t
 import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 import { libvirtDaemonUnit, probeDomains, QEMU_CONF } from './libvirt-domains.ts';
-import { probeKernelTracking, probeSharedRam } from './shared-ram.ts';
+import { probeKernelDirtyTracking, probeSharedRam } from './shared-ram.ts';
 
 const LIBVIRTD_CONF = '/etc/libvirt/libvirtd.conf';
 /** libvirt's own defaults. */
@@ -19,8 +19,8 @@ type ConfSettings = ReadonlyMap<string, string>;
 export function probeLibvirt(host: DoctorHost, socket: string): readonly Finding[] {
   const relayArguments = relayCommandLines(host);
   const findings = [probeDaemon(host), ...probeDomains(host, socket)];
-  const isOnlyRelay = relayArguments.length > 0 && host.readText(DEFAULT_CONFIG_FILE) === null;
-  if (!isOnlyRelay) findings.push(...probeSharedRam(host), probeKernelTracking(host));
+  const isRelayOnlyHost = relayArguments.length > 0 && host.readText(DEFAULT_CONFIG_FILE) === null;
+  if (!isRelayOnlyHost) findings.push(...probeSharedRam(host), probeKernelDirtyTracking(host));
   // Only `virsh migrate` needs a relay, so a host without one lacks nothing.
   if (relayArguments.length === 0) return findings;
   findings.push(probeRelay(relayArguments));

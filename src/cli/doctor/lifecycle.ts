@@ -13,7 +13,7 @@ const START_VMS_UNIT_COMMAND = `systemctl start ${VM_SHUTDOWN_UNIT}`;
 const INSTALL_UNITS_COMMAND = `dwcp service --write /etc/systemd/system && systemctl daemon-reload && ${START_VMS_UNIT_COMMAND}`;
 
 /** Empty on a host whose agent is not a running systemd service. */
-export function probeLifecycle(host: DoctorHost): readonly Finding[] {
+export function probeShutdownAndMounts(host: DoctorHost): readonly Finding[] {
   if (unitPropertyOf(host, 'dwcp.service', 'ActiveState') !== 'active') return [];
   return [probeShutdown(host), probeMounts(host)];
 }

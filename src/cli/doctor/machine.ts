@@ -6,7 +6,7 @@ import type { DoctorHost } from './host.ts';
 /** CPU features that the native page routines use when available. Each has a slower fallback. */
 const WANTED_CPU_FLAGS = ['sse4_2', 'avx2', 'pclmulqdq', 'aes', 'avx512vl', 'vpclmulqdq'] as const;
 /** Enough for 512 streams to each of a few peers, plus the descriptors that Node.js itself uses. */
-const OPEN_FILES_WANTED = 4096;
+const RECOMMENDED_OPEN_FILES_LIMIT = 4096;
 /** Clock sources that are read in user space. The others cost a device access per reading. */
 const FAST_CLOCK_SOURCES: ReadonlySet<string> = new Set([
   'tsc',
@@ -23,8 +23,8 @@ export function probeMachine(host: DoctorHost): readonly Finding[] {
     probeCpuFlags(host),
     probeCipher(host),
     probeClock(host),
-    probeOpenFiles(host),
-    probeFreezer(host),
+    probeOpenFilesLimit(host),
+    probeCgroupFreezer(host),
   ];
 }
 
@@ -90,16 +90,16 @@ function probeClock(host: DoctorHost): Finding {
   return warningFinding(name, `${current}: slow to read, and every chunk is timed`, fix);
 }
 
-function probeOpenFiles(host: DoctorHost): Finding {
+function probeOpenFilesLimit(host: DoctorHost): Finding {
   const text = host.readText('/proc/self/limits') ?? '';
   const openFilesLimit = /^Max open files\s+(\S+)/m.exec(text)?.[1] ?? 'unknown';
-  return openFilesLimit === 'unlimited' || Number(openFilesLimit) >= OPEN_FILES_WANTED
+  return openFilesLimit === 'unlimited' || Number(openFilesLimit) >= RECOMMENDED_OPEN_FILES_LIMIT
     ? okFinding('open files', openFilesLimit)
-    : warningFinding('open files', openFilesLimit, `ulimit -n ${OPEN_FILES_WANTED}`);
+    : warningFinding('open files', openFilesLimit, `ulimit -n ${RECOMMENDED_OPEN_FILES_LIMIT}`);
 }
 
 /** Creates and freezes a real cgroup, because only that proves that the freezer works. */
-function probeFreezer(host: DoctorHost): Finding {
+function probeCgroupFreezer(host: DoctorHost): Finding {
   const name = 'cgroup v2 freezer';
   if (host.listDirectory('/run/systemd').includes('system')) return probeSystemdScope(host, name);
   const fix =
@@ -110,7 +110,7 @@ function probeFreezer(host: DoctorHost): Finding {
   const mount = /^\S+ (\S+) cgroup2 /m.exec(host.readText('/proc/mounts') ?? '')?.[1];
   if (mount === undefined)
     return warningFinding(name, 'cgroup v2 not mounted; VMs stay in the cgroup of the agent', fix);
-  const errno = host.tryFreezer(`${mount}${ownCgroup === '/' ? '' : ownCgroup}`);
+  const errno = host.whyCgroupFreezeFails(`${mount}${ownCgroup === '/' ? '' : ownCgroup}`);
   return errno === null
     ? okFinding(name, 'a test cgroup was created and frozen')
     : warningFinding(name, `refused (${errno}); VMs stay in the cgroup of the agent`, fix);

@@ -7,7 +7,10 @@ import {
   parseSysfsChoice,
   THP_SHMEM_SETTING_PATH,
 } from '../../hypervisors/qemu/direct/huge-pages.ts';
-import { trackingFix, trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
+import {
+  probeWriteTrackingProblem,
+  writeTrackingHint,
+} from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { SHARED_RAM_EXAMPLE_ARGS } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { KernelTrackingBackend } from '../../ports/memory.ts';
 import { formatBytes } from '../../util/units.ts';
@@ -15,7 +18,7 @@ import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** The default demo holds 128 MiB at the source and at the destination, beside three agents. */
-const MEMORY_WANTED_BYTES = 2 ** 30;
+const RECOMMENDED_FREE_MEMORY_BYTES = 2 ** 30;
 const SHMEM_HUGE_PAGE_MODES: readonly string[] = ['always', 'within_size', 'advise', 'force'];
 
 export function probeMemory(host: DoctorHost): readonly Finding[] {
@@ -28,27 +31,27 @@ export function probeMemory(host: DoctorHost): readonly Finding[] {
 
 function probeDirtyTracking(host: DoctorHost): Finding {
   const name = 'dirty tracking';
-  const pagemapScanError = trackingErrorOf(host, 'pagemap-scan');
+  const pagemapScanError = dirtyTrackingErrorOf(host, 'pagemap-scan');
   if (pagemapScanError === null) {
     return okFinding(name, 'pagemap-scan: found exactly the pages that a test wrote');
   }
-  const softDirtyError = trackingErrorOf(host, 'soft-dirty');
+  const softDirtyError = dirtyTrackingErrorOf(host, 'soft-dirty');
   return softDirtyError === null
     ? warningFinding(
         name,
         `soft-dirty, pauses a VM briefly every round: ${pagemapScanError.message}`,
-        trackingFix(pagemapScanError, host.kernelRelease),
+        writeTrackingHint(pagemapScanError, host.kernelRelease),
       )
     : warningFinding(
         name,
         `rehash, reads all memory every round: ${pagemapScanError.message}; ${softDirtyError.message}`,
-        trackingFix(pagemapScanError, host.kernelRelease),
+        writeTrackingHint(pagemapScanError, host.kernelRelease),
       );
 }
 
 function probeDirectPath(host: DoctorHost): Finding {
   const name = "QEMU guests' memory";
-  const problem = trackingProblem(host);
+  const problem = probeWriteTrackingProblem(host);
   return problem === null
     ? okFinding(name, `uses the direct path if the RAM is shared: ${SHARED_RAM_EXAMPLE_ARGS}`)
     : warningFinding(
@@ -58,7 +61,7 @@ function probeDirectPath(host: DoctorHost): Finding {
       );
 }
 
-function trackingErrorOf(host: DoctorHost, backend: KernelTrackingBackend): Error | null {
+function dirtyTrackingErrorOf(host: DoctorHost, backend: KernelTrackingBackend): Error | null {
   try {
     host.tryWriteTracking(backend);
     return null;
@@ -70,7 +73,7 @@ function trackingErrorOf(host: DoctorHost, backend: KernelTrackingBackend): Erro
 function probeFreeMemory(host: DoctorHost): Finding {
   const available = meminfoBytes(host, 'MemAvailable');
   const value = `${formatBytes(available)} available of ${formatBytes(meminfoBytes(host, 'MemTotal'))}`;
-  return available >= MEMORY_WANTED_BYTES
+  return available >= RECOMMENDED_FREE_MEMORY_BYTES
     ? okFinding('memory', value)
     : warningFinding(
         'memory',
@@ -89,7 +92,7 @@ function probeHugePages(host: DoctorHost): Finding {
   const total = Math.round(meminfoBytes(host, 'HugePages_Total') / 1024);
   const free = Math.round(meminfoBytes(host, 'HugePages_Free') / 1024);
   const poolText = `pool ${free} free of ${total}`;
-  const problem = host.tryHugeTmpfs();
+  const problem = host.whyHugeTmpfsFails();
   if (problem === null)
     return okFinding(name, `VMs get 2 MiB pages from a private tmpfs; ${poolText}`);
   const shmemText = `shared memory ${setting}, ${poolText}`;
@@ -110,9 +113,9 @@ function probeLockedMemory(host: DoctorHost): Finding {
   const limit = /^Max locked memory\s+(\S+)/m.exec(text)?.[1] ?? 'unknown';
   const bytes = Number(limit);
   const value = Number.isFinite(bytes) ? formatBytes(bytes) : limit;
-  const isEnough = limit === 'unlimited' || host.isRoot;
-  if (isEnough || host.listDirectory('/sys/class/infiniband').length === 0) {
-    return okFinding('locked memory', isEnough ? value : `${value}; enough for TCP`);
+  const canLockUnlimitedMemory = limit === 'unlimited' || host.isRoot;
+  if (canLockUnlimitedMemory || host.listDirectory('/sys/class/infiniband').length === 0) {
+    return okFinding('locked memory', canLockUnlimitedMemory ? value : `${value}; enough for TCP`);
   }
   return warningFinding(
     'locked memory',

@@ -10,7 +10,7 @@ const INFINIBAND_SYSFS_DIRECTORY = '/sys/class/infiniband';
  */
 const CONGESTION_CONTROLS = ['cubic', 'bbr'] as const;
 /** Roughly the bandwidth-delay product of one stream at 10 Gbit/s with a 3 ms round trip. */
-const BUFFER_WANTED_BYTES = 4 * 2 ** 20;
+const RECOMMENDED_TCP_BUFFER_BYTES = 4 * 2 ** 20;
 
 export function probeNetwork(host: DoctorHost): readonly Finding[] {
   return [
@@ -61,12 +61,12 @@ function probeTcpBuffer(
     host.readText(`${IPV4_SYSCTL_DIRECTORY}/${sysctlName}`),
   );
   const value = `net.ipv4.${sysctlName} up to ${formatBytes(Number(maxBytes))}`;
-  return Number(maxBytes) >= BUFFER_WANTED_BYTES
+  return Number(maxBytes) >= RECOMMENDED_TCP_BUFFER_BYTES
     ? okFinding(name, value)
     : warningFinding(
         name,
         `${value}: slow on long links`,
-        `sysctl -w net.ipv4.${sysctlName}="${minBytes} ${defaultBytes} ${BUFFER_WANTED_BYTES}"`,
+        `sysctl -w net.ipv4.${sysctlName}="${minBytes} ${defaultBytes} ${RECOMMENDED_TCP_BUFFER_BYTES}"`,
       );
 }
 
@@ -90,7 +90,7 @@ function probeRdma(host: DoctorHost): Finding {
   const name = 'RDMA devices';
   const devices = host.listDirectory(INFINIBAND_SYSFS_DIRECTORY);
   const { ports, why } = host.rdmaPorts();
-  const installCommand = installCommandIn(why);
+  const installCommand = extractInstallCommand(why);
   if (devices.length > 0) {
     const state = (device: string) =>
       host.readText(`${INFINIBAND_SYSFS_DIRECTORY}/${device}/ports/1/state`);
@@ -122,7 +122,7 @@ function probeRdma(host: DoctorHost): Finding {
 }
 
 /** Extracts the install command that the addon's error message contains, if any. */
-function installCommandIn(why: string): string | null {
+function extractInstallCommand(why: string): string | null {
   return /apt-get install [^:,]*/.exec(why)?.[0] ?? null;
 }
 

@@ -7,7 +7,7 @@ import { probeVirtualization } from './guests.ts';
 import type { DoctorHost } from './host.ts';
 import { probeLibvirt } from './libvirt.ts';
 import { probeDomains, QEMU_CONF } from './libvirt-domains.ts';
-import { probeLifecycle } from './lifecycle.ts';
+import { probeShutdownAndMounts } from './lifecycle.ts';
 import { probeMachine } from './machine.ts';
 import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
@@ -33,7 +33,7 @@ export function examineHost(host: DoctorHost, options: ExamineOptions): DoctorRe
     ...probeMemory(host),
     probeDataDirectory(host, options.dataDir),
     ...probeNetwork(host),
-    ...probeLifecycle(host),
+    ...probeShutdownAndMounts(host),
     ...probeVirtualization(host),
     ...(host.readText(QEMU_CONF) === null
       ? []

@@ -38,11 +38,11 @@ function checkUnit(unit: Partial<Record<UnitProperty, string>>, isPackaged: bool
   if (unit.LoadState === 'not-found')
     return problem('is not installed', writeUnitsCommand, ENABLE_COMMAND);
   if (unit.Type !== 'notify' && unit.FragmentPath === LOCAL_AGENT_UNIT_PATH) {
-    const replaceCommand = isPackaged
+    const replaceOldUnitCommand = isPackaged
       ? `mv ${LOCAL_AGENT_UNIT_PATH} ${LOCAL_AGENT_UNIT_PATH}.old`
       : writeUnitsCommand;
     const what = `in ${LOCAL_UNIT_DIRECTORY} is from a release before 0.3.0, and hides a failed start`;
-    return problem(what, replaceCommand, 'systemctl reenable dwcp', RESTART_COMMAND);
+    return problem(what, replaceOldUnitCommand, 'systemctl reenable dwcp', RESTART_COMMAND);
   }
   if (unit.ActiveState === 'failed' || unit.SubState === 'auto-restart') {
     const cause = unit.StatusText || 'see "journalctl -u dwcp -p err"';

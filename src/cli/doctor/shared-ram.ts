@@ -2,16 +2,16 @@
 
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { ramBackingPath } from '../../hypervisors/libvirt/real/backing-directory.ts';
-import { trackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
+import { probeWriteTrackingProblem } from '../../hypervisors/vmm/direct/host-tracking.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
-import { mountScriptPath } from '../ram-unit.ts';
+import { tmpfsMountScriptPath } from '../ram-unit.ts';
 import { servicePaths } from '../systemd-unit.ts';
 import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 /** A tmpfs of this share of the memory holds as many domains as the host can run. */
-const AMPLE_MEMORY_FRACTION = 0.9;
+const RECOMMENDED_TMPFS_RAM_FRACTION = 0.9;
 
 export function probeSharedRam(host: DoctorHost): readonly Finding[] {
   return [...probeTmpfs(host), probeKsm(host)];
@@ -35,17 +35,17 @@ function probeTmpfs(host: DoctorHost): readonly Finding[] {
     return [
       okFinding(name, path),
       probeFreeSpace(host, path, sizeBytes),
-      probeTmpfsMode(host, path),
+      probeTmpfsPermissions(host, path),
     ];
   }
-  const mountCommand = `sh ${shellQuote(mountScriptPath(servicePaths(DEFAULT_CONFIG_FILE).program))}`;
-  const domainsUsingIt = host
+  const mountCommand = `sh ${shellQuote(tmpfsMountScriptPath(servicePaths(DEFAULT_CONFIG_FILE).program))}`;
+  const domainsUsingTmpfs = host
     .listDirectory(path)
     .filter((each) => host.listDirectory(`${path}/${each}`).length > 0);
   const evacuateHint =
-    domainsUsingIt.length === 0
+    domainsUsingTmpfs.length === 0
       ? ''
-      : `; first migrate or stop the domains that use it (${domainsUsingIt.join(', ')})`;
+      : `; first migrate or stop the domains that use it (${domainsUsingTmpfs.join(', ')})`;
   return [
     warningFinding(
       name,
@@ -59,9 +59,10 @@ function probeFreeSpace(host: DoctorHost, path: string, sizeBytes: number): Find
   const name = 'RAM tmpfs size';
   const memoryBytes =
     Number(/^MemTotal:\s+(\d+)/m.exec(host.readText('/proc/meminfo') ?? '')?.[1]) * 1024;
-  const claimedBytes = Number.parseInt(commandOutput(host, 'du', '-sbD', path), 10) || 0;
-  const freeSpaceText = `${formatBytes(Math.max(0, sizeBytes - claimedBytes))} of ${formatBytes(sizeBytes)} unclaimed`;
-  if (sizeBytes >= memoryBytes * AMPLE_MEMORY_FRACTION) return okFinding(name, freeSpaceText);
+  const ramFilesApparentBytes = Number.parseInt(commandOutput(host, 'du', '-sbD', path), 10) || 0;
+  const freeSpaceText = `${formatBytes(Math.max(0, sizeBytes - ramFilesApparentBytes))} of ${formatBytes(sizeBytes)} unclaimed`;
+  if (sizeBytes >= memoryBytes * RECOMMENDED_TMPFS_RAM_FRACTION)
+    return okFinding(name, freeSpaceText);
   const mountPoint = shellQuote(commandOutput(host, 'stat', '-L', '-c', '%m', path));
   return warningFinding(
     name,
@@ -70,7 +71,7 @@ function probeFreeSpace(host: DoctorHost, path: string, sizeBytes: number): Find
   );
 }
 
-function probeTmpfsMode(host: DoctorHost, path: string): Finding {
+function probeTmpfsPermissions(host: DoctorHost, path: string): Finding {
   const name = 'RAM tmpfs mode';
   const [mode = '', owner] = commandOutput(host, 'stat', '-L', '-c', '%a %u', path).split(' ');
   const bits = Number.parseInt(mode, 8);
@@ -96,8 +97,8 @@ function probeKsm(host: DoctorHost): Finding {
 }
 
 /** The general report has its own line on this. */
-export function probeKernelTracking(host: DoctorHost): Finding {
-  const problem = trackingProblem(host);
+export function probeKernelDirtyTracking(host: DoctorHost): Finding {
+  const problem = probeWriteTrackingProblem(host);
   if (problem !== null) return warningFinding('direct path', problem.reason, problem.fix);
   return okFinding('direct path', `Linux ${host.kernelRelease} tracks QEMU's writes`);
 }

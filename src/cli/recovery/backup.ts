@@ -11,7 +11,7 @@ export async function backUp(file: string, options: ConnectionOptions): Promise<
   );
   replaceFile(file, text);
   const staleWarning = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
-  const savedText = `saved ${countVmsAndDocuments(vms, documents)} in ${file}${staleWarning}`;
+  const savedText = `saved ${formatVmAndDocumentCounts(vms, documents)} in ${file}${staleWarning}`;
   printResult(options, { file, vms, documents, isCurrent }, savedText);
 }
 
@@ -20,7 +20,7 @@ export async function restoreBackup(file: string, options: ConnectionOptions): P
   const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
   const { restored, kept, documents } = report;
   const lines = [
-    `restored ${countVmsAndDocuments(restored, documents?.restored)}`,
+    `restored ${formatVmAndDocumentCounts(restored, documents?.restored)}`,
     kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
     documents !== undefined &&
       documents.kept.length > 0 &&
@@ -56,7 +56,7 @@ function replaceFile(file: string, text: string): void {
   }
 }
 
-function countVmsAndDocuments(
+function formatVmAndDocumentCounts(
   vms: readonly string[],
   documents: readonly string[] | undefined,
 ): string {

@@ -1,10 +1,10 @@
 /** `dwcp host claim`: runs the commands of `protocols/recovery/claim-host.ts` against an agent. */
 import type { AdminClient } from '../../agent/admin-client.ts';
 import {
-  type ClaimedVm,
   type ClaimHostStep,
   type ClaimStepResult,
   claimHost,
+  type VmClaimResult,
 } from '../../protocols/recovery/claim-host.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/name.ts';
@@ -14,8 +14,8 @@ import { describeFailure, printResult } from '../output.ts';
 
 export async function claimVmsOfHost(deadHost: string, options: ConnectionOptions): Promise<void> {
   validateInput(nodeId, 'the host', deadHost);
-  const results: ClaimedVm[] = [];
-  const reportResult = (result: ClaimedVm): void => {
+  const results: VmClaimResult[] = [];
+  const reportResult = (result: VmClaimResult): void => {
     const { vm, host, error } = result;
     results.push(result);
     if (error !== null) process.stderr.write(describeFailure(error, vm));

@@ -38,7 +38,7 @@ function describeRecovery(report: RecoveryReport): string {
     vm.vm,
     vm.owner ?? '-',
     describeVmState(vm),
-    nextSteps(vm).join('; ') || '-',
+    suggestedRecoveryCommands(vm).join('; ') || '-',
   ]);
   return [
     isDryRun ? 'dry run: nothing was changed' : `recovered; the cluster is now ${identity}`,
@@ -66,7 +66,12 @@ function describeVmState({ state, wasMovingTo: previousMigrationTarget }: Recove
     : `${text}, migration to ${previousMigrationTarget} aborted`;
 }
 
-function nextSteps({ vm, owner, state, needsConfirmation }: RecoveredVm): readonly string[] {
+function suggestedRecoveryCommands({
+  vm,
+  owner,
+  state,
+  needsConfirmation,
+}: RecoveredVm): readonly string[] {
   const name = shellQuote(vm);
   const steps = {
     running: [],

@@ -8,7 +8,7 @@ import { printResult } from '../output.ts';
 import { restartFailedService } from '../setup/agent-start.ts';
 import { awaitAgent, canCommit, POLL_INTERVAL_MS } from './await-agent.ts';
 
-const PREPARE_ATTEMPTS_MAX = 30;
+const PREPARE_REJOIN_ATTEMPTS_MAX = 30;
 /** Long enough for a service manager to start the agent again. */
 const AGENT_START_TIMEOUT_MS = 6_000;
 const REJOIN_TIMEOUT_MS = 60_000;
@@ -32,14 +32,14 @@ export async function rejoin(options: ConnectionOptions): Promise<void> {
 
 async function forgetClusterState(options: ConnectionOptions, dataDir: string): Promise<void> {
   for (let attempt = 1; ; attempt += 1) {
-    const offlineError = await failureOf(prepareRejoin(dataDir));
-    if (offlineError === null) return;
-    const onlineError = await failureOf(
+    const localPrepareError = await failureOf(prepareRejoin(dataDir));
+    if (localPrepareError === null) return;
+    const agentRequestError = await failureOf(
       withAgent(options, (client) => client.recovery({ type: 'rejoin' })),
     );
-    if (onlineError === null) return;
-    if (onlineError.code !== 'ERR_DWCP_PEER_UNREACHABLE') throw onlineError;
-    if (attempt === PREPARE_ATTEMPTS_MAX) throw offlineError;
+    if (agentRequestError === null) return;
+    if (agentRequestError.code !== 'ERR_DWCP_PEER_UNREACHABLE') throw agentRequestError;
+    if (attempt === PREPARE_REJOIN_ATTEMPTS_MAX) throw localPrepareError;
     await sleep(POLL_INTERVAL_MS);
   }
 }

@@ -9,23 +9,26 @@ import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.t
 import { readTextIfPresent } from '../../hypervisors/vmm/find-process.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
-import { judgeRemoval, type RemovalFacts } from './removal.ts';
+import { judgePackageRemoval, type PackageRemovalFacts } from './removal.ts';
 
 /** libvirt's definitions and running domains. The files are there even if its daemon is stopped. */
-const DOMAIN_DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
+const DOMAIN_XML_DIRECTORIES = ['/etc/libvirt/qemu', '/run/libvirt/qemu'];
 const DATA_DIRECTORY_PARENT = '/var/lib/dwcp';
 /** An agent that has just started keeps a released domain in its hook for a minute. */
 const HOOK_UPDATE_TIMEOUT_MS = 75_000;
 const POLL_INTERVAL_MS = 250;
 
-const facts = await withAgent({ config: DEFAULT_CONFIG_FILE }, factsFromAgent).catch(
-  factsFromFiles,
+const facts = await withAgent({ config: DEFAULT_CONFIG_FILE }, removalFactsFromAgent).catch(
+  removalFactsFromFiles,
 );
-const { isAllowed, lines } = judgeRemoval({ ...facts, localVms: [...new Set(facts.localVms)] });
+const { isAllowed, lines } = judgePackageRemoval({
+  ...facts,
+  localVms: [...new Set(facts.localVms)],
+});
 for (const line of lines) process.stderr.write(`${line}\n`);
 process.exitCode = isAllowed ? 0 : 1;
 
-async function factsFromAgent(client: AdminClient): Promise<RemovalFacts> {
+async function removalFactsFromAgent(client: AdminClient): Promise<PackageRemovalFacts> {
   if ((await client.status()).group.leader !== null) await awaitHookUpdate(client);
   const { node: self, guests, owners } = await client.status();
   const vms = new Set([...owners, ...(await client.definedVms())].map(({ vm }) => vm));
@@ -47,7 +50,7 @@ async function awaitHookUpdate(client: AdminClient): Promise<void> {
   while (performance.now() < untilMs && !(await isHookCurrent())) await sleep(POLL_INTERVAL_MS);
 }
 
-async function factsFromFiles(): Promise<RemovalFacts> {
+async function removalFactsFromFiles(): Promise<PackageRemovalFacts> {
   const dataDirs = await loadConfig(DEFAULT_CONFIG_FILE).then(
     ({ dataDir }) => [dataDir],
     () => listDirectory(DATA_DIRECTORY_PARENT).map((name) => join(DATA_DIRECTORY_PARENT, name)),
@@ -64,7 +67,7 @@ function guardedDomains(): readonly string[] {
   const uuids = guardedUuids();
   const isGuarded = (file: string): boolean =>
     uuids.includes(/<uuid>(.*?)</.exec(readTextIfPresent(file))?.[1] ?? '');
-  return DOMAIN_DIRECTORIES.flatMap((directory) =>
+  return DOMAIN_XML_DIRECTORIES.flatMap((directory) =>
     listDirectory(directory)
       .filter((name) => name.endsWith('.xml') && isGuarded(join(directory, name)))
       .map((name) => name.replace(/\.xml$/, '')),

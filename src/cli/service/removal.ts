@@ -2,7 +2,7 @@
 import type { GroupMember } from '../../api.ts';
 import { shellQuote } from '../../util/input/name.ts';
 
-export interface RemovalFacts {
+export interface PackageRemovalFacts {
   /** The managed VMs that run here, and the adopted domains that this host's libvirt defines. */
   readonly localVms: readonly string[];
   /** Null if the agent does not answer. */
@@ -13,12 +13,15 @@ export interface RemovalFacts {
   } | null;
 }
 
-export interface RemovalVerdict {
+export interface PackageRemovalVerdict {
   readonly isAllowed: boolean;
   readonly lines: readonly string[];
 }
 
-export function judgeRemoval({ localVms, cluster }: RemovalFacts): RemovalVerdict {
+export function judgePackageRemoval({
+  localVms,
+  cluster,
+}: PackageRemovalFacts): PackageRemovalVerdict {
   if (localVms.length > 0) {
     return refusalVerdict(
       `dwcp still manages these VMs on this host: ${localVms.join(', ')}`,
@@ -54,6 +57,6 @@ export function judgeRemoval({ localVms, cluster }: RemovalFacts): RemovalVerdic
   return { isAllowed: true, lines: keepsQuorum ? [notice] : [] };
 }
 
-function refusalVerdict(...lines: string[]): RemovalVerdict {
+function refusalVerdict(...lines: string[]): PackageRemovalVerdict {
   return { isAllowed: false, lines };
 }

@@ -35,7 +35,7 @@ export async function startAgent(
   let startedAgent = { log: "the agent's log", hasEnded: (): boolean => false };
   if ((await fetchStatus()) === null) {
     const isService = config === DEFAULT_CONFIG_FILE && hasSystemd();
-    startedAgent = isService ? startService(config) : await startDetached(config);
+    startedAgent = isService ? startService(config) : await startDetachedAgent(config);
   }
   const untilMs = performance.now() + AGENT_READY_TIMEOUT_MS;
   while (performance.now() < untilMs && !startedAgent.hasEnded()) {
@@ -88,7 +88,7 @@ function serviceProperty(name: string): string {
   return spawnSync('systemctl', args, { encoding: 'utf8' }).stdout.trim();
 }
 
-async function startDetached(config: string) {
+async function startDetachedAgent(config: string) {
   const { node, program } = servicePaths(config);
   const { dataDir } = await loadConfig(config);
   mkdirSync(dirname(dataDir), { recursive: true });

@@ -14,7 +14,7 @@ import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../ports/libvir
 import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
 import { path } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
@@ -30,7 +30,7 @@ export interface SetupOptions extends JsonOption {
   readonly allow?: readonly string[];
 }
 
-export interface HostFiles extends IdentityFiles {
+export interface HostSetupPaths extends IdentityFiles {
   readonly id: string;
   readonly configFile: string;
   readonly crlFile: string;
@@ -41,7 +41,7 @@ export interface HostFiles extends IdentityFiles {
 
 const DEFAULT_PORT = 7000;
 
-export function hostFiles(id: string, options: SetupOptions): HostFiles {
+export function resolveHostSetupPaths(id: string, options: SetupOptions): HostSetupPaths {
   const configFile = resolve(configPath(options.config));
   const directory = dirname(configFile);
   const dataDir = resolve(options.dataDir ?? join('/var/lib/dwcp', id));
@@ -53,8 +53,8 @@ export function hostFiles(id: string, options: SetupOptions): HostFiles {
 }
 
 /** Refuses a host that is or was in a cluster, so that nothing of it is overwritten. */
-export function checkHostUnused(
-  { configFile, dataDir }: HostFiles,
+export function checkHostNotSetUp(
+  { configFile, dataDir }: HostSetupPaths,
   otherPaths: readonly string[],
 ): void {
   const existingPaths = [configFile, ...otherPaths].filter((file) => existsSync(file));
@@ -66,17 +66,17 @@ export function checkHostUnused(
     'ERR_DWCP_CONFIG',
     `this host was set up before: it has ${existingPaths.join(', ')}`,
     {
-      hint: `To start again, shut down its VMs, stop its agent, and move ${dirname(configFile)} and ${dataDir} away. ${KEEP_OLD_DIRECTORY_HINT}`,
+      hint: `To start again, shut down its VMs, stop its agent, and move ${dirname(configFile)} and ${dataDir} away. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
     },
   );
 }
 
-export function createHostKey({ keyFile }: HostFiles): void {
+export function createHostKey({ keyFile }: HostSetupPaths): void {
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   replaceFile(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
 }
 
-export function publicKeyOf({ keyFile }: HostFiles): string {
+export function publicKeyOf({ keyFile }: HostSetupPaths): string {
   const key = createPublicKey(readFileSync(keyFile));
   return key.export({ type: 'spki', format: 'der' }).toString('base64');
 }
@@ -90,7 +90,7 @@ export interface Enrolment {
 }
 
 /** The configuration comes last, so a host that has one has the rest too. */
-export function writeHostFiles(files: HostFiles, enrolment: Enrolment): void {
+export function writeHostFiles(files: HostSetupPaths, enrolment: Enrolment): void {
   const { id, configFile, dataDir, certFile, keyFile, caFile, crlFile } = files;
   replaceFile(caFile, enrolment.authorityPem);
   replaceFile(crlFile, enrolment.crlPem);
@@ -112,7 +112,7 @@ export function writeHostFiles(files: HostFiles, enrolment: Enrolment): void {
 }
 
 /** The section that lets domains arrive on this host's storage pools. Says what it allows. */
-function allowListSection({ configFile, dataDir, allowedPaths }: HostFiles): {
+function allowListSection({ configFile, dataDir, allowedPaths }: HostSetupPaths): {
   readonly libvirt?: LibvirtSettings;
 } {
   const pools = storagePools(thisHost(), [dirname(configFile), dataDir]);
@@ -126,7 +126,10 @@ function allowListSection({ configFile, dataDir, allowedPaths }: HostFiles): {
   }
   for (const each of allowedPaths) reportStep(`domains from other hosts may use ${each}`);
   const allowed = pools.filter(({ exclusionReason }) => exclusionReason === null);
-  const paths = directoriesToAdd([...allowed.flatMap((pool) => pool.paths), ...allowedPaths]);
+  const paths = pathsNeedingAllowListEntry([
+    ...allowed.flatMap((pool) => pool.paths),
+    ...allowedPaths,
+  ]);
   const servers = [...new Set(allowed.flatMap((pool) => pool.servers))];
   if (paths.length + servers.length > 0) return { libvirt: { allow: { paths, servers } } };
   if (isLibvirtInstalled(DEFAULT_LIBVIRT_SOCKET))
@@ -137,7 +140,7 @@ function allowListSection({ configFile, dataDir, allowedPaths }: HostFiles): {
 }
 
 /** Without libvirt's own directories, which need no entry. */
-function directoriesToAdd(paths: readonly string[]): readonly string[] {
+function pathsNeedingAllowListEntry(paths: readonly string[]): readonly string[] {
   return [...new Set(paths)].filter(
     (path) => !isInsideDirectories(path, allowedDirectoriesFor('image', {})),
   );

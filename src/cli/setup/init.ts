@@ -15,7 +15,7 @@ import { validateInput } from '../../util/input/validator.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { reportStep, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
-import { printTokens, type TokenOptions, validateTokenRequest } from './tokens.ts';
+import { printTokens, type TokenOptions, validateAndGetTokenExpiryMs } from './tokens.ts';
 
 export interface InitOptions extends host.SetupOptions, TokenOptions {
   readonly name?: string;
@@ -24,15 +24,15 @@ export interface InitOptions extends host.SetupOptions, TokenOptions {
 }
 
 export async function initCluster(hosts: readonly string[], options: InitOptions): Promise<void> {
-  const untilMs = validateTokenRequest(hosts, options);
+  const untilMs = validateAndGetTokenExpiryMs(hosts, options);
   const id = validateInput(nodeId, '--name', options.name ?? hostname().split('.')[0]);
-  const files = host.hostFiles(id, options);
+  const files = host.resolveHostSetupPaths(id, options);
   const config = files.configFile;
   const directory = grants.authorityDirectoryOf(files);
   // Hosts of an earlier CA can be no part of this cluster.
   const isNewCluster = options.newCluster === true || !grants.hasAuthorityKey(directory);
   if (existsSync(config) && (await loadConfig(config)).identity.renew === true) {
-    if (!grants.hasAuthorityKey(directory)) host.checkHostUnused(files, []);
+    if (!grants.hasAuthorityKey(directory)) host.checkHostNotSetUp(files, []);
     reportStep(`keeping ${config}, which exists already`);
   } else await createFirstHost(files, options, untilMs);
   await refuseSecondCluster(config, isNewCluster);
@@ -55,13 +55,13 @@ async function refuseSecondCluster(file: string, isNewCluster: boolean): Promise
 }
 
 async function createFirstHost(
-  files: host.HostFiles,
+  files: host.HostSetupPaths,
   options: InitOptions,
   untilMs: number,
 ): Promise<void> {
   const directory = grants.authorityDirectoryOf(files);
   const isRepeatedRun = grants.hasAuthorityKey(directory);
-  host.checkHostUnused(files, isRepeatedRun ? [] : [files.certFile, files.caFile, directory]);
+  host.checkHostNotSetUp(files, isRepeatedRun ? [] : [files.certFile, files.caFile, directory]);
   const electionMs =
     options.electionMs === undefined
       ? undefined
@@ -69,11 +69,11 @@ async function createFirstHost(
   const listen = await host.resolveListenAddress(options.listen ?? host.detectOwnAddress());
   host.createHostKey(files);
   if (!isRepeatedRun) {
-    const draftDirectory = `${directory}.new`;
-    rmSync(draftDirectory, { recursive: true, force: true });
-    saveAuthority(draftDirectory, await createAuthority());
-    await signNextCrl(draftDirectory, []);
-    renameSync(draftDirectory, directory);
+    const temporaryCaDirectory = `${directory}.new`;
+    rmSync(temporaryCaDirectory, { recursive: true, force: true });
+    saveAuthority(temporaryCaDirectory, await createAuthority());
+    await signNextCrl(temporaryCaDirectory, []);
+    renameSync(temporaryCaDirectory, directory);
   }
   const secret = await grants.createJoinSecret(directory, files.id, untilMs);
   const request = { host: files.id, secret, publicKey: host.publicKeyOf(files) };

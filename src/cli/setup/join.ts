@@ -32,17 +32,17 @@ const TRANSIENT_ERROR_CODES = [
 
 export async function joinWithToken(text: string, options: host.SetupOptions): Promise<void> {
   const token = decodeToken(text === '-' ? readFileSync(0, 'utf8') : text);
-  const files = host.hostFiles(token.host, options);
+  const files = host.resolveHostSetupPaths(token.host, options);
   const config = files.configFile;
   // This file tells a repeated join from one that would overwrite another setup.
   const tokenDigestFile = `${files.keyFile}.token`;
   const digest = sha256(token.secret);
   if (!existsSync(tokenDigestFile) || readFileSync(tokenDigestFile, 'utf8') !== digest) {
-    host.checkHostUnused(files, [files.certFile]);
+    host.checkHostNotSetUp(files, [files.certFile]);
     host.createHostKey(files);
     replaceFile(tokenDigestFile, digest);
   }
-  if (!existsSync(config)) await enrol(token, files, options);
+  if (!existsSync(config)) await enrolWithCa(token, files, options);
   await startAgent(config, () => true);
   await joinCluster(config, token);
   const members = await withAgent({ config }, (client) => becomeVoterIfNeeded(client, token.host));
@@ -50,16 +50,16 @@ export async function joinWithToken(text: string, options: host.SetupOptions): P
   printResult(options, members, formatMemberTable(members));
 }
 
-async function enrol(
+async function enrolWithCa(
   { host: name, issuer, address, pin, secret }: JoinToken,
-  files: host.HostFiles,
+  files: host.HostSetupPaths,
   options: host.SetupOptions,
 ): Promise<void> {
   const request = { type: 'join', host: name, secret, publicKey: host.publicKeyOf(files) } as const;
   const reply = await sendCaRequest({ host: issuer, address, pin }, request);
   const { authorityPem, certificatePem, crlPem, electionMs } = reply;
   assert(certificatePem !== undefined && crlPem !== undefined, 'the CA grants or refuses');
-  const listen = await host.resolveListenAddress(options.listen ?? reply.localHost);
+  const listen = await host.resolveListenAddress(options.listen ?? reply.localAddress);
   const group = { join: true, electionMs } as const;
   host.writeHostFiles(files, { listen, group, authorityPem, certificatePem, crlPem });
   reportStep(`wrote ${files.configFile} for ${name} at ${listen.host}`);

@@ -8,7 +8,7 @@ import type { Pool } from '../../protocols/libvirt/disks/pool-volumes.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import type { DoctorHost } from '../doctor/host.ts';
 
-export type PoolHost = Pick<DoctorHost, 'listDirectory' | 'readText' | 'realPath'>;
+export type HostFileReader = Pick<DoctorHost, 'listDirectory' | 'readText' | 'realPath'>;
 
 export interface StoragePool {
   readonly name: string;
@@ -33,18 +33,18 @@ const REGULAR_UID_RANGE = { first: 1000, last: 59_999 };
 
 /** `dwcpDirectories` are the directories of dwcp's keys and data. */
 export function storagePools(
-  host: PoolHost,
+  host: HostFileReader,
   dwcpDirectories: readonly string[],
 ): readonly StoragePool[] {
   return readPools(host).map((pool) => ({
     name: pool.name,
-    ...checkPool(pool, host, dwcpDirectories),
+    ...allowListEntriesOfPool(pool, host, dwcpDirectories),
   }));
 }
 
-function checkPool(
+function allowListEntriesOfPool(
   pool: Pool,
-  host: PoolHost,
+  host: HostFileReader,
   dwcpDirectories: readonly string[],
 ): Omit<StoragePool, 'name'> {
   const { type, servers } = pool;
@@ -60,7 +60,7 @@ function checkPool(
 
 function whyDirectoryIsExcluded(
   path: string,
-  host: PoolHost,
+  host: HostFileReader,
   dwcpDirectories: readonly string[],
 ): string | null {
   const pathAndRealPath = (each: string): string[] => [each, host.realPath(each)];
@@ -77,7 +77,7 @@ function whyDirectoryIsExcluded(
   return overlaps([...HOME_DIRECTORIES, ...userHomes(host)]) ? 'it is a home directory' : null;
 }
 
-function userHomes(host: PoolHost): readonly string[] {
+function userHomes(host: HostFileReader): readonly string[] {
   return (host.readText('/etc/passwd') ?? '').split('\n').flatMap((line) => {
     const [, , uid, , , home = ''] = line.split(':');
     const isRegularUser =
@@ -87,7 +87,7 @@ function userHomes(host: PoolHost): readonly string[] {
 }
 
 /** Only a volume group and a ZFS pool have a directory of their own. */
-function whyDevicesAreExcluded(path: string, type: string, host: PoolHost): string | null {
+function whyDevicesAreExcluded(path: string, type: string, host: HostFileReader): string | null {
   if (!['logical', 'zfs'].includes(type) || ['/dev', '/dev/mapper', '/dev/zvol'].includes(path))
     return "that directory holds the host's own disks too";
   const mountsAndSwaps = `${host.readText('/proc/mounts')}\n${host.readText('/proc/swaps')}`;

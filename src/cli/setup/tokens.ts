@@ -23,7 +23,7 @@ export interface TokenOptions extends JsonOption {
 const HOUR_MS = 3_600_000;
 
 /** Validates the arguments, and returns when the tokens will expire. */
-export function validateTokenRequest(
+export function validateAndGetTokenExpiryMs(
   hosts: readonly string[],
   { hours = '24' }: TokenOptions,
 ): number {
@@ -34,7 +34,7 @@ export function validateTokenRequest(
 }
 
 export async function printTokens(options: TokenOptions, hosts: readonly string[]): Promise<void> {
-  const untilMs = validateTokenRequest(hosts, options);
+  const untilMs = validateAndGetTokenExpiryMs(hosts, options);
   const file = requireConfigFile(options.config);
   const { id, listen, identity, admin } = await loadConfig(file);
   const directory = grants.authorityDirectoryOf(identity);
@@ -45,7 +45,7 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
   }
   const members = await withAgent({ config: file }, (client) => client.groupMembers());
   const replacedMembers = members.filter(({ host }) => hosts.includes(host));
-  for (const member of replacedMembers) checkReplaceable(member, options);
+  for (const member of replacedMembers) checkMemberReplaceable(member, options);
   for (const host of hosts) {
     if (!admin.operators.includes(host)) continue;
     throw new DwcpError('ERR_DWCP_IDENTITY', `"${host}" is the name of an operator`, {
@@ -72,7 +72,7 @@ export async function printTokens(options: TokenOptions, hosts: readonly string[
   printResult(options, { host: id, tokens, validUntil }, [...lines, closingLine].join('\n'));
 }
 
-function checkReplaceable({ host, connected }: GroupMember, options: TokenOptions): void {
+function checkMemberReplaceable({ host, connected }: GroupMember, options: TokenOptions): void {
   if (!options.replace || !options.hostIsFenced) throw grants.nameTakenError(host);
   if (connected === false) return;
   throw new DwcpError('ERR_DWCP_CONFIG', `cannot replace "${host}": its agent is still running`, {

@@ -2,11 +2,11 @@
 import type { AnyScenario } from '../../../sim/campaign/registry.ts';
 import { bugOfReplay, plantBug } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
-import { currentCommit } from '../../system/commit.ts';
+import { currentGitCommit } from '../../system/commit.ts';
 import { readText } from '../files.ts';
 import { loadSimTools, type SimTools } from './tools.ts';
 
-export interface OpenReplay extends Disposable {
+export interface LoadedReplay extends Disposable {
   readonly tools: SimTools;
   readonly replay: Replay;
   readonly scenario: AnyScenario;
@@ -17,25 +17,25 @@ export interface OpenReplay extends Disposable {
  * needs its bug injected again. That is done in a temporary copy of the code, which is removed on
  * dispose.
  */
-export async function openReplay(file: string): Promise<OpenReplay> {
+export async function openReplay(file: string): Promise<LoadedReplay> {
   const text = readText(file);
   const bug = bugOfReplay(text);
   if (bug !== null) process.stderr.write(`planting ${bug} in a copy\n`);
-  const plantedCopy = bug === null ? null : plantBug(bug);
+  const buildWithPlantedBug = bug === null ? null : plantBug(bug);
   try {
-    const tools = await loadSimTools(plantedCopy?.module('sim/tools.js'));
+    const tools = await loadSimTools(buildWithPlantedBug?.module('sim/tools.js'));
     const replay = tools.parseReplay(text, file);
     warnOfOtherCommit(replay);
     const scenario = await tools.loadScenario(replay.scenario);
-    return { tools, replay, scenario, [Symbol.dispose]: () => plantedCopy?.remove() };
+    return { tools, replay, scenario, [Symbol.dispose]: () => buildWithPlantedBug?.remove() };
   } catch (error) {
-    plantedCopy?.remove();
+    buildWithPlantedBug?.remove();
     throw error;
   }
 }
 
 function warnOfOtherCommit({ commit }: Replay): void {
-  const localCommit = currentCommit();
+  const localCommit = currentGitCommit();
   if (commit === localCommit || commit === 'unknown') return;
   process.stderr.write(
     `recorded at commit ${commit}, this is ${localCommit}: replaying draws by label\n`,

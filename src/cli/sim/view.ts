@@ -1,11 +1,11 @@
 /** `dwcp sim view`: renders a simulator run as one self-contained HTML file. */
 import { basename } from 'node:path';
 import type { Command } from 'commander';
-import { currentCommit } from '../../system/commit.ts';
+import { currentGitCommit } from '../../system/commit.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { writeText } from '../files.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
-import { type OpenReplay, openReplay } from './replay-file.ts';
+import { type LoadedReplay, openReplay } from './replay-file.ts';
 import { parseCount, parseSeeds } from './seeds.ts';
 import { loadSimTools } from './tools.ts';
 
@@ -60,7 +60,7 @@ async function writeTimelinePage(file: string, options: ViewOptions): Promise<vo
   printResult(options, { page, events, skippedEvents, sameTrace, violation }, text);
 }
 
-async function recordSeedReplay(name: string, seedText: string): Promise<OpenReplay> {
+async function recordSeedReplay(name: string, seedText: string): Promise<LoadedReplay> {
   const [seed, ...others] = parseSeeds(seedText);
   if (seed === undefined || others.length > 0) {
     throw new DwcpError(
@@ -74,7 +74,7 @@ async function recordSeedReplay(name: string, seedText: string): Promise<OpenRep
   const tools = await loadSimTools();
   const scenario = await tools.loadScenario(name);
   const run = { seed, configuration: tools.configure(scenario, { seed }) };
-  const origin = { scenario: name, commit: currentCommit() };
+  const origin = { scenario: name, commit: currentGitCommit() };
   const replay = await tools.inOwnTask(() => tools.recordReplay(scenario, run, origin));
   return { tools, replay, scenario, [Symbol.dispose]: () => {} };
 }

@@ -13,12 +13,12 @@ import type { Domain } from './domain.ts';
 
 type Host = Pick<DomainHost, 'findUnmetNeeds'>;
 
-export function checkNeedsAtStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
+export function checkHostNeedsAtStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
   return checkHostNeeds(host, hostNeedsOfDomain(domain, null), 'start');
 }
 
 /** `live` must have passed the allow list. */
-export function checkNeedsAtArrival(
+export function checkHostNeedsAtArrival(
   host: Host,
   live: XmlElement,
   description: GuestDescription,
@@ -30,7 +30,7 @@ export function checkNeedsAtArrival(
   return checkHostNeeds(host, hostNeedsOfDomain(live, { copiedFiles: copied, cpu }), occasion);
 }
 
-export function* checkNeedsAtCutover(domain: Domain): Steps<void> {
+export function* checkHostNeedsAtCutover(domain: Domain): Steps<void> {
   const xml = yield* call<string>((done) =>
     domain.ask((libvirt, next) => libvirt.xml(domain.id, 0, next), done),
   );

@@ -10,7 +10,7 @@ import type {
 import type { QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
-import { type Job, updateRecord } from './job.ts';
+import { type MigrationJob, updateRecord } from './job.ts';
 
 const QMP_DRAIN_TIMEOUT_MS = 5_000;
 const LIBVIRT_RETRY_DELAY_MS = 20;
@@ -34,13 +34,13 @@ export class Domain implements DomainQemu {
   readonly memoryBytes: number;
   readonly process: HostProcess;
   /** Null outside a migration, and for a job that an earlier agent began. */
-  job: Job | null = null;
+  job: MigrationJob | null = null;
   #connection: LibvirtConnection | null = null;
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   #qmpCommandsInFlight = 0;
   #isWatchingLifecycle = false;
-  #changeCount = 0;
+  #stateChangeCount = 0;
   #isFreezing = false;
   #isDetached = false;
 
@@ -58,12 +58,12 @@ export class Domain implements DomainQemu {
   }
 
   /** Rises with whatever may have changed the domain's state. Null while events could be missed. */
-  get changeCount(): number | null {
-    return this.#isWatchingLifecycle ? this.#changeCount : null;
+  get stateChangeCount(): number | null {
+    return this.#isWatchingLifecycle ? this.#stateChangeCount : null;
   }
 
-  countChange(): void {
-    this.#changeCount += 1;
+  countStateChange(): void {
+    this.#stateChangeCount += 1;
   }
 
   /** Throws when the disk is full. */
@@ -206,11 +206,11 @@ export class Domain implements DomainQemu {
   }
 
   #watchLifecycle(libvirt: LibvirtConnection): void {
-    const onEvent = (): void => this.countChange();
+    const onEvent = (): void => this.countStateChange();
     libvirt.watchLifecycle(this.id, onEvent, (watching) => {
       if (this.#connection !== libvirt) return;
       this.#isWatchingLifecycle = watching.ok;
-      this.countChange();
+      this.countStateChange();
     });
   }
 

@@ -30,7 +30,7 @@ import { QemuHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { dialogueSteps } from '../vmm/run-dialogue.ts';
 import { DomainMemory } from './direct/memory.ts';
-import type { OpenDeviceMigration } from './direct/outgoing.ts';
+import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
@@ -58,15 +58,15 @@ export class DomainGuest implements Guest {
   readonly #memory: DomainMemory;
   readonly #disks: DomainDisks;
   /** Work that resumes, migrates or removes the domain runs one after the other. */
-  readonly #serializedWork: (() => void)[] = [];
+  readonly #serialWorkQueue: (() => void)[] = [];
   #isMigrating = false;
   #isKilled = false;
   /** The domain's count at the start of the last `state`, if that found it running. */
-  #changeCountAtLastPoll: number | null = null;
+  #stateChangeCountAtLastPoll: number | null = null;
   /** The images are asked for every second, and the XML seldom changes. */
   #cachedImages: { readonly source: string; readonly images: readonly OpenImage[] } | null = null;
   /** Begin's XML at the last `describe`, and the live XML, which also has the backing chains. */
-  #lastDescribed: { readonly xml: string; readonly liveXml: string } | null = null;
+  #xmlAtLastDescribe: { readonly xml: string; readonly liveXml: string } | null = null;
 
   constructor(domain: Domain, arrivesOnDirectPath = false) {
     const { name, memoryBytes } = domain.reference;
@@ -84,12 +84,12 @@ export class DomainGuest implements Guest {
   }
 
   get isUnchanged(): boolean {
-    const count = this.#changeCountAtLastPoll;
-    return this.#isIdle && count !== null && count === this.#domain.changeCount;
+    const count = this.#stateChangeCountAtLastPoll;
+    return this.#isIdle && count !== null && count === this.#domain.stateChangeCount;
   }
 
   get #isIdle(): boolean {
-    return !this.#isMigrating && !this.#isKilled && this.#serializedWork.length === 0;
+    return !this.#isMigrating && !this.#isKilled && this.#serialWorkQueue.length === 0;
   }
 
   get memory(): MemoryPath | null {
@@ -114,9 +114,10 @@ export class DomainGuest implements Guest {
 
   state(done: Completion<GuestState>): void {
     // Read before asking, so that an event that overtakes the answer is not forgotten.
-    const { changeCount } = this.#domain;
+    const { stateChangeCount } = this.#domain;
     this.#domain.run(this.#state(), (state) => {
-      this.#changeCountAtLastPoll = state.ok && state.value === 'running' ? changeCount : null;
+      this.#stateChangeCountAtLastPoll =
+        state.ok && state.value === 'running' ? stateChangeCount : null;
       done(state);
     });
   }
@@ -215,12 +216,12 @@ export class DomainGuest implements Guest {
     if (isIdle && hasLeftoverMigration)
       this.#runSerialized(this.#finishOrUndoMigration(false), () => {});
     else if (isIdle && isRunning && this.memory === null)
-      this.#runSerialized(this.#findDataPath(), () => {});
+      this.#runSerialized(this.#detectRamDataPath(), () => {});
     if (isIdle) this.#restoreSnapshotsSoon();
     return isRunning ? 'running' : 'paused';
   }
 
-  *#findDataPath(): Steps<void> {
+  *#detectRamDataPath(): Steps<void> {
     yield* this.#memory.describe(parseXml(yield* this.#readXml(0)), {});
   }
 
@@ -249,17 +250,17 @@ export class DomainGuest implements Guest {
     if (incoming?.hasArrived)
       yield* tryCall((done) => domain.run(persistArrivedDomain(domain, incoming), done));
     else if (incoming !== undefined) yield* completeArrival(domain, incoming, staysPaused);
-    else if (outgoing !== undefined) yield* this.#reclaim(outgoing);
+    else if (outgoing !== undefined) yield* this.#rollBackMigration(outgoing);
     else domain.thaw();
     const exitError = domain.exitError();
     if (exitError !== null && incoming === undefined) throw exitError;
     // The VM has arrived or resumed whatever becomes of these.
     this.#restoreSnapshotsSoon();
-    if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.recordImagesHere());
+    if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.recordImagesAsCurrent());
     if (outgoing !== undefined) yield* tryCall<void>((done) => this.#disks.removeLeftovers(done));
   }
 
-  *#reclaim(record: OutgoingDomainRecord): Steps<void> {
+  *#rollBackMigration(record: OutgoingDomainRecord): Steps<void> {
     try {
       yield* rollBackMigration(this.#domain, record);
     } finally {
@@ -280,7 +281,7 @@ export class DomainGuest implements Guest {
   }
 
   /** Checks that libvirt can migrate the domain, and leaves nothing behind. */
-  *#beginWithoutJob(snapshots: readonly Snapshot[]): Steps<BeginMigrationResult> {
+  *#dryRunBeginMigration(snapshots: readonly Snapshot[]): Steps<BeginMigrationResult> {
     const domain = this.#domain;
     const flags = SOURCE_MIGRATE_FLAGS & ~MIGRATE_FLAGS.changeProtection;
     const blockingSnapshots = snapshots.filter(({ kind }) => kind === 'snapshot');
@@ -303,8 +304,8 @@ export class DomainGuest implements Guest {
     if (domain.host.hook.problem) throw domain.host.hook.problem;
     const snapshots = yield* readSnapshots(domain);
     const liveXml = yield* this.#readXml(0);
-    const { xml, cookie } = yield* this.#beginWithoutJob(snapshots);
-    this.#lastDescribed = { xml, liveXml };
+    const { xml, cookie } = yield* this.#dryRunBeginMigration(snapshots);
+    this.#xmlAtLastDescribe = { xml, liveXml };
     const definition = yield* this.#readXml(DEFINITION_XML_FLAGS);
     const declaredShared = domain.record.sharedDisks ?? [];
     const domainLaunch = {
@@ -334,15 +335,16 @@ export class DomainGuest implements Guest {
     if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
     domain.updateRecord({ sharedImages: sharedImagesOf(options) });
     this.#isMigrating = true;
-    const last = this.#lastDescribed;
+    const last = this.#xmlAtLastDescribe;
     const vm: SourceDomain = {
       domain,
-      describedLiveXml: last !== null && last.xml === options.launch?.['xml'] ? last.liveXml : null,
+      liveXmlAtDescribe:
+        last !== null && last.xml === options.launch?.['xml'] ? last.liveXml : null,
       streamReason: this.memory?.reason ?? NO_DIRECT_PATH_REASON,
       reclaim: (done) => this.unfence(done),
       destroySource: (done) => this.destroySource(done),
     };
-    const openDeviceMigration: OpenDeviceMigration = (openCarrier, done) =>
+    const openDeviceMigration: DeviceStateMigrationOpener = (openCarrier, done) =>
       domain.run(DomainOutgoing.open(vm, options, openCarrier), done);
     const memory: Steps<OutgoingMigration> = acceptsDirectPath(options.endpoint)
       ? this.#memory.openDirect(options, openDeviceMigration)
@@ -381,11 +383,11 @@ export class DomainGuest implements Guest {
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
     const run = (): void =>
       this.#domain.run(steps, (outcome) => {
-        this.#domain.countChange();
-        this.#serializedWork.shift();
-        this.#serializedWork[0]?.();
+        this.#domain.countStateChange();
+        this.#serialWorkQueue.shift();
+        this.#serialWorkQueue[0]?.();
         done(outcome);
       });
-    if (this.#serializedWork.push(run) === 1) run();
+    if (this.#serialWorkQueue.push(run) === 1) run();
   }
 }

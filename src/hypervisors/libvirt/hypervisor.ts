@@ -18,14 +18,18 @@ import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
-import { checkNeedsAtArrival } from './admission.ts';
-import { IncomingRamAllocator, restrictRestoredRam } from './direct/incoming.ts';
-import { type ArrivingDisksDependencies, checkDisks, receiveDisks } from './disks/destination.ts';
+import { checkHostNeedsAtArrival } from './admission.ts';
+import { IncomingRamAllocator, restrictRestoredRamFileAccess } from './direct/incoming.ts';
+import {
+  type ArrivingDisksDependencies,
+  dryRunReceiveDisks,
+  receiveDisks,
+} from './disks/destination.ts';
 import { Domain, domainReferenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { type AdmittedDomain, prepareDomain, refuseIfDomainActive } from './incoming.ts';
 import { endJob, updateRecord } from './job.ts';
-import { withMetadataConfirmed } from './metadata.ts';
+import { withMetadataSupportConfirmed } from './metadata.ts';
 import { DomainOrphans } from './orphans.ts';
 import { QEMU_DEFAULT_DOWNTIME_MS } from './outgoing.ts';
 import { validateSnapshots } from './snapshots.ts';
@@ -62,7 +66,7 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   /** Replaces the shared disks of an attached domain. Throws when the disk is full. */
-  declareShared(id: DomainId, sharedDisks: readonly string[]): void {
+  declareSharedDisks(id: DomainId, sharedDisks: readonly string[]): void {
     const host = this.#host;
     const record = host.notes.read(id.name);
     if (record === null && sharedDisks.length === 0) return;
@@ -79,7 +83,7 @@ export class LibvirtHypervisor implements Hypervisor {
     // The note may tell of a migration that has to be completed or undone.
     const problem = this.#host.notes.readErrorOf(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
-    attempt(() => rewriteRecord(domain));
+    attempt(() => refreshDomainRecord(domain));
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
   }
 
@@ -99,7 +103,7 @@ export class LibvirtHypervisor implements Hypervisor {
     runSteps(this.#host.clock, this.#orphans.removeAll(keep), done);
   }
 
-  reviewOrphans(): void {
+  retryOrphanCleanup(): void {
     this.#orphans.review();
   }
 
@@ -114,7 +118,7 @@ export class LibvirtHypervisor implements Hypervisor {
         throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, { hint: 'See: virsh list --all' });
       }
       const xml = parseXml(yield* call<string>((done) => libvirt.xml(id, 0, done)));
-      yield* restrictRestoredRam(host.ram, libvirt, { id, pid: qemu.pid, live: xml });
+      yield* restrictRestoredRamFileAccess(host.ram, libvirt, { id, pid: qemu.pid, live: xml });
       // Damaged content is usual after a power loss, but a failed read may hide an intact note.
       const problem = host.notes.readErrorOf(name);
       if (problem?.errno) throw problem;
@@ -138,7 +142,7 @@ export class LibvirtHypervisor implements Hypervisor {
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
     const { live, definition } = this.#admitIncomingXml(options.description);
     const snapshots = yield* validateSnapshots(this.#host, options.description);
-    yield* checkNeedsAtArrival(this.#host, live, options.description, 'migration');
+    yield* checkHostNeedsAtArrival(this.#host, live, options.description, 'migration');
     return yield* receiveDisks(this.#diskDependenciesFor(live), options, (place) =>
       this.#ramAllocator.withReservedRam(
         { liveDomain: place(live), definition },
@@ -153,9 +157,14 @@ export class LibvirtHypervisor implements Hypervisor {
     const { live, definition } = this.#admitIncomingXml(description);
     yield* validateSnapshots(this.#host, description);
     const ram = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
-    const warnings = withMetadataConfirmed(ram.remarks, description);
-    const admissionWarnings = yield* checkNeedsAtArrival(this.#host, live, description, 'check');
-    const diskSpace = yield* checkDisks(this.#diskDependenciesFor(live), description);
+    const warnings = withMetadataSupportConfirmed(ram.remarks, description);
+    const admissionWarnings = yield* checkHostNeedsAtArrival(
+      this.#host,
+      live,
+      description,
+      'check',
+    );
+    const diskSpace = yield* dryRunReceiveDisks(this.#diskDependenciesFor(live), description);
     return {
       ...warnings,
       warnings: [...warnings.warnings, ...admissionWarnings],
@@ -169,7 +178,7 @@ export class LibvirtHypervisor implements Hypervisor {
       host: host.disks,
       clock: host.clock,
       domain,
-      checkAllowed: (xml) => host.checkXml(xml),
+      checkXmlAllowed: (xml) => host.checkXml(xml),
     };
   }
 
@@ -194,7 +203,7 @@ export class LibvirtHypervisor implements Hypervisor {
  * Writing the note tells the hook of the shared disks, which an older agent has not done. It also
  * replaces a damaged one that the operator has deleted.
  */
-function rewriteRecord(domain: Domain): void {
+function refreshDomainRecord(domain: Domain): void {
   const { sharedDisks = [], pid, incoming, outgoing } = domain.record;
   if (pid === undefined && (incoming ?? outgoing) === undefined)
     domain.updateRecord({ ...ASSUMED_MIGRATION_RECORD, pid: domain.pid });

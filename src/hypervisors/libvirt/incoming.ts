@@ -39,16 +39,16 @@ import { ReturnPathFilter } from '../../protocols/vmm/return-path.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ArrivingMemory } from '../vmm/direct/arriving.ts';
-import { DevicePipe } from '../vmm/direct/device-pipe.ts';
+import { DeviceStatePipe } from '../vmm/direct/device-pipe.ts';
 import { offerDisksForDeduplication } from '../vmm/disks/references.ts';
-import { checkNeedsAtCutover } from './admission.ts';
-import { type ChosenRam, tryReceiveRamDirectly } from './direct/incoming.ts';
+import { checkHostNeedsAtCutover } from './admission.ts';
+import { type RamChoiceWithWarnings, tryReceiveRamDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
 import { Domain, domainReferenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
-import { endAllJobs, endJob, Job } from './job.ts';
-import { receiveMetadata, withMetadataConfirmed } from './metadata.ts';
+import { endAllJobs, endJob, MigrationJob } from './job.ts';
+import { receiveMetadata, withMetadataSupportConfirmed } from './metadata.ts';
 import { jobLostError } from './run-state.ts';
 
 const QEMU_EXIT_POLL_INTERVAL_US = 200_000;
@@ -76,7 +76,7 @@ export function* prepareDomain(
     definition,
     snapshots,
   }: { readonly definition: XmlElement; readonly snapshots: readonly Snapshot[] },
-  { liveDomain, sharedRamChange, remarks: warnings }: ChosenRam,
+  { liveDomain, sharedRamChange, remarks: warnings }: RamChoiceWithWarnings,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
   const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = readDomainLaunch(launch);
@@ -86,7 +86,7 @@ export function* prepareDomain(
   yield* endAllJobs(host, name);
   const id = { name, uuid };
   const incoming = { definition: formatXml(definition), isFinishing: false };
-  const job = yield* Job.open(host, id, {
+  const job = yield* MigrationJob.open(host, id, {
     incoming,
     outgoing: undefined,
     pid: undefined,
@@ -125,7 +125,7 @@ export function* prepareDomain(
       memory,
       cookie: cookieText(replyCookie),
       files: uncopiedFiles(liveDomain, options.description),
-      remarks: withMetadataConfirmed(warnings, options.description),
+      remarks: withMetadataSupportConfirmed(warnings, options.description),
     });
   } catch (error) {
     memory?.close();
@@ -173,16 +173,16 @@ export class DomainIncoming implements IncomingGuest {
   readonly #options: IncomingOptions;
   readonly #socket: StreamSocket;
   readonly #memory: ArrivingMemory | null;
-  readonly #feeder: Feeder;
-  readonly #storageOffer: StorageOffer;
+  readonly #streamFeeder: Feeder;
+  readonly #diskDeduplicationOffer: StorageOffer;
   readonly #returnPath = new ReturnPathFilter();
   #exitPollTimer: Timer | null = null;
   #failure: DwcpError | null = null;
-  #hasLoaded = false;
+  #hasLoadedVmState = false;
   #isClosed = false;
   /** The digests of the pages as they arrived, for verification after the VM has resumed. */
-  #savedDigests: DigestTable | null = null;
-  #ramDigests: RamDigests | null = null;
+  #receivedPageDigests: DigestTable | null = null;
+  #ramDigestReader: RamDigests | null = null;
 
   /** Throws when the link is closed. */
   constructor(
@@ -208,17 +208,17 @@ export class DomainIncoming implements IncomingGuest {
       onEvent,
       onLost: () => {},
     };
-    this.#feeder = memory
-      ? new DevicePipe(feederOptions, socket.path)
+    this.#streamFeeder = memory
+      ? new DeviceStatePipe(feederOptions, socket.path)
       : streams.openFeeder(feederOptions, domain.pid);
-    const takesPages = this.#feeder.acceptsSeparatePages === true;
+    const takesPages = this.#streamFeeder.acceptsSeparatePages === true;
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasRamUntouched, holdsPages: false } as const)
       : ({ path: 'stream', takesPages, reason: warnings.streamReason ?? null } as const);
-    this.#storageOffer = offerDisksForDeduplication(options, files);
-    this.#storageOffer.allow(files);
+    this.#diskDeduplicationOffer = offerDisksForDeduplication(options, files);
+    this.#diskDeduplicationOffer.allow(files);
     this.endpoint = {
-      ...encodeQemuEndpoint({ memory: offer, keptDisks: this.#storageOffer.secrets }),
+      ...encodeQemuEndpoint({ memory: offer, keptDisks: this.#diskDeduplicationOffer.secrets }),
       cookie,
     };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLostError(domain.id.name));
@@ -226,7 +226,7 @@ export class DomainIncoming implements IncomingGuest {
   }
 
   recheck(done: Completion<void>): void {
-    this.#domain.run(checkNeedsAtCutover(this.#domain), done);
+    this.#domain.run(checkHostNeedsAtCutover(this.#domain), done);
   }
 
   /** The source says "copied" only after Perform has returned, so there is nothing to wait for. */
@@ -241,7 +241,9 @@ export class DomainIncoming implements IncomingGuest {
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     if (this.#memory !== null && !this.#isClosed)
       return this.#memory.digests(firstPage, pageCount, done);
-    const receivedDigests = this.#isClosed ? this.#savedDigests : this.#feeder.fedDigests();
+    const receivedDigests = this.#isClosed
+      ? this.#receivedPageDigests
+      : this.#streamFeeder.fedDigests();
     if (receivedDigests !== null)
       return this.#answer(
         done,
@@ -249,8 +251,8 @@ export class DomainIncoming implements IncomingGuest {
       );
     const { host, pid, record } = this.#domain;
     if (!this.#isClosed && record.incoming?.isFinishing === false) {
-      this.#ramDigests ??= host.streams.openDestinationDigests(pid, this.#options);
-      return this.#ramDigests.read(firstPage, pageCount, done);
+      this.#ramDigestReader ??= host.streams.openDestinationDigests(pid, this.#options);
+      return this.#ramDigestReader.read(firstPage, pageCount, done);
     }
     const what =
       "the VM's memory cannot be compared with the source: dwcp could not read the pages in QEMU's migration stream";
@@ -260,7 +262,7 @@ export class DomainIncoming implements IncomingGuest {
   }
 
   resume(done: Completion<Guest>): void {
-    this.#saveDigests();
+    this.#saveReceivedPageDigests();
     this.#guest.unfence((resumed) => {
       this.#close();
       done(resumed.ok ? succeeded(this.#guest) : resumed);
@@ -268,7 +270,7 @@ export class DomainIncoming implements IncomingGuest {
   }
 
   arrivePaused(done: Completion<Guest>): void {
-    this.#saveDigests();
+    this.#saveReceivedPageDigests();
     this.#guest.arrivePaused((arrived) => {
       this.#close();
       done(arrived);
@@ -289,18 +291,19 @@ export class DomainIncoming implements IncomingGuest {
     });
   }
 
-  #saveDigests(): void {
+  #saveReceivedPageDigests(): void {
     if (this.#options.verify !== 'after') return;
-    this.#savedDigests = this.#memory?.receivedDigests() ?? this.#feeder.fedDigests();
+    this.#receivedPageDigests = this.#memory?.receivedDigests() ?? this.#streamFeeder.fedDigests();
   }
 
   #onReceiveEvent(event: ByteReceiveEvent): void {
-    if (event.type === 'failed' && !this.#hasLoaded) return this.#fail(event.error);
+    if (event.type === 'failed' && !this.#hasLoadedVmState) return this.#fail(event.error);
     if (event.type !== 'return') return;
     const step = attempt(() => this.#returnPath.push(event.bytes));
     if (!step.ok) return this.#fail(step.error);
-    this.#hasLoaded = step.value.isVmLoaded;
-    if (step.value.bytesToForward.length > 0) this.#feeder.sendToSource(step.value.bytesToForward);
+    this.#hasLoadedVmState = step.value.isVmLoaded;
+    if (step.value.bytesToForward.length > 0)
+      this.#streamFeeder.sendToSource(step.value.bytesToForward);
   }
 
   #watchQemu(): void {
@@ -322,10 +325,10 @@ export class DomainIncoming implements IncomingGuest {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#exitPollTimer?.cancel();
-    this.#feeder.close();
-    this.#storageOffer.close();
+    this.#streamFeeder.close();
+    this.#diskDeduplicationOffer.close();
     this.#memory?.close();
-    this.#ramDigests?.close();
+    this.#ramDigestReader?.close();
     this.#socket.remove();
   }
 

@@ -4,7 +4,7 @@ import type { DomainHost, DomainRecord } from '../../ports/libvirt/host.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { attempt, call, type Steps } from '../../util/steps.ts';
 
-export class Job {
+export class MigrationJob {
   readonly connection: LibvirtConnection;
   /** Set once libvirtd has closed the connection, and so has lost the job. */
   connectionLossError: DwcpError | null = null;
@@ -18,9 +18,12 @@ export class Job {
     host: DomainHost,
     domain: DomainId,
     recordChanges: Partial<DomainRecord>,
-  ): Steps<Job> {
+  ): Steps<MigrationJob> {
     const label = host.keeperLabel(domain.name);
-    const job = new Job(yield* call<LibvirtConnection>((done) => host.daemon.connect(done)), label);
+    const job = new MigrationJob(
+      yield* call<LibvirtConnection>((done) => host.daemon.connect(done)),
+      label,
+    );
     try {
       const keeper = yield* call<ProcessId>((done) => job.connection.startKeeper(label, done));
       const recorded = attempt(() => updateRecord(host, domain, { ...recordChanges, keeper }));
@@ -64,7 +67,7 @@ export class Job {
 }
 
 /** Ends the domain's job, also one of an earlier agent. Its QEMU must not be frozen. */
-export function* endJob(host: DomainHost, name: string, job: Job | null): Steps<void> {
+export function* endJob(host: DomainHost, name: string, job: MigrationJob | null): Steps<void> {
   job?.end();
   const keeper = host.notes.read(name)?.keeper;
   if (keeper !== undefined) yield* call<void>((done) => host.process(keeper).kill(done));

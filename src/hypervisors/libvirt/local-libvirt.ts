@@ -25,7 +25,7 @@ import { writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { checkNeedsAtStart } from './admission.ts';
+import { checkHostNeedsAtStart } from './admission.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -36,7 +36,7 @@ export interface OverlaySearch {
 }
 
 export interface LocalLibvirtDependencies
-  extends Pick<LocalLibvirt, 'declareShared' | 'activeDomains' | 'retryOrphanCleanup'> {
+  extends Pick<LocalLibvirt, 'declareSharedDisks' | 'activeDomains' | 'retryOrphanCleanup'> {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
@@ -55,7 +55,7 @@ export interface LocalLibvirtDependencies
   /** Throws unless this host allows what a definition from another host asks for. */
   readonly checkXml: (xml: XmlElement, domain: DomainId) => void;
   /** Fails if the domain must not use the files that a definition from another host names. */
-  readonly checkFiles: (name: string, spec: DomainSpec, done: Completion<void>) => void;
+  readonly checkFilesAllowed: (name: string, spec: DomainSpec, done: Completion<void>) => void;
 }
 
 const DEFINITION_XML_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
@@ -66,14 +66,14 @@ const START_TIMEOUT_US = 60_000_000;
 export class HostLibvirt implements LocalLibvirt {
   readonly hook: DomainHook;
   readonly isPresent: () => boolean;
-  readonly declareShared: LocalLibvirt['declareShared'];
+  readonly declareSharedDisks: LocalLibvirt['declareSharedDisks'];
   readonly retryOrphanCleanup: () => void;
   readonly #dependencies: LocalLibvirtDependencies;
 
   constructor(dependencies: LocalLibvirtDependencies) {
     this.#dependencies = dependencies;
     this.hook = dependencies.hook;
-    this.declareShared = dependencies.declareShared;
+    this.declareSharedDisks = dependencies.declareSharedDisks;
     this.isPresent = dependencies.isPresent;
     this.retryOrphanCleanup = dependencies.retryOrphanCleanup;
   }
@@ -161,7 +161,7 @@ export class HostLibvirt implements LocalLibvirt {
         localDomain !== null && isHome
           ? yield* call<string>((next) => libvirt.xml(localDomain, DEFINITION_XML_FLAGS, next))
           : spec.xml;
-      return yield* checkNeedsAtStart(dependencies, parseXml(xml));
+      return yield* checkHostNeedsAtStart(dependencies, parseXml(xml));
     });
   }
 
@@ -209,7 +209,7 @@ export class HostLibvirt implements LocalLibvirt {
       if ((yield* stateOf(libvirt, name)).state !== 'off') throw unmanagedCopyError(name);
       const refusal = this.check(name, spec);
       if (refusal !== null) throw refusal;
-      yield* call<void>((next) => this.#dependencies.checkFiles(name, spec, next));
+      yield* call<void>((next) => this.#dependencies.checkFilesAllowed(name, spec, next));
       // An old definition may have saved memory, which libvirt would restore over newer disks.
       // Any other is only replaced, because libvirt does not undefine a domain with snapshots.
       if (localDomain !== null && this.#dependencies.isSaved(name))

@@ -34,7 +34,7 @@ export function* describeMetadata(
   if (kinds.has('checkpoint'))
     warnings.expectDestinationSupport('checkpoints', 'its checkpoints', 'warn');
   const portData = yield* portDataOf(host, id.uuid, warnings);
-  return { snapshots: packSnapshots(snapshots), portData, ...warnings.launchFields };
+  return { snapshots: packSnapshots(snapshots), portData, ...warnings.fieldsForLaunchData };
 }
 
 function* portDataOf(
@@ -65,14 +65,14 @@ export function* receiveMetadata(
 }
 
 /** Tells the source that this release takes the metadata. */
-export function withMetadataConfirmed(
+export function withMetadataSupportConfirmed(
   warnings: MigrationWarnings,
   { launch }: GuestDescription,
 ): MigrationWarnings {
   const collector = new WarningCollector();
-  collector.confirmKnownExpectations(launch, METADATA_KEYS);
+  collector.confirmSupportedRequirements(launch, METADATA_KEYS);
   return {
     ...warnings,
-    honoured: [...warnings.honoured, ...(collector.replyFields?.honoured ?? [])],
+    honoured: [...warnings.honoured, ...(collector.warningsForSource?.honoured ?? [])],
   };
 }

@@ -11,7 +11,7 @@ import type { BeginMigrationResult } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
-import type { MemoryDigests } from '../../ports/vmm/ram.ts';
+import type { RamDigestsWithCoverage } from '../../ports/vmm/ram.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import {
   filteredCookieOf,
@@ -25,7 +25,7 @@ import {
   type DomainSourceTag,
 } from '../../protocols/libvirt/source.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
-import { fieldsOf, listOf, numberOf } from '../../protocols/vmm/answers.ts';
+import { fieldsOf, listOf, numberOrNull } from '../../protocols/vmm/answers.ts';
 import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { assert } from '../../util/assert.ts';
@@ -33,12 +33,12 @@ import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { passThroughCarrier } from '../vmm/carrier.ts';
 import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
-import { MachineRunner } from '../vmm/machine-runner.ts';
+import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
-import { Job } from './job.ts';
+import { MigrationJob } from './job.ts';
 import { SOURCE_MIGRATE_FLAGS } from './removal.ts';
 import { matchesDescribedSnapshots, readSnapshots, stashSnapshotMetadata } from './snapshots.ts';
 
@@ -52,16 +52,16 @@ export interface SourceDomain {
   /** Why the RAM goes through QEMU's migration stream. */
   readonly streamReason: string;
   /** The live XML from when the domain was described, if this agent still has it. */
-  readonly describedLiveXml: string | null;
+  readonly liveXmlAtDescribe: string | null;
   reclaim(done: Completion<void>): void;
   destroySource(done: Completion<void>): void;
 }
 
 interface MigrationResources {
-  readonly job: Job;
+  readonly job: MigrationJob;
   readonly cookie: Uint8Array;
   readonly socket: StreamSocket;
-  readonly digests: MemoryDigests | null;
+  readonly digests: RamDigestsWithCoverage | null;
   readonly sendsSeparatePages: boolean;
   readonly uncopiedDiskFiles: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => Carrier;
@@ -77,7 +77,7 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly #carrier: Carrier;
   readonly #stopUsingOfferedDisks: () => void;
   readonly #machine: DomainSource;
-  readonly #runner: MachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
+  readonly #runner: StateMachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
   readonly #pendingRequests = new PendingRequests();
   #isClosed = false;
 
@@ -98,7 +98,9 @@ export class DomainOutgoing implements OutgoingMigration {
     const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
     const digests = openCustomCarrier
       ? null
-      : yield* call<MemoryDigests>((done) => streams.openDigests(domain, options.digestKey, done));
+      : yield* call<RamDigestsWithCoverage>((done) =>
+          streams.openDigests(domain, options.digestKey, done),
+        );
     const offer = decodeQemuEndpoint(options.endpoint).memory;
     const sendsSeparatePages =
       openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
@@ -132,15 +134,15 @@ export class DomainOutgoing implements OutgoingMigration {
     const { clock } = domain.host;
     const { link, transferId, epoch, profile } = options;
     const offer = decodeQemuEndpoint(options.endpoint).memory;
-    const destinationReason = offer.path === 'stream' ? offer.reason : null;
-    this.memory = { dataPath: 'stream', reason: destinationReason ?? vm.streamReason };
+    const destinationNoDirectPathReason = offer.path === 'stream' ? offer.reason : null;
+    this.memory = { dataPath: 'stream', reason: destinationNoDirectPathReason ?? vm.streamReason };
     this.comparesBefore = !resources.sendsSeparatePages;
     this.uncompared = resources.digests?.coverageWarning ?? null;
     this.#vm = vm;
     this.#options = options;
     this.#resources = resources;
     this.#machine = new DomainSource(domain.id.name, options.maxDowntimeMs);
-    this.#runner = new MachineRunner({
+    this.#runner = new StateMachineRunner({
       machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
       process: domain,
       clock,
@@ -227,7 +229,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#carrier.close();
     this.#resources.digests?.close();
     this.#resources.socket.remove();
-    this.#cancelPending();
+    this.#cancelPendingRequests();
   }
 
   writeReturn(bytes: Uint8Array): void {
@@ -236,7 +238,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   #request<T>(input: DomainSourceInput & { readonly type: Request }, done: Completion<T>): void {
     this.#pendingRequests.add(input.type, done);
-    if (this.#isClosed) this.#cancelPending();
+    if (this.#isClosed) this.#cancelPendingRequests();
     else this.#runner.send(input);
   }
 
@@ -245,7 +247,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#vm.domain.host.later(() => done?.(outcome));
   }
 
-  #cancelPending(): void {
+  #cancelPendingRequests(): void {
     const { id, host } = this.#vm.domain;
     this.#pendingRequests.cancel(id.name, host);
   }
@@ -291,23 +293,23 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 }
 
-function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<Job> {
-  const { domain, describedLiveXml } = vm;
+function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<MigrationJob> {
+  const { domain, liveXmlAtDescribe } = vm;
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs =
-    numberOf(fieldsOf(settings)['downtime-limit']) ?? QEMU_DEFAULT_DOWNTIME_MS;
+    numberOrNull(fieldsOf(settings)['downtime-limit']) ?? QEMU_DEFAULT_DOWNTIME_MS;
   const outgoing = { wasRunning: false, downtimeLimitMs };
   const snapshots = yield* readSnapshots(domain);
   if (!matchesDescribedSnapshots(snapshots, options.launch ?? {}))
     throw domainChangedError(id.name, 'its snapshots or checkpoints differ');
-  const job = yield* Job.open(host, id, { outgoing });
+  const job = yield* MigrationJob.open(host, id, { outgoing });
   domain.job = job;
   yield* stashSnapshotMetadata(domain, snapshots);
   const { xml } = yield* call<BeginMigrationResult>((done) =>
     job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
   );
-  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml, describedLiveXml);
+  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml, liveXmlAtDescribe);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
 }

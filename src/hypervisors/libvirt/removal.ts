@@ -21,7 +21,7 @@ const SIGKILL_GRACE_MS = 15_000;
 const QEMU_EXIT_POLL_INTERVAL_MS = 2;
 /** How long a stopped libvirtd is awaited. After that, the periodic look undefines the domain. */
 const UNDEFINE_ATTEMPTS_MAX = 300;
-const UNDEFINE_RETRY_MS = 100;
+const UNDEFINE_RETRY_DELAY_MS = 100;
 
 type LibvirtRequest = (libvirt: LibvirtConnection, done: Completion<void>) => void;
 
@@ -29,20 +29,20 @@ type LibvirtRequest = (libvirt: LibvirtConnection, done: Completion<void>) => vo
  * Kills QEMU. A migration's source is undefined too, but its NVRAM and TPM state stay. A domain that
  * is merely stopped stays defined, as after `virsh destroy`.
  */
-export function* removeDomain(domain: Domain, isKnownSource = false): Steps<void> {
+export function* removeDomain(domain: Domain, isKnownMigrationSource = false): Steps<void> {
   const { host, id } = domain;
   const { incoming, outgoing } = domain.record;
   // An agent that has restarted since the freeze only kills the VM.
-  const isSource = isKnownSource || (outgoing !== undefined && domain.isFrozen());
+  const isMigrationSource = isKnownMigrationSource || (outgoing !== undefined && domain.isFrozen());
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   // The other host has the snapshots then.
-  const hasSnapshotsElsewhere = isArriving || domain.isFrozen();
+  const hasSnapshotsOnPeer = isArriving || domain.isFrozen();
   if (domain.process.isAlive()) yield* killQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {
-    if (hasSnapshotsElsewhere) host.snapshots.remove(id.uuid);
+    if (hasSnapshotsOnPeer) host.snapshots.remove(id.uuid);
     yield* endJob(host, id.name, domain.job);
-    if (!isSource || (yield* undefine(domain))) host.notes.remove(id.name);
+    if (!isMigrationSource || (yield* undefine(domain))) host.notes.remove(id.name);
   }
   domain.detach();
 }
@@ -89,7 +89,7 @@ function* undefine(domain: Domain): Steps<boolean> {
     yield* tryCall<void>((done) => domain.ask(undefineIfOff, done));
     const lookupOutcome = yield* tryCall((done) => domain.ask(lookUpDomain, done));
     if (lookupOutcome.ok && lookupOutcome.value === null) return true;
-    yield* sleep(host.clock, UNDEFINE_RETRY_MS);
+    yield* sleep(host.clock, UNDEFINE_RETRY_DELAY_MS);
   }
   return false;
 }

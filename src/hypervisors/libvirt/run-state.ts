@@ -13,21 +13,28 @@ import { command, runCommands } from '../../protocols/vmm/dialogue.ts';
 import type { Machine } from '../../protocols/vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
-import { attempt, call, callCatching, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { MachineRunner } from '../vmm/machine-runner.ts';
+import {
+  attempt,
+  call,
+  callWithThrowAsFailure,
+  type Steps,
+  sleep,
+  tryCall,
+} from '../../util/steps.ts';
+import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { dialogueSteps } from '../vmm/run-dialogue.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
 type Operation = (done: Completion<unknown>) => void;
 
-const EXIT_POLL_MS = 100;
-const EXIT_POLLS_MAX = 100;
+const QEMU_EXIT_POLL_INTERVAL_MS = 100;
+const QEMU_EXIT_POLLS_MAX = 100;
 
 export function rollBackMigration(domain: Domain, record: OutgoingDomainRecord): Steps<void> {
   const { id, host } = domain;
   return runOperationMachine(domain, new MigrationRollback(record.wasRunning), {
-    ...queryOperations(domain),
+    ...statePollingOperations(domain),
     thaw: synchronousOperation(domain, () => domain.thaw()),
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
     endJob: (done) => domain.run(endJob(host, id.name, domain.job), done),
@@ -61,11 +68,11 @@ export function completeArrival(
   const { name } = domain.id;
   const flags = MIGRATE_FLAGS.live | (staysPaused ? MIGRATE_FLAGS.paused : 0);
   return runOperationMachine(domain, new DomainArrival(name, record.isFinishing), {
-    ...queryOperations(domain),
+    ...statePollingOperations(domain),
     recordFinishing: synchronousOperation(domain, () => {
-      const lossError =
+      const qemuOrJobLostError =
         domain.exitError() ?? (domain.job?.connectionLossError ? jobLostError(name) : null);
-      if (lossError !== null) throw lossError;
+      if (qemuOrJobLostError !== null) throw qemuOrJobLostError;
       domain.updateRecord({ incoming: { ...record, isFinishing: true } });
     }),
     finish: (done) => {
@@ -106,10 +113,10 @@ export function readState(domain: Domain): Steps<DomainState> {
 export function* hasCrashed({ host, id }: Domain): Steps<boolean | null> {
   const libvirt = yield* call<LibvirtConnection>((done) => host.daemon.connect(done));
   try {
-    for (let polls = 0; polls < EXIT_POLLS_MAX; polls += 1) {
+    for (let polls = 0; polls < QEMU_EXIT_POLLS_MAX; polls += 1) {
       const domainState = yield* call<DomainState>((done) => libvirt.state(id, done));
       if (domainState.state === 'off') return domainState.hasCrashed ?? null;
-      yield* sleep(host.clock, EXIT_POLL_MS);
+      yield* sleep(host.clock, QEMU_EXIT_POLL_INTERVAL_MS);
     }
     return null;
   } finally {
@@ -124,7 +131,9 @@ export function jobLostError(vm: string): DwcpError {
   });
 }
 
-function queryOperations(domain: Domain): Record<'checkJob' | 'readState' | 'wait', Operation> {
+function statePollingOperations(
+  domain: Domain,
+): Record<'checkJob' | 'readState' | 'wait', Operation> {
   const { id } = domain;
   return {
     checkJob: (done) => domain.ask<boolean>((libvirt, next) => libvirt.hasJob(id, next), done),
@@ -149,10 +158,12 @@ function runOperationMachine<Name extends string>(
     const perform = (effect: OperationEffect<Name>): void => {
       if (effect.type === 'done') return done(effect.outcome);
       const tag = effect.operation;
-      callCatching(operations[tag], (outcome) => runner.send({ type: 'answer', tag, outcome }));
+      callWithThrowAsFailure(operations[tag], (outcome) =>
+        runner.send({ type: 'answer', tag, outcome }),
+      );
     };
     const dependencies = { machine, process: null, clock: host.clock, perform };
-    const runner = new MachineRunner<Name, StartInput, OperationEffect<Name>>(dependencies);
+    const runner = new StateMachineRunner<Name, StartInput, OperationEffect<Name>>(dependencies);
     runner.send({ type: 'start' });
   });
 }

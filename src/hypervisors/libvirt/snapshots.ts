@@ -18,11 +18,11 @@ import { readJson } from '../../util/input/json.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 
-type Launch = GuestDescription['launch'];
+type LaunchData = GuestDescription['launch'];
 
-const UNPACKED_BYTES_MAX = 8 << 20;
+const SNAPSHOTS_JSON_BYTES_MAX = 8 << 20;
 /** Half of what launch data may have. Snapshots repeat the domain's XML, so hundreds fit. */
-const PACKED_LENGTH_MAX = 32 << 10;
+const PACKED_SNAPSHOTS_CHARS_MAX = 32 << 10;
 const FAST_BROTLI_OPTIONS = { params: { [constants.BROTLI_PARAM_QUALITY]: 5 } };
 
 /** The domain must not be migrating. */
@@ -73,9 +73,9 @@ export function packSnapshots(snapshots: readonly Snapshot[]): string | undefine
   if (snapshots.length === 0) return undefined;
   const json = Buffer.from(JSON.stringify(snapshots.map(snapshotForDestination)));
   const packed =
-    json.length <= UNPACKED_BYTES_MAX &&
+    json.length <= SNAPSHOTS_JSON_BYTES_MAX &&
     brotliCompressSync(json, FAST_BROTLI_OPTIONS).toString('base64');
-  if (packed && packed.length <= PACKED_LENGTH_MAX) return packed;
+  if (packed && packed.length <= PACKED_SNAPSHOTS_CHARS_MAX) return packed;
   const what = `the metadata of the VM's ${snapshots.length} snapshots and checkpoints is too large to migrate`;
   throw new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Delete those that you no longer need.',
@@ -84,7 +84,10 @@ export function packSnapshots(snapshots: readonly Snapshot[]): string | undefine
 }
 
 /** Compares only names: libvirt may reorder and reformat what it is given back. */
-export function matchesDescribedSnapshots(snapshots: readonly Snapshot[], launch: Launch): boolean {
+export function matchesDescribedSnapshots(
+  snapshots: readonly Snapshot[],
+  launch: LaunchData,
+): boolean {
   const comparisonKeyOf = (all: readonly Snapshot[]): string =>
     all
       .map(({ kind, name }) => `${kind} ${name}`)
@@ -102,19 +105,19 @@ export function* validateSnapshots(
 ): Steps<readonly Snapshot[]> {
   const id = { name, uuid: readDomainLaunch(launch).uuid };
   const accepted: Snapshot[] = [];
-  for (const unvalidated of unpackSnapshots(launch)) {
-    accepted.push(validateSnapshot(unvalidated, id, (domain) => host.checkXml(domain)));
+  for (const unvalidatedSnapshot of unpackSnapshots(launch)) {
+    accepted.push(validateSnapshot(unvalidatedSnapshot, id, (domain) => host.checkXml(domain)));
     yield* sleep(host.clock, 0);
   }
   return accepted;
 }
 
-function unpackSnapshots({ snapshots }: Launch): readonly unknown[] {
+function unpackSnapshots({ snapshots }: LaunchData): readonly unknown[] {
   if (snapshots === undefined) return [];
-  const limit = { maxOutputLength: UNPACKED_BYTES_MAX };
+  const limit = { maxOutputLength: SNAPSHOTS_JSON_BYTES_MAX };
   const json = attempt(() => brotliDecompressSync(Buffer.from(String(snapshots), 'base64'), limit));
-  const unvalidated = json.ok && readJson(json.value.toString());
-  if (Array.isArray(unvalidated)) return unvalidated;
+  const unvalidatedSnapshots = json.ok && readJson(json.value.toString());
+  if (Array.isArray(unvalidatedSnapshots)) return unvalidatedSnapshots;
   throw invalidSnapshotsError();
 }
 

@@ -29,7 +29,7 @@ export const guestProcessSchema: z.ZodType<GuestProcessInfo> = z.object({
   isRunning: z.boolean(),
 });
 
-export interface GuestReport {
+export interface GuestWorkloadReport {
   readonly operations: number;
   readonly longestGapUs: number;
   readonly invariantHeld: boolean;
@@ -37,7 +37,7 @@ export interface GuestReport {
   readonly askedDirtyBytesPerSec: number;
 }
 
-export const reportSchema: z.ZodType<GuestReport> = z.object({
+export const workloadReportSchema: z.ZodType<GuestWorkloadReport> = z.object({
   operations: z.number().int().nonnegative(),
   longestGapUs: z.number().int().nonnegative(),
   invariantHeld: z.boolean(),
@@ -54,7 +54,7 @@ interface PendingReply {
   readonly fail: (error: DwcpError) => void;
 }
 
-export class GuestControl {
+export class GuestControlClient {
   readonly #socket: Socket;
   readonly #path: string;
   #pendingReplies: PendingReply[] = [];
@@ -138,14 +138,14 @@ export class GuestControl {
 export function connectControl(
   path: string,
   shouldRetry: () => boolean,
-  done: Completion<GuestControl>,
+  done: Completion<GuestControlClient>,
 ): void {
   const deadlineMs = performance.now() + CONNECT_TIMEOUT_MS;
   const attempt = (): void => {
     const socket = connect({ path });
     socket.once('connect', () => {
       socket.removeAllListeners('error');
-      done(succeeded(new GuestControl(socket, path)));
+      done(succeeded(new GuestControlClient(socket, path)));
     });
     socket.once('error', (cause) => {
       if (shouldRetry() && performance.now() < deadlineMs) {

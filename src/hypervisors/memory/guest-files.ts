@@ -6,14 +6,14 @@
 import { existsSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { HOST_RECORDS } from '../host-records.ts';
+import { REAL_RECORD_FILES } from '../host-records.ts';
 import { identifyProcess } from '../process-control.ts';
 import { listRecordFiles, readRecordFile, valueIfPresent } from '../record-file.ts';
-import { shortPath } from '../short-path.ts';
+import { shortenViaSymlink } from '../short-path.ts';
 import { allPids, commandLine } from '../vmm/find-process.ts';
 import { type GuestProcessInfo, guestProcessSchema } from './control.ts';
 
-export interface GuestFile {
+export interface GuestPidFile {
   readonly name: string;
   readonly pid: number;
   readonly startTicks: number;
@@ -26,11 +26,11 @@ export interface GuestFile {
   readonly isProtected?: boolean | undefined;
 }
 
-export interface FoundGuest extends GuestFile {
+export interface GuestPidFileWithSocket extends GuestPidFile {
   readonly socketPath: string;
 }
 
-const schema: z.ZodType<GuestFile> = z.object({
+const schema: z.ZodType<GuestPidFile> = z.object({
   name: z.string(),
   pid: z.number().int().positive(),
   startTicks: z.number().int().nonnegative(),
@@ -39,17 +39,17 @@ const schema: z.ZodType<GuestFile> = z.object({
 });
 
 export function guestDirectory(dataDir: string): string {
-  return join(shortPath(dataDir, 'memory-guests/0123456789ab.sock'), 'memory-guests');
+  return join(shortenViaSymlink(dataDir, 'memory-guests/0123456789ab.sock'), 'memory-guests');
 }
 
-export function writeGuestFile(socketPath: string, file: GuestFile): void {
-  HOST_RECORDS.write(pidFilePathOf(socketPath), `${JSON.stringify(file)}\n`);
+export function writeGuestPidFile(socketPath: string, file: GuestPidFile): void {
+  REAL_RECORD_FILES.write(pidFilePathOf(socketPath), `${JSON.stringify(file)}\n`);
 }
 
 /** Returns null for a missing or malformed file. */
-export function readGuestFile(socketPath: string): GuestFile | null {
+export function readGuestPidFile(socketPath: string): GuestPidFile | null {
   return valueIfPresent(
-    readRecordFile(HOST_RECORDS, pidFilePathOf(socketPath), (text) =>
+    readRecordFile(REAL_RECORD_FILES, pidFilePathOf(socketPath), (text) =>
       schema.parse(JSON.parse(text)),
     ),
   );
@@ -65,12 +65,12 @@ export function removeGuestFiles(socketPath: string): void {
   }
 }
 
-export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
+export function listGuestPidFiles(dataDir: string): readonly GuestPidFileWithSocket[] {
   const directory = guestDirectory(dataDir);
-  return listRecordFiles(HOST_RECORDS, directory).flatMap((name) => {
+  return listRecordFiles(REAL_RECORD_FILES, directory).flatMap((name) => {
     if (!name.endsWith('.pid')) return [];
     const socketPath = join(directory, name.replace(/\.pid$/, '.sock'));
-    const file = readGuestFile(socketPath);
+    const file = readGuestPidFile(socketPath);
     return file === null ? [] : [{ ...file, socketPath }];
   });
 }
@@ -79,7 +79,7 @@ export function listGuestFiles(dataDir: string): readonly FoundGuest[] {
  * Finds guests by their command line. Needed if an agent died after starting a guest but before
  * writing its file.
  */
-export function listUnrecordedGuests(dataDir: string): readonly FoundGuest[] {
+export function listUnrecordedGuests(dataDir: string): readonly GuestPidFileWithSocket[] {
   const directory = guestDirectory(dataDir);
   return allPids().flatMap((pid) => {
     const args = commandLine(pid);
@@ -87,7 +87,7 @@ export function listUnrecordedGuests(dataDir: string): readonly FoundGuest[] {
     // The process may belong to another agent, for which the same path names a different directory.
     // So also check that the socket exists in ours.
     const isInOwnDirectory = dirname(socketPath) === directory && existsSync(socketPath);
-    if (!isInOwnDirectory || readGuestFile(socketPath) !== null) return [];
+    if (!isInOwnDirectory || readGuestPidFile(socketPath) !== null) return [];
     const processIdentity = identifyProcess(pid);
     return processIdentity === null
       ? []

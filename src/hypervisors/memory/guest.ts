@@ -99,7 +99,8 @@ export class MemoryGuest implements Guest {
 
   /** Starts receiving into this empty guest. If that fails, the guest is killed. */
   openIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const open = () => new MemoryIncoming(this, this.#process, { ...options, isResumed: false });
+    const open = () =>
+      new MemoryIncoming(this, this.#process, { ...options, isResumedMigration: false });
     this.#open(open, (opened) => {
       if (!opened.ok) this.kill(() => {});
       done(opened);
@@ -108,7 +109,7 @@ export class MemoryGuest implements Guest {
 
   resumeIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     this.#open(
-      () => new MemoryIncoming(this, this.#process, { ...options, isResumed: true }),
+      () => new MemoryIncoming(this, this.#process, { ...options, isResumedMigration: true }),
       done,
     );
   }

@@ -30,7 +30,7 @@ export interface MemoryIncomingOptions extends IncomingOptions {
    * True when continuing an interrupted migration: part of the guest's memory was already received,
    * by an earlier agent process or over an earlier connection.
    */
-  readonly isResumed: boolean;
+  readonly isResumedMigration: boolean;
 }
 
 /**
@@ -48,12 +48,12 @@ export class MemoryIncoming implements IncomingGuest {
   readonly #region: Region;
   readonly #host: PageHost;
   readonly #digestKey: DigestKey;
-  readonly #hasEarlierPages: boolean;
+  readonly #isResumedMigration: boolean;
   /**
    * Digests of the pages received before the migration was interrupted. Each entry covers a block
    * of pages, and its key is the block's first page.
    */
-  readonly #earlierDigests = new Map<number, Uint8Array>();
+  readonly #preInterruptionDigests = new Map<number, Uint8Array>();
   #digestTable: DigestTable | null = null;
   #hasVmResumed = false;
 
@@ -65,7 +65,7 @@ export class MemoryIncoming implements IncomingGuest {
     this.#region = region;
     const { link, transferId, epoch, digestKey } = options;
     this.#digestKey = digestKey;
-    this.#hasEarlierPages = options.isResumed;
+    this.#isResumedMigration = options.isResumedMigration;
     let isOpen = true;
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region, isZeroCopy: true },
@@ -120,9 +120,9 @@ export class MemoryIncoming implements IncomingGuest {
   ): void {
     const hashed = attempt(() => {
       const region = this.#region;
-      if (this.#hasEarlierPages) {
+      if (this.#isResumedMigration) {
         const digests = this.#host.digestPages(region, firstPage, pageCount, this.#digestKey);
-        this.#earlierDigests.set(firstPage, digests);
+        this.#preInterruptionDigests.set(firstPage, digests);
       }
       return this.#host.hashPages({ region, firstPage, key }, pageCount);
     });
@@ -139,10 +139,10 @@ export class MemoryIncoming implements IncomingGuest {
     try {
       this.#digestTable ??= this.#receiver.digestTable();
       const receivedDigests = this.#digestTable(firstPage, pageCount);
-      if (this.#earlierDigests.size === 0) return succeeded(receivedDigests);
+      if (this.#preInterruptionDigests.size === 0) return succeeded(receivedDigests);
       const digests = expandDigests(receivedDigests);
-      for (const [first, earlierDigests] of this.#earlierDigests)
-        fillDigestGaps(digests, firstPage, earlierDigests, first);
+      for (const [first, preInterruptionDigests] of this.#preInterruptionDigests)
+        fillDigestGaps(digests, firstPage, preInterruptionDigests, first);
       return succeeded([perPageDigestRun(digests)]);
     } catch (cause) {
       return failed(

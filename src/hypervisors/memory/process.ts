@@ -6,11 +6,11 @@ import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/err
 import * as processControl from '../process-control.ts';
 import {
   connectControl,
-  type GuestControl,
+  type GuestControlClient,
   type GuestProcessInfo,
   guestProcessSchema,
   okReplySchema,
-  reportSchema,
+  workloadReportSchema,
 } from './control.ts';
 import { MemoryGuest } from './guest.ts';
 import { mapGuestMemory } from './memory.ts';
@@ -21,19 +21,19 @@ import { nativePageHost } from './page-host.ts';
  */
 export class NativeMemoryGuest extends MemoryGuest {
   readonly process: GuestProcessInfo;
-  readonly control: GuestControl;
+  readonly control: GuestControlClient;
 
-  constructor(reference: GuestReference, process: GuestProcessInfo, control: GuestControl) {
-    super(nativeProcess(reference, process, control));
+  constructor(reference: GuestReference, process: GuestProcessInfo, control: GuestControlClient) {
+    super(createNativeMemoryProcess(reference, process, control));
     this.process = process;
     this.control = control;
   }
 }
 
-function nativeProcess(
+function createNativeMemoryProcess(
   reference: GuestReference,
   process: GuestProcessInfo,
-  control: GuestControl,
+  control: GuestControlClient,
 ): MemoryProcess {
   const { pid, address, sizeBytes } = process;
   return {
@@ -46,7 +46,7 @@ function nativeProcess(
         done(outcome.ok ? succeeded(outcome.value.isRunning) : outcome);
       }),
     report: (done) =>
-      control.ask('report', reportSchema, (outcome) => {
+      control.ask('report', workloadReportSchema, (outcome) => {
         if (!outcome.ok) return done(outcome);
         const { longestGapUs, ...rest } = outcome.value;
         done(succeeded({ ...rest, longestGapMs: longestGapUs / 1000 }));
@@ -70,7 +70,7 @@ function nativeProcess(
 type ExpectedGuest = Pick<GuestReference, 'name' | 'socketPath'> & { readonly startTicks?: number };
 
 /** Connects to a guest process. Fails with `ERR_DWCP_GUEST_UNKNOWN` if another process answers. */
-export function openGuest(
+export function connectToGuest(
   reference: ExpectedGuest,
   shouldRetry: () => boolean,
   done: Completion<NativeMemoryGuest>,

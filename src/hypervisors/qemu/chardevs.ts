@@ -1,14 +1,14 @@
 /** Reads and rewrites character devices, both as `-chardev` and in short forms such as `-serial file:PATH`. */
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 
-const SHORT_FORM_OPTIONS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
+const CHARDEV_SHORTHAND_OPTIONS: ReadonlySet<string> = new Set(['serial', 'parallel', 'debugcon']);
 /** The prefix of a short form that shares its device with a monitor. */
 const MONITOR_PREFIX_PATTERN = /^mon:/;
 
 /** The settings of the option's character device. Null if it has none that reaches outside QEMU. */
 export function chardevOf({ name, value }: CommandOption): OptionSettings | null {
   if (name === 'chardev') return OptionSettings.read(value ?? '', 'backend');
-  if (!SHORT_FORM_OPTIONS.has(name)) return null;
+  if (!CHARDEV_SHORTHAND_OPTIONS.has(name)) return null;
   const text = (value ?? '').replace(MONITOR_PREFIX_PATTERN, '');
   const [, kind = '', rest = ''] = /^(\w+):(.*)$/s.exec(text) ?? [];
   if (/^(?:file|pipe|pty)$/.test(kind))

@@ -27,7 +27,7 @@ const PER_PROCESS_OPTIONS: ReadonlySet<string> = new Set([
  * Per-process options that are translated instead of dropped. `-no-shutdown` must move with the VM,
  * and older dwcp releases accept it from a peer only in its `-action` spelling.
  */
-const TRANSLATED_OPTIONS: ReadonlyMap<string, CommandOption> = new Map([
+const PORTABLE_OPTION_BY_NAME: ReadonlyMap<string, CommandOption> = new Map([
   ['no-shutdown', { name: 'action', value: 'shutdown=pause' }],
 ]);
 
@@ -45,7 +45,7 @@ export function portableArguments(args: readonly string[], runDirectory: string 
     const { name, value } = option;
     // Only a file that could not be read is still named. A migration tries again, or refuses.
     if (name === 'readconfig') return [option];
-    if (PER_PROCESS_OPTIONS.has(name)) return TRANSLATED_OPTIONS.get(name) ?? [];
+    if (PER_PROCESS_OPTIONS.has(name)) return PORTABLE_OPTION_BY_NAME.get(name) ?? [];
     if (chardevMonitorOf(option) !== null) return [];
     const chardev = OptionSettings.read(value ?? '', 'backend');
     // Drop the chardevs of monitors, except a multiplexed one, which devices such as a serial port

@@ -6,7 +6,7 @@
 import { existsSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { longPath } from '../short-path.ts';
+import { expandShortSymlink } from '../short-path.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
@@ -43,7 +43,7 @@ export function readMonitors(
     sockets.set(settings.get('id') ?? '', path);
   }
   const monitors = options.flatMap((option): readonly Monitor[] => {
-    const path = socketOf(option, sockets);
+    const path = monitorSocketPathOf(option, sockets);
     if (path === null) return [];
     const isInRunDirectory = path.startsWith(RUN_DIRECTORY_PLACEHOLDER);
     return [
@@ -56,7 +56,10 @@ export function readMonitors(
   return monitors.filter(({ path }) => path !== agentSocketPath).slice(0, MONITORS_MAX);
 }
 
-function socketOf(option: CommandOption, sockets: ReadonlyMap<string, string>): string | null {
+function monitorSocketPathOf(
+  option: CommandOption,
+  sockets: ReadonlyMap<string, string>,
+): string | null {
   const chardev = chardevMonitorOf(option)?.chardev;
   if (chardev !== undefined) return sockets.get(chardev) ?? null;
   if (!['qmp', 'qmp-pretty', 'monitor'].includes(option.name)) return null;
@@ -123,7 +126,7 @@ export function symlinkMonitorSockets(monitors: readonly Monitor[], runDirectory
     if (!existsSync(target) || !isAbsentOrSocket(path)) continue;
     try {
       rmSync(`${path}.new`, { force: true });
-      symlinkSync(longPath(target), `${path}.new`);
+      symlinkSync(expandShortSymlink(target), `${path}.new`);
       renameSync(`${path}.new`, path);
     } catch {
       // The symlink is optional: the monitor is still reachable at its socket in the VM's run

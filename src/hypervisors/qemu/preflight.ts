@@ -1,6 +1,6 @@
 /** The checks that a running QEMU must pass before a migration. */
 import { existsSync } from 'node:fs';
-import { imageFile } from '../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { QmpClient } from '../vmm/qmp.ts';
 
@@ -12,7 +12,7 @@ export async function checkRelativeDiskPaths(qmp: QmpClient, pid: number): Promi
   for (const { inserted } of await qmp.ask<
     readonly { readonly inserted?: { readonly file: string; readonly ro: boolean } }[]
   >('query-block')) {
-    const file = imageFile(inserted?.file ?? '/');
+    const file = filePathOfImageName(inserted?.file ?? '/');
     if (inserted?.ro || /^\/|^[^/]*:/.test(file) || existsSync(`/proc/${pid}/cwd/${file}`))
       continue;
     const what = `QEMU opened ${file} by a relative path and then daemonized, so it cannot reopen that disk for the switchover`;

@@ -21,7 +21,7 @@ import { openQmp, stderrSuffix, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
 import { removeRunDirectory } from '../vmm/run-directory.ts';
 import { SocketPassingQmp } from './passed-sockets.ts';
-import { RunRecords } from './run-directory.ts';
+import { RunDirectoryRecords } from './run-directory.ts';
 
 /**
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
@@ -108,7 +108,7 @@ export class RealQemuProcess implements QemuProcess {
     );
   }
 
-  giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
+  passConnectionFd(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
     completeFromPromise(async () => (await this.qmp()).passConnectionFd(name, connection), done);
   }
 
@@ -174,11 +174,11 @@ export class RealQemuProcess implements QemuProcess {
   }
 
   pauseCause(): PauseCause {
-    return new RunRecords(this.runDirectory).pauseCause();
+    return new RunDirectoryRecords(this.runDirectory).pauseCause();
   }
 
   recordPauseCause(cause: PauseCause): void {
-    new RunRecords(this.runDirectory).recordPauseCause(cause);
+    new RunDirectoryRecords(this.runDirectory).recordPauseCause(cause);
   }
 
   #disconnect(): void {

@@ -8,7 +8,7 @@ import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { fileChangeStampOf, HOST_RECORDS } from '../host-records.ts';
+import { fileChangeStampOf, REAL_RECORD_FILES } from '../host-records.ts';
 import {
   listRecordFiles,
   type RecordRead,
@@ -58,11 +58,11 @@ export const PAUSE_CAUSE_FILE = 'standing';
 const SAVED_SETTINGS_FILE = 'settings.json';
 
 /** The records in one run directory. */
-export class RunRecords {
+export class RunDirectoryRecords {
   readonly directory: string;
   readonly #files: RecordFiles;
 
-  constructor(directory: string, files: RecordFiles = HOST_RECORDS) {
+  constructor(directory: string, files: RecordFiles = REAL_RECORD_FILES) {
     this.directory = directory;
     this.#files = files;
   }
@@ -114,8 +114,11 @@ export class RunRecords {
     );
     // An adopted QEMU has its socket elsewhere, and a failed read of its record may succeed later.
     // Damaged content is usual after a power loss.
-    const mayBeAdopted = read.type === 'unreadable' && read.error.errno !== null;
-    return { socketPath, isProtected: liveSocket === null ? mayBeAdopted : hasProtectionMarker };
+    const mightBeAdoptedQemu = read.type === 'unreadable' && read.error.errno !== null;
+    return {
+      socketPath,
+      isProtected: liveSocket === null ? mightBeAdoptedQemu : hasProtectionMarker,
+    };
   }
 
   /** Older releases wrote no such record, and resumed every VM. */
@@ -133,18 +136,18 @@ export class RunRecords {
     this.#files.write(this.#path(PAUSE_CAUSE_FILE), cause);
   }
 
-  savedSettings(): SavedMigrationSettings | null {
+  savedMigrationSettings(): SavedMigrationSettings | null {
     const read = this.#read(SAVED_SETTINGS_FILE, (text) =>
       settingsSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS),
     );
     return read.type === 'unreadable' ? 'unknown' : valueIfPresent(read);
   }
 
-  saveSettings(settings: SavedMigrationSettings): void {
+  saveMigrationSettings(settings: SavedMigrationSettings): void {
     this.#files.write(this.#path(SAVED_SETTINGS_FILE), JSON.stringify(settings));
   }
 
-  forgetSettings(): void {
+  forgetMigrationSettings(): void {
     this.#files.remove(this.#path(SAVED_SETTINGS_FILE));
   }
 
@@ -158,7 +161,7 @@ export class RunRecords {
 }
 
 export interface RecordedQemu {
-  readonly run: RunRecords;
+  readonly run: RunDirectoryRecords;
   readonly record: QemuRecord;
 }
 
@@ -168,7 +171,7 @@ export class QemuRecords {
   readonly #files: RecordFiles;
 
   static in(dataDir: string): QemuRecords {
-    return new QemuRecords(guestsDirectory(dataDir), HOST_RECORDS);
+    return new QemuRecords(guestsDirectory(dataDir), REAL_RECORD_FILES);
   }
 
   constructor(directory: string, files: RecordFiles) {
@@ -176,9 +179,9 @@ export class QemuRecords {
     this.#files = files;
   }
 
-  runs(): readonly RunRecords[] {
+  runs(): readonly RunDirectoryRecords[] {
     return listRecordFiles(this.#files, this.#directory).map(
-      (name) => new RunRecords(join(this.#directory, name), this.#files),
+      (name) => new RunDirectoryRecords(join(this.#directory, name), this.#files),
     );
   }
 
@@ -192,7 +195,7 @@ export class QemuRecords {
   find(qmpPath: string, kind: 'guest' | 'released' = 'guest'): RecordedQemu | null {
     // A QEMU that dwcp started has its socket in its run directory, so that is read first.
     const socketDirectory = dirname(qmpPath);
-    const rank = (run: RunRecords): number => (run.directory === socketDirectory ? 0 : 1);
+    const rank = (run: RunDirectoryRecords): number => (run.directory === socketDirectory ? 0 : 1);
     for (const run of this.runs().toSorted((one, other) => rank(one) - rank(other))) {
       const record = valueIfPresent(run[kind]());
       if (record?.qmpPath === qmpPath) return { run, record };

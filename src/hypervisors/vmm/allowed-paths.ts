@@ -10,7 +10,7 @@ import {
   pathNotAllowedError,
   refusal,
 } from '../../protocols/vmm/allow-list.ts';
-import { QCOW2_HEAD_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
+import { QCOW2_HEADER_READ_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /** libvirt's own limit. */
@@ -38,13 +38,13 @@ export function checkPathAllowed(
   if (!isInsideDirectories(target, directories.map(resolveLinks)))
     throw pathNotAllowedError(vm, `${target}, by the link ${path}`, settingKey);
   const stats = statSync(target, { throwIfNoEntry: false });
-  const isSpecial = stats?.isBlockDevice() || stats?.isCharacterDevice() || stats?.isFIFO();
-  if (isSpecial && !isInsideDirectories(target, ['/dev']))
+  const isDeviceOrFifo = stats?.isBlockDevice() || stats?.isCharacterDevice() || stats?.isFIFO();
+  if (isDeviceOrFifo && !isInsideDirectories(target, ['/dev']))
     throw refusal(vm, `the special file ${path}`, overrideHint);
 }
 
 /** Checks the header of an image that is not raw, and with `followsBackingChain` its backing files too. */
-export function checkImageLinks(
+export function checkQcow2References(
   path: string,
   policy: PathPolicy,
   followsBackingChain: boolean,
@@ -60,7 +60,7 @@ export function checkImageLinks(
   const backingPath = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
   const backing = backingPath.split('/').includes('..') ? resolveLinks(backingPath) : backingPath;
   checkPathAllowed(backing, policy);
-  if (!isBackingRaw) checkImageLinks(backing, policy, true, depth + 1);
+  if (!isBackingRaw) checkQcow2References(backing, policy, true, depth + 1);
 }
 
 /** Runs checks, and turns a file that cannot be read into a refusal. */
@@ -84,7 +84,7 @@ function resolveLinks(path: string): string {
 export function readFileHead(path: string): Uint8Array {
   const stats = statSync(path, { throwIfNoEntry: false });
   if (!stats?.isFile() && !stats?.isBlockDevice()) return new Uint8Array();
-  const head = Buffer.allocUnsafe(QCOW2_HEAD_BYTES);
+  const head = Buffer.allocUnsafe(QCOW2_HEADER_READ_BYTES);
   const fd = openSync(path, 'r');
   try {
     return head.subarray(0, readSync(fd, head));

@@ -10,10 +10,10 @@ import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
  * The most unacknowledged bytes of QEMU's migration stream. QEMU counts them as already delivered,
  * so a larger value would make it underestimate the downtime.
  */
-export const WINDOW_BYTES: number = 8 * 2 ** 20;
+export const UNACKED_WINDOW_BYTES: number = 8 * 2 ** 20;
 
 /** The window is smaller in post-copy, because a page that the guest requests queues behind the bytes in flight. */
-export const POSTCOPY_WINDOW_BYTES: number = 2 * 2 ** 20;
+export const POSTCOPY_UNACKED_WINDOW_BYTES: number = 2 * 2 ** 20;
 
 /**
  * Creates a carrier that sends QEMU's migration stream as it is. `defer` must run its argument
@@ -23,7 +23,14 @@ export function passThroughCarrier(
   options: CarrierOptions,
   defer: (run: () => void) => void,
 ): Carrier {
-  const { link, transferId, epoch, listenPath, windowBytes = WINDOW_BYTES, onFailure } = options;
+  const {
+    link,
+    transferId,
+    epoch,
+    listenPath,
+    windowBytes = UNACKED_WINDOW_BYTES,
+    onFailure,
+  } = options;
   const onEvent = (event: ByteSendEvent): void => {
     if (event.type === 'failed') onFailure(event.error);
   };

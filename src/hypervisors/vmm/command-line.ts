@@ -104,7 +104,7 @@ export class OptionSettings {
   }
 
   /** Converts JSON to `key=value` pairs with dotted keys, which `-blockdev` accepts as well. */
-  flat(): OptionSettings {
+  withDottedKeys(): OptionSettings {
     return this.#isJson ? new OptionSettings(this.#pairs.flatMap(flatPairs), false) : this;
   }
 

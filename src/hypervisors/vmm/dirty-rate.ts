@@ -6,7 +6,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { type Steps, sleep } from '../../util/steps.ts';
 import { dialogueSteps } from './run-dialogue.ts';
 
-const POLL_MS = 100;
+const POLL_INTERVAL_MS = 100;
 const POLLS_MAX = 50;
 
 interface DirtyRateReply {
@@ -24,7 +24,7 @@ export function* measureDirtyRate(
     runCommand('calc-dirty-rate', { 'calc-time': 1, 'sample-pages': 4096 }),
   );
   for (let polls = 0; polls < POLLS_MAX; polls += 1) {
-    yield* sleep(clock, POLL_MS);
+    yield* sleep(clock, POLL_INTERVAL_MS);
     const answer = yield* dialogueSteps(process, runCommand<DirtyRateReply>('query-dirty-rate'));
     if (answer.status !== 'measured') continue;
     // QEMU does not sample RAM smaller than 128 MiB, and reports -1 instead.

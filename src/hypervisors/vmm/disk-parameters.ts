@@ -61,7 +61,7 @@ export const secretSchema: z.ZodString = z
   .regex(/^[0-9a-f]*$/)
   .length(2 * DISK_SECRET_BYTES);
 
-const offerSchema: z.ZodType<DiskOffer> = z.object({
+const diskOfferSchema: z.ZodType<DiskOffer> = z.object({
   file: pathSchema,
   holds: z.enum(['zeros', 'departure', 'unknown', 'medium']),
   isSurveyed: z.boolean(),
@@ -103,7 +103,7 @@ export function readDiskOffers(
 ): readonly DiskOffer[] {
   if (!needsDestinationCheck(diskParameters)) return [];
   const { data } = z
-    .array(offerSchema)
+    .array(diskOfferSchema)
     .length(diskParameters.copied.length)
     .safeParse(endpoint['disks']);
   if (data !== undefined) return data;

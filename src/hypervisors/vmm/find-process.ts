@@ -40,8 +40,10 @@ export function socketListenerPid(path: string): number | null {
   if (matchingSockets.length === 0) return null;
   for (const pid of allPids()) {
     const links = descriptorLinks(pid);
-    const ownSockets = matchingSockets.filter(({ link }) => links.includes(link));
-    if (ownSockets.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file))
+    const processSockets = matchingSockets.filter(({ link }) => links.includes(link));
+    if (
+      processSockets.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file)
+    )
       return pid;
   }
   return null;

@@ -9,7 +9,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { attempt } from '../../util/steps.ts';
 import { moveOutOfAgentCgroup } from '../control-group.ts';
-import { awaitOwnLoopTurn } from '../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../own-turn.ts';
 import {
   identifyProcess,
   isAlive,
@@ -31,7 +31,7 @@ export interface RunningQemu {
 export const DEFAULT_QEMU: QemuBinary = { binary: 'qemu-system-x86_64', args: [], env: {} };
 
 /** How long a starting QEMU may go without progress. */
-const START_STALL_MS = 20_000;
+const START_STALL_TIMEOUT_MS = 20_000;
 /** The time that QEMU gets to exit after closing its socket. */
 const EXIT_TIMEOUT_MS = 2_000;
 const LOG_TAIL_BYTES = 800;
@@ -39,7 +39,7 @@ const LOG_TAIL_BYTES = 800;
  * A shell that waits for a line on stdin and then execs QEMU. A page is charged to the cgroup that
  * allocates it, so a QEMU that preallocates must wait until it is in its own cgroup.
  */
-const EXEC_GATE_COMMAND = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
+const WAIT_THEN_EXEC_COMMAND = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
 /** The exit statuses of a shell whose program is not executable, or missing. */
 const CANNOT_RUN_EXIT_CODES = [126, 127];
 
@@ -101,14 +101,16 @@ async function spawnUntilReady(
   start: SpawnParameters,
 ): Promise<ProcessIdentity> {
   const { command, env, runDirectory, workingDirectory, inheritedFds } = start;
-  await awaitOwnLoopTurn();
+  await awaitOwnEventLoopTurn();
   const logFd = openSync(join(runDirectory, 'log'), 'w', 0o600);
-  const usesExecGate = command.some((arg) => arg.includes('prealloc'));
-  const [program = '', ...args] = usesExecGate ? [...EXEC_GATE_COMMAND, ...command] : command;
+  const mustWaitForCgroup = command.some((arg) => arg.includes('prealloc'));
+  const [program = '', ...args] = mustWaitForCgroup
+    ? [...WAIT_THEN_EXEC_COMMAND, ...command]
+    : command;
   const child = spawn(program, args, {
     detached: true,
     ...(existsSync(workingDirectory) ? { cwd: workingDirectory } : {}),
-    stdio: [usesExecGate ? 'pipe' : 'ignore', logFd, logFd, ...inheritedFds],
+    stdio: [mustWaitForCgroup ? 'pipe' : 'ignore', logFd, logFd, ...inheritedFds],
     env: { ...process.env, ...env },
   });
   closeSync(logFd);
@@ -123,13 +125,13 @@ async function spawnUntilReady(
       pid: () => child.pid ?? null,
       onProgress: ({ pid }) => start.onProgress?.({ pid, abandon }),
       limit: {
-        stallMs: START_STALL_MS,
+        stallMs: START_STALL_TIMEOUT_MS,
         onOverdue: (why) => resolve(startTimeoutError(why, runDirectory)),
       },
     });
     child.on('error', reportMissingBinary);
     child.on('exit', (status, signal) => {
-      if (usesExecGate && CANNOT_RUN_EXIT_CODES.includes(status ?? 0))
+      if (mustWaitForCgroup && CANNOT_RUN_EXIT_CODES.includes(status ?? 0))
         reportMissingBinary(new Error(stderrTail(runDirectory)));
       else
         resolve(
@@ -151,9 +153,9 @@ async function spawnUntilReady(
     return processIdentity;
   } catch (cause) {
     // An exiting process has no command line, so nobody could find it later and wait for it.
-    const survivingProcess = isExited() ? null : attempt(() => identifyProcess(pid ?? 0));
+    const processIdentityOutcome = isExited() ? null : attempt(() => identifyProcess(pid ?? 0));
     abandon();
-    const identity = survivingProcess?.ok ? survivingProcess.value : null;
+    const identity = processIdentityOutcome?.ok ? processIdentityOutcome.value : null;
     if (identity !== null) await new Promise((ended) => kill(identity, ended, start.onProgress));
     throw cause;
   }
@@ -170,7 +172,7 @@ function startTimeoutError(why: OverdueReason, runDirectory: string): DwcpError 
   const [what, hint] =
     why === 'stalled'
       ? [
-          `it made no progress for ${START_STALL_MS / 1000} s`,
+          `it made no progress for ${START_STALL_TIMEOUT_MS / 1000} s`,
           'In that time it used no processor time and took no memory, so it was waiting: probably for storage, or for the other end of a socket or pipe.',
         ]
       : [

@@ -28,7 +28,7 @@ const PROCESS_EFFECTS: ReadonlySet<string> = new Set<ProcessEffect<string>['type
   ...(['execute', 'freeze', 'kill', 'thaw', 'setTimer', 'cancelTimer'] as const),
 ]);
 
-export class MachineRunner<Tag, Input, Effect extends { readonly type: string }> {
+export class StateMachineRunner<Tag, Input, Effect extends { readonly type: string }> {
   readonly #dependencies: RunnerDependencies<Tag, Input, Effect>;
   readonly #queuedInputs: (Input | ProcessInput<Tag>)[] = [];
   readonly #timers = new Map<Tag, Timer>();

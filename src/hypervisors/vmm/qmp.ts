@@ -53,7 +53,7 @@ export class Qmp {
   private unparsedText = '';
   private closeError: DwcpError | null = null;
   private onOpened: Completion<Qmp> | null;
-  private readonly openTimer: NodeJS.Timeout;
+  private readonly handshakeTimer: NodeJS.Timeout;
 
   /** Connects, reads the greeting and leaves negotiation mode. */
   static open(options: QmpOptions, done: Completion<Qmp>): void {
@@ -64,7 +64,7 @@ export class Qmp {
     this.path = options.path;
     this.listener = options;
     this.onOpened = done;
-    this.openTimer = setTimeout(
+    this.handshakeTimer = setTimeout(
       () => this.fail(timeoutError('the greeting', options.path)),
       REPLY_TIMEOUT_MS,
     );
@@ -202,7 +202,7 @@ export class Qmp {
   private negotiateCapabilities(): void {
     this.execute('qmp_capabilities', {}, (outcome) => {
       if (!outcome.ok) return this.fail(outcome.error);
-      clearTimeout(this.openTimer);
+      clearTimeout(this.handshakeTimer);
       const onOpened = this.onOpened;
       this.onOpened = null;
       onOpened?.(succeeded(this));
@@ -221,7 +221,7 @@ export class Qmp {
   private end(error: DwcpError): void {
     if (this.closeError !== null) return;
     this.closeError = error;
-    clearTimeout(this.openTimer);
+    clearTimeout(this.handshakeTimer);
     this.socket.destroy();
     for (const { done, timer } of this.pendingCommands.values()) {
       clearTimeout(timer);

@@ -35,7 +35,7 @@ const DEFAULT_RAM_BYTES = 128 * MIB;
  */
 export function ramParts(args: readonly string[], pid: number | null): readonly RamPart[] {
   const options = readCommandLine(args);
-  const { machine, modules } = ramBackendIds(options);
+  const { machine, dimms } = ramBackendIds(options);
   const partsOf = (ids: readonly string[]): readonly RamPart[] => {
     const backends = options.filter(isMemoryBackend);
     const settings = backends.map(({ value }) => OptionSettings.read(value ?? '', 'qom-type'));
@@ -49,7 +49,7 @@ export function ramParts(args: readonly string[], pid: number | null): readonly 
     sizeBytes: baseRamBytes(options),
     hugePageBytes: hugePageBytesAt(path, pid),
   };
-  return [...(parsed.length === 0 ? [implicitRam] : parsed), ...partsOf(modules)];
+  return [...(parsed.length === 0 ? [implicitRam] : parsed), ...partsOf(dimms)];
 }
 
 /**
@@ -64,7 +64,7 @@ export function withExplicitHugePages(args: readonly string[], pid: number): rea
     const path = settings.get('mem-path');
     const pageBytes = path?.startsWith(FD_PATH_PREFIX) ? hugePageBytesAt(path, pid) : 0;
     if (pageBytes === 0) return option;
-    const memfd = settings.flat().with({
+    const memfd = settings.withDottedKeys().with({
       'qom-type': 'memory-backend-memfd',
       'mem-path': null,
       hugetlb: 'on',
@@ -86,7 +86,7 @@ function baseRamBytes(options: readonly CommandOption[]): number {
 /** Ids of the backends that are RAM of the guest, and not of a device. */
 export function ramBackendIds(options: readonly CommandOption[]): {
   readonly machine: readonly string[];
-  readonly modules: readonly string[];
+  readonly dimms: readonly string[];
 } {
   const idsOf = (idOfOption: (option: CommandOption) => string | null): readonly string[] =>
     options.flatMap((option) => idOfOption(option) ?? []);
@@ -100,7 +100,7 @@ export function ramBackendIds(options: readonly CommandOption[]): {
     const isDimm = name === 'device' && settings.get('driver') === 'pc-dimm';
     return isDimm ? settings.get('memdev') : null;
   });
-  return { machine, modules: dimmBackendIds };
+  return { machine, dimms: dimmBackendIds };
 }
 
 /** The size and page size of a backend. Null without a valid `size`. */

@@ -55,7 +55,7 @@ export async function listenForReady(qmpPath: string): Promise<ReadinessMonitor>
 
 const TICKS_PER_SECOND = 100;
 /** A process this old is assumed to have finished starting, whatever its threads do. */
-const ASSUMED_STARTED_AGE_S = 5;
+const ASSUME_STARTED_AFTER_SECONDS = 5;
 const POLL_INTERVAL_MS = 10;
 
 /**
@@ -65,7 +65,8 @@ const POLL_INTERVAL_MS = 10;
 export async function awaitStarted({ pid, startTicks }: ProcessIdentity): Promise<void> {
   const ageS = uptime() - startTicks / TICKS_PER_SECOND;
   const untilMs =
-    performance.now() + 1000 * Math.min(ASSUMED_STARTED_AGE_S, ASSUMED_STARTED_AGE_S - ageS);
+    performance.now() +
+    1000 * Math.min(ASSUME_STARTED_AFTER_SECONDS, ASSUME_STARTED_AFTER_SECONDS - ageS);
   while (performance.now() < untilMs && isStarting(pid)) await delay(POLL_INTERVAL_MS);
 }
 

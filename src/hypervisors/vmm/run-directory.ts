@@ -5,7 +5,7 @@ import { mkdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
-import { longPath, shortPath } from '../short-path.ts';
+import { expandShortSymlink, shortenViaSymlink } from '../short-path.ts';
 
 /** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
 export const RUN_DIRECTORY_PLACEHOLDER = '@RUN@';
@@ -32,9 +32,9 @@ export function removeRunDirectory(path: string): Promise<void> {
 
 /** The data directory that contains `runDirectory`. */
 export function dataDirectoryOf(runDirectory: string): string {
-  return longPath(dirname(dirname(runDirectory)));
+  return expandShortSymlink(dirname(dirname(runDirectory)));
 }
 
 export function guestsDirectory(dataDir: string): string {
-  return join(shortPath(dataDir, 'qemu-guests/01234567/out-0123456789.c'), 'qemu-guests');
+  return join(shortenViaSymlink(dataDir, 'qemu-guests/01234567/out-0123456789.c'), 'qemu-guests');
 }

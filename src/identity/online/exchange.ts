@@ -51,7 +51,7 @@ const caAnswerSchema: z.ZodType<CaAnswer> = z.object({
   electionMs: z.number().optional(),
 });
 
-export interface PinnedHost {
+export interface HostWithPinnedCa {
   readonly host: string;
   readonly address: Address;
   readonly pin: string;
@@ -60,12 +60,12 @@ export interface PinnedHost {
 export interface Reply extends CaAnswer {
   readonly authorityPem: string;
   /** This host's address on the way to the callee. */
-  readonly localHost: string;
+  readonly localAddress: string;
 }
 
 /** Sends nothing until the callee has proved its name and its CA. Throws its refusal. */
 export async function sendCaRequest(
-  callee: PinnedHost,
+  callee: HostWithPinnedCa,
   request: Request,
   clientCredentials: Pick<ConnectionOptions, 'cert' | 'key'> = {},
 ): Promise<Reply> {
@@ -82,10 +82,10 @@ export async function sendCaRequest(
   try {
     await once(socket, 'secureConnect');
     const authorityPem = verifyCalleeChain(socket, callee, calleeLabel);
-    const localHost = socket.localAddress ?? '';
+    const localAddress = socket.localAddress ?? '';
     socket.write(`${JSON.stringify(request)}\n`);
     const answer = caAnswerSchema.parse(await readJsonLine(socket, ANSWER_BYTES_MAX));
-    if (answer.refusal === undefined) return { ...answer, authorityPem, localHost };
+    if (answer.refusal === undefined) return { ...answer, authorityPem, localAddress };
     const { message, hint } = answer.refusal;
     throw new DwcpError(
       'ERR_DWCP_IDENTITY',
@@ -106,7 +106,11 @@ export async function sendCaRequest(
   }
 }
 
-function verifyCalleeChain(socket: TLSSocket, callee: PinnedHost, calleeLabel: string): string {
+function verifyCalleeChain(
+  socket: TLSSocket,
+  callee: HostWithPinnedCa,
+  calleeLabel: string,
+): string {
   const { raw, issuerCertificate } = socket.getPeerCertificate(true);
   const certificate = new X509Certificate(raw);
   const authority = new X509Certificate(issuerCertificate?.raw ?? raw);

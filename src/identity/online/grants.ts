@@ -19,18 +19,18 @@ import { SECRET_BYTES, sha256 } from './token.ts';
 
 const DAY_MS = 86_400_000;
 /** Certificates are renewed young, so that a cluster that loses its CA has two years to replace it. */
-const RENEW_AFTER_DAYS = 90;
+const CERTIFICATE_RENEWAL_AGE_DAYS = 90;
 
-const grantSchema = z.object({
+const certificateGrantSchema = z.object({
   token: z.object({ secretSha256: z.string(), untilMs: z.number() }).optional(),
   /** Absent until the token is redeemed. */
   certificatePem: z.string().optional(),
 });
 
-type Grant = z.infer<typeof grantSchema>;
+type CertificateGrant = z.infer<typeof certificateGrantSchema>;
 
 /** Whether the cluster has this host now. Rejects if that cannot be known. */
-export type IsMember = (host: string) => Promise<boolean>;
+export type IsClusterMember = (host: string) => Promise<boolean>;
 
 export interface TokenRedemption {
   readonly host: string;
@@ -58,7 +58,8 @@ export function certifiedHosts(directory: string): readonly string[] {
 
 export function isRenewalDue(certificate: X509Certificate): boolean {
   return (
-    Date.parse(certificate.validTo) - Date.now() < (NODE_VALIDITY_DAYS - RENEW_AFTER_DAYS) * DAY_MS
+    Date.parse(certificate.validTo) - Date.now() <
+    (NODE_VALIDITY_DAYS - CERTIFICATE_RENEWAL_AGE_DAYS) * DAY_MS
   );
 }
 
@@ -83,14 +84,14 @@ export function createJoinSecret(
 export async function redeemJoinToken(
   directory: string,
   request: TokenRedemption,
-  isMember: IsMember,
+  isMember: IsClusterMember,
 ): Promise<string> {
   const { host, publicKey } = request;
   // Checked before the lock too, so that a stranger's request costs no more than reading a file.
-  checkToken(directory, request);
+  verifyJoinToken(directory, request);
   const isNameTaken = await isMember(host);
   return withAuthorityLock(directory, async () => {
-    const grant = checkToken(directory, request);
+    const grant = verifyJoinToken(directory, request);
     if (grant.certificatePem !== undefined) return grant.certificatePem;
     if (isNameTaken) throw nameTakenError(host);
     const pem = await signNodeCertificate(
@@ -109,7 +110,7 @@ export async function redeemJoinToken(
 export async function renewCertificate(
   directory: string,
   current: X509Certificate,
-  isMember: IsMember,
+  isMember: IsClusterMember,
 ): Promise<string> {
   const host = nodeIdOf(current);
   if (!(await isMember(host))) {
@@ -137,7 +138,7 @@ export async function renewCertificate(
 }
 
 /** Records a certificate that a restored backup of the CA lacks, so that it can be revoked by name. */
-export function recordIssuedIfMissing(directory: string, certificate: X509Certificate): void {
+export function recordCertificateIfMissing(directory: string, certificate: X509Certificate): void {
   const issuedSerials = serialsIssuedTo(directory, nodeIdOf(certificate));
   if (!issuedSerials.includes(normalizeSerial(certificate.serialNumber))) {
     recordIssued(directory, certificate.toString());
@@ -151,7 +152,10 @@ export function nameTakenError(host: string): DwcpError {
   );
 }
 
-function checkToken(directory: string, { host, secret, publicKey }: TokenRedemption): Grant {
+function verifyJoinToken(
+  directory: string,
+  { host, secret, publicKey }: TokenRedemption,
+): CertificateGrant {
   const grant = readGrant(directory, host);
   if (grant?.token?.secretSha256 !== sha256(secret)) {
     const what = `this token for "${host}" is unknown: it was altered, or a newer one replaced it`;
@@ -174,7 +178,7 @@ function checkToken(directory: string, { host, secret, publicKey }: TokenRedempt
   return grant;
 }
 
-function recordGrant(directory: string, grant: Grant, certificatePem: string): string {
+function recordGrant(directory: string, grant: CertificateGrant, certificatePem: string): string {
   recordIssued(directory, certificatePem);
   writeGrant(directory, nodeIdOf(new X509Certificate(certificatePem)), {
     ...grant,
@@ -202,13 +206,13 @@ function grantFileOf(directory: string, host: string): string {
   return join(directory, 'hosts', `${host}.json`);
 }
 
-function readGrant(directory: string, host: string): Grant | null {
+function readGrant(directory: string, host: string): CertificateGrant | null {
   const file = grantFileOf(directory, host);
   if (!existsSync(file)) return null;
-  return grantSchema.safeParse(readJson(readFileSync(file, 'utf8'))).data ?? {};
+  return certificateGrantSchema.safeParse(readJson(readFileSync(file, 'utf8'))).data ?? {};
 }
 
-function writeGrant(directory: string, host: string, grant: Grant): void {
+function writeGrant(directory: string, host: string, grant: CertificateGrant): void {
   replaceFile(grantFileOf(directory, host), `${JSON.stringify(grant)}\n`);
 }
 

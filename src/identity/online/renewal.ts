@@ -22,8 +22,8 @@ import { authorityPinOf } from './token.ts';
 
 const DAY_MS = 86_400_000;
 const POLL_INTERVAL_MS = 1_000;
-const FETCH_INTERVAL_MS = 600_000;
-const SIGN_CRL_AFTER_DAYS = 30;
+const RENEWAL_INTERVAL_MS = 600_000;
+const CRL_RENEWAL_AGE_DAYS = 30;
 /** How many hosts one fetch tries. */
 const HOSTS_PER_FETCH_MAX = 4;
 const NOTIFY_CONCURRENCY = 16;
@@ -34,7 +34,7 @@ export interface RenewalDependencies {
   /** Passed on to joining hosts, because all hosts need the same value. */
   readonly electionMs: number;
   readonly peers: () => readonly (Address & { readonly id: string })[];
-  readonly isMember: grants.IsMember;
+  readonly isMember: grants.IsClusterMember;
   readonly isByzantine: () => boolean;
   /** Makes the host use the files that were just written. */
   readonly reloadCredentials: () => void;
@@ -97,14 +97,14 @@ export class CredentialRenewal {
     const isIssuer = this.#isIssuer;
     const sinceLastAttemptMs = Math.abs(Date.now() - this.#lastAttemptAtMs);
     // Earlier failures say nothing once the clock has jumped, or the CA has come or gone.
-    if (sinceLastAttemptMs > 2 * FETCH_INTERVAL_MS || isIssuer !== this.#wasIssuer)
+    if (sinceLastAttemptMs > 2 * RENEWAL_INTERVAL_MS || isIssuer !== this.#wasIssuer)
       this.#attemptIntervalMs = 0;
     this.#wasIssuer = isIssuer;
     const isAttemptDue = sinceLastAttemptMs >= this.#attemptIntervalMs;
     if (!isAttemptDue && (this.#lastErrorMessage !== null || !isIssuer)) return;
     if (isAttemptDue) this.#lastAttemptAtMs = Date.now();
     const previousBackOffMs = this.#lastErrorMessage === null ? 0 : this.#attemptIntervalMs;
-    this.#attemptIntervalMs = FETCH_INTERVAL_MS;
+    this.#attemptIntervalMs = RENEWAL_INTERVAL_MS;
     try {
       if (!isIssuer) await this.#fetchFromIssuer();
       else if (isAttemptDue || this.#readCaCrlPem() !== this.#lastCaCrlPem)
@@ -120,7 +120,7 @@ export class CredentialRenewal {
       }
       this.#lastErrorMessage = message;
       this.#attemptIntervalMs = Math.min(
-        FETCH_INTERVAL_MS,
+        RENEWAL_INTERVAL_MS,
         2 * Math.max(POLL_INTERVAL_MS, previousBackOffMs),
       );
     }
@@ -138,10 +138,10 @@ export class CredentialRenewal {
       // After the CA was restored from a backup, this host may know revocations that the CA lacks.
       const { serials, number } = credentials.revocationList ?? caCrl;
       const missingSerials = [...serials].filter((serial) => !caCrl.serials.has(serial));
-      const isResignDue =
-        caCrl.nextUpdateMs - Date.now() < (CRL_VALIDITY_DAYS - SIGN_CRL_AFTER_DAYS) * DAY_MS;
+      const isCrlRenewalDue =
+        caCrl.nextUpdateMs - Date.now() < (CRL_VALIDITY_DAYS - CRL_RENEWAL_AGE_DAYS) * DAY_MS;
       const isBehind = caCrl.number <= number && caCrl.pem !== credentials.revocationList?.pem;
-      if (isResignDue || isBehind || missingSerials.length > 0) {
+      if (isCrlRenewalDue || isBehind || missingSerials.length > 0) {
         await signNextCrl(directory, missingSerials, CRL_VALIDITY_DAYS, number);
       }
       return this.#readCaCrlPem();
@@ -266,7 +266,7 @@ export class CredentialRenewal {
     }
     const crlPem = credentials.revocationList?.pem;
     if (!this.#isIssuer) return { crlPem, issuer: this.#issuerHost };
-    grants.recordIssuedIfMissing(directory, caller);
+    grants.recordCertificateIfMissing(directory, caller);
     if (!grants.isRenewalDue(caller)) return { crlPem, issuer: nodeId };
     const certificatePem = await grants.renewCertificate(directory, caller, isMember);
     return { crlPem, issuer: nodeId, certificatePem };

@@ -16,7 +16,7 @@ export interface JoinToken {
 }
 
 const TOKEN_PREFIX = 'dwcp1-';
-const PIN_BYTES = 32;
+const AUTHORITY_PIN_BYTES = 32;
 export const SECRET_BYTES = 16;
 const CHECKSUM_BYTES = 4;
 
@@ -44,7 +44,7 @@ export function decodeToken(pastedToken: string): JoinToken {
     0,
     -CHECKSUM_BYTES,
   );
-  const secretEnd = PIN_BYTES + SECRET_BYTES;
+  const secretEnd = AUTHORITY_PIN_BYTES + SECRET_BYTES;
   const [first, second, addressText] = body.subarray(secretEnd).toString().split(' ');
   const [host, issuer, issuerAddress] = [
     nodeId.read(first),
@@ -53,8 +53,8 @@ export function decodeToken(pastedToken: string): JoinToken {
   ];
   if (host !== null && issuer !== null && issuerAddress !== null) {
     const [pin, secret] = [
-      body.toString('hex', 0, PIN_BYTES),
-      body.toString('hex', PIN_BYTES, secretEnd),
+      body.toString('hex', 0, AUTHORITY_PIN_BYTES),
+      body.toString('hex', AUTHORITY_PIN_BYTES, secretEnd),
     ];
     const token = { host, issuer, address: issuerAddress, pin, secret };
     if (encodeToken(token) === text) return token;

@@ -119,7 +119,7 @@ export interface ChunkReceiver {
  * The I/O interface that the state sync protocol uses to store chunks and transfer them to or from
  * a peer.
  */
-export interface StateShelf {
+export interface StateChunkStore {
   /**
    * Prepares to store a new version next to the last complete one. Completes with the hashes of the
    * chunks that are already stored intact.
@@ -137,7 +137,7 @@ export interface StateShelf {
 }
 
 /** A shelf, together with the operations on whole states that the public API needs. */
-export interface StateStore extends StateShelf {
+export interface StateStore extends StateChunkStore {
   write(state: StateName, bytes: Uint8Array): Promise<StateManifest>;
   read(state: StateName): Promise<Uint8Array | null>;
   list(): Promise<readonly StateManifest[]>;

@@ -13,7 +13,7 @@ export interface DomainDiskHost extends DiskHost {
   /** Absent if all hosts have the same files, and none is ever replaced. */
   readonly contents?: ReadOnlyFileComparer;
   /** A dry run of receiving the disks. Absent in simulations. */
-  checkTargets?(description: GuestDescription, done: Completion<DiskSpace | null>): void;
+  checkTargetImages?(description: GuestDescription, done: Completion<DiskSpace | null>): void;
 }
 
 /** Compares the files that a VM only reads: backing files, discs and kernels. */

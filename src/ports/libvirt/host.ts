@@ -11,7 +11,7 @@ import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmetNeeds } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
-import type { MemoryDigests, RamDigests } from '../vmm/ram.ts';
+import type { RamDigests, RamDigestsWithCoverage } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { DomainRam } from './memory.ts';
@@ -20,7 +20,7 @@ import type { XmlElement } from './xml.ts';
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
 export type DomainQemu = Omit<
   QemuProcess,
-  'storage' | 'giveConnection' | 'logTail' | 'pauseCause' | 'recordPauseCause'
+  'storage' | 'passConnectionFd' | 'logTail' | 'pauseCause' | 'recordPauseCause'
 >;
 
 export interface DomainHost {
@@ -165,7 +165,7 @@ export interface DomainStreams {
   newSocket(domain: string): StreamSocket;
   /** As `SourceMemory.openPageCarrier`. */
   openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): Carrier;
-  openDigests(vm: StreamedVm, key: DigestKey, done: Completion<MemoryDigests>): void;
+  openDigests(vm: StreamedVm, key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
   /** As `DestinationSlot.openFeeder`. */
   openFeeder(options: FeederOptions, pid: number): Feeder;
   /** Digests of a destination QEMU's own memory. */

@@ -41,11 +41,11 @@ export interface DomainRam {
   hasKsmMergedPages(pid: number): boolean;
   /** Keeps other processes of QEMU's user from opening its RAM files. Throws when it cannot. */
   restrictRamFiles(pid: number): void;
-  offer(): RamOffer;
+  offer(): DestinationRamOffer;
 }
 
 /** What a host can give to an arriving domain. */
-export interface RamOffer {
+export interface DestinationRamOffer {
   /** The setting `libvirt.sharedRam`. */
   readonly isEnabled: boolean;
   readonly directUnderKvm: boolean;
@@ -53,11 +53,11 @@ export interface RamOffer {
   readonly canTrackWrites: boolean;
   /** The memory to which no running VM is entitled. */
   readonly freeMemoryBytes: number;
-  readonly directory: BackingDirectory;
+  readonly directory: RamBackingDirectory;
 }
 
 /** Where libvirt creates RAM files. */
-export interface BackingDirectory {
+export interface RamBackingDirectory {
   readonly path: string;
   /** The space that no domain has claimed. Null unless the directory is on a tmpfs. */
   readonly freeBytes: number | null;

@@ -120,7 +120,7 @@ export interface EraProposal extends Pick<Era, 'engine' | 'voterKeys'> {
  * A host's vote for a `EraProposal`, a proposal to change the consensus engine or its voters. Each host
  * has at most one vote at a time.
  */
-export interface Consent {
+export interface EraProposalConsent {
   readonly host: string;
   readonly motion: EraProposal;
   readonly atMs: number;
@@ -132,7 +132,7 @@ export interface Consent {
  * that the change would end.
  */
 export type EraCommand =
-  | ({ readonly type: 'consent'; readonly era: number } & Consent)
+  | ({ readonly type: 'consent'; readonly era: number } & EraProposalConsent)
   | { readonly type: 'withdraw'; readonly era: number; readonly host: string };
 
 /**

@@ -16,7 +16,7 @@ import type { PageHost } from '../memory-process.ts';
 import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
 import type { ImagePathContext } from '../vmm/disk-images.ts';
 import type { MigrationSettings } from '../vmm/process.ts';
-import type { MemoryDigests, TrackedRam } from '../vmm/ram.ts';
+import type { RamDigestsWithCoverage, TrackedRam } from '../vmm/ram.ts';
 import type { DescribedLaunch } from '../vmm/source-disks.ts';
 
 /**
@@ -33,7 +33,7 @@ export interface GuestFiles {
   saveMigrationSettings(settings: MigrationSettings): void;
   forgetMigrationSettings(): void;
   /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
-  placeFiles(): void;
+  placeFilesAndChownImages(): void;
   /** Makes this QEMU's TPM state the one that the VM's next start uses. Absent in simulations. */
   adoptTpmState?(): void;
   /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */
@@ -51,7 +51,10 @@ export interface QemuInspector {
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */
-  checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void;
+  checkLaunchUnchanged(
+    launch: GuestDescription['launch'] | undefined,
+    done: Completion<void>,
+  ): void;
   commandLine(): readonly string[];
   imagePathContext(): ImagePathContext;
 }
@@ -77,7 +80,7 @@ export interface SourceMemory {
    * Prepares to compute digests of the VM's memory. QEMU is asked for the memory layout now,
    * because it will be frozen, and unable to answer, when the digests are read.
    */
-  openDigests(key: DigestKey, done: Completion<MemoryDigests>): void;
+  openDigests(key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
   /**
    * Opens a transfer that extracts the RAM pages from QEMU's migration stream and sends them
    * separately. Throws if the link to the destination is closed.
@@ -88,5 +91,5 @@ export interface SourceMemory {
    * equal one of their blocks be sent as references. Completes with an idempotent function that
    * stops this.
    */
-  referenceSharedDisks(options: OutgoingOptions, done: Completion<() => void>): void;
+  enableSharedDiskReferences(options: OutgoingOptions, done: Completion<() => void>): void;
 }

@@ -127,7 +127,7 @@ export interface ArrivingGuest extends Guest {
    * Records that the VM's current images are now on this host. Throws when the record cannot be
    * written.
    */
-  recordImagesHere(): void;
+  recordImagesAsCurrent(): void;
   arrivePaused(done: Completion<Guest>): void;
 }
 

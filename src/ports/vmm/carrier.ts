@@ -34,7 +34,7 @@ export interface CarrierOptions extends TransferIdentity {
   readonly listenPath: string;
   /** The encoding profile for pages that are extracted from the stream and sent separately. */
   readonly profile: TransferProfile;
-  /** As `MemoryDigests.blocks`. The destination's digests then cover the same blocks. */
+  /** As `RamDigestsWithCoverage.blocks`. The destination's digests then cover the same blocks. */
   readonly ramBlocks?: readonly string[] | undefined;
   /** The size of the buffer in which an old destination collects the pages. Default 0, for none. */
   readonly stagingBytes?: number;

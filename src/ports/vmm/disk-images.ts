@@ -1,6 +1,6 @@
 /** A host's image files, and its records of which image is current. Calls throw when the file system fails. */
 import type { Completion } from '../../util/errors.ts';
-import type { ExistingContent, IncomingDisk } from './disk-parameters.ts';
+import type { IncomingDisk, TargetImageContent } from './disk-parameters.ts';
 
 export interface FoundImage {
   readonly isDevice: boolean;
@@ -88,7 +88,7 @@ export interface ImageRecord {
   readonly writes?: string | undefined;
 }
 
-export interface StoredRecord extends ImageRecord {
+export interface StoredImageRecord extends ImageRecord {
   /** The path of the record file. */
   readonly path: string;
   /** The image's path-independent id, from `ImageFileQueries.identityOf`. */
@@ -98,14 +98,14 @@ export interface StoredRecord extends ImageRecord {
 export interface RecordedImages {
   /** Where this host creates the images of a VM. */
   directoryOf(vm: string): string;
-  all(): readonly StoredRecord[];
+  all(): readonly StoredImageRecord[];
   /** The records of a VM's images, newest first. */
-  of(vm: string): readonly StoredRecord[];
+  of(vm: string): readonly StoredImageRecord[];
   /**
    * The records of these images, whichever path names them. Without `vm`, the records of all VMs
    * are searched.
    */
-  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredRecord[];
+  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredImageRecord[];
 }
 
 /** One record per image. A change without a callback is durable on return. */
@@ -124,12 +124,12 @@ export interface ImageRecordStore extends RecordedImages {
 }
 
 /** A read-only view of image files and records, for code that makes decisions about them. */
-export interface ImageView {
+export interface ReadOnlyImageStore {
   readonly files: ImageFileQueries;
   readonly records: RecordedImages;
 }
 
-export interface ImageStore extends ImageView {
+export interface ImageStore extends ReadOnlyImageStore {
   readonly files: ImageFiles;
   readonly records: ImageRecordStore;
 }
@@ -138,11 +138,11 @@ export interface ImageStore extends ImageView {
 export interface TargetImage extends IncomingDisk, Pick<ImageRecord, 'label'> {
   readonly file: string;
   /** What the image contains before the disk is copied into it. `zeros`: it does not exist yet. */
-  readonly holds: ExistingContent;
+  readonly holds: TargetImageContent;
   /** The target is a block device that is larger than the raw disk. */
   readonly isOversized: boolean;
   /** The image's record from before this migration. */
-  readonly record: StoredRecord | null;
+  readonly record: StoredImageRecord | null;
 }
 
 /** An image that the destination opens in the place of the source's. */

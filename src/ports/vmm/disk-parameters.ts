@@ -69,11 +69,11 @@ export interface SharedDisk {
  * - `unknown`: any data, so the destination must send the hashes of its blocks (a survey).
  * - `medium`: the destination's own copy of a read-only medium, which is hashed but never written.
  */
-export type ExistingContent = 'zeros' | 'departure' | 'unknown' | 'medium';
+export type TargetImageContent = 'zeros' | 'departure' | 'unknown' | 'medium';
 
 export interface DiskOffer {
   readonly file: string;
-  readonly holds: ExistingContent;
+  readonly holds: TargetImageContent;
   /**
    * The destination first hashes the whole target, and the source sends no block until it has those
    * hashes.

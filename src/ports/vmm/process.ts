@@ -53,7 +53,7 @@ export interface QemuProcess {
    */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void;
   /** Gives QEMU a copy of the connection's socket under `name` (`getfd`), in place of an earlier one. */
-  giveConnection(name: string, connection: DedicatedConnection, done: Completion<unknown>): void;
+  passConnectionFd(name: string, connection: DedicatedConnection, done: Completion<unknown>): void;
   /**
    * Subscribes to QMP events, and returns a function that unsubscribes. Events that occur while QMP
    * is disconnected are lost.

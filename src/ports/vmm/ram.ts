@@ -42,7 +42,7 @@ export interface RamDigests {
   close(): void;
 }
 
-export interface MemoryDigests extends RamDigests {
+export interface RamDigestsWithCoverage extends RamDigests {
   /** The RAM blocks that the digests cover, in their order, if there are several. */
   readonly blocks?: readonly string[];
   /**

@@ -41,5 +41,5 @@ export interface SourceDisks {
    * Records that the disk images which the VM has open hold its current data. Throws if the record
    * cannot be written.
    */
-  recordImagesHere(): void;
+  recordImagesAsCurrent(): void;
 }

@@ -19,7 +19,7 @@ export interface SignedCommandApplication {
 }
 
 /** Identifies a snapshot by the SHA-256 of its bytes, in lower-case hex. */
-export interface SnapshotDigest {
+export interface SnapshotHasher {
   (data: Uint8Array): string;
   /**
    * Hashes the parts as one, over many turns of the event loop, and copies them to `into`. Without

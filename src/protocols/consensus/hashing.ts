@@ -2,7 +2,7 @@
  * Hashes snapshots and backups without holding up heartbeats. `done` is called at once for small
  * data, and later for large data.
  */
-import type { SnapshotDigest } from './application.ts';
+import type { SnapshotHasher } from './application.ts';
 import { concatBytes } from './sessions/table.ts';
 
 export interface HashedData {
@@ -13,7 +13,7 @@ export interface HashedData {
 const SYNC_HASH_BYTES_MAX = 2 ** 20;
 
 export function hashParts(
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   parts: readonly Uint8Array[],
   done: (digest: string) => void,
 ): void {
@@ -23,7 +23,7 @@ export function hashParts(
 }
 
 export function joinAndHash(
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   parts: readonly Uint8Array[],
   done: (hashed: HashedData) => void,
 ): void {

@@ -105,12 +105,12 @@ export function areDifferentClusters(a: IntroducedHost, b: IntroducedHost): bool
  * logs differ.
  */
 function isInOtherCluster(host: IntroducedHost, hostWithLongerLog: Introduction): boolean {
-  const isDirectoryLogged =
+  const isDirectoryIdInLog =
     directoryIdOf(knownStartOf(host, host.host)?.nonce ?? '') === host.directoryId;
   const known = knownStartOf(hostWithLongerLog, host.host);
   return (
     hostWithLongerLog.identity !== null &&
-    isDirectoryLogged &&
+    isDirectoryIdInLog &&
     isStartOnOtherDirectory(known, host.directoryId)
   );
 }

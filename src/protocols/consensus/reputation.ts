@@ -18,15 +18,16 @@ interface Suspicion {
 
 /** Scores misbehaviour per host. Memory is bounded because callers pass only cluster members. */
 export class Reputation {
-  readonly #quarantineScore: number;
+  readonly #quarantineThreshold: number;
   readonly #suspicions = new Map<string, Suspicion>();
   readonly #provenOffenceByHost = new Map<string, string>();
 
   /**
-   * `quarantineScore` is the suspicion score at which a host is quarantined. 0 disables quarantine.
+   * `quarantineThreshold` is the suspicion score at which a host is quarantined. 0 disables
+   * quarantine.
    */
-  constructor(quarantineScore: number) {
-    this.#quarantineScore = quarantineScore;
+  constructor(quarantineThreshold: number) {
+    this.#quarantineThreshold = quarantineThreshold;
   }
 
   recordSuspicion(host: string, reason: string, nowUs: number): void {
@@ -55,8 +56,8 @@ export class Reputation {
       const suspicion = Math.round(decayedScore(lastSuspicion, nowUs) * 10) / 10;
       const convictedOf = this.#provenOffenceByHost.get(host) ?? null;
       const deservesQuarantine =
-        convictedOf !== null || Math.round(suspicion) >= this.#quarantineScore;
-      const isQuarantined = this.#quarantineScore > 0 && deservesQuarantine;
+        convictedOf !== null || Math.round(suspicion) >= this.#quarantineThreshold;
+      const isQuarantined = this.#quarantineThreshold > 0 && deservesQuarantine;
       return {
         host,
         suspicion,

@@ -10,18 +10,18 @@
 
 import type { LeaseChange, LeaseRecord } from '../../ports/ownership/collections.ts';
 import { assert } from '../../util/assert.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 
 /** The share of its time to live for which a holder trusts a lease. The rest is the margin. */
 const TRUSTED_TTL_FRACTION = 0.9;
 const RENEWALS_PER_TTL = 3;
 /** How long the callback may clean up before the lease is released anyway. */
-export const CALLBACK_CLEAN_UP_US = 500_000;
-const PROPOSAL_RETRY_US = 100_000;
+export const CALLBACK_CLEAN_UP_TIMEOUT_US = 500_000;
+const PROPOSAL_RETRY_DELAY_US = 100_000;
 const BACK_OFF_MIN_US = 1_000_000;
 const BACK_OFF_MAX_US = 30_000_000;
 /** After a term of this length, earlier failures of the callback no longer count. */
-const BACK_OFF_RESET_US = 60_000_000;
+const BACK_OFF_RESET_AFTER_US = 60_000_000;
 
 export type CandidacyEvent =
   /** Time has passed, or the log has changed. */
@@ -73,7 +73,7 @@ const TRANSITIONS: Transitions<Phase> = {
 export class Candidacy {
   readonly #options: CandidacyOptions;
   readonly #ttlUs: number;
-  readonly #phase = new Phases<Phase>('a candidacy', TRANSITIONS, 'waiting');
+  readonly #phase = new PhaseMachine<Phase>('a candidacy', TRANSITIONS, 'waiting');
   #effects: CandidacyEffect[] = [];
   /** The latest revision of the lease, and when this host first saw it. */
   #observedLease = { revision: 0, sinceUs: 0 };
@@ -98,7 +98,7 @@ export class Candidacy {
   }
 
   /** The lease is given up, and only the callback of its term keeps this candidacy from going on. */
-  get awaitsCallback(): boolean {
+  get isBlockedByCallback(): boolean {
     return this.#phase.is('waiting') && this.#isCallbackRunning;
   }
 
@@ -126,7 +126,7 @@ export class Candidacy {
   }: CandidacyInput & { type: 'answered' }): void {
     this.#pendingChange = null;
     if (!isApplied) {
-      this.#nextProposalAtUs = nowUs + PROPOSAL_RETRY_US;
+      this.#nextProposalAtUs = nowUs + PROPOSAL_RETRY_DELAY_US;
       if (this.#phase.is('acquiring')) this.#phase.enter('waiting');
       return;
     }
@@ -137,7 +137,7 @@ export class Candidacy {
       this.#leaseTerm.untilUs = trustedUntilUs;
     } else if (nowUs >= trustedUntilUs) {
       // The answer came too late for a term. A faster host gets the first try.
-      this.#backOff.untilUs = nowUs + PROPOSAL_RETRY_US;
+      this.#backOff.untilUs = nowUs + PROPOSAL_RETRY_DELAY_US;
       this.#phase.enter('resigning');
     } else {
       this.#leaseTerm = { token: lease.token, beganUs: nowUs, untilUs: trustedUntilUs };
@@ -152,7 +152,9 @@ export class Candidacy {
     this.#isCallbackRunning = false;
     if (!hasFailed) return;
     const delayUs =
-      nowUs - this.#leaseTerm.beganUs < BACK_OFF_RESET_US ? this.#backOff.nextUs : BACK_OFF_MIN_US;
+      nowUs - this.#leaseTerm.beganUs < BACK_OFF_RESET_AFTER_US
+        ? this.#backOff.nextUs
+        : BACK_OFF_MIN_US;
     this.#backOff = { untilUs: nowUs + delayUs, nextUs: Math.min(2 * delayUs, BACK_OFF_MAX_US) };
     if (this.#phase.is('holding')) this.#resign('failed', nowUs);
   }
@@ -180,7 +182,7 @@ export class Candidacy {
 
   #resign(why: TermEndReason, nowUs: number): void {
     this.#pendingChange = null;
-    this.#nextProposalAtUs = nowUs + CALLBACK_CLEAN_UP_US;
+    this.#nextProposalAtUs = nowUs + CALLBACK_CLEAN_UP_TIMEOUT_US;
     this.#phase.enter('resigning');
     this.#effects.push({ type: 'abort', why });
   }
@@ -191,7 +193,7 @@ export class Candidacy {
       return;
     }
     this.#effects.push({ type: 'propose', change: { type: 'release', name: this.#options.name } });
-    this.#nextProposalAtUs = nowUs + PROPOSAL_RETRY_US;
+    this.#nextProposalAtUs = nowUs + PROPOSAL_RETRY_DELAY_US;
     this.#phase.enter('waiting');
   }
 

@@ -11,9 +11,12 @@ const LEARNING_RATE = 0.02;
 export class ConfidenceEstimator {
   /** The target fraction of actual values that fall outside the interval. */
   readonly #targetMissRate: number;
-  /** Errors as |ln(actual / forecast)|, oldest first. `#sortedLogErrors` has the same values in order. */
-  readonly #recentLogErrors: number[] = [];
-  readonly #sortedLogErrors: number[] = [];
+  /**
+   * Errors as |ln(actual / forecast)|, oldest first. `#sortedLogRatioErrors` has the same values in
+   * order.
+   */
+  readonly #recentLogRatioErrors: number[] = [];
+  readonly #sortedLogRatioErrors: number[] = [];
   #adaptedMissRate: number;
 
   /** `targetConfidence` is the target coverage, such as 0.9. */
@@ -35,16 +38,20 @@ export class ConfidenceEstimator {
 
   /** Records the outcome of a forecast. */
   recordOutcome(forecast: number, actual: number): void {
-    const logError = Math.abs(Math.log(actual / forecast));
+    const logRatioError = Math.abs(Math.log(actual / forecast));
     const logHalfWidth = this.#logHalfWidth();
     if (logHalfWidth !== null)
       this.#adaptedMissRate +=
-        LEARNING_RATE * (this.#targetMissRate - (logError > logHalfWidth ? 1 : 0));
-    this.#recentLogErrors.push(logError);
-    this.#sortedLogErrors.splice(lowerBoundIndex(logError, this.#sortedLogErrors), 0, logError);
-    if (this.#recentLogErrors.length <= ERROR_HISTORY_MAX) return;
-    this.#sortedLogErrors.splice(
-      lowerBoundIndex(this.#recentLogErrors.shift() as number, this.#sortedLogErrors),
+        LEARNING_RATE * (this.#targetMissRate - (logRatioError > logHalfWidth ? 1 : 0));
+    this.#recentLogRatioErrors.push(logRatioError);
+    this.#sortedLogRatioErrors.splice(
+      lowerBoundIndex(logRatioError, this.#sortedLogRatioErrors),
+      0,
+      logRatioError,
+    );
+    if (this.#recentLogRatioErrors.length <= ERROR_HISTORY_MAX) return;
+    this.#sortedLogRatioErrors.splice(
+      lowerBoundIndex(this.#recentLogRatioErrors.shift() as number, this.#sortedLogRatioErrors),
       1,
     );
   }
@@ -54,19 +61,19 @@ export class ConfidenceEstimator {
    * it.
    */
   #logHalfWidth(): number | null {
-    const count = this.#sortedLogErrors.length;
+    const count = this.#sortedLogRatioErrors.length;
     if (Math.ceil((1 - this.#targetMissRate) * (count + 1)) > count) return null;
     const rank = Math.ceil((1 - this.#adaptedMissRate) * (count + 1));
-    return this.#sortedLogErrors[Math.min(count, Math.max(1, rank)) - 1] ?? null;
+    return this.#sortedLogRatioErrors[Math.min(count, Math.max(1, rank)) - 1] ?? null;
   }
 }
 
-/** The index of the first entry that is at least `logError`. */
-function lowerBoundIndex(logError: number, sorted: readonly number[]): number {
+/** The index of the first entry that is at least `logRatioError`. */
+function lowerBoundIndex(logRatioError: number, sorted: readonly number[]): number {
   let [low, high] = [0, sorted.length];
   while (low < high) {
     const middle = (low + high) >> 1;
-    if ((sorted[middle] as number) < logError) low = middle + 1;
+    if ((sorted[middle] as number) < logRatioError) low = middle + 1;
     else high = middle;
   }
   return low;

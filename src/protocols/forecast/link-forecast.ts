@@ -8,7 +8,7 @@ import { ConfidenceEstimator } from './confidence.ts';
 import { DriftDetector } from './drift.ts';
 import { Ar1Predictor, EwmaPredictor, type Predictor } from './predictors.ts';
 
-export const SAMPLE_SECONDS = 5;
+export const RATE_SAMPLE_DURATION_SECONDS = 5;
 /** The forecast is the mean of this many future samples. */
 export const HORIZON_SAMPLES = 6;
 /** How many recent forecast errors are kept for each predictor: one hour's worth. */
@@ -103,9 +103,9 @@ export class LinkForecaster {
   }
 
   #ar1Weight(): number {
-    const [ewma = 1, ar1 = 1] = this.#scoredPredictors.map(({ errorSum }) =>
+    const [ewmaErrorSum = 1, ar1ErrorSum = 1] = this.#scoredPredictors.map(({ errorSum }) =>
       Math.max(BYTES_PER_SEC_MIN, errorSum),
     );
-    return 1 / (1 + (ar1 / ewma) ** ERROR_WEIGHT_EXPONENT);
+    return 1 / (1 + (ar1ErrorSum / ewmaErrorSum) ** ERROR_WEIGHT_EXPONENT);
   }
 }

@@ -38,7 +38,7 @@ const HOT_SET_RATE_RATIO_MAX = 0.7;
  */
 const RATE_SAMPLE_BYTES_MIN = 4 * 2 ** 20;
 /** A rate above this fraction of the bandwidth limit reflects the limit, not the link. */
-const RATE_LIMITED_FRACTION = 0.8;
+const AT_BANDWIDTH_LIMIT_FRACTION = 0.8;
 
 export class MigrationMeter {
   readonly #startedAtUs: number;
@@ -91,6 +91,6 @@ export class MigrationMeter {
     const { wireBytes } = this.#lastSample;
     if (wireBytes < RATE_SAMPLE_BYTES_MIN || this.#copyingUs === 0) return null;
     const rate = (wireBytes / this.#copyingUs) * 1e6;
-    return rate < RATE_LIMITED_FRACTION * this.#lowestBandwidthLimit ? rate : null;
+    return rate < AT_BANDWIDTH_LIMIT_FRACTION * this.#lowestBandwidthLimit ? rate : null;
   }
 }

@@ -13,7 +13,7 @@ export interface Predictor {
   predictMean(steps: number): number | null;
 }
 
-const EWMA_WEIGHT = 0.3;
+const EWMA_NEW_SAMPLE_WEIGHT = 0.3;
 const AR_WINDOW_SAMPLES = 60;
 /** A couple of samples is too few to estimate their correlation. */
 const AR_SAMPLES_MIN = 5;
@@ -23,7 +23,8 @@ export class EwmaPredictor implements Predictor {
   #mean: number | null = null;
 
   add(value: number): void {
-    this.#mean = this.#mean === null ? value : this.#mean + EWMA_WEIGHT * (value - this.#mean);
+    this.#mean =
+      this.#mean === null ? value : this.#mean + EWMA_NEW_SAMPLE_WEIGHT * (value - this.#mean);
   }
 
   reset(): void {

@@ -5,7 +5,7 @@
  */
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Machine } from '../vmm/machine.ts';
 import type { OperationEffect, OperationInput } from './operations.ts';
 
@@ -35,14 +35,18 @@ const TRANSITIONS: Transitions<ArrivalOperation | 'start'> = {
 };
 
 /** A job that lasts for this many waits is not being finished by an earlier call. */
-const JOB_WAITS_MAX = 100;
+const ACTIVE_JOB_POLLS_MAX = 100;
 const FINISH_ATTEMPTS_MAX = 3;
 
 export class DomainArrival implements Machine<Input, Effect> {
-  readonly #phases = new Phases<ArrivalOperation | 'start'>('an arrival', TRANSITIONS, 'start');
+  readonly #phases = new PhaseMachine<ArrivalOperation | 'start'>(
+    'an arrival',
+    TRANSITIONS,
+    'start',
+  );
   readonly #vm: string;
   readonly #mayHaveSentFinish: boolean;
-  #jobWaitCount = 0;
+  #activeJobPollCount = 0;
   #finishAttempts = 0;
   #finishError: DwcpError | null = null;
 
@@ -88,14 +92,14 @@ export class DomainArrival implements Machine<Input, Effect> {
   }
 
   #onJobStillActive(): Effect {
-    this.#jobWaitCount += 1;
-    if (this.#jobWaitCount <= JOB_WAITS_MAX) return this.#startOperation('wait');
+    this.#activeJobPollCount += 1;
+    if (this.#activeJobPollCount <= ACTIVE_JOB_POLLS_MAX) return this.#startOperation('wait');
     if (this.#finishAttempts < FINISH_ATTEMPTS_MAX) return this.#finish();
     return this.#failWithUnknownOutcome(new DwcpError('ERR_DWCP_TIMEOUT', 'its job did not end'));
   }
 
   #finish(): Effect {
-    this.#jobWaitCount = 0;
+    this.#activeJobPollCount = 0;
     this.#finishAttempts += 1;
     return this.#startOperation('finish');
   }

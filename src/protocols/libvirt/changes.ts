@@ -25,7 +25,7 @@ export function findDomainChange(
   const [described, current] = [parseXml(describedXml), parseXml(currentXml)];
   const hasSameChains =
     describedLiveXml !== null &&
-    backingChains(parseXml(describedLiveXml)) === backingChains(current);
+    backingChainsText(parseXml(describedLiveXml)) === backingChainsText(current);
   const normalizeForComparison = (domain: XmlElement): XmlElement => {
     // The guest's balloon changes `currentMemory` at any time.
     const withoutVolatileParts = withoutDefaultDacLabel(
@@ -49,7 +49,7 @@ function withoutDefaultDacLabel(domain: XmlElement): XmlElement {
 }
 
 /** The backing chains of all disks as one text. Only the live XML numbers their layers. */
-function backingChains(domain: XmlElement): string {
+function backingChainsText(domain: XmlElement): string {
   const withoutIndexes = (layer: XmlElement): XmlElement =>
     updateElements(withAttributes(layer, { index: null }), 'backingStore', withoutIndexes);
   const chains = findAll(domain, 'devices/disk').map((disk) =>

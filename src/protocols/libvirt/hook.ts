@@ -23,7 +23,7 @@ export interface HookFacts {
   readonly vm: string;
   readonly ownership: VmOwnership | null;
   /** The host whose libvirt has the current definition; null if that is unknown. */
-  readonly definitionHost: string | null;
+  readonly currentDefinitionHost: string | null;
   /** This agent has asked libvirt to start the domain, and waits for the answer. */
   readonly isAgentStartingIt: boolean;
 }
@@ -43,7 +43,7 @@ export function isPreparedDestination(
 
 /** The facts must be those of a log that has caught up since the question was asked. */
 export function hookVerdict(question: DomainStartQuery, facts: HookFacts): HookVerdict {
-  const { self, vm, ownership, definitionHost, isAgentStartingIt } = facts;
+  const { self, vm, ownership, currentDefinitionHost, isAgentStartingIt } = facts;
   const quotedName = shellQuote(vm);
   if (question.name !== vm) {
     const hint = `Give it that name again, or remove it from the cluster: dwcp vm undefine ${quotedName}`;
@@ -62,7 +62,7 @@ export function hookVerdict(question: DomainStartQuery, facts: HookFacts): HookV
     );
   }
   if (ownership !== null && isAgentStartingIt) return { type: 'allow' };
-  if (definitionHost === self) return { type: 'register' };
+  if (currentDefinitionHost === self) return { type: 'register' };
   const what = `"${vm}" last ran on another host, so its definition on "${self}" may be out of date`;
   return refusalVerdict(what, `Start it with: dwcp vm start ${quotedName} --on ${self}`);
 }

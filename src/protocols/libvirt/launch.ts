@@ -81,7 +81,7 @@ function isSpiceAddress({ name, attributes }: XmlElement): boolean {
 
 /** The RAM without memory modules. libvirtd prints every size in KiB. */
 export function baseMemoryBytes(domain: XmlElement): number {
-  const bytesAt = (path: string): number =>
+  const memoryBytesAtPath = (path: string): number =>
     findAll(domain, path).reduce((sum, { text }) => sum + Number(text) * 1024, 0);
-  return bytesAt('memory') - bytesAt('devices/memory/target/size');
+  return memoryBytesAtPath('memory') - memoryBytesAtPath('devices/memory/target/size');
 }

@@ -72,10 +72,10 @@ function diskNeeds(
     (path): FileNeed => ({ kind: 'file', use: 'file', path }),
   );
   if (file === null) return backingFileNeeds;
-  const hasOwnUser = findAll(domain, 'seclabel').some(
+  const hasSeclabelUser = findAll(domain, 'seclabel').some(
     (label) => userOfSeclabel(label) !== undefined,
   );
-  const writer = isReadOnly || hasOwnUser ? undefined : QEMU_USER_PLACEHOLDER;
+  const writer = isReadOnly || hasSeclabelUser ? undefined : QEMU_USER_PLACEHOLDER;
   return [
     { kind: 'file', use: isReadOnly ? 'disc' : 'disk', path: file, writer },
     ...backingFileNeeds,

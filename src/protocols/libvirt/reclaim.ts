@@ -5,7 +5,7 @@
  */
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Machine } from '../vmm/machine.ts';
 import type { OperationEffect, OperationInput } from './operations.ts';
 
@@ -43,7 +43,11 @@ const TRANSITIONS: Transitions<RollbackOperation | 'start'> = {
 const LIBVIRT_REFUSALS_MAX = 50;
 
 export class MigrationRollback implements Machine<Input, Effect> {
-  readonly #phases = new Phases<RollbackOperation | 'start'>('a reclaim', TRANSITIONS, 'start');
+  readonly #phases = new PhaseMachine<RollbackOperation | 'start'>(
+    'a reclaim',
+    TRANSITIONS,
+    'start',
+  );
   readonly #wasRunning: boolean;
   #refusedCallCount = 0;
 

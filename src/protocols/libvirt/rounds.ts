@@ -3,7 +3,7 @@
  * sample in which QEMU has begun another pass over the RAM.
  */
 import type { RoundReport } from '../../ports/hypervisor.ts';
-import { fieldsOf, numberOf } from '../vmm/answers.ts';
+import { fieldsOf, numberOrNull } from '../vmm/answers.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../vmm/status.ts';
 
 export type RoundsEffect =
@@ -14,12 +14,12 @@ export type RoundsEffect =
 export class DomainPrecopyRounds {
   /** The latest answer to `query-migrate`. */
   info: MigrationInfo = parseMigrationInfo({});
-  #previousInfo: MigrationInfo = this.info;
+  #lastReportedMigrationInfo: MigrationInfo = this.info;
   /** QEMU counts its first pass when the migration starts. */
   #dirtySyncCount = 1;
   #syncCountAtRoundStart = 1;
   #roundStartedAtUs = 0;
-  #isDraining = false;
+  #isDrainingStream = false;
 
   begin(nowUs: number): void {
     this.#roundStartedAtUs = nowUs;
@@ -28,23 +28,27 @@ export class DomainPrecopyRounds {
 
   /** Stops reading at a round's end, or a slow link's rounds would count pages that only wait. */
   onSample(answer: unknown, isInRound: boolean): readonly RoundsEffect[] {
-    const dirtySyncCount = numberOf(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
+    const dirtySyncCount = numberOrNull(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
     if (dirtySyncCount === null) return [];
     this.info = parseMigrationInfo(answer);
     this.#dirtySyncCount = dirtySyncCount;
-    if (!isInRound || this.#isDraining || dirtySyncCount <= this.#syncCountAtRoundStart) return [];
-    this.#isDraining = true;
+    if (!isInRound || this.#isDrainingStream || dirtySyncCount <= this.#syncCountAtRoundStart)
+      return [];
+    this.#isDrainingStream = true;
     return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
   }
 
   end(): readonly RoundsEffect[] {
-    this.#isDraining = false;
+    this.#isDrainingStream = false;
     return [{ type: 'setReading', isReading: true }];
   }
 
   report(nowUs: number, stopped: boolean): RoundReport {
-    const sentPages = Math.max(0, sentPageCount(this.info) - sentPageCount(this.#previousInfo));
-    this.#previousInfo = this.info;
+    const sentPages = Math.max(
+      0,
+      sentPageCount(this.info) - sentPageCount(this.#lastReportedMigrationInfo),
+    );
+    this.#lastReportedMigrationInfo = this.info;
     const elapsedUs = Math.max(1, nowUs - this.#roundStartedAtUs);
     return { sentPages, remainingBytes: this.info.remainingBytes, elapsedUs, stopped };
   }

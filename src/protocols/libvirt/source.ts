@@ -11,7 +11,7 @@
 import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { unreachable } from '../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../vmm/source/prepare.ts';
@@ -84,7 +84,7 @@ type Effects = readonly (ProcessEffect<Tag> | DomainSourceEffect)[];
 export class DomainSource {
   readonly #vm: string;
   readonly #maxDowntimeMs: number;
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
   readonly #rounds = new DomainPrecopyRounds();
   readonly #throttle = new VcpuThrottle();
   #pendingRequest: PendingRequest | null = null;
@@ -95,7 +95,7 @@ export class DomainSource {
   constructor(vm: string, maxDowntimeMs: number) {
     this.#vm = vm;
     this.#maxDowntimeMs = maxDowntimeMs;
-    this.#phases = new Phases(`the migration of the domain "${vm}"`, TRANSITIONS, 'ready');
+    this.#phases = new PhaseMachine(`the migration of the domain "${vm}"`, TRANSITIONS, 'ready');
   }
 
   get info(): MigrationInfo {
@@ -117,9 +117,9 @@ export class DomainSource {
       case 'timer':
         return this.#onTimer(input.tag);
       case 'drained': {
-        const resumeEffects = this.#rounds.end();
+        const resumeReadingEffects = this.#rounds.end();
         return [
-          ...resumeEffects,
+          ...resumeReadingEffects,
           ...(this.#pendingRequest === 'round' ? this.#report(input.nowUs) : []),
         ];
       }
@@ -145,10 +145,10 @@ export class DomainSource {
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
     if (this.#phases.is('performed')) return this.#report(nowUs);
     if (request === 'round') return this.#isPausedByMigration ? this.#report(nowUs) : [];
-    const liftLimitEffects = this.#isPausedByMigration
+    const liftDowntimeLimitEffects = this.#isPausedByMigration
       ? []
       : [setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
-    return [...liftLimitEffects, ...this.#throttle.lift()];
+    return [...liftDowntimeLimitEffects, ...this.#throttle.lift()];
   }
 
   #onTimer(tag: Tag): Effects {

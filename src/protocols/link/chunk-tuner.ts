@@ -30,7 +30,7 @@ interface ChunkSizeTrial {
 }
 
 export class ChunkTuner {
-  readonly #bounds: ChunkSizeBounds;
+  readonly #chunkSizeBounds: ChunkSizeBounds;
   #chunkBytes: number;
   #samples: ChunkTunerSample[] = [];
   #trial: ChunkSizeTrial | null = null;
@@ -41,7 +41,7 @@ export class ChunkTuner {
       bounds.minBytes <= bounds.startBytes && bounds.startBytes <= bounds.maxBytes,
       'the initial chunk size is within its bounds',
     );
-    this.#bounds = bounds;
+    this.#chunkSizeBounds = bounds;
     this.#chunkBytes = bounds.startBytes;
   }
 
@@ -73,7 +73,7 @@ export class ChunkTuner {
     const bytes =
       ((bytesPerSec / streams) * TARGET_CHUNK_SEND_SECONDS * TYPICAL_COMPRESSION_RATIO) /
       lossDivisor;
-    const { minBytes, maxBytes } = this.#bounds;
+    const { minBytes, maxBytes } = this.#chunkSizeBounds;
     return Math.min(maxBytes, Math.max(minBytes, 2 ** Math.floor(Math.log2(Math.max(1, bytes)))));
   }
 

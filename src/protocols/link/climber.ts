@@ -33,7 +33,7 @@ export type StreamTunerEffect =
 /** Added streams must raise goodput by more than this factor. */
 const GOODPUT_GAIN_MIN = 1.05;
 /** A stream is dropped if the link's fastest stream is more than this many times faster. */
-const SLOW_STREAM_FACTOR = 4;
+const SLOW_STREAM_DROP_RATIO = 4;
 /** Decisions use the median of three samples, so that one hiccup changes nothing. */
 const SAMPLES_PER_DECISION = 3;
 
@@ -43,7 +43,7 @@ export class StreamCountTuner {
   #goodputSamples: number[] = [];
   /** The goodput before the latest streams were added on trial, or null if no trial is running. */
   #goodputBeforeTrial: number | null = null;
-  #trialStreamCount = 0;
+  #streamsAddedInTrial = 0;
   #coolDownUntilUs = 0;
 
   constructor(options: StreamTunerOptions) {
@@ -76,11 +76,11 @@ export class StreamCountTuner {
     if (before !== null && goodput <= before * GOODPUT_GAIN_MIN) {
       this.#startCoolDown(input);
       const dropCount = Math.min(
-        this.#trialStreamCount,
+        this.#streamsAddedInTrial,
         input.lanes.length - this.#options.streamsMin,
       );
       if (dropCount <= 0) return [];
-      const reason = `${describeLastStreams(this.#trialStreamCount)} changed goodput by ${formatPercentChange(before, goodput)}`;
+      const reason = `${describeAddedStreams(this.#streamsAddedInTrial)} changed goodput by ${formatPercentChange(before, goodput)}`;
       const newestLanes = input.lanes.slice(-dropCount).reverse();
       return newestLanes.map(({ lane }) => ({ type: 'dropLane', lane, reason }));
     }
@@ -96,8 +96,8 @@ export class StreamCountTuner {
     const reason =
       before === null
         ? `trying ${length + addCount} streams`
-        : `${describeLastStreams(this.#trialStreamCount)} changed goodput by ${formatPercentChange(before, goodput)}`;
-    this.#trialStreamCount = addCount;
+        : `${describeAddedStreams(this.#streamsAddedInTrial)} changed goodput by ${formatPercentChange(before, goodput)}`;
+    this.#streamsAddedInTrial = addCount;
     return Array.from({ length: addCount }, () => ({ type: 'addLane', reason }));
   }
 
@@ -127,15 +127,15 @@ export class StreamCountTuner {
     if (
       slowestLane === undefined ||
       best === undefined ||
-      slowestLane.rate * SLOW_STREAM_FACTOR >= best.rate
+      slowestLane.rate * SLOW_STREAM_DROP_RATIO >= best.rate
     ) {
       return null;
     }
-    const shareText = `${Math.round((slowestLane.rate / best.rate) * 100)} % of the best`;
+    const percentOfBestText = `${Math.round((slowestLane.rate / best.rate) * 100)} % of the best`;
     return {
       type: 'dropLane',
       lane: slowestLane.lane,
-      reason: `stream ${slowestLane.lane} has ${shareText}`,
+      reason: `stream ${slowestLane.lane} has ${percentOfBestText}`,
     };
   }
 
@@ -157,7 +157,7 @@ function median(values: readonly number[]): number {
   return sorted[Math.floor(sorted.length / 2)] ?? 0;
 }
 
-function describeLastStreams(addCount: number): string {
+function describeAddedStreams(addCount: number): string {
   return addCount === 1 ? 'the last stream' : `the last ${addCount} streams`;
 }
 

@@ -49,7 +49,11 @@ export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
  * Whether a probe of the network could change the choice. A longer path is not probed, because TCP
  * needs too long to find its rate.
  */
-export function isWorthProbing({ mode, isModePinned, limitBytesPerSec }: EncodingFacts): boolean {
+export function isBandwidthProbeUseful({
+  mode,
+  isModePinned,
+  limitBytesPerSec,
+}: EncodingFacts): boolean {
   return mode === 'datacenter' && !isModePinned && !isLimitBelowEncoderRate(limitBytesPerSec);
 }
 

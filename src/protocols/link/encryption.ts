@@ -12,15 +12,15 @@ import type { Cipher } from '../../ports/encryption.ts';
 export type EncryptionPolicy = Cipher | 'off';
 
 const ENCRYPTION_FEATURE = 'sealed-bulk';
-const KEYS_256_FEATURE = 'sealed-bulk-256';
+const AES_256_FEATURE = 'sealed-bulk-256';
 
 /** The encryption features that this build supports. */
-export const ENCRYPTION_FEATURES: readonly string[] = [ENCRYPTION_FEATURE, KEYS_256_FEATURE];
+export const ENCRYPTION_FEATURES: readonly string[] = [ENCRYPTION_FEATURE, AES_256_FEATURE];
 
 /** The handshake features that a side requires in order to get this cipher. */
 export function requiredFeaturesFor(policy: EncryptionPolicy): readonly string[] {
   if (policy === 'off') return [];
-  return policy === 'aes-128-gcm' ? [ENCRYPTION_FEATURE] : [ENCRYPTION_FEATURE, KEYS_256_FEATURE];
+  return policy === 'aes-128-gcm' ? [ENCRYPTION_FEATURE] : [ENCRYPTION_FEATURE, AES_256_FEATURE];
 }
 
 /** Returns null if neither side requires encryption. */
@@ -29,7 +29,7 @@ export function agreedKeyBits(
   peerFeatures: readonly string[],
 ): 128 | 256 | null {
   const combinedFeatures = new Set([...localFeatures, ...peerFeatures]);
-  if (combinedFeatures.has(KEYS_256_FEATURE)) return 256;
+  if (combinedFeatures.has(AES_256_FEATURE)) return 256;
   return combinedFeatures.has(ENCRYPTION_FEATURE) ? 128 : null;
 }
 

@@ -23,7 +23,7 @@ export interface HandshakeOptions {
   /** Features that this build knows, by name. */
   readonly features: readonly string[];
   readonly requiredFeatures: readonly string[];
-  readonly bulkListen: HostPort;
+  readonly bulkListenAddress: HostPort;
   /** 32 fresh random bytes, this side's contribution to the session's encryption keys. */
   readonly keyRandom: Uint8Array;
   /** Which cluster this host is in; see `protocols/consensus/introduction.ts`. */
@@ -85,7 +85,7 @@ export class LinkHandshake {
   }
 
   #buildHello(): dwcp.ILinkHello {
-    const { nodeId, incarnation, features, requiredFeatures, bulkListen, keyRandom } =
+    const { nodeId, incarnation, features, requiredFeatures, bulkListenAddress, keyRandom } =
       this.#options;
     return {
       versionMax: PROTOCOL_VERSION_MAX,
@@ -94,8 +94,8 @@ export class LinkHandshake {
       incarnation,
       requiredFeatures: [...requiredFeatures],
       optionalFeatures: features.filter((feature) => !requiredFeatures.includes(feature)),
-      bulkHost: bulkListen.host,
-      bulkPort: bulkListen.port,
+      bulkHost: bulkListenAddress.host,
+      bulkPort: bulkListenAddress.port,
       keyRandom,
       introduction: this.#options.introduction ?? null,
     };

@@ -106,9 +106,10 @@ export class ModeClassifier {
     const confidence =
       conclusiveVotes.filter((vote) => vote === mode).length / (conclusiveVotes.length || 1);
     if (confidence < this.#thresholds.confidence) return null;
-    let runStart = votes.length - 1;
-    while (runStart > 0 && votes[runStart - 1] === mode) runStart -= 1;
-    const sinceUs = this.#recentSamples[runStart]?.atUs ?? 0;
+    let sameModeStartIndex = votes.length - 1;
+    while (sameModeStartIndex > 0 && votes[sameModeStartIndex - 1] === mode)
+      sameModeStartIndex -= 1;
+    const sinceUs = this.#recentSamples[sameModeStartIndex]?.atUs ?? 0;
     return { mode, confidence, sinceUs, reason: describeEstimate(estimate) };
   }
 }

@@ -34,7 +34,7 @@ export interface ModeDecision {
 }
 
 /** One host's view of a link: the mode its operator set, and the mode its measurements suggest. */
-export interface ModeView {
+export interface ModePreference {
   readonly policy: ModePolicy;
   readonly verdict: Pick<ModeVerdict, 'mode' | 'reason' | 'sinceUs'> | null;
 }
@@ -53,7 +53,7 @@ export class ModeGovernor {
    */
   #failureCoolDownUntilUs = 0;
   /** The times of the automatic changes within the last minute. */
-  #recentChangesUs: number[] = [];
+  #recentChangeTimesUs: number[] = [];
 
   constructor(mode: LinkMode, limits: ModeChangeLimits = DEFAULT_MODE_CHANGE_LIMITS) {
     assert(limits.maxPerMinute >= 1, 'at least one change a minute');
@@ -65,21 +65,30 @@ export class ModeGovernor {
     return this.#mode;
   }
 
-  decide(nowUs: number, ownView: ModeView, peerView: ModeView): ModeDecision | null {
-    const forced = slowestMode([ownView.policy, peerView.policy].filter((each) => each !== 'auto'));
+  decide(
+    nowUs: number,
+    ownPreference: ModePreference,
+    peerPreference: ModePreference,
+  ): ModeDecision | null {
+    const forced = slowestMode(
+      [ownPreference.policy, peerPreference.policy].filter((each) => each !== 'auto'),
+    );
     if (forced !== null) {
       if (forced === this.#mode || nowUs < this.#failureCoolDownUntilUs) return null;
-      const forcedBy = ownView.policy === forced ? 'an operator here' : 'an operator at the peer';
+      const forcedBy =
+        ownPreference.policy === forced ? 'an operator here' : 'an operator at the peer';
       return { to: forced, forced: true, reason: `forced by ${forcedBy}`, sinceUs: null };
     }
     // Each host measures its own sending direction. Choose the mode for the slower of the two.
     const to = slowestMode(
-      [ownView, peerView].flatMap(({ verdict }) => (verdict === null ? [] : [verdict.mode])),
+      [ownPreference, peerPreference].flatMap(({ verdict }) =>
+        verdict === null ? [] : [verdict.mode],
+      ),
     );
     if (to === null || to === this.#mode || !this.#mayChange(nowUs)) return null;
-    const decidingView = ownView.verdict?.mode === to ? ownView : peerView;
-    const { reason = '', sinceUs = nowUs } = decidingView.verdict ?? {};
-    const reasonSuffix = decidingView === ownView ? '' : ' (measured by the peer)';
+    const decidingPreference = ownPreference.verdict?.mode === to ? ownPreference : peerPreference;
+    const { reason = '', sinceUs = nowUs } = decidingPreference.verdict ?? {};
+    const reasonSuffix = decidingPreference === ownPreference ? '' : ' (measured by the peer)';
     return { to, forced: false, reason: `${reason}${reasonSuffix}`, sinceUs };
   }
 
@@ -88,8 +97,8 @@ export class ModeGovernor {
     this.#lastChangeUs = nowUs;
     if (forced) return;
     this.#coolDownUntilUs = nowUs + this.#limits.coolDownMs * 1000;
-    this.#recentChangesUs = [
-      ...this.#recentChangesUs.filter((at) => nowUs - at < MINUTE_US),
+    this.#recentChangeTimesUs = [
+      ...this.#recentChangeTimesUs.filter((at) => nowUs - at < MINUTE_US),
       nowUs,
     ];
   }
@@ -110,7 +119,7 @@ export class ModeGovernor {
     const { minStayMs, maxPerMinute } = this.#limits;
     if (nowUs < Math.max(this.#coolDownUntilUs, this.#failureCoolDownUntilUs)) return false;
     if (this.#lastChangeUs !== null && nowUs - this.#lastChangeUs < minStayMs * 1000) return false;
-    return this.#recentChangesUs.filter((at) => nowUs - at < MINUTE_US).length < maxPerMinute;
+    return this.#recentChangeTimesUs.filter((at) => nowUs - at < MINUTE_US).length < maxPerMinute;
   }
 }
 

@@ -33,12 +33,12 @@ export interface PathMeterInput {
  * The measured rate counts as the network's capacity only if the streams were sending for at least
  * this fraction of the interval.
  */
-const BUSY_FRACTION_MIN = 0.8;
+const CAPACITY_SAMPLE_BUSY_FRACTION_MIN = 0.8;
 /**
  * If streams spent more than this fraction of their sending time blocked on the peer or on local
  * buffers, the measured rate does not count as the network's capacity.
  */
-const BLOCKED_FRACTION_MAX = 0.2;
+const CAPACITY_SAMPLE_BLOCKED_FRACTION_MAX = 0.2;
 /**
  * A rate above this fraction of our configured bandwidth limit does not show the network's
  * capacity.
@@ -101,8 +101,8 @@ function bandwidthBounds(
   const ackedBytesPerSec = (ackedBytes / elapsedUs) * 1e6;
   const busyUs = facts.busyUs - last.facts.busyUs;
   const blockedUs = facts.heldUs - last.facts.heldUs;
-  const isBusy = busyUs >= BUSY_FRACTION_MIN * elapsedUs * facts.streams;
-  const isBlocked = blockedUs > BLOCKED_FRACTION_MAX * busyUs;
+  const isBusy = busyUs >= CAPACITY_SAMPLE_BUSY_FRACTION_MIN * elapsedUs * facts.streams;
+  const isBlocked = blockedUs > CAPACITY_SAMPLE_BLOCKED_FRACTION_MAX * busyUs;
   const isRateLimited =
     limitBytesPerSec > 0 && ackedBytesPerSec >= RATE_LIMITED_FRACTION * limitBytesPerSec;
   return {

@@ -6,7 +6,7 @@ import type { CongestionControl } from '../../ports/transport.ts';
  * The operator's settings for all links. `auto` takes the value from each link's mode, which is a
  * tuning preset such as `datacenter`.
  */
-export interface RequestedSettings {
+export interface ConfiguredLinkSettings {
   readonly streams: number | 'auto';
   readonly congestionControl: CongestionControl | 'auto';
   readonly chunkBytes: number | 'auto';
@@ -76,9 +76,12 @@ const SETTINGS_BY_MODE: Readonly<Record<LinkMode, LinkSettings>> = {
   },
 };
 
-export function resolveLinkSettings(mode: LinkMode, requested: RequestedSettings): LinkSettings {
+export function resolveLinkSettings(
+  mode: LinkMode,
+  configuredSettings: ConfiguredLinkSettings,
+): LinkSettings {
   const preset = SETTINGS_BY_MODE[mode];
-  const { streams, chunkBytes, congestionControl } = requested;
+  const { streams, chunkBytes, congestionControl } = configuredSettings;
   return {
     ...preset,
     streams: streams === 'auto' ? preset.streams : { start: streams, min: streams, max: streams },

@@ -11,10 +11,15 @@
 import type { LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
 
-export type ModeStep = 'transport' | 'codecs' | 'timeouts' | 'streams';
+export type ModeSwitchStep = 'transport' | 'codecs' | 'timeouts' | 'streams';
 
 /** The transport changes first, so that streams added later start with the new settings. */
-export const MODE_STEPS: readonly ModeStep[] = ['transport', 'codecs', 'timeouts', 'streams'];
+export const MODE_SWITCH_STEPS: readonly ModeSwitchStep[] = [
+  'transport',
+  'codecs',
+  'timeouts',
+  'streams',
+];
 
 export interface ModeChange {
   readonly from: LinkMode;
@@ -31,7 +36,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
       readonly reason: string;
     }
   /** The result of an `apply` effect. `error` is null if the step succeeded. */
-  | { readonly type: 'applied'; readonly step: ModeStep; readonly error: string | null }
+  | { readonly type: 'applied'; readonly step: ModeSwitchStep; readonly error: string | null }
   | {
       readonly type: 'requested';
       readonly attempt: number;
@@ -45,7 +50,7 @@ export type ModeSwitchInput = { readonly nowUs: number } & (
 );
 
 export type ModeSwitchEffect =
-  | { readonly type: 'apply'; readonly step: ModeStep; readonly mode: LinkMode }
+  | { readonly type: 'apply'; readonly step: ModeSwitchStep; readonly mode: LinkMode }
   | {
       readonly type: 'tell';
       readonly attempt: number;
@@ -65,7 +70,7 @@ interface ActiveChange {
   readonly change: ModeChange;
   /** The id of the peer's request for this change, or null if this host started the change. */
   readonly attempt: number | null;
-  readonly steps: readonly ModeStep[];
+  readonly steps: readonly ModeSwitchStep[];
   readonly mode: LinkMode;
   /** The reason for a rollback, or null while the steps go forward. */
   readonly why: string | null;
@@ -127,7 +132,7 @@ export class ModeSwitch {
     return this.#applyNextStep({
       change: plainChange,
       attempt,
-      steps: MODE_STEPS,
+      steps: MODE_SWITCH_STEPS,
       mode: to,
       why: null,
       completedSteps: 0,
@@ -218,14 +223,14 @@ export class ModeSwitch {
     const activeChange = {
       change,
       attempt: null,
-      steps: MODE_STEPS,
+      steps: MODE_SWITCH_STEPS,
       mode: change.to,
       why: null,
       completedSteps: 0,
     };
     return [
       announceEffect,
-      ...this.#rollBack(activeChange, MODE_STEPS.length, `the peer: ${error}`),
+      ...this.#rollBack(activeChange, MODE_SWITCH_STEPS.length, `the peer: ${error}`),
     ];
   }
 

@@ -8,13 +8,13 @@ export const PROBE_BYTES: number = 4 * 2 ** 20;
 /** A probe does not wait for its last bytes, whose acknowledgement the peer may delay. */
 const PROBE_COMPLETE_BYTES = PROBE_BYTES * 0.75;
 /** A slow network ends a probe after the first time, and nothing prolongs it beyond the second. */
-const SLOW_PROBE_DURATION_US = 60_000;
+const SLOW_NETWORK_PROBE_MIN_US = 60_000;
 const PROBE_DURATION_MAX_US = 250_000;
 const SLOW_RATE_SAMPLES_MIN = 4;
 /** Encoding can hide that a network has become faster, so an unconfirmed rate is probed again. */
 const RATE_TTL_US = 600_000_000;
 /** Two rates that differ by less than this share count as the same. */
-const RATE_TOLERANCE = 0.2;
+const SAME_RATE_TOLERANCE_FRACTION = 0.2;
 
 export class NetworkRateEstimator {
   #bytesPerSec: number | null = null;
@@ -50,7 +50,7 @@ export class NetworkRateEstimator {
     if (lowerQuartileRate === undefined) return isComplete || isTimedOut;
     // A busy host may have sent only the first burst so far, so a part never shows a fast network.
     const isSteadilySlow =
-      nowUs - probeStartUs >= SLOW_PROBE_DURATION_US &&
+      nowUs - probeStartUs >= SLOW_NETWORK_PROBE_MIN_US &&
       recentRates.filter(isSlowerThanEncoder).length >= SLOW_RATE_SAMPLES_MIN;
     const isSlowNetwork =
       isSlowerThanEncoder(lowerQuartileRate) &&
@@ -84,12 +84,14 @@ export class NetworkRateEstimator {
   }
 
   #updateRate(bytesPerSec: number, nowUs: number): void {
-    const isConfirmed = this.#bytesPerSec !== null && isSameRate(bytesPerSec, this.#bytesPerSec);
-    if (!isConfirmed) this.#bytesPerSec = bytesPerSec;
-    this.#freshUntilUs = isConfirmed || !isSlowerThanEncoder(bytesPerSec) ? nowUs + RATE_TTL_US : 0;
+    const matchesPreviousRate =
+      this.#bytesPerSec !== null && isSameRate(bytesPerSec, this.#bytesPerSec);
+    if (!matchesPreviousRate) this.#bytesPerSec = bytesPerSec;
+    this.#freshUntilUs =
+      matchesPreviousRate || !isSlowerThanEncoder(bytesPerSec) ? nowUs + RATE_TTL_US : 0;
   }
 }
 
 function isSameRate(one: number, other: number): boolean {
-  return Math.abs(one - other) <= RATE_TOLERANCE * one;
+  return Math.abs(one - other) <= SAME_RATE_TOLERANCE_FRACTION * one;
 }

@@ -8,7 +8,7 @@
  */
 import { nameHash } from './name-hash.ts';
 
-export interface FeederTopology {
+export interface LogFeederTopology {
   readonly voters: readonly string[];
   /** The hosts without a vote, in the order in which they joined. */
   readonly nonVoters: readonly string[];
@@ -26,18 +26,23 @@ const FEEDER_CANDIDATES_MAX = 3;
  * The hosts from which `self` should read the replicated log: its assigned source first, then the
  * fallbacks. A host that the log does not list yet uses the voters.
  */
-export function feedersOf(
+export function logFeedersOf(
   self: string,
-  { voters, nonVoters, fanOutMax }: FeederTopology,
+  { voters, nonVoters, fanOutMax }: LogFeederTopology,
 ): readonly string[] {
-  const firstTierHosts = nonVoters.slice(0, voters.length * fanOutMax);
-  const joinIndex = nonVoters.indexOf(self);
-  if (joinIndex < firstTierHosts.length)
-    return assignFeeders(self, firstTierHosts.slice(0, Math.max(0, joinIndex)), voters, fanOutMax);
+  const hostsFedByVoters = nonVoters.slice(0, voters.length * fanOutMax);
+  const ownNonVoterIndex = nonVoters.indexOf(self);
+  if (ownNonVoterIndex < hostsFedByVoters.length)
+    return assignFeeders(
+      self,
+      hostsFedByVoters.slice(0, Math.max(0, ownNonVoterIndex)),
+      voters,
+      fanOutMax,
+    );
   return assignFeeders(
     self,
-    nonVoters.slice(firstTierHosts.length, joinIndex),
-    firstTierHosts,
+    nonVoters.slice(hostsFedByVoters.length, ownNonVoterIndex),
+    hostsFedByVoters,
     fanOutMax,
   ).slice(0, FEEDER_CANDIDATES_MAX);
 }
@@ -52,15 +57,15 @@ function assignFeeders(
   feeders: readonly string[],
   fanOutMax: number,
 ): readonly string[] {
-  const freeSlots = new Map(feeders.map((feeder) => [feeder, fanOutMax]));
+  const freeSlotsByFeeder = new Map(feeders.map((feeder) => [feeder, fanOutMax]));
   for (const host of earlierHosts) {
-    const feeder = topRankedFeeder(host, freeSlots.keys());
+    const feeder = topRankedFeeder(host, freeSlotsByFeeder.keys());
     if (feeder === null) break;
-    const remainingCapacity = (freeSlots.get(feeder) ?? 0) - 1;
-    if (remainingCapacity > 0) freeSlots.set(feeder, remainingCapacity);
-    else freeSlots.delete(feeder);
+    const remainingCapacity = (freeSlotsByFeeder.get(feeder) ?? 0) - 1;
+    if (remainingCapacity > 0) freeSlotsByFeeder.set(feeder, remainingCapacity);
+    else freeSlotsByFeeder.delete(feeder);
   }
-  const assignedFeeder = topRankedFeeder(self, freeSlots.keys());
+  const assignedFeeder = topRankedFeeder(self, freeSlotsByFeeder.keys());
   const fallbackFeeders = rankFeeders(self, feeders).filter((feeder) => feeder !== assignedFeeder);
   return assignedFeeder === null ? fallbackFeeders : [assignedFeeder, ...fallbackFeeders];
 }

@@ -6,7 +6,7 @@ export interface LogSourceFacts {
   readonly self: string;
   /** The voters as this host last heard of them. */
   readonly voters: readonly string[];
-  /** The hosts assigned to supply this host with the log, best first. See `feedersOf`. */
+  /** The hosts assigned to supply this host with the log, best first. See `logFeedersOf`. */
   readonly feeders: readonly string[];
   readonly peers: readonly string[];
   readonly isDown: (peer: string) => boolean;
@@ -18,7 +18,7 @@ export interface LogSourceFacts {
  * How long a host without a leader tries one extra peer as a source of the log. It allows time to
  * connect, and to give up on a source that stays silent.
  */
-const EXTRA_SOURCE_TRIAL_US = 5_000_000;
+const EXTRA_SOURCE_ROTATION_US = 5_000_000;
 
 /**
  * The peers to stay connected to in order to receive the log. They are the assigned sources and
@@ -36,7 +36,7 @@ export function chooseLogSources({
   const rankedSources = [...new Set([...feeders, ...rankFeeders(self, voters)])];
   const firstUpIndex = rankedSources.findIndex((peer) => !isDown(peer));
   const sources = firstUpIndex < 0 ? rankedSources : rankedSources.slice(0, firstUpIndex + 1);
-  const searchRound = Math.floor(leaderlessUs / EXTRA_SOURCE_TRIAL_US);
+  const searchRound = Math.floor(leaderlessUs / EXTRA_SOURCE_ROTATION_US);
   if (searchRound === 0) return sources;
   // There is still no leader, so also try other peers in turn. The assigned source may be up but
   // have no log to serve, or all voters may have been replaced while this host was offline.

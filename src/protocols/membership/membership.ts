@@ -36,7 +36,7 @@ export interface MembershipOptions {
 
 export const PROBE_INTERVAL_US = 1_000_000;
 const GOSSIP_INTERVAL_US = 200_000;
-const INDIRECT_PROBE_HELPERS = 3;
+const INDIRECT_PROBE_HELPERS_MAX = 3;
 /**
  * The cap on this host's Lifeguard "local health" score, which rises when the host itself seems
  * slow. Probe timeouts are multiplied by the score plus one.
@@ -46,7 +46,7 @@ const LOCAL_HEALTH_SCORE_MAX = 7;
  * A host that hears from no peer for this many probe intervals considers itself isolated, and
  * declares nobody dead. About three peers would normally have probed it in that time.
  */
-const ISOLATED_AFTER_INTERVALS = 3;
+const ISOLATED_AFTER_SILENT_INTERVALS = 3;
 /**
  * How long two hosts' member table checksums may differ before the hosts exchange full tables.
  * Gossip takes about this long to spread, so a longer difference means a lost update.
@@ -85,7 +85,7 @@ export class Membership {
    * fault.
    */
   #localHealthScore = 0;
-  #lastContactUs = Number.NEGATIVE_INFINITY;
+  #lastMessageReceivedAtUs = Number.NEGATIVE_INFINITY;
   /** Peers whose last probe failed. A second failure makes them suspect. */
   readonly #peersWithFailedProbe = new Set<string>();
   readonly #digestMismatches = new Map<string, DigestMismatch>();
@@ -205,7 +205,7 @@ export class Membership {
    */
   #sendInitialPing(peer: string): void {
     this.#send(peer, { type: 'ping', sequence: 0, origin: null }, this.#suspicionsAbout(peer));
-    if (!this.#hasReceivedMemberTable) this.#sendTable(peer, true);
+    if (!this.#hasReceivedMemberTable) this.#sendMemberTable(peer, true);
   }
 
   // ---- probing ----------------------------------------------------------------------------------
@@ -220,8 +220,8 @@ export class Membership {
   }
 
   #onProbeTimer(): void {
-    const timerDelayUs = this.#nowUs - this.#probeTimerDueUs;
-    if (timerDelayUs > PROBE_INTERVAL_US / 2) this.#onLateTimer(timerDelayUs);
+    const timerLatenessUs = this.#nowUs - this.#probeTimerDueUs;
+    if (timerLatenessUs > PROBE_INTERVAL_US / 2) this.#onLateTimer(timerLatenessUs);
     const probe = this.#currentProbe;
     const step = PROBE_STEPS[probe?.nextStepIndex ?? 0];
     if (probe !== null && step !== undefined && !probe.isAnswered) return this.#sendProbe(probe);
@@ -234,11 +234,14 @@ export class Membership {
    * Handles a timer that fired very late because this process was stalled. Replies may be waiting
    * unread, so the current probe is dropped and the suspicion timeouts are extended.
    */
-  #onLateTimer(timerDelayUs: number): void {
+  #onLateTimer(timerLatenessUs: number): void {
     this.#adjustLocalHealth(1);
     this.#currentProbe = null;
-    this.#lastContactUs = Math.min(this.#nowUs, this.#lastContactUs + timerDelayUs);
-    for (const suspicion of this.#members.suspicions.values()) suspicion.sinceUs += timerDelayUs;
+    this.#lastMessageReceivedAtUs = Math.min(
+      this.#nowUs,
+      this.#lastMessageReceivedAtUs + timerLatenessUs,
+    );
+    for (const suspicion of this.#members.suspicions.values()) suspicion.sinceUs += timerLatenessUs;
   }
 
   #beginProbe(): void {
@@ -275,7 +278,7 @@ export class Membership {
       (host) => this.#neighbours.includes(host) && !isDead(host),
     );
     const helpers: string[] = [];
-    while (helpers.length < INDIRECT_PROBE_HELPERS && sharedNeighbours.length > 0) {
+    while (helpers.length < INDIRECT_PROBE_HELPERS_MAX && sharedNeighbours.length > 0) {
       helpers.push(...sharedNeighbours.splice(this.#random.below(sharedNeighbours.length), 1));
     }
     return helpers;
@@ -299,7 +302,7 @@ export class Membership {
     if (isAnswered) {
       this.#adjustLocalHealth(-1);
       this.#peersWithFailedProbe.delete(target);
-      if (!this.#hasReceivedMemberTable) this.#sendTable(target, true);
+      if (!this.#hasReceivedMemberTable) this.#sendMemberTable(target, true);
       return;
     }
     if (!hasHelperAcked) this.#adjustLocalHealth(1);
@@ -320,7 +323,10 @@ export class Membership {
     if (this.suspectCount === 0) return;
     // A removed host receives no refutations, so it must not declare anyone dead.
     if (!this.#rings.hosts.has(this.#self)) return;
-    if (this.#nowUs - this.#lastContactUs > ISOLATED_AFTER_INTERVALS * this.#probeIntervalUs)
+    if (
+      this.#nowUs - this.#lastMessageReceivedAtUs >
+      ISOLATED_AFTER_SILENT_INTERVALS * this.#probeIntervalUs
+    )
       return;
     for (const [member, { sinceUs, accusers }] of [...this.#members.suspicions]) {
       if (!accusers.has(this.#self)) continue;
@@ -344,13 +350,16 @@ export class Membership {
   // ---- receiving --------------------------------------------------------------------------------
 
   #onMessage(from: string, message: MembershipMessage): void {
-    this.#lastContactUs = this.#nowUs;
+    this.#lastMessageReceivedAtUs = this.#nowUs;
     const { incarnation, proof } = message;
     this.#applyMemberUpdate({ member: from, health: 'alive', incarnation, proof }, from);
-    const isTable = message.type === 'table';
+    const isMemberTableMessage = message.type === 'table';
     for (const statement of message.statements) {
       this.#gossipQueue.dropKnownUpdate(from, statement);
-      this.#applyMemberUpdate(isTable ? this.#downgradeToSuspect(statement) : statement, from);
+      this.#applyMemberUpdate(
+        isMemberTableMessage ? this.#downgradeToSuspect(statement) : statement,
+        from,
+      );
     }
     if (message.digest === this.digest) this.#peersWithSameDigest.add(from);
     else this.#peersWithSameDigest.delete(from);
@@ -376,7 +385,7 @@ export class Membership {
         return;
       case 'table':
         this.#hasReceivedMemberTable = true;
-        if (message.wantsAnswer) this.#sendTable(from, false);
+        if (message.wantsAnswer) this.#sendMemberTable(from, false);
         return;
       case 'gossip':
         return;
@@ -519,10 +528,10 @@ export class Membership {
     if (this.#nowUs - earlierMismatch.atUs < DIGEST_MISMATCH_GRACE_US) return;
     if (this.#nowUs - this.#lastTableRequestUs < TABLE_REQUEST_INTERVAL_US) return;
     this.#digestMismatches.delete(peer);
-    this.#sendTable(peer, true);
+    this.#sendMemberTable(peer, true);
   }
 
-  #sendTable(to: string, wantsAnswer: boolean): void {
+  #sendMemberTable(to: string, wantsAnswer: boolean): void {
     if (wantsAnswer) this.#lastTableRequestUs = this.#nowUs;
     const statements = this.#members.statements();
     for (let at = 0; at === 0 || at < statements.length; at += TABLE_UPDATES_PER_MESSAGE) {

@@ -11,8 +11,8 @@ export interface Suspicion {
 /** The timeout reaches its minimum with this many confirmations, not counting the first accuser. */
 export const SUSPICION_CONFIRMATIONS = 2;
 
-const MIN_TIMEOUT_FACTOR = 4;
-const MAX_TIMEOUT_FACTOR = 6;
+const MIN_TIMEOUT_BASE_INTERVALS = 4;
+const MAX_TO_MIN_TIMEOUT_RATIO = 6;
 
 /**
  * Lifeguard's formula (Dadgar, Phillips, Currey: arXiv 1707.00788). `hostCount` is the cluster size.
@@ -22,11 +22,11 @@ export function suspicionTimeoutUs(
   accuserCount: number,
   intervalUs: number,
 ): number {
-  const minTimeoutUs = MIN_TIMEOUT_FACTOR * Math.max(1, Math.log10(hostCount)) * intervalUs;
+  const minTimeoutUs = MIN_TIMEOUT_BASE_INTERVALS * Math.max(1, Math.log10(hostCount)) * intervalUs;
   const requiredConfirmations = Math.min(SUSPICION_CONFIRMATIONS, Math.max(0, hostCount - 2));
   const confirmationCount = Math.max(0, accuserCount - 1);
   if (confirmationCount >= requiredConfirmations) return Math.ceil(minTimeoutUs);
-  const maxTimeoutUs = MAX_TIMEOUT_FACTOR * minTimeoutUs;
+  const maxTimeoutUs = MAX_TO_MIN_TIMEOUT_RATIO * minTimeoutUs;
   const confirmedFraction = Math.log(confirmationCount + 1) / Math.log(requiredConfirmations + 1);
   return Math.ceil(maxTimeoutUs - (maxTimeoutUs - minTimeoutUs) * confirmedFraction);
 }

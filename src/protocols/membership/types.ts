@@ -30,8 +30,8 @@ export type MembershipMessage = {
   readonly digest: number;
   readonly statements: readonly MemberUpdate[];
 } & (
-  | (ProbeFields & { readonly type: 'ping' })
-  | (ProbeFields & { readonly type: 'ack' })
+  | (PingAckFields & { readonly type: 'ping' })
+  | (PingAckFields & { readonly type: 'ack' })
   /** SWIM's ping-req: asks the receiver to probe `member` on the sender's behalf. */
   | { readonly type: 'ask'; readonly sequence: number; readonly member: string }
   /**
@@ -44,7 +44,7 @@ export type MembershipMessage = {
   | { readonly type: 'table'; readonly wantsAnswer: boolean }
 );
 
-interface ProbeFields {
+interface PingAckFields {
   readonly sequence: number;
   /**
    * For an indirect probe, the host that requested it and gets the ack. Null for a direct probe.

@@ -6,17 +6,17 @@
  * drops its answers to them. A restarted host may therefore reuse the numbers of its asks.
  */
 import { dwcp } from '#wire';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import { type Refusal, refusal } from './refusal.ts';
 import { SendQueue } from './send-queue.ts';
 import {
   ACTOR_NAME_LENGTH_MAX,
-  type Answer,
   type ChannelEffect,
   type ChannelInput,
   type MessageHeader,
+  NO_REPLY_ASK_ID,
   QUEUE_BOUNDS_TEXT,
-  TELL_ASK_ID,
+  type ReplyOrRefusal,
 } from './types.ts';
 import { FlowControlWindow } from './window.ts';
 
@@ -62,7 +62,7 @@ const PEER_TOO_OLD_REFUSAL = refusal(
 const MALFORMED_FRAME_REFUSAL = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
 
 export class ActorChannel {
-  readonly #phase = new Phases<Phase>('an actor channel', TRANSITIONS, 'down');
+  readonly #phase = new PhaseMachine<Phase>('an actor channel', TRANSITIONS, 'down');
   readonly #queue = new SendQueue();
   #window = new FlowControlWindow();
   #sessionNumber = 0;
@@ -127,21 +127,21 @@ export class ActorChannel {
     return [{ type: 'answered', subject, answer: QUEUE_FULL_REFUSAL }];
   }
 
-  #answer(subject: MessageHeader, answer: Answer): void {
-    const tryEnqueue = (fields: dwcp.IActorRecord, capacityFactor: number): boolean => {
+  #answer(subject: MessageHeader, answer: ReplyOrRefusal): void {
+    const tryEnqueue = (fields: dwcp.IActorRecord, queueLimitMultiplier: number): boolean => {
       const record = encodeRecord({ actor: subject.actor, ask: subject.ask, ...fields });
       return this.#queue.offer(
         { record, subject: null, queuedAtTick: this.#tickCount },
-        capacityFactor,
+        queueLimitMultiplier,
       );
     };
     const isReply = answer instanceof Uint8Array;
     if (isReply && tryEnqueue({ kind: Kind.REPLY, payload: answer }, 1)) return;
     // A full queue still has room to refuse an ask, which would otherwise have to time out.
-    const capacityFactor = subject.ask === TELL_ASK_ID ? 1 : 2;
+    const queueLimitMultiplier = subject.ask === NO_REPLY_ASK_ID ? 1 : 2;
     tryEnqueue(
       { kind: Kind.REFUSAL, ...(isReply ? REPLY_QUEUE_FULL_REFUSAL : answer) },
-      capacityFactor,
+      queueLimitMultiplier,
     );
   }
 
@@ -175,9 +175,9 @@ export class ActorChannel {
     return [...this.#refuseQueuedRecords(this.#tickCount, cause), { type: 'lost', refusal: cause }];
   }
 
-  #refuseQueuedRecords(untilTick: number, answer: Refusal): ChannelEffect[] {
+  #refuseQueuedRecords(queuedThroughTick: number, answer: Refusal): ChannelEffect[] {
     return this.#queue
-      .expire(untilTick)
+      .takeExpiredRecords(queuedThroughTick)
       .flatMap(({ subject }) => (subject === null ? [] : [{ type: 'answered', subject, answer }]));
   }
 }

@@ -23,12 +23,12 @@ export class SendQueue {
     return this.#queuedBytes - this.#headSentBytes;
   }
 
-  /** Returns false if the queue is full. `capacityFactor` scales its bounds. */
-  offer(queued: QueuedRecord, capacityFactor = 1): boolean {
+  /** Returns false if the queue is full. `queueLimitMultiplier` scales its bounds. */
+  offer(queued: QueuedRecord, queueLimitMultiplier = 1): boolean {
     const bytes = this.#queuedBytes + queued.record.length;
     if (
-      this.#records.length >= QUEUE_LENGTH_MAX * capacityFactor ||
-      bytes > QUEUE_BYTES_MAX * capacityFactor
+      this.#records.length >= QUEUE_LENGTH_MAX * queueLimitMultiplier ||
+      bytes > QUEUE_BYTES_MAX * queueLimitMultiplier
     ) {
       return false;
     }
@@ -47,9 +47,11 @@ export class SendQueue {
     return { piece, isCut: isRecordUnfinished };
   }
 
-  /** Removes and returns the records that were queued at or before `tick`. */
-  expire(tick: number): readonly QueuedRecord[] {
-    const firstUnexpired = this.#records.findIndex((queued) => queued.queuedAtTick > tick);
+  /** Removes and returns the records that were queued at or before `queuedThroughTick`. */
+  takeExpiredRecords(queuedThroughTick: number): readonly QueuedRecord[] {
+    const firstUnexpired = this.#records.findIndex(
+      (queued) => queued.queuedAtTick > queuedThroughTick,
+    );
     return firstUnexpired === 0
       ? []
       : this.#removeOldest(firstUnexpired < 0 ? this.#records.length : firstUnexpired);

@@ -9,7 +9,7 @@ export const QUEUE_BYTES_MAX: number = 16 * 2 ** 20;
 export const QUEUE_BOUNDS_TEXT: string = `${QUEUE_LENGTH_MAX} messages or ${QUEUE_BYTES_MAX / 2 ** 20} MiB`;
 export const ACTOR_NAME_LENGTH_MAX = 128;
 /** The `ask` of a message that expects no reply. */
-export const TELL_ASK_ID = 0;
+export const NO_REPLY_ASK_ID = 0;
 
 /** An address that the log resolves to a host, such as the owner of a VM. */
 export interface Role {
@@ -26,7 +26,7 @@ export interface MessageHeader {
 }
 
 /** An encoded reply, or why there is none. */
-export type Answer = Uint8Array | Refusal;
+export type ReplyOrRefusal = Uint8Array | Refusal;
 
 export type ChannelInput =
   | { readonly type: 'send'; readonly subject: MessageHeader; readonly payload: Uint8Array }
@@ -35,7 +35,7 @@ export type ChannelInput =
       readonly type: 'answer';
       readonly session: number;
       readonly subject: MessageHeader;
-      readonly answer: Answer;
+      readonly answer: ReplyOrRefusal;
     }
   | { readonly type: 'linkUp'; readonly peerSupportsActors: boolean }
   | { readonly type: 'linkDown' }
@@ -55,6 +55,6 @@ export type ChannelEffect =
       readonly payload: Uint8Array;
     }
   /** The answer to one of this host's messages. */
-  | { readonly type: 'answered'; readonly subject: MessageHeader; readonly answer: Answer }
+  | { readonly type: 'answered'; readonly subject: MessageHeader; readonly answer: ReplyOrRefusal }
   /** No ask that was sent so far will be answered. */
   | { readonly type: 'lost'; readonly refusal: Refusal };

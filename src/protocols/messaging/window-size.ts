@@ -42,9 +42,9 @@ export class AdaptiveWindowSize {
   }
 
   recordCredit(bytes: number): void {
-    const olderBytes = Math.min(bytes, this.#earlierPeriodsInFlightBytes);
-    this.#earlierPeriodsInFlightBytes -= olderBytes;
-    this.#creditedThisPeriodBytes += bytes - olderBytes;
+    const earlierPeriodsCreditBytes = Math.min(bytes, this.#earlierPeriodsInFlightBytes);
+    this.#earlierPeriodsInFlightBytes -= earlierPeriodsCreditBytes;
+    this.#creditedThisPeriodBytes += bytes - earlierPeriodsCreditBytes;
     this.#inFlightBytes -= bytes;
   }
 }

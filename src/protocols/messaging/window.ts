@@ -22,7 +22,7 @@ const PIECES_PER_RECORD_MAX = (2 * RECORD_BYTES_MAX) / SEND_CREDIT_BYTES_MIN;
 export class FlowControlWindow {
   readonly #windowSize = new AdaptiveWindowSize();
   /** The cost of the frames that have arrived since credit was last returned. */
-  #unreturnedCredit = 0;
+  #creditOwedToPeerBytes = 0;
   /** The start of a record that the next frame continues. */
   #partialRecord: Uint8Array[] = [];
   #partialRecordBytes = 0;
@@ -43,15 +43,18 @@ export class FlowControlWindow {
       availableBytes -= nextPiece.piece.length + PIECE_OVERHEAD_BYTES;
     }
     // Credit normally travels with a reply. It gets a frame of its own once the peer may wait for it.
-    if (pieces.length === 0 && WINDOW_BYTES_MIN - this.#unreturnedCredit >= SEND_CREDIT_BYTES_MIN)
+    if (
+      pieces.length === 0 &&
+      WINDOW_BYTES_MIN - this.#creditOwedToPeerBytes >= SEND_CREDIT_BYTES_MIN
+    )
       return null;
     const frame = dwcp.ActorFrame.encode({
-      credit: this.#unreturnedCredit,
+      credit: this.#creditOwedToPeerBytes,
       pieces,
       isCut: isRecordUnfinished,
     }).finish();
     this.#windowSize.recordSent(creditCostOf(pieces));
-    this.#unreturnedCredit = 0;
+    this.#creditOwedToPeerBytes = 0;
     return frame;
   }
 
@@ -63,7 +66,7 @@ export class FlowControlWindow {
       if (credit > this.#windowSize.inFlightBytes || pieces.some(({ length }) => length === 0))
         return null;
       this.#windowSize.recordCredit(credit);
-      this.#unreturnedCredit += creditCostOf(pieces);
+      this.#creditOwedToPeerBytes += creditCostOf(pieces);
       return (
         this.#reassembleRecords(pieces, isCut)?.map((record) => dwcp.ActorRecord.decode(record)) ??
         null

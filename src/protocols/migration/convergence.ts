@@ -62,7 +62,7 @@ export const PRECOPY_ROUNDS_MAX = 40;
  * Once the downtime limit is met, run another round only if it would leave less than this share of
  * the dirty bytes.
  */
-const EXTRA_ROUND_REMAINING_FRACTION = 0.6;
+const EXTRA_ROUND_DIRTY_RATIO_MAX = 0.6;
 /** Below this downtime, the fixed cost of pausing outweighs what one more round could save. */
 const NEGLIGIBLE_DOWNTIME_MS = 8;
 /**
@@ -70,10 +70,10 @@ const NEGLIGIBLE_DOWNTIME_MS = 8;
  * also negligible if it is below both half the duration of a round with almost no pages and a tenth
  * of the downtime limit.
  */
-const NEGLIGIBLE_ROUND_SHARE = 0.5;
-const NEGLIGIBLE_LIMIT_SHARE = 0.1;
+const NEGLIGIBLE_SHARE_OF_EMPTY_ROUND = 0.5;
+const NEGLIGIBLE_SHARE_OF_MAX_DOWNTIME = 0.1;
 /** After this many rounds, stop trying to reduce a downtime that already meets the limit. */
-const OPTIONAL_ROUNDS_MAX = 6;
+const ROUNDS_MAX_ONCE_CONVERGED = 6;
 
 export function decideConvergence(input: ConvergenceInput): ConvergenceDecision {
   const { trend, remainingBytes, maxDowntimeMs, dirtyBytesPerSec, scanMs = 0 } = input;
@@ -96,18 +96,18 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
   const remainingText = formatBytes(remainingBytes);
   if (input.stopped) return decision('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
-    const isNegligible = sendingMs <= negligibleDowntimeMs(input);
+    const isDowntimeNegligible = sendingMs <= negligibleDowntimeMs(input);
     const isRoundWorthwhile =
-      dirtyBytesPerSec / rate < EXTRA_ROUND_REMAINING_FRACTION &&
+      dirtyBytesPerSec / rate < EXTRA_ROUND_DIRTY_RATIO_MAX &&
       !trend.hasFailedToShrink &&
-      input.round < OPTIONAL_ROUNDS_MAX;
-    if (!isNegligible && isRoundWorthwhile) {
+      input.round < ROUNDS_MAX_ONCE_CONVERGED;
+    if (!isDowntimeNegligible && isRoundWorthwhile) {
       return decision(
         'round',
         `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${ratesText})`,
       );
     }
-    if (!isNegligible && trend.shouldAwaitDip && input.round < PRECOPY_ROUNDS_MAX) {
+    if (!isDowntimeNegligible && trend.shouldAwaitDirtyDip && input.round < PRECOPY_ROUNDS_MAX) {
       return decision(
         'round',
         `${remainingText} left is within the limit, but a recent round left only ${formatBytes(trend.recentMinDirtyBytes)}: waiting for another dip`,
@@ -126,7 +126,7 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
     );
   }
   if (trend.stalledRounds >= STALLED_ROUNDS_MAX) {
-    const stallText = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.lastProgressDirtyBytes)}`;
+    const stallText = `${trend.stalledRounds} rounds did not get below ${formatBytes(trend.dirtyBytesAtLastProgress)}`;
     return decision(
       'stalled',
       `${stallText}; ${remainingText} left after round ${input.round} ${overLimitText}`,
@@ -142,11 +142,11 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
 }
 
 function negligibleDowntimeMs({ emptyRoundMs, maxDowntimeMs }: ConvergenceInput): number {
-  const latencyBoundMs = Math.min(
-    emptyRoundMs * NEGLIGIBLE_ROUND_SHARE,
-    maxDowntimeMs * NEGLIGIBLE_LIMIT_SHARE,
+  const negligibleForLatencyMs = Math.min(
+    emptyRoundMs * NEGLIGIBLE_SHARE_OF_EMPTY_ROUND,
+    maxDowntimeMs * NEGLIGIBLE_SHARE_OF_MAX_DOWNTIME,
   );
-  return Math.max(NEGLIGIBLE_DOWNTIME_MS, latencyBoundMs);
+  return Math.max(NEGLIGIBLE_DOWNTIME_MS, negligibleForLatencyMs);
 }
 
 function measuredBytesPerSec(input: ConvergenceInput): number {

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../util/assert.ts';
 
-export interface GovernorSample {
+export interface CpuUsageSample {
   readonly elapsedUs: number;
   /** CPU time of the whole process during the interval. */
   readonly cpuUs: number;
@@ -35,7 +35,7 @@ export class CpuGovernor {
    * Adds a sample, and returns the send rate in bytes per second that keeps within the CPU limit.
    * Returns 0 (unlimited) until a cost has been measured.
    */
-  step(sample: GovernorSample): number {
+  step(sample: CpuUsageSample): number {
     if (sample.sentBytes >= SAMPLE_BYTES_MIN && sample.elapsedUs > 0) {
       const sampleUsPerByte = sample.cpuUs / sample.sentBytes;
       const previousUsPerByte = this.#cpuUsPerByte ?? sampleUsPerByte;

@@ -13,26 +13,26 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import {
   beginLoadingVm,
+  onAdmissionRecheckDone,
   onEmbedderPrepareDone,
   onIncomingPrepared,
   onLoadDone,
-  onProcessReplaced,
-  onProcessStarted,
-  onRecheckDone,
-  onStartProgress,
+  onVmProcessReplaced,
+  onVmProcessStarted,
+  onVmProcessStartProgress,
   prepareIncomingVm,
   recheckAdmission,
 } from './destination/arrival.ts';
 import {
   onArrivalRecordStored,
-  onCommandApplied,
+  onCommitOrAbortApplied,
   onGuestRecordStored,
   onResumeDone,
   onSourceFrozen,
   reportResumeOutcome,
-  restoreArrivedVm,
+  restoreFromArrivalRecord,
+  retryPausedVmTakeover,
   retryProposal,
-  retryTakeover,
 } from './destination/commit.ts';
 import { onDigestBlock, onLocalDigestsRead } from './destination/comparison.ts';
 import {
@@ -52,7 +52,7 @@ import {
   hashReceivedPages,
   onReceivedPagesHashed,
   reattachAfterRestart,
-  restorePartialVm,
+  restorePartlyReceivedVm,
 } from './destination/reattach.ts';
 import { onPreviousAttemptRemoved, onRepeatedPrepareRequest } from './destination/restart.ts';
 import { onArrivalRecordDeleted, onComparisonEnded } from './destination/settlement.ts';
@@ -97,7 +97,7 @@ export class DestinationMachine {
     return this.#state.failure;
   }
   /** Post-copy: this host owns the VM, but part of its memory has yet to arrive. */
-  get awaitsMemory(): boolean {
+  get awaitsPostcopyPages(): boolean {
     return this.#state.awaitsPostcopyPages;
   }
   /**
@@ -134,7 +134,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'timer':
       if (input.id === 'compare') onComparisonEnded(state);
       if (input.id === 'propose') retryProposal(state);
-      if (input.id === 'takeover') retryTakeover(state);
+      if (input.id === 'takeover') retryPausedVmTakeover(state);
       if (input.id === 'grace') onReconnectGraceExpired(state);
       return;
     case 'stored':
@@ -146,7 +146,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'hashReceived':
       return onReceivedPagesHashed(state, input.firstPage, input.outcome);
     case 'rechecked':
-      return onRecheckDone(state, input.serial, input.outcome);
+      return onAdmissionRecheckDone(state, input.serial, input.outcome);
     case 'loaded':
       return onLoadDone(state, input.outcome);
     case 'resumed':
@@ -158,15 +158,15 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
     case 'digests':
       return onLocalDigestsRead(state, input.firstPage, input.outcome);
     case 'incomingProgress':
-      return onStartProgress(state, input.slowProcess);
+      return onVmProcessStartProgress(state, input.slowProcess);
     case 'incomingStarted':
-      return onProcessStarted(state, input.reference);
+      return onVmProcessStarted(state, input.reference);
     case 'incomingReplaced':
-      return onProcessReplaced(state, input.reference, input.reason);
+      return onVmProcessReplaced(state, input.reference, input.reason);
     case 'incomingFailed':
       return onIncomingFailed(state, input.error);
     case 'proposed':
-      return onCommandApplied(state, input.outcome);
+      return onCommitOrAbortApplied(state, input.outcome);
     case 'applied':
       return onOwnershipApplied(state, input.vm);
     case 'cancel': {
@@ -185,8 +185,8 @@ function start(state: DestinationState): void {
   assert(state.phase === 'idle', 'a migration starts once');
   const { startCause } = state.options;
   if (startCause.type === 'asked') return prepareIncomingVm(state, startCause.terms);
-  if (startCause.type === 'partial') return restorePartialVm(state, startCause.record);
-  restoreArrivedVm(state, startCause.record, startCause.isAlive);
+  if (startCause.type === 'partial') return restorePartlyReceivedVm(state, startCause.record);
+  restoreFromArrivalRecord(state, startCause.record, startCause.isAlive);
 }
 
 function onLinkUp(state: DestinationState, peerRestarted: boolean): void {

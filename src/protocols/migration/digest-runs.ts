@@ -65,7 +65,7 @@ export function expandDigests(digests: Digests): Uint8Array {
 }
 
 /** Removes up to `pagesMax` pages from the first of `runs`, and returns them. */
-export function takeRun(runs: DigestRun[], pagesMax: number): DigestRun {
+export function takeDigestRun(runs: DigestRun[], pagesMax: number): DigestRun {
   const [run] = runs;
   assert(run !== undefined, 'there are pages left');
   if (run.pageCount <= pagesMax) {
@@ -82,10 +82,10 @@ export function takeRun(runs: DigestRun[], pagesMax: number): DigestRun {
 }
 
 /** Removes up to `pagesMax` pages from the start of `runs`, and returns them. */
-export function takePages(runs: DigestRun[], pagesMax: number): Digests {
+export function takePageDigests(runs: DigestRun[], pagesMax: number): Digests {
   const takenRuns: DigestRun[] = [];
   for (let pagesLeft = pagesMax; pagesLeft > 0 && runs.length > 0; ) {
-    const run = takeRun(runs, pagesLeft);
+    const run = takeDigestRun(runs, pagesLeft);
     takenRuns.push(run);
     pagesLeft -= run.pageCount;
   }
@@ -106,8 +106,8 @@ export function forEachDifference(
   let index = 0;
   for (const run of left) {
     for (const rest = [run]; rest[0] !== undefined; ) {
-      const other = takeRun(rightRuns, rest[0].pageCount);
-      compareRuns(takeRun(rest, other.pageCount), other, index, visit);
+      const other = takeDigestRun(rightRuns, rest[0].pageCount);
+      compareRuns(takeDigestRun(rest, other.pageCount), other, index, visit);
       index += other.pageCount;
     }
   }

@@ -75,7 +75,7 @@ const POSTCOPY_STEP_TEXT = 'post-copy';
 
 export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'elapsedUs'>;
 
-interface PendingMeasure {
+interface PendingConvergenceMeasure {
   readonly help: ConvergenceMeasure;
   readonly stalledDecision: ConvergenceDecision;
   /**
@@ -90,7 +90,7 @@ export class ConvergenceLadder {
   #trend = new DirtyTrendTracker();
   readonly #remainingMeasures: ConvergenceMeasure[];
   readonly #triedMeasureTexts: string[] = [];
-  #pendingMeasure: PendingMeasure | null = null;
+  #pendingMeasure: PendingConvergenceMeasure | null = null;
   /** The rate of the last round that sent enough to measure. */
   #rateSample: RoundRateSample | null = null;
   #emptyRoundMs = 0;
@@ -103,7 +103,7 @@ export class ConvergenceLadder {
     this.#remainingMeasures = [
       { type: 'compress' },
       { type: 'streams' },
-      ...throttleMeasures(options.throttlePercentMax),
+      ...buildThrottleSteps(options.throttlePercentMax),
     ];
   }
 
@@ -127,14 +127,14 @@ export class ConvergenceLadder {
       action === 'round' &&
       decision.predictedDowntimeMs <= this.#effectiveDowntimeLimitMs(round)
     ) {
-      if (trend.shouldAwaitDip) this.#trend.countRoundAwaitingDip();
+      if (trend.shouldAwaitDirtyDip) this.#trend.countRoundAwaitingDirtyDip();
     }
     if (action !== 'stalled') return { action, reason, etaMs };
     return this.#escalate(decision, (): ConvergenceDecision => this.#decide(round, trend));
   }
 
   /** Judges a round of a held migration, for which no measure is taken. */
-  evaluateHeldRound(measured: RoundMeasurements): ConvergenceDecision {
+  evaluateHeldMigrationRound(measured: RoundMeasurements): ConvergenceDecision {
     const round = { ...measured, ...this.#rateSampleFor(measured) };
     this.#recordEmptyRound(measured);
     return this.#decide(round, this.#trend.add(round.remainingBytes));
@@ -177,7 +177,7 @@ export class ConvergenceLadder {
    * `text` describes the outcome. If the measure failed, `next` is what to do instead; otherwise it
    * is null, and another round should show the effect.
    */
-  onMeasureDone(outcome: Outcome<void>): {
+  onConvergenceMeasureDone(outcome: Outcome<void>): {
     readonly text: string;
     readonly next: LadderDecision | null;
   } {
@@ -185,7 +185,7 @@ export class ConvergenceLadder {
     assert(pending !== null, 'an outcome arrives only for a requested ladder step');
     this.#pendingMeasure = null;
     const { help, stalledDecision, decideAgain } = pending;
-    const what = describeMeasure(help);
+    const what = describeConvergenceMeasure(help);
     // If one throttle step fails, the stronger ones would fail too, so drop them.
     if (!outcome.ok && help.type === 'throttle') this.#remainingMeasures.length = 0;
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
@@ -235,17 +235,22 @@ export class ConvergenceLadder {
     const help = this.#remainingMeasures.shift();
     if (help !== undefined) {
       this.#pendingMeasure = { help, stalledDecision: stalledDecision, decideAgain };
-      return { action: 'help', help, reason: `${describeMeasure(help)}: ${reason}`, etaMs };
+      return {
+        action: 'help',
+        help,
+        reason: `${describeConvergenceMeasure(help)}: ${reason}`,
+        etaMs,
+      };
     }
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const previousLimitMs = this.#maxDowntimeMs;
-      const neededMs = Math.ceil(bestRecentDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
+      const neededDowntimeMs = Math.ceil(bestRecentDowntimeMs * DOWNTIME_HEADROOM_FACTOR);
       // The downtime limit is raised at most twice: first to just above the lowest recently
       // predicted downtime, then to the operator's ceiling.
-      const isFirstRaise =
-        previousLimitMs === this.#options.maxDowntimeMs && neededMs > previousLimitMs;
-      this.#maxDowntimeMs = isFirstRaise
-        ? Math.min(maxDowntimeCeilingMs, neededMs)
+      const isFirstDowntimeRaise =
+        previousLimitMs === this.#options.maxDowntimeMs && neededDowntimeMs > previousLimitMs;
+      this.#maxDowntimeMs = isFirstDowntimeRaise
+        ? Math.min(maxDowntimeCeilingMs, neededDowntimeMs)
         : maxDowntimeCeilingMs;
       return retryWithNewLimit(
         `${this.#maxDowntimeMs} ms of downtime instead of ${previousLimitMs} ms`,
@@ -274,7 +279,7 @@ export class ConvergenceLadder {
   }
 }
 
-function throttleMeasures(percentMax: number): readonly ConvergenceMeasure[] {
+function buildThrottleSteps(percentMax: number): readonly ConvergenceMeasure[] {
   const measures: ConvergenceMeasure[] = [];
   for (let percent = 0; percent < percentMax; ) {
     percent = Math.min(percentMax, percent + THROTTLE_STEP_PERCENT);
@@ -283,7 +288,7 @@ function throttleMeasures(percentMax: number): readonly ConvergenceMeasure[] {
   return measures;
 }
 
-function describeMeasure(help: ConvergenceMeasure): string {
+function describeConvergenceMeasure(help: ConvergenceMeasure): string {
   switch (help.type) {
     case 'compress':
       return 'compress more';

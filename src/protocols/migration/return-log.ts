@@ -13,7 +13,7 @@ export interface ReturnPathPiece {
  * The limit on bytes that the destination QEMU has sent back and the source has not acknowledged. A
  * healthy QEMU sends only a few per pre-copy round.
  */
-const RETURN_UNACKED_BYTES_MAX: number = 2 ** 20;
+const RETURN_PATH_UNACKED_BYTES_MAX: number = 2 ** 20;
 /**
  * The source sends an acknowledgement each time it has received this many bytes from the
  * destination QEMU.
@@ -28,7 +28,7 @@ export class ReturnPathSendBuffer {
   /** Appends `data`. Returns null if too many bytes would be unacknowledged. */
   append(data: Uint8Array): ReturnPathPiece | null {
     const piece = { offset: this.#appendedBytes, data };
-    if (this.#appendedBytes + data.length - this.#acknowledgedBytes > RETURN_UNACKED_BYTES_MAX)
+    if (this.#appendedBytes + data.length - this.#acknowledgedBytes > RETURN_PATH_UNACKED_BYTES_MAX)
       return null;
     this.#appendedBytes += data.length;
     this.#unackedPieces.push(piece);
@@ -55,7 +55,7 @@ export class ReturnPathSendBuffer {
 
 export class ReturnPathReceiver {
   #deliveredBytes = 0;
-  #lastAckBytes = 0;
+  #deliveredBytesAtLastAck = 0;
 
   get deliveredBytes(): number {
     return this.#deliveredBytes;
@@ -75,8 +75,8 @@ export class ReturnPathReceiver {
 
   /** Whether an acknowledgement is due. After `true` the caller must send it. */
   takeDueAck(): boolean {
-    if (this.#deliveredBytes - this.#lastAckBytes < ACK_INTERVAL_BYTES) return false;
-    this.#lastAckBytes = this.#deliveredBytes;
+    if (this.#deliveredBytes - this.#deliveredBytesAtLastAck < ACK_INTERVAL_BYTES) return false;
+    this.#deliveredBytesAtLastAck = this.#deliveredBytes;
     return true;
   }
 }

@@ -15,8 +15,8 @@ import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { FrozenCopyStatus } from '../ownership/claim.ts';
 import { protocolViolation } from './errors.ts';
 import { abortUnlessIrreversible, cancelMigration, onPeerAborted } from './source/abort.ts';
-import { needsOperatorChoice, provesNeverRanAtDestination } from './source/claimed-copy.ts';
-import { askWhetherVmResumed, enterUnconfirmed } from './source/confirmation.ts';
+import { needsResumeOrDiscardChoice, provesNeverRanAtDestination } from './source/claimed-copy.ts';
+import { askWhetherVmResumed, enterResumeUnconfirmed } from './source/confirmation.ts';
 import {
   onPeerProcessStarted,
   onPeerStartProgress,
@@ -24,17 +24,17 @@ import {
 } from './source/early-start.ts';
 import { onFreezeRecordStored, onGuestFrozen, onStorageFlushed } from './source/freeze.ts';
 import {
-  abandonRecheck,
+  abandonAdmissionRecheck,
   cutOverIfDue,
-  onCutoverConfirmed,
+  onAdmissionRecheckDone,
+  onCutoverLogCheckDone,
   onCutoverRequested,
-  onHoldConfirmed,
-  onLocalRecheckDone,
+  onHeldMigrationLogCheckDone,
   onOwnershipAppliedWhileHeld,
-  onPeerRecheckDone,
+  onPreflightRecheckDone,
   resumeHeldRounds,
 } from './source/hold.ts';
-import type { HoldState } from './source/hold-state.ts';
+import type { HeldMigrationState } from './source/hold-state.ts';
 import {
   describeLinkOutage,
   onLinkInterrupted,
@@ -48,9 +48,9 @@ import {
   onClaimedByOperator,
   onFrozenCopyExited,
   onHistoryChanged,
-  onOutcomeTimeout,
   onOwnershipApplied,
   onPeerResumed,
+  onSwitchoverOutcomeTimeout,
   onVmFoundRunningHere,
   proposeAbortToLearnOwner,
   restoreFrozenMigration,
@@ -83,11 +83,11 @@ import {
 } from './source/settlement.ts';
 import { peerUnreachableError, SourceState, timeoutError } from './source/state.ts';
 import type {
+  OperationWithoutResult,
   SourceEffect,
   SourceInput,
   SourceOptions,
   SourcePhase,
-  VoidOperation,
 } from './source/types.ts';
 import {
   isVerifying,
@@ -98,13 +98,13 @@ import {
 import type { MigrationMessage, Timed } from './types.ts';
 
 export type {
+  PageComparisonResult,
   SourceEffect,
   SourceInput,
   SourceOperation,
   SourceOptions,
   SourcePhase,
   SourceResult,
-  Verification,
 } from './source/types.ts';
 
 export class SourceMachine {
@@ -149,9 +149,9 @@ export class SourceMachine {
    * text.
    */
   get triedConvergenceMeasures(): readonly string[] {
-    return this.#state.ladder.steps;
+    return this.#state.convergenceLadder.steps;
   }
-  get hold(): Readonly<HoldState> | null {
+  get hold(): Readonly<HeldMigrationState> | null {
     return this.#state.hold;
   }
   get predictedDowntimeMs(): number | null {
@@ -174,17 +174,17 @@ export class SourceMachine {
     return this.#state.failure;
   }
   get copy(): FrozenCopyStatus {
-    const { hasPeerResumedVm, hasPeerFailed, isAwaitingOperatorChoice } = this.#state;
+    const { hasPeerResumedVm, hasPeerFailed, awaitsResumeOrDiscardChoice } = this.#state;
     if (hasPeerResumedVm) return 'outdated';
-    if (isAwaitingOperatorChoice) return 'undecided';
-    if (needsOperatorChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
+    if (awaitsResumeOrDiscardChoice) return 'undecided';
+    if (needsResumeOrDiscardChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
     return hasPeerFailed ? 'last' : 'harmless';
   }
   /**
    * True while this host is recording on disk that its suspended process of the VM is outdated.
    * Callers must not report that the VM runs on the destination until that record is durable.
    */
-  get isMarkingCopyOutdated(): boolean {
+  get isMarkingFrozenCopyOutdated(): boolean {
     return this.#state.copyOutdatedMarkStatus === 'writing';
   }
   get isPastNoReturn(): boolean {
@@ -238,15 +238,15 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'limitChanged':
       return onBandwidthLimitChanged(state, input.bytesPerSec);
     case 'rechecked':
-      return onLocalRecheckDone(state, input.outcome);
+      return onPreflightRecheckDone(state, input.outcome);
     case 'clock':
       return cutOverIfDue(state, input.wallMs);
     case 'discardCopy':
       return onPeerResumed(state, false);
     case 'proposed':
       if (input.token === 'prepare') return onPrepareApplied(state, input.outcome);
-      if (input.token === 'cutover') return onCutoverConfirmed(state, input.outcome);
-      if (input.token === 'held') return onHoldConfirmed(state, input.outcome);
+      if (input.token === 'cutover') return onCutoverLogCheckDone(state, input.outcome);
+      if (input.token === 'held') return onHeldMigrationLogCheckDone(state, input.outcome);
       return onAbortApplied(state, input.outcome);
     case 'applied':
       onOwnershipAppliedWhileHeld(state, input.vm);
@@ -283,7 +283,7 @@ function onDestinationMessage(state: SourceState, message: MigrationMessage): vo
     case 'started':
       return onPeerProcessStarted(state);
     case 'rechecked':
-      return onPeerRecheckDone(state, message.serial, message.outcome);
+      return onAdmissionRecheckDone(state, message.serial, message.outcome);
     case 'heldPages':
       return onPeerPageHashes(state, message);
     case 'loaded':
@@ -328,7 +328,7 @@ function onPeerFailed(state: SourceState, error: DwcpError): void {
     case 'committed':
     case 'unconfirmed':
       state.hasPeerFailed = true;
-      return enterUnconfirmed(state, error.message);
+      return enterResumeUnconfirmed(state, error.message);
     case 'switching':
     case 'postcopy':
       return onPostcopyBroken(state, error);
@@ -341,7 +341,7 @@ function onPeerFailed(state: SourceState, error: DwcpError): void {
 
 function onOperationDone(
   state: SourceState,
-  operation: VoidOperation,
+  operation: OperationWithoutResult,
   outcome: Outcome<void>,
 ): void {
   if (operation !== state.pendingOperation) return;
@@ -375,9 +375,9 @@ function onLinkDown(state: SourceState, error: DwcpError, isRefusal: boolean): v
   state.linkIsUp = false;
   state.wasDisconnectedAfterFreeze ||= state.isPastNoReturn;
   if (state.phase === 'fenced') return enterOutcomeUnknown(state, error);
-  if (state.phase === 'committed') return enterUnconfirmed(state, error.message);
+  if (state.phase === 'committed') return enterResumeUnconfirmed(state, error.message);
   if (state.phase === 'verifying') return onVerificationFailed(state, error);
-  abandonRecheck(state, error);
+  abandonAdmissionRecheck(state, error);
   onLinkInterrupted(state, error, isRefusal);
 }
 
@@ -400,7 +400,7 @@ function onTimer(state: SourceState, id: string): void {
     );
   }
   if (id === 'recheck')
-    return abandonRecheck(state, timeoutError(`${to} did not repeat its check in time`));
+    return abandonAdmissionRecheck(state, timeoutError(`${to} did not repeat its check in time`));
   if (id === 'flush' && state.pendingOperation === 'flushStorage') {
     return abortUnlessIrreversible(
       state,
@@ -412,7 +412,7 @@ function onTimer(state: SourceState, id: string): void {
   if (id === 'pace') return resumeHeldRounds(state);
   if (id === 'grace') return onReconnectGraceExpired(state);
   if (id === 'propose') return proposePrepare(state);
-  if (id === 'outcome') return onOutcomeTimeout(state);
+  if (id === 'outcome') return onSwitchoverOutcomeTimeout(state);
   if (id === 'ask') return proposeAbortToLearnOwner(state);
   if (id === 'verify' && isVerifying(state)) {
     onVerificationFailed(state, timeoutError(`${to} did not finish the verification in time`));

@@ -15,10 +15,13 @@ export function countTransfers(
   { disks = [] }: Pick<MigrationParameters, 'disks'>,
   side: 'source' | 'destination',
 ): TransferCounts {
-  const [toDestination, toSource] = [disks.length === 0 ? 2 : 3 + disks.length, disks.length];
+  const [transfersToDestination, transfersToSource] = [
+    disks.length === 0 ? 2 : 3 + disks.length,
+    disks.length,
+  ];
   return side === 'source'
-    ? { sent: toDestination, received: toSource }
-    : { sent: toSource, received: toDestination };
+    ? { sent: transfersToDestination, received: transfersToSource }
+    : { sent: transfersToSource, received: transfersToDestination };
 }
 
 export function fitOnOneLink(transferCounts: readonly TransferCounts[]): boolean {

@@ -34,7 +34,7 @@ export type VerifyMode = 'after' | 'strict' | 'off';
  */
 export const DIGEST_BLOCK_PAGES = 8192;
 /** The most pages of memory that a host digests at a time, and that a block may cover: 512 MiB. */
-export const DIGEST_PIECE_PAGES = 131_072;
+export const DIGEST_PIECE_PAGES_MAX = 131_072;
 /**
  * The limit on unanswered digest blocks, so that a slow destination never fills the control
  * channel.
@@ -232,14 +232,14 @@ export interface ArrivalRecord {
  * pages, because the memory of the VM's process shows which pages arrived. After a reboot that
  * process is gone.
  */
-export interface IncomingRecord {
+export interface IncomingMigrationRecord {
   readonly from: string;
   readonly terms: MigrationParameters;
   readonly reference: GuestReference;
 }
 
 /** `outgoing/<migrationId>` at the source: lets a restarted agent continue the rounds. */
-export interface OutgoingRecord {
+export interface OutgoingMigrationRecord {
   readonly to: string;
   readonly terms: MigrationParameters;
   readonly reference: GuestReference;
@@ -264,15 +264,15 @@ export interface GuestRecord {
 export type MigrationRecord =
   | { readonly kind: 'fence'; readonly value: FreezeRecord }
   | { readonly kind: 'arrival'; readonly value: ArrivalRecord }
-  | { readonly kind: 'incoming'; readonly value: IncomingRecord }
-  | { readonly kind: 'outgoing'; readonly value: OutgoingRecord }
+  | { readonly kind: 'incoming'; readonly value: IncomingMigrationRecord }
+  | { readonly kind: 'outgoing'; readonly value: OutgoingMigrationRecord }
   | { readonly kind: 'guest'; readonly value: GuestRecord };
 
 /**
  * Effects that both sides share. The driver performs them in array order; a `send` whose `after`
  * names a token happens only once that token's `persist` completed, and the driver asserts it.
  */
-export type StorageEffect =
+export type RecordPersistenceEffect =
   | {
       readonly type: 'persist';
       readonly token: string;
@@ -282,7 +282,7 @@ export type StorageEffect =
   | { readonly type: 'forget'; readonly token: string; readonly key: string };
 
 export type CommonEffect =
-  | StorageEffect
+  | RecordPersistenceEffect
   | { readonly type: 'send'; readonly after: string | null; readonly message: MigrationMessage }
   /**
    * Proposes a command to the replicated log; answered with the input `proposed`. With a null

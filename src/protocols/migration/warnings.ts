@@ -14,9 +14,9 @@ type LaunchData = Readonly<Record<string, unknown>>;
 /** The remarks of one host. */
 export class WarningCollector {
   readonly #warnings = new Set<string>();
-  readonly #notes = new Map<string, string>();
-  readonly #expectations: DestinationRequirement[] = [];
-  #honouredExpectations: readonly string[] = [];
+  readonly #resultNoteByTopic = new Map<string, string>();
+  readonly #destinationRequirements: DestinationRequirement[] = [];
+  #supportedRequirementKeys: readonly string[] = [];
 
   /** Shown by a dry run and in the result, and logged. A repeated warning counts once. */
   warn(text: string): void {
@@ -24,8 +24,8 @@ export class WarningCollector {
   }
 
   /** Destination: shown in the result. A replacement QEMU's note on the same topic replaces it. */
-  setNote(topic: string, text: string): void {
-    this.#notes.set(topic, text);
+  setResultNote(topic: string, text: string): void {
+    this.#resultNoteByTopic.set(topic, text);
   }
 
   /** Source: what to do if the destination's release does not know `term`. */
@@ -34,33 +34,38 @@ export class WarningCollector {
     what: string,
     actionIfUnsupported: DestinationRequirement['otherwise'],
   ): void {
-    this.#expectations.push({ term, what, otherwise: actionIfUnsupported });
+    this.#destinationRequirements.push({ term, what, otherwise: actionIfUnsupported });
   }
 
   /** Destination: confirms those of the source's expectations that are among the `knownKeys` terms. */
-  confirmKnownExpectations(launch: LaunchData, knownKeys: readonly string[]): void {
-    const expectedKeys = new Set(parseExpectations(launch).map(({ term }) => term));
-    this.#honouredExpectations = knownKeys.filter((term) => expectedKeys.has(term));
+  confirmSupportedRequirements(launch: LaunchData, knownKeys: readonly string[]): void {
+    const requiredKeys = new Set(parseDestinationRequirements(launch).map(({ term }) => term));
+    this.#supportedRequirementKeys = knownKeys.filter((term) => requiredKeys.has(term));
   }
 
   /** Source: the keys to add to the launch data. */
-  get launchFields(): LaunchData {
-    const warnings = boundedTexts([...this.#warnings]);
+  get fieldsForLaunchData(): LaunchData {
+    const warnings = sanitizeAndLimitTexts([...this.#warnings]);
     return {
       ...(warnings.length > 0 && { warnings }),
-      ...(this.#expectations.length > 0 && { expectations: this.#expectations }),
+      ...(this.#destinationRequirements.length > 0 && {
+        expectations: this.#destinationRequirements,
+      }),
     };
   }
 
   /** Destination: what to tell the source. Null if there is nothing. */
-  get replyFields(): MigrationWarnings | null {
-    if (this.#warnings.size + this.#notes.size + this.#honouredExpectations.length === 0)
+  get warningsForSource(): MigrationWarnings | null {
+    if (
+      this.#warnings.size + this.#resultNoteByTopic.size + this.#supportedRequirementKeys.length ===
+      0
+    )
       return null;
-    const notes = [...this.#notes.values()];
+    const notes = [...this.#resultNoteByTopic.values()];
     return sanitizeWarnings({
       warnings: [...this.#warnings],
       notes,
-      honoured: this.#honouredExpectations,
+      honoured: this.#supportedRequirementKeys,
     });
   }
 }
@@ -71,9 +76,9 @@ export function sanitizeWarnings(
 ): MigrationWarnings {
   const { warnings, notes, honoured } = received ?? {};
   return {
-    warnings: boundedTexts(warnings),
-    notes: boundedTexts(notes),
-    honoured: boundedTexts(honoured),
+    warnings: sanitizeAndLimitTexts(warnings),
+    notes: sanitizeAndLimitTexts(notes),
+    honoured: sanitizeAndLimitTexts(honoured),
   };
 }
 
@@ -86,23 +91,27 @@ export function combinedWarnings(
   received: MigrationWarnings | null,
   to: string,
 ): readonly string[] {
-  const sourceWarnings = boundedTexts(launch['warnings']);
+  const sourceWarnings = sanitizeAndLimitTexts(launch['warnings']);
   if (received === null) return sourceWarnings;
-  const lostFeatureWarnings = unmetExpectations(launch, received, 'warn').map(
+  const lostFeatureWarnings = unmetRequirements(launch, received, 'warn').map(
     ({ what }) => `the VM loses ${what}, because ${to} runs an older release of dwcp`,
   );
   return [
-    ...new Set([...sourceWarnings, ...boundedTexts(lostFeatureWarnings), ...received.warnings]),
+    ...new Set([
+      ...sourceWarnings,
+      ...sanitizeAndLimitTexts(lostFeatureWarnings),
+      ...received.warnings,
+    ]),
   ];
 }
 
 /** The refusal for a vital expectation that the destination ignored. Null if there is none. */
-export function unmetExpectationError(
+export function unmetRequirementError(
   launch: LaunchData,
   received: MigrationWarnings,
   to: string,
 ): DwcpError | null {
-  const lostFeatures = unmetExpectations(launch, received, 'refuse').map(({ what }) => what);
+  const lostFeatures = unmetRequirements(launch, received, 'refuse').map(({ what }) => what);
   if (lostFeatures.length === 0) return null;
   const what = `${to} runs an older release of dwcp, with which the VM would lose ${lostFeatures.join(' and ')}`;
   return new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
@@ -110,22 +119,24 @@ export function unmetExpectationError(
   });
 }
 
-function unmetExpectations(
+function unmetRequirements(
   launch: LaunchData,
   received: MigrationWarnings,
   actionIfUnsupported: DestinationRequirement['otherwise'],
 ): DestinationRequirement[] {
-  return parseExpectations(launch).filter(
+  return parseDestinationRequirements(launch).filter(
     (each) => each.otherwise === actionIfUnsupported && !received.honoured.includes(each.term),
   );
 }
 
-function parseExpectations({ expectations }: LaunchData): readonly DestinationRequirement[] {
+function parseDestinationRequirements({
+  expectations,
+}: LaunchData): readonly DestinationRequirement[] {
   if (!Array.isArray(expectations)) return [];
   return expectations.filter((each) => typeof each?.term === 'string');
 }
 
-function boundedTexts(texts: unknown): readonly string[] {
+function sanitizeAndLimitTexts(texts: unknown): readonly string[] {
   if (!Array.isArray(texts)) return [];
   const shownTexts = texts.length > WARNINGS_MAX ? texts.slice(0, WARNINGS_MAX - 1) : texts;
   const omittedCount = texts.length - shownTexts.length;

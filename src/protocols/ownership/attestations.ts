@@ -57,7 +57,7 @@ export class Attestations {
       return this.isFreezeAttested(command.vm, command.migrationId) ? null : 'notFenced';
     }
     if (command.type !== 'claim') return null;
-    return this.countMissingClaimVouches(command.vm, command.host) > 0 ? 'notVouched' : null;
+    return this.countMissingClaimAttestations(command.vm, command.host) > 0 ? 'notVouched' : null;
   }
 
   isFreezeAttested(vm: string, migrationId: string): boolean {
@@ -68,7 +68,7 @@ export class Attestations {
    * How many more voters must confirm that the VM's owner is off before `claimant` may take over
    * the VM. The claimant counts as one if it is a voter.
    */
-  countMissingClaimVouches(vm: string, claimant: string): number {
+  countMissingClaimAttestations(vm: string, claimant: string): number {
     const voters = this.#hosts.voters();
     const attesters = [claimant, ...this.#listAttesters('vouch', vm, claimant)];
     return weakQuorumOf(voters.length) - voters.filter((host) => attesters.includes(host)).length;

@@ -8,7 +8,7 @@ import { concatBytes } from '../consensus/sessions/table.ts';
 
 const U64_BYTES = 8;
 const INITIAL_CAPACITY = 256;
-const UTF8_BYTES_PER_UNIT_MAX = 3;
+const UTF8_BYTES_PER_UTF16_UNIT_MAX = 3;
 const utf8Encoder = new TextEncoder();
 const utf8Decoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 /**
@@ -104,7 +104,7 @@ export class ByteWriter {
 
   /** Writes the text without its length, and returns that length in bytes. */
   #writeUtf8(text: string): number {
-    const at = this.#reserve(text.length * UTF8_BYTES_PER_UNIT_MAX);
+    const at = this.#reserve(text.length * UTF8_BYTES_PER_UTF16_UNIT_MAX);
     const { written } = utf8Encoder.encodeInto(text, this.#bytes.subarray(at));
     this.#length = at + written;
     return written;
@@ -130,7 +130,7 @@ export class ByteWriter {
 export class ByteReader {
   readonly #bytes: Uint8Array;
   #readOffset = 0;
-  #isDamaged = false;
+  #isMalformed = false;
 
   constructor(bytes: Uint8Array) {
     this.#bytes = bytes;
@@ -138,30 +138,30 @@ export class ByteReader {
 
   /** True if every read succeeded and no bytes are left. */
   get isWhole(): boolean {
-    return !this.#isDamaged && this.#readOffset === this.#bytes.length;
+    return !this.#isMalformed && this.#readOffset === this.#bytes.length;
   }
 
   get isDamaged(): boolean {
-    return this.#isDamaged;
+    return this.#isMalformed;
   }
 
   byte(): number {
     const value = this.#bytes[this.#readOffset];
-    if (value === undefined) return this.markDamaged(0);
+    if (value === undefined) return this.markMalformed(0);
     this.#readOffset += 1;
     return value;
   }
 
   number(): number {
     const value = getU64(this.#bytes, this.#readOffset);
-    if (value === null) return this.markDamaged(0);
+    if (value === null) return this.markMalformed(0);
     this.#readOffset += U64_BYTES;
     return value;
   }
 
   flag(): boolean {
     const flag = this.byte();
-    return flag > 1 ? this.markDamaged(false) : flag === 1;
+    return flag > 1 ? this.markMalformed(false) : flag === 1;
   }
 
   optional<T>(read: () => T): T | null {
@@ -170,7 +170,7 @@ export class ByteReader {
 
   list<T>(read: () => T): T[] {
     const items: T[] = [];
-    for (let remaining = this.number(); remaining > 0 && !this.#isDamaged; remaining -= 1)
+    for (let remaining = this.number(); remaining > 0 && !this.#isMalformed; remaining -= 1)
       items.push(read());
     return items;
   }
@@ -186,7 +186,7 @@ export class ByteReader {
   /** Passes over a document without decoding it. */
   skipDocument(): void {
     const length = this.number();
-    if (this.#readOffset + length > this.#bytes.length) this.markDamaged(null);
+    if (this.#readOffset + length > this.#bytes.length) this.markMalformed(null);
     else this.#readOffset += length;
   }
 
@@ -200,12 +200,12 @@ export class ByteReader {
     const ascii = length <= NAME_BYTES_MAX ? this.#tryReadAscii(length) : null;
     if (ascii !== null) return ascii;
     const bytes = this.#bytes.subarray(this.#readOffset, this.#readOffset + length);
-    if (bytes.length < length) return this.markDamaged('');
+    if (bytes.length < length) return this.markMalformed('');
     this.#readOffset += length;
     try {
       return utf8Decoder.decode(bytes);
     } catch {
-      return this.markDamaged('');
+      return this.markMalformed('');
     }
   }
 
@@ -221,8 +221,8 @@ export class ByteReader {
     return String.fromCharCode(...charCodes);
   }
 
-  markDamaged<T>(fallback: T): T {
-    this.#isDamaged = true;
+  markMalformed<T>(fallback: T): T {
+    this.#isMalformed = true;
     this.#readOffset = this.#bytes.length;
     return fallback;
   }

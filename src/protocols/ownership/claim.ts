@@ -83,6 +83,6 @@ export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
 }
 
 /** Whether only the operator can say if this copy may be resumed. */
-export function isCopyInDoubt(copy: FrozenCopyStatus | null): boolean {
+export function isFrozenCopyInDoubt(copy: FrozenCopyStatus | null): boolean {
   return copy === 'unknown' || copy === 'abandoned' || copy === 'undecided';
 }

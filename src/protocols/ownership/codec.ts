@@ -78,7 +78,7 @@ const OK_ANSWER_BYTE = 255;
  * This byte is appended to a `prepare` command if the migration copies disks. Older releases
  * neither write nor read it.
  */
-const COPIES_DISKS_BYTE = 1;
+const COPIES_DISKS_FLAG_BYTE = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {
   const writer = new ByteWriter().byte(COMMAND_TYPES.indexOf(command.type));
@@ -90,7 +90,7 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
     case 'prepare':
       writer.name(command.vm).number(command.epoch).name(command.migrationId);
       writer.name(command.from).name(command.to);
-      return (command.copiesDisks ? writer.byte(COPIES_DISKS_BYTE) : writer).finish();
+      return (command.copiesDisks ? writer.byte(COPIES_DISKS_FLAG_BYTE) : writer).finish();
     case 'commit':
       writer.name(command.vm).number(command.epoch).name(command.migrationId);
       return writer.name(command.host).finish();
@@ -160,9 +160,9 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'prepare': {
       const prepare = { type, ...readMigrationFields(reader), from: readName(), to: readName() };
       if (reader.isWhole) return prepare;
-      return reader.byte() === COPIES_DISKS_BYTE
+      return reader.byte() === COPIES_DISKS_FLAG_BYTE
         ? { ...prepare, copiesDisks: true }
-        : reader.markDamaged(null);
+        : reader.markMalformed(null);
     }
     case 'commit':
       return { type, ...readMigrationFields(reader), host: readName() };
@@ -217,7 +217,7 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
     case 'upgrade':
       return { type, host: readName(), identity: readName() };
     default:
-      return reader.markDamaged(null);
+      return reader.markMalformed(null);
   }
 }
 
@@ -234,7 +234,7 @@ export function encodeAnswer(answer: OwnershipAnswer): Uint8Array {
     answer.ok ? OK_ANSWER_BYTE : REFUSAL_CODES.indexOf(answer.code),
   );
   writer.byte(answer.vm === null ? 0 : 1);
-  if (answer.vm !== null) writeVm(writer, answer.vm);
+  if (answer.vm !== null) writeVmOwnership(writer, answer.vm);
   return writer.finish();
 }
 
@@ -242,13 +242,13 @@ export function encodeAnswer(answer: OwnershipAnswer): Uint8Array {
 export function decodeAnswer(bytes: Uint8Array): OwnershipAnswer | null {
   const reader = new ByteReader(bytes);
   const statusByte = reader.byte();
-  const vm = reader.optional(() => readVm(reader));
+  const vm = reader.optional(() => readVmOwnership(reader));
   const code = REFUSAL_CODES[statusByte];
   if (!reader.isWhole || (statusByte !== OK_ANSWER_BYTE && code === undefined)) return null;
   return code === undefined ? { ok: true, vm } : { ok: false, code, vm };
 }
 
-export function writeVm(
+export function writeVmOwnership(
   writer: ByteWriter,
   { vm, owner, epoch, by, migration }: VmOwnership,
 ): void {
@@ -259,17 +259,17 @@ export function writeVm(
   if (migration !== null) writer.name(migration.migrationId).name(migration.to);
 }
 
-export function readVm(reader: ByteReader): VmOwnership {
+export function readVmOwnership(reader: ByteReader): VmOwnership {
   return {
     vm: reader.name(),
     owner: reader.name(),
     epoch: reader.number(),
-    by: readOrigin(reader),
+    by: readOwnershipOrigin(reader),
     migration: reader.optional(() => ({ migrationId: reader.name(), to: reader.name() })),
   };
 }
 
-function readOrigin(reader: ByteReader): OwnershipOrigin {
+function readOwnershipOrigin(reader: ByteReader): OwnershipOrigin {
   const type = OWNERSHIP_ORIGINS[reader.byte()];
   switch (type) {
     case 'registered':
@@ -279,7 +279,7 @@ function readOrigin(reader: ByteReader): OwnershipOrigin {
     case 'claimed':
       return { type, operator: reader.name(), from: reader.name() };
     default:
-      return reader.markDamaged({ type: 'registered' });
+      return reader.markMalformed({ type: 'registered' });
   }
 }
 
@@ -297,7 +297,7 @@ export function readRoleChange(reader: ByteReader): {
   readonly replaces: ReplacedHost | null;
 } {
   return {
-    seat: CONSENSUS_ROLES[reader.byte()] ?? reader.markDamaged('none'),
+    seat: CONSENSUS_ROLES[reader.byte()] ?? reader.markMalformed('none'),
     replaces: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
   };
 }

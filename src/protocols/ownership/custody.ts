@@ -86,7 +86,7 @@ export function localProcessVerdict(
  * Like {@link localProcessVerdict}, for a process whose epoch is another cluster's, and so says nothing here.
  * It is out of date only if this cluster has run the VM on another host.
  */
-export function foreignProcessVerdict(
+export function otherClusterProcessVerdict(
   host: string,
   entry: VmOwnership | null,
   history: VmHistory | null,

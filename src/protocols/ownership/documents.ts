@@ -13,7 +13,7 @@ import type {
 } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readDraft, writeDraft } from './codec.ts';
-import { Drafts } from './drafts.ts';
+import { DocumentDrafts } from './drafts.ts';
 import type { EraVoting } from './era-voting.ts';
 import type { HostTable } from './hosts.ts';
 import { LoggedDocument } from './logged-document.ts';
@@ -22,17 +22,17 @@ import { FORMAT_3_QUOTA_CHARS, TOTAL_DOCUMENT_BYTES_MAX } from './quota.ts';
 const NOTES_PER_DOCUMENT_MAX = 4096;
 
 export class Documents {
-  readonly #drafts: Drafts;
+  readonly #drafts: DocumentDrafts;
   readonly #eraVoting: EraVoting;
-  readonly #hasFormat4: () => boolean;
+  readonly #hasReachedFormat4: () => boolean;
   readonly #prefixQueryCache = new Map<string, ReadonlyMap<string, LoggedDocument>>();
   #documentsByKey = new Map<string, LoggedDocument>();
   #lastRevision = 0;
   #sizeBytes = 0;
 
-  constructor(hosts: HostTable, eraVoting: EraVoting, hasFormat4: () => boolean) {
-    this.#hasFormat4 = hasFormat4;
-    this.#drafts = new Drafts(hosts);
+  constructor(hosts: HostTable, eraVoting: EraVoting, hasReachedFormat4: () => boolean) {
+    this.#hasReachedFormat4 = hasReachedFormat4;
+    this.#drafts = new DocumentDrafts(hosts);
     this.#eraVoting = eraVoting;
   }
 
@@ -69,8 +69,8 @@ export class Documents {
   }
 
   /** How many more voters must submit the same `text` under PBFT. */
-  countMissingVoters(draft: DocumentDraft): number {
-    return this.#drafts.countMissingVoters(draft);
+  countMissingDraftVotes(draft: DocumentDraft): number {
+    return this.#drafts.countMissingDraftVotes(draft);
   }
 
   /** Returns null if the command took effect, now or earlier. */
@@ -96,7 +96,7 @@ export class Documents {
     if (draftRefusal !== null) return draftRefusal;
     const next =
       text === null ? undefined : LoggedDocument.of(key, this.#lastRevision + 1, text, []);
-    if (!this.#replace(key, next)) return 'full';
+    if (!this.#storeIfWithinQuota(key, next)) return 'full';
     this.#lastRevision += 1;
     this.#drafts.forget(key);
     return null;
@@ -114,13 +114,13 @@ export class Documents {
     if (existing.notes.includes(note)) return null;
     const notes = [...existing.notes, note];
     if (notes.length > NOTES_PER_DOCUMENT_MAX) return 'full';
-    return this.#replace(key, LoggedDocument.of(key, revision, existing.text, notes))
+    return this.#storeIfWithinQuota(key, LoggedDocument.of(key, revision, existing.text, notes))
       ? null
       : 'full';
   }
 
   /** Returns false and changes nothing if `next` would exceed the size limit. */
-  #replace(key: string, next: LoggedDocument | undefined): boolean {
+  #storeIfWithinQuota(key: string, next: LoggedDocument | undefined): boolean {
     if (next !== undefined && !this.#fitsQuota(next)) return false;
     this.#store(key, next);
     return true;
@@ -131,7 +131,7 @@ export class Documents {
     const before = this.#documentsByKey.get(next.key);
     const addedBytes = next.sizeBytes - (before?.sizeBytes ?? 0);
     const totalBytes = this.#sizeBytes + addedBytes;
-    if (this.#hasFormat4()) return addedBytes <= 0 || totalBytes <= TOTAL_DOCUMENT_BYTES_MAX;
+    if (this.#hasReachedFormat4()) return addedBytes <= 0 || totalBytes <= TOTAL_DOCUMENT_BYTES_MAX;
     // A text has no more characters than bytes, so they are counted only near the limit.
     if (totalBytes <= FORMAT_3_QUOTA_CHARS) return true;
     const addedChars = next.sizeChars - (before?.sizeChars ?? 0);

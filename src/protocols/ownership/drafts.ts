@@ -11,7 +11,7 @@ const DRAFT_CHARS_PER_VOTER_MAX = 256 << 10;
 /** A fixed size added for each draft, so that the limit also bounds the number of empty ones. */
 const DRAFT_OVERHEAD_CHARS = 300;
 
-export class Drafts {
+export class DocumentDrafts {
   readonly #hosts: HostTable;
   /** In log order. Each voter has at most one per key. */
   all: readonly DocumentDraft[] = [];
@@ -25,7 +25,7 @@ export class Drafts {
   }
 
   /** How many more voters must submit the same `text`. */
-  countMissingVoters({ key, text }: DocumentDraft): number {
+  countMissingDraftVotes({ key, text }: DocumentDraft): number {
     const voters = this.#hosts.voters();
     const matchingDrafts = this.forKey(key).filter((draft) => draft.text === text);
     return (
@@ -38,14 +38,14 @@ export class Drafts {
   submit(draft: DocumentDraft): 'otherSeat' | 'notVouched' | null {
     const voters = this.#hosts.voters();
     if (!voters.includes(draft.host)) return 'otherSeat';
-    let submitterChars = 0;
+    let submitterDraftChars = 0;
     const isKept = ({ host, text }: DocumentDraft): boolean => {
       if (host !== draft.host) return voters.includes(host);
-      submitterChars += DRAFT_OVERHEAD_CHARS + (text?.length ?? 0);
-      return submitterChars <= DRAFT_CHARS_PER_VOTER_MAX;
+      submitterDraftChars += DRAFT_OVERHEAD_CHARS + (text?.length ?? 0);
+      return submitterDraftChars <= DRAFT_CHARS_PER_VOTER_MAX;
     };
     this.all = [...this.all, draft].reverse().filter(isKept).reverse();
-    return this.countMissingVoters(draft) > 0 ? 'notVouched' : null;
+    return this.countMissingDraftVotes(draft) > 0 ? 'notVouched' : null;
   }
 
   withdraw(key: string, host: string): void {

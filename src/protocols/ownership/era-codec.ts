@@ -5,10 +5,10 @@
 import type { VoterKey } from '../../ports/group/signatures.ts';
 import type {
   Attestation,
-  Consent,
   EngineName,
   Era,
   EraProposal,
+  EraProposalConsent,
 } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 
@@ -30,12 +30,12 @@ export function readEra(reader: ByteReader): Era {
 
 export function writeConsent(
   writer: ByteWriter,
-  { host, atMs, why, motion: proposal }: Consent,
+  { host, atMs, why, motion: proposal }: EraProposalConsent,
 ): ByteWriter {
   return writeProposal(writer.name(host).number(atMs).text(why), proposal);
 }
 
-export function readConsent(reader: ByteReader): Consent {
+export function readConsent(reader: ByteReader): EraProposalConsent {
   return {
     host: reader.name(),
     atMs: reader.number(),
@@ -100,7 +100,7 @@ function readEngineAndKeys(reader: ByteReader): EngineWithVoterKeys {
     signature: reader.document(),
   });
   return {
-    engine: ENGINES[reader.byte()] ?? reader.markDamaged('raft'),
+    engine: ENGINES[reader.byte()] ?? reader.markMalformed('raft'),
     voterKeys: reader.list(readVoterKey),
   };
 }

@@ -6,11 +6,11 @@
  */
 
 import type {
-  Consent,
   EngineName,
   Era,
   EraCommand,
   EraProposal,
+  EraProposalConsent,
   OwnershipRefusal,
 } from '../../ports/ownership/types.ts';
 import { areBytesEqual } from '../../util/equal-bytes.ts';
@@ -20,7 +20,7 @@ import { readConsent, readEra, writeConsent, writeEra, writeProposal } from './e
 import type { HostTable } from './hosts.ts';
 
 /** The votes for one proposal to change the consensus engine or its voters, oldest first. */
-export type ProposalVotes = [Consent, ...Consent[]];
+export type ProposalVotes = [EraProposalConsent, ...EraProposalConsent[]];
 
 /**
  * Applies a proposed membership change to a list of host names, and returns the new list, sorted.
@@ -37,10 +37,10 @@ export class EraVoting {
   readonly #initialEra: Era;
   readonly #hosts: HostTable;
   #era: Era;
-  #consents: readonly Consent[] = [];
+  #consents: readonly EraProposalConsent[] = [];
   /** The votes in `#consents`, grouped by the proposal that they support. */
   #votesByProposal: readonly ProposalVotes[] = [];
-  #decidingVote: Consent | null = null;
+  #decidingVote: EraProposalConsent | null = null;
 
   constructor(engine: EngineName, hosts: HostTable) {
     this.#initialEra = {
@@ -118,7 +118,7 @@ export class EraVoting {
   }
 
   #refusal(
-    { host, motion: proposal }: Consent,
+    { host, motion: proposal }: EraProposalConsent,
     isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
     const { engine, adds, removes, voterKeys } = proposal;
@@ -144,7 +144,7 @@ export class EraVoting {
       : 'unfitMotion';
   }
 
-  #tallyVotes(consents: readonly Consent[]): void {
+  #tallyVotes(consents: readonly EraProposalConsent[]): void {
     const votesByProposal: ProposalVotes[] = [];
     for (const consent of consents) {
       const proposalVotes = votesByProposal.find(([{ motion: proposal }]) =>

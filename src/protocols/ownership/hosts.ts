@@ -40,7 +40,7 @@ export class HostTable {
   #nextHostNumber = 1;
   /** True if nothing has changed since bootstrap, so that snapshots can omit the table. */
   #isInInitialState = true;
-  #version = 0;
+  #changeCount = 0;
 
   constructor(initialVoters: readonly string[], hostsMax: number) {
     this.#initialVoters = initialVoters;
@@ -50,7 +50,7 @@ export class HostTable {
 
   /** A counter that increases with every change to the membership table. */
   get version(): number {
-    return this.#version;
+    return this.#changeCount;
   }
 
   get initialVoters(): readonly string[] {
@@ -92,7 +92,7 @@ export class HostTable {
     return this.#dismissedHosts.find(([, hostNumber]) => hostNumber === number)?.[0] ?? null;
   }
 
-  numberOf(host: string): number | null {
+  hostNumberOf(host: string): number | null {
     const dismissed = this.#dismissedHosts.findLast(([name]) => name === host);
     return this.#hosts.get(host)?.number ?? dismissed?.[1] ?? null;
   }
@@ -221,7 +221,7 @@ export class HostTable {
 
   #markChanged(): void {
     this.#isInInitialState = false;
-    this.#version += 1;
+    this.#changeCount += 1;
   }
 
   /** Sets the initial voters on a host that learns them only after it started. */
@@ -239,7 +239,7 @@ export class HostTable {
     this.#dismissedHosts = [];
     this.#nextHostNumber = this.#initialVoters.length + 1;
     this.#isInInitialState = true;
-    this.#version += 1;
+    this.#changeCount += 1;
   }
 
   write(writer: ByteWriter): void {

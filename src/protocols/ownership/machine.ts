@@ -18,7 +18,7 @@ import type { Application } from '../consensus/application.ts';
 import { recoveryRecordOf } from '../recovery/record.ts';
 import { Attestations } from './attestations.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
-import { decodeCommand, encodeAnswer, readVm, writeVm } from './codec.ts';
+import { decodeCommand, encodeAnswer, readVmOwnership, writeVmOwnership } from './codec.ts';
 import { hasLeaseGuard } from './collections/codec.ts';
 import { Collections } from './collections/collections.ts';
 import { Leases } from './collections/leases.ts';
@@ -28,7 +28,7 @@ import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
 import { applyVmCommand, type VmCommand, type VmRecord } from './rules.ts';
 import { FormatUpgrade } from './upgrade.ts';
-import { WantedStates } from './wanted.ts';
+import { WantedVmStates } from './wanted.ts';
 
 /** These limits affect the result of commands, so they must be the same on every replica. */
 export interface OwnershipLimits {
@@ -43,7 +43,7 @@ export const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
  * Marks a snapshot that starts with the host table; no epoch is this high. Until the membership
  * changes, snapshots keep the first release's format, so that old and new hosts can work together.
  */
-const HOST_TABLE_MARKER = 2 ** 52;
+const SNAPSHOT_HAS_HOST_TABLE_MARKER = 2 ** 52;
 
 /** A host's latest agent start, as recorded in the log to detect cloned data directories. */
 export interface HostBoot {
@@ -80,7 +80,7 @@ export class OwnershipMachine implements Application {
   readonly leases: Leases;
   readonly upgrade: FormatUpgrade;
   readonly histories: VmHistories;
-  readonly wantedStates: WantedStates = new WantedStates();
+  readonly wantedVmStates: WantedVmStates = new WantedVmStates();
   #vms: Map<string, VmRecord> = new Map();
   /** The result of `list`, until a VM changes. */
   #sortedVms: readonly VmOwnership[] | null = null;
@@ -89,7 +89,7 @@ export class OwnershipMachine implements Application {
    * The highest epoch of any unregistered VM. A new VM starts above it, so a reused name never
    * repeats an epoch.
    */
-  #highestRetiredEpoch = 0;
+  #highestUnregisteredVmEpoch = 0;
 
   constructor(options: OwnershipMachineOptions = {}) {
     this.#limits = options.limits ?? OWNERSHIP_LIMITS;
@@ -103,9 +103,14 @@ export class OwnershipMachine implements Application {
       this.eraVoting,
       () => this.upgrade.hasReachedFormat4,
     );
-    const recoveryCount = (): number => recoveryRecordOf(this).formerIdentities.length;
-    this.leases = new Leases({ clusterId: () => this.upgrade.identity, recoveryCount });
-    this.collections = new Collections(this.hosts, this.eraVoting, this.leases, recoveryCount);
+    const forcedRecoveryCount = (): number => recoveryRecordOf(this).formerIdentities.length;
+    this.leases = new Leases({ clusterId: () => this.upgrade.identity, forcedRecoveryCount });
+    this.collections = new Collections(
+      this.hosts,
+      this.eraVoting,
+      this.leases,
+      forcedRecoveryCount,
+    );
     this.upgrade = new FormatUpgrade(() =>
       this.hosts.list().map(({ host }) => [host, this.lastBootOf(host)?.nonce ?? null]),
     );
@@ -123,7 +128,7 @@ export class OwnershipMachine implements Application {
   supportsCommand(command: OwnershipCommand): boolean {
     if (command.type === 'ended' || command.type === 'waits') return this.upgrade.hasReachedFormat4;
     if (command.type === 'leases') return this.upgrade.canAllHostsApplyLeases;
-    if (command.type === 'batch' && hasLeaseGuard(command)) return this.upgrade.hasLeases;
+    if (command.type === 'batch' && hasLeaseGuard(command)) return this.upgrade.areLeasesEnabled;
     return this.hasReachedFormat3 || !requiresFormat3(command);
   }
 
@@ -137,8 +142,8 @@ export class OwnershipMachine implements Application {
     return this.#sortedVms;
   }
 
-  get highestRetiredEpoch(): number {
-    return this.#highestRetiredEpoch;
+  get highestUnregisteredVmEpoch(): number {
+    return this.#highestUnregisteredVmEpoch;
   }
 
   lastBootOf(host: string): HostBoot | null {
@@ -175,37 +180,40 @@ export class OwnershipMachine implements Application {
   }
 
   apply(command: OwnershipCommand): OwnershipAnswer {
-    const isEraOpen = this.eraVoting.passedProposal === null;
-    if (command.type === 'upgrade' && isEraOpen) this.#applyFormatUpgrade(command.identity);
+    const eraAcceptsCommands = this.eraVoting.passedProposal === null;
+    if (command.type === 'upgrade' && eraAcceptsCommands)
+      this.#applyFormatUpgrade(command.identity);
     if (!this.supportsCommand(command)) return refusalAnswer('unknownVm');
-    if (!isEraOpen) return refusalAnswer('eraOver');
+    if (!eraAcceptsCommands) return refusalAnswer('eraOver');
     if (isHostCommand(command)) return this.#applyToHosts(command);
     if (hostsNamedBy(command).some((host) => !this.hosts.has(host)))
       return refusalAnswer('unknownHost');
     switch (command.type) {
       case 'upgrade':
-        return answerOf(null);
+        return okOrRefusalAnswer(null);
       case 'ran': {
         const refusal = this.histories.recordRun(command);
-        this.wantedStates.recordRun(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
-        return answerOf(refusal);
+        this.wantedVmStates.recordRun(command.vm, this.histories.get(command.vm)?.ranEpoch ?? 0);
+        return okOrRefusalAnswer(refusal);
       }
       case 'ended':
       case 'waits':
-        return this.#applyToWantedStates(command);
+        return this.#applyToWantedVmStates(command);
       case 'batch':
         this.collections.apply(command);
-        return answerOf(null);
+        return okOrRefusalAnswer(null);
       case 'leases':
         return this.#applyToLeases(command);
       case 'begin':
         return this.#recordAgentStart(command);
       case 'consent':
       case 'withdraw':
-        return answerOf(this.eraVoting.apply(command, (host) => this.isHostNeededByVm(host)));
+        return okOrRefusalAnswer(
+          this.eraVoting.apply(command, (host) => this.isHostNeededByVm(host)),
+        );
       case 'fence':
       case 'vouch':
-        return answerOf(this.attestations.apply(command, this.get(command.vm)));
+        return okOrRefusalAnswer(this.attestations.apply(command, this.get(command.vm)));
       case 'put':
       case 'annotate':
       case 'barrier':
@@ -236,10 +244,10 @@ export class OwnershipMachine implements Application {
   replaceOwners(entries: readonly VmOwnership[], epoch: number): void {
     this.#vms = new Map(entries.map((state) => [state.vm, { state, aborted: [] }]));
     this.#sortedVms = null;
-    this.#highestRetiredEpoch = epoch;
+    this.#highestUnregisteredVmEpoch = epoch;
     for (const entry of entries) {
       this.histories.onForcedRecovery(entry);
-      this.wantedStates.forget(entry.vm);
+      this.wantedVmStates.forget(entry.vm);
     }
   }
 
@@ -275,11 +283,13 @@ export class OwnershipMachine implements Application {
     for (const vm of this.list()) this.histories.onOwnerChanged(vm);
   }
 
-  #applyToWantedStates(command: RunStatusCommand): OwnershipAnswer {
+  #applyToWantedVmStates(command: RunStatusCommand): OwnershipAnswer {
     if (!this.documents.byKey.has(VM_DEFINITION_PREFIX + command.vm))
       return refusalAnswer('unknownVm');
     const trustsHosts = this.eraVoting.era.engine === 'raft';
-    return answerOf(this.wantedStates.apply(command, this.histories.get(command.vm), trustsHosts));
+    return okOrRefusalAnswer(
+      this.wantedVmStates.apply(command, this.histories.get(command.vm), trustsHosts),
+    );
   }
 
   #applyToLeases(command: LeaseCommand): OwnershipAnswer {
@@ -289,15 +299,15 @@ export class OwnershipMachine implements Application {
       return refusalAnswer('otherEpoch');
     this.upgrade.enableLeases();
     this.leases.apply(command);
-    return answerOf(null);
+    return okOrRefusalAnswer(null);
   }
 
   #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
     const refusal = this.documents.apply(command);
-    const isRemoved = refusal === null && command.type === 'put' && command.text === null;
-    if (isRemoved && command.key.startsWith(VM_DEFINITION_PREFIX))
-      this.wantedStates.forget(command.key.slice(VM_DEFINITION_PREFIX.length));
-    return answerOf(refusal);
+    const wasDocumentDeleted = refusal === null && command.type === 'put' && command.text === null;
+    if (wasDocumentDeleted && command.key.startsWith(VM_DEFINITION_PREFIX))
+      this.wantedVmStates.forget(command.key.slice(VM_DEFINITION_PREFIX.length));
+    return okOrRefusalAnswer(refusal);
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
@@ -310,12 +320,12 @@ export class OwnershipMachine implements Application {
     if (before.length !== after.length || before.some((host, at) => host !== after[at])) {
       this.#onHostsChanged();
     }
-    return answerOf(refusal);
+    return okOrRefusalAnswer(refusal);
   }
 
   #applyToVm(command: VmCommand): OwnershipAnswer {
     const before = this.#vms.get(command.vm) ?? null;
-    const result = applyVmCommand(before, command, this.#highestRetiredEpoch + 1);
+    const result = applyVmCommand(before, command, this.#highestUnregisteredVmEpoch + 1);
     if (!result.ok) return { ok: false, code: result.code, vm: before?.state ?? null };
     const { next } = result;
     if (next === before) return { ok: true, vm: before?.state ?? null };
@@ -329,7 +339,10 @@ export class OwnershipMachine implements Application {
     if (isNew && this.#vms.size >= vmsMax) return { ok: false, code: 'full', vm: null };
     if (next === null) {
       this.#vms.delete(command.vm);
-      this.#highestRetiredEpoch = Math.max(this.#highestRetiredEpoch, before?.state.epoch ?? 0);
+      this.#highestUnregisteredVmEpoch = Math.max(
+        this.#highestUnregisteredVmEpoch,
+        before?.state.epoch ?? 0,
+      );
     } else {
       this.#vms.set(command.vm, next);
     }
@@ -347,7 +360,7 @@ export class OwnershipMachine implements Application {
   ): void {
     if (current === null) return this.histories.onVmStopped();
     if (command.type === 'claim')
-      this.wantedStates.recordClaim(current.vm, current.epoch, command.operator);
+      this.wantedVmStates.recordClaim(current.vm, current.epoch, command.operator);
     if (current.epoch !== before?.epoch) return this.histories.onOwnerChanged(current);
     if (command.type === 'prepare' && command.copiesDisks) {
       this.histories.recordDiskCopy(current.vm, command.migrationId);
@@ -389,14 +402,15 @@ export class OwnershipMachine implements Application {
 
   #write(): ByteWriter {
     const writer = new ByteWriter();
-    if (!this.hosts.isInInitialState) this.hosts.write(writer.number(HOST_TABLE_MARKER));
-    writer.number(this.#highestRetiredEpoch).number(this.#lastBootByHost.size);
+    if (!this.hosts.isInInitialState)
+      this.hosts.write(writer.number(SNAPSHOT_HAS_HOST_TABLE_MARKER));
+    writer.number(this.#highestUnregisteredVmEpoch).number(this.#lastBootByHost.size);
     for (const [host, { bootCount, nonce }] of sortedEntries(this.#lastBootByHost)) {
       writer.name(host).number(bootCount).name(nonce);
     }
     writer.number(this.#vms.size);
     for (const [, { state, aborted }] of sortedEntries(this.#vms)) {
-      writeVm(writer, state);
+      writeVmOwnership(writer, state);
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
     }
@@ -411,8 +425,8 @@ export class OwnershipMachine implements Application {
     if (this.hasReachedFormat3) {
       this.upgrade.write(writer);
       this.histories.write(writer);
-      if (this.upgrade.hasReachedFormat4) this.wantedStates.write(writer);
-      if (this.upgrade.hasLeases) this.leases.write(writer);
+      if (this.upgrade.hasReachedFormat4) this.wantedVmStates.write(writer);
+      if (this.upgrade.areLeasesEnabled) this.leases.write(writer);
       this.collections.write(writer);
     }
     return writer;
@@ -425,14 +439,15 @@ export class OwnershipMachine implements Application {
     this.#vms = new Map();
     this.#lastBootByHost = new Map();
     const first = reader.number();
-    if (first === HOST_TABLE_MARKER) this.hosts.read(reader);
+    if (first === SNAPSHOT_HAS_HOST_TABLE_MARKER) this.hosts.read(reader);
     else this.hosts.resetToInitialVoters();
-    this.#highestRetiredEpoch = first === HOST_TABLE_MARKER ? reader.number() : first;
+    this.#highestUnregisteredVmEpoch =
+      first === SNAPSHOT_HAS_HOST_TABLE_MARKER ? reader.number() : first;
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
       this.#lastBootByHost.set(reader.name(), { bootCount: reader.number(), nonce: reader.name() });
     }
     for (let left = reader.number(); left > 0 && !reader.isDamaged; left -= 1) {
-      const state = readVm(reader);
+      const state = readVmOwnership(reader);
       const aborted = Array.from({ length: reader.byte() }, () => reader.name());
       this.#vms.set(state.vm, { state, aborted });
     }
@@ -447,8 +462,8 @@ export class OwnershipMachine implements Application {
     this.documents.read(reader);
     this.upgrade.read(reader);
     this.histories.read(reader);
-    this.wantedStates.read(this.upgrade.hasReachedFormat4 ? reader : null);
-    this.leases.read(this.upgrade.hasLeases ? reader : null);
+    this.wantedVmStates.read(this.upgrade.hasReachedFormat4 ? reader : null);
+    this.leases.read(this.upgrade.areLeasesEnabled ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHostsChanged();
@@ -481,7 +496,7 @@ function hostsNamedBy(command: OwnershipCommand): readonly string[] {
   return command.type === 'prepare' ? [command.from, command.to] : [command.host];
 }
 
-function answerOf(refusal: OwnershipRefusal | null): OwnershipAnswer {
+function okOrRefusalAnswer(refusal: OwnershipRefusal | null): OwnershipAnswer {
   return refusal === null ? { ok: true, vm: null } : refusalAnswer(refusal);
 }
 
@@ -493,7 +508,7 @@ function isSameOwnership(a: VmOwnership | null, b: VmOwnership | null): boolean 
   if (a === null || b === null) return a === b;
   const [left, right] = [a, b].map((state) => {
     const writer = new ByteWriter();
-    writeVm(writer, state);
+    writeVmOwnership(writer, state);
     return writer.finish();
   });
   return left?.length === right?.length && left?.every((byte, at) => byte === right?.[at]) === true;

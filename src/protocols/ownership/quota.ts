@@ -30,7 +30,7 @@ const QUOTA_BYTES_BY_PURPOSE: Readonly<Record<QuotaPurpose, number>> = {
 /** PBFT hashes and stores the whole state at each checkpoint. */
 const PBFT_OPERATOR_QUOTA_BYTES = 8 * MIB;
 /** The most with which a cluster may switch to PBFT. It leaves room for what hosts have recorded. */
-export const PBFT_SWITCH_BYTES_MAX: number = 2 * PBFT_OPERATOR_QUOTA_BYTES;
+export const PBFT_SWITCH_DOCUMENT_BYTES_MAX: number = 2 * PBFT_OPERATOR_QUOTA_BYTES;
 
 /** The size of all documents up to which a host proposes a change that adds to it. */
 export function quotaBytes(purpose: QuotaPurpose, engine: EngineName): number {

@@ -18,23 +18,23 @@ import type { ByteReader, ByteWriter } from './bytes.ts';
  * that the agent supports data format 3. Nonces of format 2 never have it, because they have only
  * hexadecimal digits after `UPGRADED_NONCE_PREFIX`.
  */
-const FORMAT_3_MARK = `${UPGRADED_NONCE_PREFIX}v3`;
+const FORMAT_3_NONCE_PREFIX = `${UPGRADED_NONCE_PREFIX}v3`;
 /** Ends the nonce of an agent that supports format 4, and precedes the id in its snapshots. */
-const FORMAT_4_MARK = '.v4';
+const FORMAT_4_NONCE_MARKER = '.v4';
 /** Precedes the mark of format 4 in a nonce, and replaces it in a snapshot with leases. */
-const FORMAT_5_MARK = '.v5';
+const FORMAT_5_NONCE_MARKER = '.v5';
 /** The highest format that this release supports. */
 export const LATEST_FORMAT = 5;
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
 /** The mark of format 5 takes the place of the other random digits. */
-const NONCE_RANDOM_DIGITS = 2 * NONCE_BYTES - FORMAT_5_MARK.length;
+const NONCE_RANDOM_DIGITS = 2 * NONCE_BYTES - FORMAT_5_NONCE_MARKER.length;
 const CLUSTER_ID_PATTERN = /^[0-9a-f]{32}$/;
 
 /** The nonce of one start of an agent. `directoryId` is random, and the same for all starts on one data directory. */
 export function buildStartNonce(directoryId: string, random: string): string {
   const digits = random.slice(0, NONCE_RANDOM_DIGITS);
-  return `${FORMAT_3_MARK}${directoryId}.${digits}${FORMAT_5_MARK}${FORMAT_4_MARK}`;
+  return `${FORMAT_3_NONCE_PREFIX}${directoryId}.${digits}${FORMAT_5_NONCE_MARKER}${FORMAT_4_NONCE_MARKER}`;
 }
 
 /**
@@ -43,7 +43,9 @@ export function buildStartNonce(directoryId: string, random: string): string {
  */
 export function directoryIdOf(nonce: string): string | null {
   const end = nonce.indexOf('.');
-  return nonce.startsWith(FORMAT_3_MARK) && end > 0 ? nonce.slice(FORMAT_3_MARK.length, end) : null;
+  return nonce.startsWith(FORMAT_3_NONCE_PREFIX) && end > 0
+    ? nonce.slice(FORMAT_3_NONCE_PREFIX.length, end)
+    : null;
 }
 
 /**
@@ -51,16 +53,16 @@ export function directoryIdOf(nonce: string): string | null {
  * started, filled up to 128 bits.
  */
 export function clusterIdFromNonce(nonce: string): string {
-  const rest = nonce.slice(FORMAT_3_MARK.length).replace(FORMAT_4_MARK, '');
-  return rest.replace(FORMAT_5_MARK, '000').replace('.', '');
+  const rest = nonce.slice(FORMAT_3_NONCE_PREFIX.length).replace(FORMAT_4_NONCE_MARKER, '');
+  return rest.replace(FORMAT_5_NONCE_MARKER, '000').replace('.', '');
 }
 
 export function supportsFormat4(nonce: string): boolean {
-  return nonce.endsWith(FORMAT_4_MARK);
+  return nonce.endsWith(FORMAT_4_NONCE_MARKER);
 }
 
 function supportsLeases(nonce: string): boolean {
-  return nonce.endsWith(FORMAT_5_MARK + FORMAT_4_MARK);
+  return nonce.endsWith(FORMAT_5_NONCE_MARKER + FORMAT_4_NONCE_MARKER);
 }
 
 export function isClusterId(text: string): boolean {
@@ -68,15 +70,15 @@ export function isClusterId(text: string): boolean {
 }
 
 /** Every host of the cluster, with the nonce of its last start; null for a host that never started. */
-export type HostNonces = () => readonly (readonly [host: string, nonce: string | null])[];
+export type HostNonceLister = () => readonly (readonly [host: string, nonce: string | null])[];
 
 export class FormatUpgrade {
-  readonly #listHostNonces: HostNonces;
+  readonly #listHostNonces: HostNonceLister;
   #clusterId: string | null = null;
   #hasReachedFormat4 = false;
-  #hasLeases = false;
+  #areLeasesEnabled = false;
 
-  constructor(listHostNonces: HostNonces) {
+  constructor(listHostNonces: HostNonceLister) {
     this.#listHostNonces = listHostNonces;
   }
 
@@ -93,20 +95,21 @@ export class FormatUpgrade {
     return this.#hasReachedFormat4;
   }
 
-  get hasLeases(): boolean {
-    return this.#hasLeases;
+  get areLeasesEnabled(): boolean {
+    return this.#areLeasesEnabled;
   }
 
   /** The format in use. It is meaningful once the cluster has an id. */
   get format(): number {
-    if (this.#hasLeases) return 5;
+    if (this.#areLeasesEnabled) return 5;
     return this.#hasReachedFormat4 ? 4 : 3;
   }
 
   /** Whether every host can apply a command about leases. */
   get canAllHostsApplyLeases(): boolean {
     return (
-      this.#hasLeases || (this.#hasReachedFormat4 && this.hostsWithoutLeaseSupport().length === 0)
+      this.#areLeasesEnabled ||
+      (this.#hasReachedFormat4 && this.hostsWithoutLeaseSupport().length === 0)
     );
   }
 
@@ -118,7 +121,7 @@ export class FormatUpgrade {
   }
 
   enableLeases(): void {
-    this.#hasLeases = true;
+    this.#areLeasesEnabled = true;
   }
 
   /**
@@ -153,14 +156,15 @@ export class FormatUpgrade {
   acceptsNonce(nonce: string, lastNonce: string | null): boolean {
     if (this.#clusterId === null) return true;
     if (this.#hasReachedFormat4 && !supportsFormat4(nonce)) return false;
-    if (this.#hasLeases && !supportsLeases(nonce)) return false;
+    if (this.#areLeasesEnabled && !supportsLeases(nonce)) return false;
     const directoryId = directoryIdOf(nonce);
     return directoryId !== null && directoryId === directoryIdOf(lastNonce ?? nonce);
   }
 
   /** Writes the cluster's id to a snapshot. Call it only after the upgrade has been applied. */
   write(writer: ByteWriter): void {
-    if (this.#hasReachedFormat4) writer.name(this.#hasLeases ? FORMAT_5_MARK : FORMAT_4_MARK);
+    if (this.#hasReachedFormat4)
+      writer.name(this.#areLeasesEnabled ? FORMAT_5_NONCE_MARKER : FORMAT_4_NONCE_MARKER);
     writer.name(this.#clusterId ?? '');
   }
 
@@ -170,8 +174,8 @@ export class FormatUpgrade {
    */
   read(reader: ByteReader): void {
     const first = reader.isWhole ? null : reader.name();
-    this.#hasLeases = first === FORMAT_5_MARK;
-    this.#hasReachedFormat4 = this.#hasLeases || first === FORMAT_4_MARK;
+    this.#areLeasesEnabled = first === FORMAT_5_NONCE_MARKER;
+    this.#hasReachedFormat4 = this.#areLeasesEnabled || first === FORMAT_4_NONCE_MARKER;
     this.#clusterId = this.#hasReachedFormat4 ? reader.name() : first;
   }
 }

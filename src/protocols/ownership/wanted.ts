@@ -14,7 +14,7 @@ import {
 } from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 
-export function isRunEnding(value: unknown): value is RunEnding {
+export function isRunEndingKind(value: unknown): value is RunEnding {
   return RUN_ENDINGS.includes(value as RunEnding);
 }
 
@@ -37,7 +37,7 @@ function hasRunSince({ epoch, ending }: RunEnd, ranEpoch: number): boolean {
   return ending === 'fenced' ? ranEpoch >= epoch : ranEpoch > epoch;
 }
 
-export class WantedStates {
+export class WantedVmStates {
   #runEndByVm = new Map<string, RunEnd>();
   #startObstacleByVm = new Map<string, string>();
 
@@ -117,7 +117,7 @@ export function readRunEnd(reader: ByteReader): RunEnd {
   return {
     host: reader.name(),
     epoch: reader.number(),
-    ending: RUN_ENDINGS[reader.byte()] ?? reader.markDamaged('stopped'),
+    ending: RUN_ENDINGS[reader.byte()] ?? reader.markMalformed('stopped'),
     bootId: reader.name() || null,
   };
 }

@@ -65,7 +65,7 @@ export function isPreparedCertificate(certificate: Certificate, members: number)
   return certificate.vote.view > 0 && hasPrimarySignature && hasQuorum(certificate, members);
 }
 
-export function isStableCertificate(
+export function isStableCheckpointCertificate(
   certificate: Certificate,
   rules: ValidationParameters,
 ): boolean {
@@ -79,7 +79,7 @@ function isValidViewChange(
   { view, stable, prepared }: ViewChange,
   rules: ValidationParameters,
 ): boolean {
-  if (stable !== null && !isStableCertificate(stable, rules)) return false;
+  if (stable !== null && !isStableCheckpointCertificate(stable, rules)) return false;
   const lowWatermark = stable?.vote.sequence ?? 0;
   let previousSequence = lowWatermark;
   for (const certificate of prepared) {

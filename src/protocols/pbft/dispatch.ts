@@ -54,8 +54,8 @@ function onRequest(
   message: StatementMessage,
 ): void {
   const { ownRequests } = state;
-  if (member === state.self && ownRequests.outstanding?.number === request.number) {
-    ownRequests.outstanding.message = message;
+  if (member === state.self && ownRequests.outstandingRequest?.number === request.number) {
+    ownRequests.outstandingRequest.message = message;
     settleExecutedRequests(state);
   }
   const pendingRequestNumber = state.pendingRequests.get(member)?.request.number ?? 0;

@@ -6,7 +6,7 @@ import type { PbftState } from './state.ts';
 export function executeCommitted(state: PbftState): void {
   while (state.transfer?.repairsDivergedState !== true) {
     const sequence = state.lastExecutedSequence + 1;
-    const certificate = state.slots.find(sequence)?.committed ?? null;
+    const certificate = state.slots.find(sequence)?.commitCertificate ?? null;
     const batch = certificate === null ? undefined : state.batches.get(certificate.vote.digest);
     if (certificate === null || batch === undefined) return;
     for (const { member, request } of decodeBatch(state.validationParameters.domain, batch) ?? []) {

@@ -17,7 +17,7 @@ export const PBFT_LIMITS: PbftLimits = {
   unverifiedPerSenderMax: 256,
 };
 
-export function checkedLimits(limits: Partial<PbftLimits> = {}): PbftLimits {
+export function resolvePbftLimits(limits: Partial<PbftLimits> = {}): PbftLimits {
   const mergedLimits = { ...PBFT_LIMITS, ...limits };
   assert(
     mergedLimits.window >= 2 * mergedLimits.checkpointEvery,

@@ -3,7 +3,7 @@ import { encodeBatch } from './batch.ts';
 import { broadcastStatement } from './broadcast.ts';
 import { broadcastConflictingVotes } from './evidence/conflicting-votes.ts';
 import { keepNewestVote, matchingSignatures, type Slot } from './slots.ts';
-import type { EarlyProposal, PbftState } from './state.ts';
+import type { BufferedPrePrepare, PbftState } from './state.ts';
 import type { Digest, MemberId, SignedStatement, Vote } from './types.ts';
 import { agreesWithNewView } from './views/new-view-order.ts';
 
@@ -46,22 +46,22 @@ function takeUnproposedRequests(state: PbftState): readonly SignedStatement[] {
  * Handles a PRE-PREPARE from the primary. If this replica has not entered that view yet or lacks
  * the batch, the message is buffered and handled later.
  */
-export function onPrePrepare(state: PbftState, proposal: EarlyProposal): void {
+export function onPrePrepare(state: PbftState, proposal: BufferedPrePrepare): void {
   const { view, sequence, digest } = proposal.vote;
   if (view < state.view || !state.isInWindow(sequence)) return;
   const isProcessable = view === state.view && state.isViewActive && state.batches.has(digest);
   if (!isProcessable) {
-    const earlyMessage = state.earlyProposals.get(sequence);
+    const bufferedProposal = state.bufferedPrePrepares.get(sequence);
     // Only one proposal is buffered per sequence number. Prefer the earliest view that is not over,
     // or a faulty replica could displace real proposals with ones for far-future views.
     const shouldReplaceBuffered =
-      earlyMessage === undefined ||
-      earlyMessage.vote.view < state.view ||
-      view <= earlyMessage.vote.view;
-    if (shouldReplaceBuffered) state.earlyProposals.set(sequence, proposal);
+      bufferedProposal === undefined ||
+      bufferedProposal.vote.view < state.view ||
+      view <= bufferedProposal.vote.view;
+    if (shouldReplaceBuffered) state.bufferedPrePrepares.set(sequence, proposal);
     return;
   }
-  state.earlyProposals.delete(sequence);
+  state.bufferedPrePrepares.delete(sequence);
   const { accepted } = state.slotAt(sequence);
   // Accept only the first proposal per view. `evidence/equivocation-detector.ts` detects a conflicting second
   // one.
@@ -73,7 +73,7 @@ export function onPrePrepare(state: PbftState, proposal: EarlyProposal): void {
 }
 
 export function retryBufferedProposals(state: PbftState): void {
-  for (const proposal of [...state.earlyProposals.values()]) onPrePrepare(state, proposal);
+  for (const proposal of [...state.bufferedPrePrepares.values()]) onPrePrepare(state, proposal);
 }
 
 function acceptProposal(state: PbftState, vote: Vote, signature: Uint8Array | null): void {
@@ -86,8 +86,8 @@ function acceptProposal(state: PbftState, vote: Vote, signature: Uint8Array | nu
 
 function persistBatchOnce(state: PbftState, digest: Digest): void {
   const bytes = state.batches.get(digest);
-  if (bytes === undefined || bytes.length === 0 || state.persistedBatches.has(digest)) return;
-  state.persistedBatches.add(digest);
+  if (bytes === undefined || bytes.length === 0 || state.persistedBatchDigests.has(digest)) return;
+  state.persistedBatchDigests.add(digest);
   state.persist({ type: 'batch', bytes });
 }
 
@@ -139,7 +139,7 @@ export function onCommit(
   if (!state.isInWindow(vote.sequence)) return;
   const slot = state.slotAt(vote.sequence);
   keepNewestVote(slot.commits, member, { vote, signature });
-  if (slot.committed !== null) return;
+  if (slot.commitCertificate !== null) return;
   const signatures = matchingSignatures(slot.commits, vote.view, vote.digest);
-  if (signatures.length >= state.quorum) slot.committed = { vote, signatures };
+  if (signatures.length >= state.quorum) slot.commitCertificate = { vote, signatures };
 }

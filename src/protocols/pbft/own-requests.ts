@@ -23,7 +23,7 @@ export class OwnRequests {
   readonly #requestBytesMax: number;
   readonly #queuedCommands: Command[] = [];
   #lastRequestNumber: number;
-  outstanding: OutstandingRequest | null = null;
+  outstandingRequest: OutstandingRequest | null = null;
 
   constructor(bootCount: number, bytesMax: number) {
     assert(
@@ -35,7 +35,7 @@ export class OwnRequests {
   }
 
   get count(): number {
-    return this.#queuedCommands.length + (this.outstanding?.commands.length ?? 0);
+    return this.#queuedCommands.length + (this.outstandingRequest?.commands.length ?? 0);
   }
 
   add(commands: readonly Command[]): void {
@@ -44,7 +44,7 @@ export class OwnRequests {
 
   /** The next request, or null if one is outstanding or no command is queued. */
   take(): Request | null {
-    if (this.outstanding !== null || this.#queuedCommands.length === 0) return null;
+    if (this.outstandingRequest !== null || this.#queuedCommands.length === 0) return null;
     let [count, bytes] = [0, 0];
     for (const { command } of this.#queuedCommands) {
       bytes += command.length;
@@ -54,17 +54,21 @@ export class OwnRequests {
     const commands = this.#queuedCommands.splice(0, count);
     this.#lastRequestNumber += 1;
     const number = this.#lastRequestNumber;
-    this.outstanding = { number, commands, message: null };
+    this.outstandingRequest = { number, commands, message: null };
     return { type: 'request', number, operations: commands.map(({ command }) => command) };
   }
 
   /** Pairs of request id and result, once the outstanding request has executed. */
   answers(executed: ExecutedRequest | null): readonly (readonly [number, Uint8Array])[] {
-    const { outstanding } = this;
-    if (outstanding === null || executed === null || executed.number < outstanding.number)
+    const { outstandingRequest } = this;
+    if (
+      outstandingRequest === null ||
+      executed === null ||
+      executed.number < outstandingRequest.number
+    )
       return [];
-    this.outstanding = null;
-    const { commands, number } = outstanding;
+    this.outstandingRequest = null;
+    const { commands, number } = outstandingRequest;
     if (executed.number > number) {
       // The cluster has executed a higher request number from this host than we ever sent, so a
       // copy of our data directory is running. Our request may have been skipped, so queue it

@@ -16,7 +16,7 @@ import { dispatchStatement } from './dispatch.ts';
 import { executeCommitted } from './execution.ts';
 import { proposeNextBatch } from './ordering.ts';
 import { receive } from './receive.ts';
-import { sendViewStatus, sendViewStatusTo, workingView } from './recovery/catch-up.ts';
+import { clusterActiveView, sendViewStatus, sendViewStatusTo } from './recovery/catch-up.ts';
 import { restoreFromRecords } from './recovery/restore.ts';
 import { PbftState } from './state.ts';
 import type { Effect, Input, Pbft, PbftOptions } from './types.ts';
@@ -34,7 +34,7 @@ export function createPbft(options: PbftOptions): Pbft {
       stable: state.lowWatermark,
       executed: state.lastExecutedSequence,
       primary: state.primary,
-      workingView: workingView(state),
+      workingView: clusterActiveView(state),
       halted: state.haltReason,
       isAwaitingRollbackCheck: state.isCheckingRollback,
       stuckReason: state.stallReason,
@@ -49,7 +49,7 @@ function step(state: PbftState, input: Input, nowUs: number): readonly Effect[] 
   state.begin(nowUs);
   if (input.type === 'persistFailed') return state.halt(input.reason);
   handleInput(state, input);
-  if (!state.isCheckingRollback && state.haltReason === null) makeProgress(state);
+  if (!state.isCheckingRollback && state.haltReason === null) runPendingWork(state);
   return state.finish();
 }
 
@@ -81,7 +81,7 @@ function handleInput(
 }
 
 /** Runs after every input, and does all work that has become possible. */
-function makeProgress(state: PbftState): void {
+function runPendingWork(state: PbftState): void {
   for (
     let signed = state.loopbackStatements.shift();
     signed !== undefined;

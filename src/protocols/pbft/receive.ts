@@ -8,13 +8,13 @@ import { decodeBatch } from './batch.ts';
 import {
   certificateSignatureChecks,
   hasQuorum,
-  isStableCertificate,
+  isStableCheckpointCertificate,
   isValidStatement,
   nestedSignatureChecks,
   signatureCheckOf,
 } from './certificate.ts';
 import { dispatchStatement } from './dispatch.ts';
-import { checkForConflictingProposal, convictIfProven } from './evidence/accusation.ts';
+import { checkForConflictingProposal, reportIfProvenFaulty } from './evidence/accusation.ts';
 import { broadcastIfConflicting } from './evidence/conflicting-votes.ts';
 import { retryBufferedProposals } from './ordering.ts';
 import { answerFetchRequest, missingBatchDigests, onViewStatus } from './recovery/catch-up.ts';
@@ -69,7 +69,7 @@ function receiveStatement(state: PbftState, from: MemberId, message: StatementMe
   const { validationParameters } = state;
   const { signed, batch } = message;
   const statement = decodeStatement(validationParameters.domain, signed.statement);
-  if (statement === null || statement.member > state.hostCount) return;
+  if (statement === null || statement.member > state.voterAndNonVoterCount) return;
   // Ignore our own statements, which come back when other replicas forward them.
   if (statement.member === state.self) return;
   const { member, body } = statement;
@@ -84,10 +84,10 @@ function receiveStatement(state: PbftState, from: MemberId, message: StatementMe
   state.verifier.verify(from, [ownSignatureCheck, ...nestedChecks], (forged) => {
     // If the message's own signature is invalid, anyone could have made it up, so accuse nobody.
     if (forged.includes(ownSignatureCheck)) return;
-    if (!isValid || forged.length > 0) return convictIfProven(state, [signed], forged);
+    if (!isValid || forged.length > 0) return reportIfProvenFaulty(state, [signed], forged);
     state.lastStatements.record(member, body, signed);
     const conflictingStatement = state.equivocationDetector.record(member, body, signed);
-    if (conflictingStatement !== null) convictIfProven(state, [conflictingStatement, signed]);
+    if (conflictingStatement !== null) reportIfProvenFaulty(state, [conflictingStatement, signed]);
     checkForConflictingProposal(state, from, body, message);
     if (from === member) broadcastIfConflicting(state, body, signed);
     if (batch === null || body.type !== 'prePrepare')
@@ -119,7 +119,7 @@ function isDuplicateOrOutOfRange(
       return storedStatement ? areBytesEqual(storedStatement.statement, statement) : false;
     }
     default:
-      return !state.isNearWindow(body.vote.sequence);
+      return !state.isInVoteRetentionRange(body.vote.sequence);
   }
 }
 
@@ -159,7 +159,7 @@ function onCommitCertificate(
     if (forged.length > 0 || !state.isInWindow(sequence)) return;
     // No need to verify the batch's requests: the quorum that committed it has done so.
     state.batches.set(digest, batch);
-    state.slotAt(sequence).committed ??= certificate;
+    state.slotAt(sequence).commitCertificate ??= certificate;
   });
 }
 
@@ -171,7 +171,7 @@ function onStableCheckpoint(
   const { sequence, digest } = certificate.vote;
   if (
     sequence <= state.lowWatermark ||
-    !isStableCertificate(certificate, state.validationParameters)
+    !isStableCheckpointCertificate(certificate, state.validationParameters)
   )
     return;
   if (rootDigestOf(state.digest, chunks) !== digest) return;

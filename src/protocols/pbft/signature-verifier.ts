@@ -23,7 +23,7 @@ export class SignatureVerifier {
   readonly #emit: (effect: Effect) => void;
   readonly #pendingVerifications = new Map<number, PendingVerification>();
   /** The number of pending verifications per sender. */
-  readonly #pendingPerSender: number[] = [];
+  readonly #pendingCountBySender: number[] = [];
   #cache = new Map<number, SignatureCheck>();
   #previousCache = new Map<number, SignatureCheck>();
   #cacheBytes = 0;
@@ -45,9 +45,9 @@ export class SignatureVerifier {
   ): void {
     const uncachedChecks = checks.filter((check) => !this.isCached(check));
     if (uncachedChecks.length === 0) return onVerified(uncachedChecks);
-    const count = this.#pendingPerSender[from] ?? 0;
+    const count = this.#pendingCountBySender[from] ?? 0;
     if (count >= this.#pendingPerSenderMax) return;
-    this.#pendingPerSender[from] = count + 1;
+    this.#pendingCountBySender[from] = count + 1;
     this.#lastVerificationId += 1;
     this.#pendingVerifications.set(this.#lastVerificationId, { from, uncachedChecks, onVerified });
     this.#emit({ type: 'verify', id: this.#lastVerificationId, checks: uncachedChecks });
@@ -58,7 +58,7 @@ export class SignatureVerifier {
     if (verification === undefined) return;
     this.#pendingVerifications.delete(id);
     const { from, uncachedChecks, onVerified } = verification;
-    this.#pendingPerSender[from] = (this.#pendingPerSender[from] ?? 1) - 1;
+    this.#pendingCountBySender[from] = (this.#pendingCountBySender[from] ?? 1) - 1;
     const forged: SignatureCheck[] = [];
     uncachedChecks.forEach((check, at) => {
       if (valid[at] === true) this.cacheVerified(check);
@@ -79,12 +79,12 @@ export class SignatureVerifier {
 
   isCached({ member, statement, signature }: SignatureCheck): boolean {
     const key = cacheKeyOf(signature);
-    const cachedResult = this.#cache.get(key) ?? this.#previousCache.get(key);
+    const cachedCheck = this.#cache.get(key) ?? this.#previousCache.get(key);
     return (
-      cachedResult !== undefined &&
-      cachedResult.member === member &&
-      areBytesEqual(cachedResult.signature, signature) &&
-      areBytesEqual(cachedResult.statement, statement)
+      cachedCheck !== undefined &&
+      cachedCheck.member === member &&
+      areBytesEqual(cachedCheck.signature, signature) &&
+      areBytesEqual(cachedCheck.statement, statement)
     );
   }
 }

@@ -18,7 +18,7 @@ export class Slot {
   accepted: { readonly vote: Vote; readonly signature: Uint8Array | null } | null = null;
   /** The prepared certificate from the highest view. */
   prepared: Certificate | null = null;
-  committed: Certificate | null = null;
+  commitCertificate: Certificate | null = null;
   readonly prepares: Map<MemberId, SignedVote> = new Map();
   readonly commits: Map<MemberId, SignedVote> = new Map();
 }

@@ -6,7 +6,7 @@ import { pbftQuorumOf, weakQuorumOf } from '../consensus/quorum.ts';
 import { NULL_BATCH } from './batch.ts';
 import type { SignedViewChange, ValidationParameters } from './certificate.ts';
 import { EquivocationDetector } from './evidence/equivocation-detector.ts';
-import { checkedLimits, PBFT_TIMING } from './limits.ts';
+import { PBFT_TIMING, resolvePbftLimits } from './limits.ts';
 import { PbftMachine } from './machine.ts';
 import { OwnRequests } from './own-requests.ts';
 import { PendingStatements } from './pending-statements.ts';
@@ -65,19 +65,19 @@ export interface StableCheckpoint {
  * A PRE-PREPARE that is buffered until this replica has entered the message's view and has received
  * the batch of requests that the message proposes.
  */
-export interface EarlyProposal {
+export interface BufferedPrePrepare {
   readonly vote: Vote;
   readonly signature: Uint8Array;
 }
 
 /** Votes up to this far below the last stable checkpoint are still checked for equivocation. */
-const EQUIVOCATION_HORIZON = 256;
+const EQUIVOCATION_LOOKBACK_SEQUENCES = 256;
 
 export class PbftState {
   readonly self: MemberId;
   readonly validationParameters: ValidationParameters;
   /** The number of voting replicas plus non-voting listeners. */
-  readonly hostCount: number;
+  readonly voterAndNonVoterCount: number;
   readonly quorum: number;
   readonly weakQuorum: number;
   readonly timing: PbftTiming;
@@ -118,7 +118,7 @@ export class PbftState {
   /** Our own NEW-VIEW while it is persisted but not yet sent. A checkpoint must keep it on disk. */
   unsentNewView: SignedStatement | null = null;
   /** The view whose NEW-VIEW timer has been started. */
-  viewWithTimer = 0;
+  viewOfNewViewTimer = 0;
   /** The number of consecutive views in which nothing executed. */
   failedViewCount = 0;
   /** Why the cluster executes nothing, once every voter has failed as primary. Otherwise null. */
@@ -129,10 +129,10 @@ export class PbftState {
   nextSequence = 1;
   lastExecutedSequence = 0;
   readonly slots: Slots = new Slots();
-  readonly earlyProposals: Map<number, EarlyProposal> = new Map();
+  readonly bufferedPrePrepares: Map<number, BufferedPrePrepare> = new Map();
   readonly batches: Map<Digest, Uint8Array> = new Map();
   /** The digests of the batches that have been written to disk. */
-  readonly persistedBatches: Set<Digest> = new Set();
+  readonly persistedBatchDigests: Set<Digest> = new Set();
 
   /**
    * The offences already proven, as `<replica id> <offence>`, so that each is reported only once.
@@ -142,7 +142,7 @@ export class PbftState {
   // requests
   /** At most one request per host, because a host waits for its results before sending the next. */
   readonly pendingRequests: Map<MemberId, PendingRequest> = new Map();
-  awaitedRequest: { readonly member: MemberId; readonly number: number } | null = null;
+  requestUnderViewTimer: { readonly member: MemberId; readonly number: number } | null = null;
   readonly ownRequests: OwnRequests;
 
   // checkpoints
@@ -158,17 +158,17 @@ export class PbftState {
 
   #effects: Effect[] = [];
   #unwrittenRecords: PbftRecord[] = [];
-  #replacesLog = false;
+  #nextWriteReplacesLog = false;
   #lastIssuedWriteToken = 0;
   durableWriteToken = 0;
 
   constructor(options: PbftOptions) {
     const { self, members, domain, digest } = options;
-    this.hostCount = members + (options.listeners ?? 0);
-    assert(self >= 1 && self <= this.hostCount, "the replica's id is in range");
+    this.voterAndNonVoterCount = members + (options.listeners ?? 0);
+    assert(self >= 1 && self <= this.voterAndNonVoterCount, "the replica's id is in range");
     this.self = self;
     this.timing = { ...PBFT_TIMING, ...options.timing };
-    this.limits = checkedLimits(options.limits);
+    this.limits = resolvePbftLimits(options.limits);
     const { checkpointEvery, window } = this.limits;
     this.validationParameters = { domain, members, batchesPerCheckpoint: checkpointEvery, window };
     // On the first start this key has signed nothing yet, so there is no rollback to detect.
@@ -179,7 +179,11 @@ export class PbftState {
     this.nullDigest = digest(NULL_BATCH);
     this.batches.set(this.nullDigest, NULL_BATCH);
     this.machine = new PbftMachine(options.application);
-    this.equivocationDetector = new EquivocationDetector(domain, members, EQUIVOCATION_HORIZON);
+    this.equivocationDetector = new EquivocationDetector(
+      domain,
+      members,
+      EQUIVOCATION_LOOKBACK_SEQUENCES,
+    );
     const emit = (effect: Effect): void => this.emit(effect);
     this.verifier = new SignatureVerifier(this.limits.unverifiedPerSenderMax, emit);
     this.pendingStatements = new PendingStatements((id, statement) =>
@@ -217,10 +221,10 @@ export class PbftState {
    * Whether a vote for `sequence` is close enough to the sequence numbers in progress to be stored.
    * Without this limit, a faulty replica could fill memory with votes for arbitrary numbers.
    */
-  isNearWindow(sequence: number): boolean {
+  isInVoteRetentionRange(sequence: number): boolean {
     const { lowWatermark, limits } = this;
     return (
-      sequence >= lowWatermark - EQUIVOCATION_HORIZON &&
+      sequence >= lowWatermark - EQUIVOCATION_LOOKBACK_SEQUENCES &&
       sequence <= lowWatermark + 4 * limits.window
     );
   }
@@ -237,7 +241,7 @@ export class PbftState {
 
   sendToNonVoters(message: Message): void {
     if (this.isNonVoter) return;
-    for (let to = this.members + 1; to <= this.hostCount; to += 1)
+    for (let to = this.members + 1; to <= this.voterAndNonVoterCount; to += 1)
       this.emit({ type: 'send', to, message });
   }
 
@@ -255,7 +259,7 @@ export class PbftState {
   /** Replaces all records on disk with these. */
   replaceRecords(records: readonly PbftRecord[]): void {
     this.#unwrittenRecords = [...records];
-    this.#replacesLog = true;
+    this.#nextWriteReplacesLog = true;
   }
 
   /**
@@ -276,9 +280,9 @@ export class PbftState {
     this.#effects = [];
     if (this.#unwrittenRecords.length === 0) return effects;
     const records = this.#unwrittenRecords;
-    const replaces = this.#replacesLog;
+    const replaces = this.#nextWriteReplacesLog;
     this.#unwrittenRecords = [];
-    this.#replacesLog = false;
+    this.#nextWriteReplacesLog = false;
     this.#lastIssuedWriteToken += 1;
     return [{ type: 'persist', token: this.#lastIssuedWriteToken, records, replaces }, ...effects];
   }

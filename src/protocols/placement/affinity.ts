@@ -6,7 +6,7 @@ import type { VmRules, VmTie } from '../../ports/placement.ts';
 import type { HostFacts } from './cluster.ts';
 import type { AffinityConstraint } from './problem.ts';
 
-export interface NamedAffinity {
+export interface AffinityRuleWithConstraint {
   readonly tie: VmTie;
   readonly affinity: AffinityConstraint;
 }
@@ -18,26 +18,28 @@ export interface NamedAffinity {
 export function combineAffinityRules(
   placedVms: readonly { readonly rules: VmRules }[],
   hosts: readonly HostFacts[],
-): readonly NamedAffinity[] {
+): readonly AffinityRuleWithConstraint[] {
   const groups = new Map<string, { tie: VmTie; readonly members: number[] }>();
   for (const [at, { rules }] of placedVms.entries()) {
-    for (const tie of rules.ties) {
-      const key = JSON.stringify([tie.type, tie.group, tie.zone]);
-      const group = groups.get(key) ?? { tie, members: [] };
+    for (const affinityRule of rules.ties) {
+      const key = JSON.stringify([affinityRule.type, affinityRule.group, affinityRule.zone]);
+      const group = groups.get(key) ?? { tie: affinityRule, members: [] };
       if (group.members.at(-1) !== at) group.members.push(at);
       const isStricter =
-        tie.type === 'apart' ? tie.count < group.tie.count : tie.count > group.tie.count;
-      if (isStricter) group.tie = tie;
+        affinityRule.type === 'apart'
+          ? affinityRule.count < group.tie.count
+          : affinityRule.count > group.tie.count;
+      if (isStricter) group.tie = affinityRule;
       groups.set(key, group);
     }
   }
   return [...groups.values()].map(({ tie, members }) => {
-    const zones = zoneIndexByHost(tie.zone, hosts);
+    const zoneByHost = zoneIndexByHost(tie.zone, hosts);
     const { type, count } = tie;
-    if (type === 'together') return { tie, affinity: { type, members, zones } };
+    if (type === 'together') return { tie, affinity: { type, members, zones: zoneByHost } };
     if (type === 'apart')
-      return { tie, affinity: { type, members, zones, membersPerZoneMax: count } };
-    return { tie, affinity: { type, members, zones, zonesMin: count } };
+      return { tie, affinity: { type, members, zones: zoneByHost, membersPerZoneMax: count } };
+    return { tie, affinity: { type, members, zones: zoneByHost, zonesMin: count } };
   });
 }
 
@@ -58,6 +60,6 @@ export function describeAffinityRule({ type, group, zone, count }: VmTie): strin
 }
 
 /** Formats an affinity rule in the syntax of `dwcp vm set`. */
-export function formatAffinityRule({ type, group, zone, count }: VmTie): string {
+export function affinityRuleInCliSyntax({ type, group, zone, count }: VmTie): string {
   return `${type} ${group}@${zone}${type === 'together' ? '' : `=${count}`}`;
 }

@@ -11,15 +11,15 @@ import {
 } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { formatBytes } from '../../util/units.ts';
-import { combineAffinityRules, describeAffinityRule, formatAffinityRule } from './affinity.ts';
+import { affinityRuleInCliSyntax, combineAffinityRules, describeAffinityRule } from './affinity.ts';
 import type { Cluster, HostFacts, RunningPlan, VmFacts } from './cluster.ts';
 import { PlacementEvaluator, type Violation } from './evaluator.ts';
 import { hostRefusals } from './host-rules.ts';
-import type { ProblemVm } from './problem.ts';
+import type { PlacementModelVm } from './problem.ts';
 import { type FailoverReserveParameters, findHostLosingFailover } from './reserve.ts';
 
 /** Memory use above this share of a host's capacity counts as overload. */
-const SAFE_MEMORY_FRACTION = 0.8;
+const OVERLOAD_MEMORY_FRACTION = 0.8;
 /** Migrating this many MiB costs as much as one MiB of overload on a host. */
 const MIGRATED_MIB_PER_OVERLOAD_MIB = 10;
 const MIB = 2 ** 20;
@@ -54,7 +54,11 @@ export class PlacementChecker {
 
   constructor(
     cluster: Cluster,
-    { safeMemoryFraction = SAFE_MEMORY_FRACTION, planId = '', goal }: PlacementCheckerOptions = {},
+    {
+      safeMemoryFraction = OVERLOAD_MEMORY_FRACTION,
+      planId = '',
+      goal,
+    }: PlacementCheckerOptions = {},
   ) {
     const { hosts, rules } = cluster;
     this.#hosts = hosts;
@@ -93,13 +97,15 @@ export class PlacementChecker {
     this.#vmIndexByName = new Map(this.#placedVms.map(({ facts }, at) => [facts.name, at]));
     const affinities = combineAffinityRules(this.#placedVms, hosts);
     this.#affinityRules = affinities.map(({ tie }) => tie);
-    const suitableHosts = this.#placedVms.map((placedVm) => this.#suitableHostMask(placedVm));
+    const suitableHostMaskByVm = this.#placedVms.map((placedVm) =>
+      this.#suitableHostMask(placedVm),
+    );
     const needsFailoverCapacity = (host: number): boolean =>
       this.#host(host).reserve && !evacuationPlanByHost.has(this.hostName(host));
     this.#failoverReserve = {
-      protectedHosts:
+      hostsNeedingFailoverCapacity:
         goal?.usesReserve === true ? [] : [...hosts.keys()].filter(needsFailoverCapacity),
-      mayRestartOn: (vm, host) => suitableHosts[vm]?.[host] === 1 && !this.isClosed(host),
+      mayRestartOn: (vm, host) => suitableHostMaskByVm[vm]?.[host] === 1 && !this.isClosed(host),
     };
     this.evaluator = new PlacementEvaluator({
       resources: [
@@ -114,8 +120,8 @@ export class PlacementChecker {
       affinities: affinities.map(({ affinity }) => affinity),
       balances: [],
       migrationCosts: {
-        perVm: 1 / MIB / MIGRATED_MIB_PER_OVERLOAD_MIB,
-        perService: 0,
+        vmMoveCostWeight: 1 / MIB / MIGRATED_MIB_PER_OVERLOAD_MIB,
+        mostMigratedServiceWeight: 0,
         byHostPair: null,
       },
     });
@@ -165,7 +171,7 @@ export class PlacementChecker {
   ): readonly HostRefusal[] {
     const { name } = this.#host(host);
     const hostRefusal = this.#refusalByClosedHost.get(name);
-    const violations = this.evaluator.violationsOn(vm, host);
+    const violations = this.evaluator.violationsIfMovedTo(vm, host);
     const unfixedViolations = violations.filter(
       (violation) => !this.#isResolvedByPlan(violation, host, targets),
     );
@@ -221,18 +227,18 @@ export class PlacementChecker {
       {
         host: name,
         rule: violation.type,
-        name: formatAffinityRule(affinity),
+        name: affinityRuleInCliSyntax(affinity),
         reason: describeAffinityRule(affinity),
       },
     ];
   }
 
-  #toProblemVm(placedVm: PlacedVm): ProblemVm {
+  #toProblemVm(placedVm: PlacedVm): PlacementModelVm {
     const { facts, rules, hostIndex } = placedVm;
     const isImmovable = facts.held !== null || rules.isPinned;
     const allowed = isImmovable
       ? this.#cachedHostMask(hostIndex, (each) => each === this.#host(hostIndex))
-      : this.#unrefusedHostMask(placedVm);
+      : this.#hostMaskAfterDryRuns(placedVm);
     return {
       host: hostIndex,
       needs: [facts.memoryBytes, facts.cpus],
@@ -242,7 +248,7 @@ export class PlacementChecker {
     };
   }
 
-  #unrefusedHostMask(placedVm: PlacedVm): Uint8Array {
+  #hostMaskAfterDryRuns(placedVm: PlacedVm): Uint8Array {
     const { refusedBy } = placedVm.facts;
     const suitableHosts = this.#suitableHostMask(placedVm);
     if (refusedBy === undefined) return suitableHosts;

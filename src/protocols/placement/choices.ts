@@ -28,7 +28,7 @@ export function costAfterAssignment(
  * Reorders the migrations as little as possible so that each obeys the placement rules after those
  * before it. Returns null if no such order was found. The placement in `checker` is left unchanged.
  */
-export function orderLegally(
+export function reorderToSatisfyRules(
   checker: PlacementChecker,
   assignments: readonly HostAssignment[],
 ): readonly HostAssignment[] | null {

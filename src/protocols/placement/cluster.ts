@@ -103,7 +103,7 @@ export interface Cluster {
   readonly drained?: readonly string[];
   readonly shuttingDown?: readonly string[];
   /** The VMs that a host had when it was last drained. */
-  readonly formerVmsOf?: (host: string) => readonly string[];
+  readonly vmsAtLastDrainOf?: (host: string) => readonly string[];
   /** Rules by VM. A VM without rules has no entry. */
   readonly rules: ReadonlyMap<string, VmRules>;
   /** The VM's owner in the replicated log. Absent for a cluster that exists only as a model. */
@@ -153,7 +153,7 @@ export function migrationsInProgress({ hosts }: Cluster): readonly MigrationFact
 }
 
 /** The memory that the destination has reserved for a held migration; 0 for any other. */
-export function heldMigrationBytes(
+export function heldMigrationReservedBytes(
   cluster: Cluster,
   { vm, to }: Pick<MigrationRoute, 'vm' | 'to'>,
 ): number {

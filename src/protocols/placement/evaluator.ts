@@ -7,7 +7,7 @@ import { assert } from '../../util/assert.ts';
 import { AffinityCounts } from './affinity-counts.ts';
 import { HostLoads } from './host-loads.ts';
 import { MigrationTally } from './migration-tally.ts';
-import type { AffinityConstraint, PlacementModel, ProblemVm } from './problem.ts';
+import type { AffinityConstraint, PlacementModel, PlacementModelVm } from './problem.ts';
 
 /** A constraint that a VM would break, with the index of the resource or tie (affinity rule). */
 export type Violation =
@@ -18,7 +18,7 @@ export type Violation =
 interface AffinityMembership {
   readonly counts: AffinityCounts;
   readonly affinity: number;
-  readonly isNearTarget: boolean;
+  readonly isNearRuleTarget: boolean;
 }
 
 export class PlacementEvaluator {
@@ -41,12 +41,12 @@ export class PlacementEvaluator {
     for (const [index, affinity] of affinities.entries()) {
       const counts = new AffinityCounts(affinity);
       for (const vm of affinity.members) {
-        memberships[vm]?.push({ counts, affinity: index, isNearTarget: false });
+        memberships[vm]?.push({ counts, affinity: index, isNearRuleTarget: false });
         counts.count(this.hostOf(vm), 1);
       }
       for (const vm of affinity.type === 'near' ? affinity.others : []) {
-        memberships[vm]?.push({ counts, affinity: index, isNearTarget: true });
-        counts.adjustNearTargetCount(this.hostOf(vm), 1);
+        memberships[vm]?.push({ counts, affinity: index, isNearRuleTarget: true });
+        counts.adjustNearRuleTargetCount(this.hostOf(vm), 1);
       }
       this.#affinityViolationCount += counts.violationCount;
     }
@@ -60,7 +60,9 @@ export class PlacementEvaluator {
 
   /** The number of rule violations; 0 means that the placement is legal. */
   get violationCount(): number {
-    return this.#affinityViolationCount + this.loads.overcommittedCount + this.#misplacedVmCount;
+    return (
+      this.#affinityViolationCount + this.loads.overcommittedResourceCount + this.#misplacedVmCount
+    );
   }
 
   get cost(): number {
@@ -77,13 +79,13 @@ export class PlacementEvaluator {
     this.#migrationTally.recordMigration(vm, from, host);
     this.loads.change(vm, from, -1);
     this.loads.change(vm, host, 1);
-    for (const { counts, isNearTarget } of this.#membershipsOf(vm)) {
+    for (const { counts, isNearRuleTarget } of this.#membershipsOf(vm)) {
       const { zones } = counts.affinity;
       if (zones[from] === zones[host]) continue;
       this.#affinityViolationCount -= counts.violationCount;
-      if (isNearTarget) {
-        counts.adjustNearTargetCount(from, -1);
-        counts.adjustNearTargetCount(host, 1);
+      if (isNearRuleTarget) {
+        counts.adjustNearRuleTargetCount(from, -1);
+        counts.adjustNearRuleTargetCount(host, 1);
       } else {
         counts.count(from, -1);
         counts.count(host, 1);
@@ -92,13 +94,13 @@ export class PlacementEvaluator {
     }
   }
 
-  /** A fast necessary check: if this returns false, `violationsOn` refuses the move too. */
+  /** A fast necessary check: if this returns false, `violationsIfMovedTo` refuses the move too. */
   mayFit(vm: number, host: number): boolean {
     return this.#vm(vm).allowed?.[host] !== 0 && this.loads.fits(vm, host);
   }
 
   /** The constraints that `vm` would break on `host`. Empty when the move is allowed. */
-  violationsOn(vm: number, host: number): readonly Violation[] {
+  violationsIfMovedTo(vm: number, host: number): readonly Violation[] {
     const from = this.hostOf(vm);
     const violations: Violation[] = this.#vm(vm).allowed?.[host] === 0 ? [{ type: 'allowed' }] : [];
     const memberships = this.#membershipsOf(vm);
@@ -107,7 +109,7 @@ export class PlacementEvaluator {
     for (const resource of this.problem.resources.keys()) {
       if (this.loads.freeCapacity(host, resource) < 0) violations.push({ type: 'room', resource });
     }
-    for (const [at, { counts, affinity, isNearTarget }] of memberships.entries()) {
+    for (const [at, { counts, affinity, isNearRuleTarget }] of memberships.entries()) {
       const { type } = counts.affinity;
       // A move must reduce the violations of a `together` rule, and must not add to those of a
       // `spread` rule.
@@ -115,7 +117,7 @@ export class PlacementEvaluator {
       const isBroken =
         type === 'together' || type === 'spread'
           ? counts.violationCount > Math.max(0, toleratedViolations)
-          : counts.violationsAt(isNearTarget ? from : host) > 0;
+          : counts.violationCountInZoneOf(isNearRuleTarget ? from : host) > 0;
       if (isBroken && from !== host) violations.push({ type, affinity });
     }
     this.move(vm, from);
@@ -126,8 +128,8 @@ export class PlacementEvaluator {
   affinityViolations(vm: number): readonly Violation[] {
     return this.#membershipsOf(vm)
       .filter(
-        ({ counts, isNearTarget }) =>
-          !isNearTarget && counts.contributesToViolation(this.hostOf(vm)),
+        ({ counts, isNearRuleTarget }) =>
+          !isNearRuleTarget && counts.contributesToViolation(this.hostOf(vm)),
       )
       .map(({ counts, affinity }) => ({ type: counts.affinity.type, affinity }));
   }
@@ -136,7 +138,7 @@ export class PlacementEvaluator {
     return this.#membershipsByVm[vm] as readonly AffinityMembership[];
   }
 
-  #vm(vm: number): ProblemVm {
+  #vm(vm: number): PlacementModelVm {
     const entry = this.problem.vms[vm];
     assert(entry !== undefined, 'the VM index is in range');
     return entry;

@@ -16,7 +16,7 @@ const MEMORY_FRACTION_TOLERANCE = 0.05;
  */
 const REBALANCE_MIGRATIONS_MAX = 100;
 /** The number of hosts tried for each VM, the emptiest first. */
-const TARGET_HOSTS_MAX = 16;
+const TARGET_HOSTS_TRIED_MAX = 16;
 
 /** The share of its memory that a host may use before it counts as too full. */
 export function balancedMemoryFraction({ hosts }: Cluster): number {
@@ -41,22 +41,25 @@ export function* balanceMemory(
   for (const vm of evaluator.problem.vms.keys()) vmsByHost[evaluator.hostOf(vm)]?.add(vm);
   const memoryFractionOf = (host: number): number =>
     evaluator.loads.load(host, 0) / Math.max(1, cluster.hosts[host]?.memoryBytes ?? 1);
-  const settledHosts = new Set<number>();
+  const unimprovableHosts = new Set<number>();
   const migrations: HostAssignment[] = [];
-  while (migrations.length < REBALANCE_MIGRATIONS_MAX && settledHosts.size < cluster.hosts.length) {
+  while (
+    migrations.length < REBALANCE_MIGRATIONS_MAX &&
+    unimprovableHosts.size < cluster.hosts.length
+  ) {
     const hostsFullestFirst = [...cluster.hosts.keys()].sort(
       (a, b) => memoryFractionOf(b) - memoryFractionOf(a),
     );
-    const fullestHost = hostsFullestFirst.find((host) => !settledHosts.has(host));
+    const fullestHost = hostsFullestFirst.find((host) => !unimprovableHosts.has(host));
     if (fullestHost === undefined) break;
     yield;
     const best = bestMigration(
       checker,
       [...(vmsByHost[fullestHost] ?? [])],
-      hostsFullestFirst.slice(-TARGET_HOSTS_MAX),
+      hostsFullestFirst.slice(-TARGET_HOSTS_TRIED_MAX),
     );
     if (best === null) {
-      settledHosts.add(fullestHost);
+      unimprovableHosts.add(fullestHost);
       continue;
     }
     vmsByHost[fullestHost]?.delete(best.vm);

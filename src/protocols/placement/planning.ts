@@ -8,7 +8,7 @@ import type {
 } from '../../ports/placement.ts';
 import { type InterruptibleWork, runToCompletion } from '../../util/slices.ts';
 import { PlacementChecker } from './checker.ts';
-import { costAfterAssignment, type HostAssignment, orderLegally } from './choices.ts';
+import { costAfterAssignment, type HostAssignment, reorderToSatisfyRules } from './choices.ts';
 import type { Cluster, MigrationRoute } from './cluster.ts';
 import { smallestConflictingRuleSet } from './conflict.ts';
 import { balancedMemoryFraction, balanceMemory } from './levelling.ts';
@@ -50,7 +50,8 @@ export function* planInterruptibly(
   else {
     const index = type === 'place' ? checker.vm(subject) : checker.host(subject);
     if (index === undefined) return null;
-    if (type === 'restore') yield* planner.restore(index, cluster.formerVmsOf?.(subject) ?? []);
+    if (type === 'restore')
+      yield* planner.restore(index, cluster.vmsAtLastDrainOf?.(subject) ?? []);
     else if (type === 'place') planner.place(index);
     else yield* planner.evacuate(index);
   }
@@ -87,7 +88,7 @@ class Planner {
   /**
    * The total duration of the migrations planned to each host. Different links work in parallel.
    */
-  readonly #queuedMsByHost = new Map<number, number>();
+  readonly #plannedMigrationMsByTarget = new Map<number, number>();
 
   constructor(checker: PlacementChecker, cluster: Cluster, goal: PlanGoal) {
     this.#checker = checker;
@@ -184,14 +185,16 @@ class Planner {
   *finish(): InterruptibleWork<PlannedSteps> {
     this.#restoreOriginalPlacement();
     const durationSortSign = this.#goal.withinMs === undefined ? -1 : 1;
-    const ranked = this.#assignments
+    const rankedAssignments = this.#assignments
       .map((assignment) => {
         const { weight } = this.#demandEstimator.demandOf(this.#routeOf(assignment));
         return { ...assignment, weight, lengthMs: this.#durationMs(assignment) };
       })
       .sort((a, b) => b.weight - a.weight || durationSortSign * (a.lengthMs - b.lengthMs));
     yield;
-    const routes = (orderLegally(this.#checker, ranked) ?? this.#assignments).map((assignment) => {
+    const routes = (
+      reorderToSatisfyRules(this.#checker, rankedAssignments) ?? this.#assignments
+    ).map((assignment) => {
       return {
         ...this.#routeOf(assignment),
         memoryBytes: this.#checker.facts(assignment.vm).memoryBytes,
@@ -236,7 +239,8 @@ class Planner {
     return this.#otherHosts(vm)
       .filter((host) => this.#checker.evaluator.mayFit(vm, host))
       .map((host) => {
-        const endMs = (this.#queuedMsByHost.get(host) ?? 0) + this.#durationMs({ vm, host });
+        const endMs =
+          (this.#plannedMigrationMsByTarget.get(host) ?? 0) + this.#durationMs({ vm, host });
         return { vm, host, endMs, cost: costAfterAssignment(this.#checker, { vm, host }) };
       })
       .sort((a, b) => (hasDeadline ? 0 : a.cost - b.cost) || a.endMs - b.endMs || a.cost - b.cost)
@@ -268,7 +272,7 @@ class Planner {
       const vmsElsewhere = [...group].filter((member) => evaluator.hostOf(member) !== host);
       if (vmsElsewhere.some((member) => this.#hasMoved(member))) continue;
       const assignments = vmsElsewhere.map((member) => ({ vm: member, host }));
-      const ordered = orderLegally(this.#checker, assignments);
+      const ordered = reorderToSatisfyRules(this.#checker, assignments);
       if (ordered !== null) return ordered;
     }
     return null;
@@ -276,9 +280,9 @@ class Planner {
 
   #applyAssignments(assignments: readonly HostAssignment[]): void {
     for (const { vm, host } of assignments) {
-      this.#queuedMsByHost.set(
+      this.#plannedMigrationMsByTarget.set(
         host,
-        (this.#queuedMsByHost.get(host) ?? 0) + this.#durationMs({ vm, host }),
+        (this.#plannedMigrationMsByTarget.get(host) ?? 0) + this.#durationMs({ vm, host }),
       );
       this.#checker.evaluator.move(vm, host);
     }

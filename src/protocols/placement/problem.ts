@@ -6,8 +6,8 @@
 
 export interface PlacementModel {
   readonly resources: readonly Resource[];
-  readonly hosts: readonly ProblemHost[];
-  readonly vms: readonly ProblemVm[];
+  readonly hosts: readonly PlacementModelHost[];
+  readonly vms: readonly PlacementModelVm[];
   readonly affinities: readonly AffinityConstraint[];
   readonly balances: readonly ResourceBalanceRule[];
   readonly migrationCosts: MigrationCosts;
@@ -24,12 +24,12 @@ export interface Resource {
 }
 
 /** A host's hard limit (`capacity`) and overload threshold (`overloadThresholds`) for each resource. */
-export interface ProblemHost {
+export interface PlacementModelHost {
   readonly capacity: readonly number[];
   readonly overloadThresholds: readonly number[];
 }
 
-export interface ProblemVm {
+export interface PlacementModelVm {
   /** The VM's host before any move. */
   readonly host: number;
   readonly needs: readonly number[];
@@ -73,12 +73,12 @@ export interface ResourceBalanceRule {
 }
 
 export interface MigrationCosts {
-  readonly perVm: number;
+  readonly vmMoveCostWeight: number;
   /**
    * This cost is multiplied by the largest number of VMs that are migrated from any one service (a
    * group of VMs).
    */
-  readonly perService: number;
+  readonly mostMigratedServiceWeight: number;
   /** An extra cost for each pair of source and destination host; null for none. */
   readonly byHostPair: readonly (readonly number[])[] | null;
 }

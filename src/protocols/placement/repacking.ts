@@ -3,10 +3,10 @@
  * first has failed, because in a nearly full cluster the early choices can leave no room for later
  * VMs.
  */
-import { seededStream } from '../../util/seeded-stream.ts';
+import { seededRandomStream } from '../../util/seeded-stream.ts';
 import type { InterruptibleWork } from '../../util/slices.ts';
 import type { PlacementChecker } from './checker.ts';
-import { type HostAssignment, orderLegally } from './choices.ts';
+import { type HostAssignment, reorderToSatisfyRules } from './choices.ts';
 import { PlacementEvaluator } from './evaluator.ts';
 import { LocalSearch } from './search.ts';
 
@@ -36,15 +36,15 @@ export function* searchRepacking(
     ...problem,
     vms,
     resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
-    migrationCosts: { perVm: 0, perService: 0, byHostPair: null },
+    migrationCosts: { vmMoveCostWeight: 0, mostMigratedServiceWeight: 0, byHostPair: null },
   });
-  const search = new LocalSearch(evaluator, seededStream(1), leavingVms);
+  const search = new LocalSearch(evaluator, seededRandomStream(1), leavingVms);
   for (let round = 0; round < SEARCH_ROUNDS_MAX; round += 1) {
     yield;
     search.run(SEARCH_STEPS_PER_ROUND);
     const assignments = leavingVms.map((vm) => ({ vm, host: evaluator.hostOf(vm) }));
     if (assignments.some(({ vm, host }) => host === vms[vm]?.host)) continue;
-    const ordered = orderLegally(checker, assignments);
+    const ordered = reorderToSatisfyRules(checker, assignments);
     if (ordered !== null) return ordered;
   }
   return null;

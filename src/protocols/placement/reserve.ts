@@ -6,7 +6,7 @@
 import type { PlacementEvaluator } from './evaluator.ts';
 
 export interface FailoverReserveParameters {
-  readonly protectedHosts: readonly number[];
+  readonly hostsNeedingFailoverCapacity: readonly number[];
   readonly mayRestartOn: (vm: number, host: number) => boolean;
 }
 
@@ -32,11 +32,11 @@ export function hostsWithoutFailover(
   const targets = [...hosts.keys()].sort(
     (a, b) => (freeByHost[b]?.[0] ?? 0) - (freeByHost[a]?.[0] ?? 0),
   );
-  return parameters.protectedHosts.filter((failedHost) => {
+  return parameters.hostsNeedingFailoverCapacity.filter((failedHost) => {
     const displacedVms = vmsByHost[failedHost] ?? [];
     displacedVms.sort((a, b) => (needsOf(b)[0] ?? 0) - (needsOf(a)[0] ?? 0));
     let backtracks = 0;
-    const canFitVmsFrom = (at: number): boolean => {
+    const canFitRemainingVms = (at: number): boolean => {
       const vm = displacedVms[at];
       if (vm === undefined) return true;
       return targets.some((host) => {
@@ -52,13 +52,13 @@ export function hostsWithoutFailover(
         );
         if (remainingCapacity.some((amount) => amount < 0)) return false;
         freeByHost[host] = remainingCapacity;
-        const fits = canFitVmsFrom(at + 1);
+        const fits = canFitRemainingVms(at + 1);
         freeByHost[host] = freeCapacity;
         if (!fits) backtracks += 1;
         return fits;
       });
     };
-    return !canFitVmsFrom(0);
+    return !canFitRemainingVms(0);
   });
 }
 
@@ -71,12 +71,15 @@ export function findHostLosingFailover(
   parameters: FailoverReserveParameters,
   { vm, host }: { readonly vm: number; readonly host: number },
 ): number | undefined {
-  if (parameters.protectedHosts.length === 0) return undefined;
+  if (parameters.hostsNeedingFailoverCapacity.length === 0) return undefined;
   const from = evaluator.hostOf(vm);
   evaluator.move(vm, host);
   const after = hostsWithoutFailover(evaluator, parameters);
   evaluator.move(vm, from);
   if (after.length === 0) return undefined;
-  const before = hostsWithoutFailover(evaluator, { ...parameters, protectedHosts: after });
+  const before = hostsWithoutFailover(evaluator, {
+    ...parameters,
+    hostsNeedingFailoverCapacity: after,
+  });
   return after.find((failedHost) => failedHost === host || !before.includes(failedHost));
 }

@@ -2,20 +2,24 @@
  * Local search: moves one VM or swaps two, and keeps the change unless it makes the placement
  * worse. It can be stopped at any time, and is deterministic for a given seed.
  */
-import type { SeededStream } from '../../util/seeded-stream.ts';
+import type { SeededRandomStream } from '../../util/seeded-stream.ts';
 import type { PlacementEvaluator } from './evaluator.ts';
 
 /** Every third step is a swap, because only a swap can get a VM onto a full host. */
-const STEPS_PER_SWAP = 3;
+const SWAP_INTERVAL_STEPS = 3;
 
 export class LocalSearch {
   readonly #evaluator: PlacementEvaluator;
-  readonly #random: SeededStream;
+  readonly #random: SeededRandomStream;
   readonly #movableVms: readonly number[];
   readonly #hostCount: number;
 
   /** `movableVms` are the VMs that the search may touch; default all. */
-  constructor(evaluator: PlacementEvaluator, random: SeededStream, movableVms?: readonly number[]) {
+  constructor(
+    evaluator: PlacementEvaluator,
+    random: SeededRandomStream,
+    movableVms?: readonly number[],
+  ) {
     const { vms, hosts } = evaluator.problem;
     this.#evaluator = evaluator;
     this.#random = random;
@@ -26,7 +30,7 @@ export class LocalSearch {
   run(steps: number): void {
     if (this.#movableVms.length === 0 || this.#hostCount < 2) return;
     for (let step = 0; step < steps; step += 1) {
-      if (step % STEPS_PER_SWAP === 0) this.#tryRandomSwap();
+      if (step % SWAP_INTERVAL_STEPS === 0) this.#tryRandomSwap();
       else this.#tryRandomReassignment();
     }
   }

@@ -9,31 +9,31 @@ import { answerAppliedReads } from './reads/read-release.ts';
 import { discardUnusedSnapshots } from './snapshots/pins.ts';
 import type { ReplicaState } from './state.ts';
 
-export function handToStateMachine(state: ReplicaState): void {
+export function applyCommittedEntries(state: ReplicaState): void {
   const { log, limits } = state;
   if (state.partialSnapshot?.phase === 'installing') return;
   for (;;) {
     const end = Math.min(state.commit, log.stableIndex, nextSnapshotIndex(state));
     const availableBytes = limits.applyingBytes - state.applyingBytes;
-    if (state.applyingIndex >= end || availableBytes <= 0) return;
-    const entries = log.slice(state.applyingIndex + 1, end, availableBytes);
+    if (state.lastApplyingIndex >= end || availableBytes <= 0) return;
+    const entries = log.slice(state.lastApplyingIndex + 1, end, availableBytes);
     let bytes = 0;
     for (const entry of entries) bytes += entryBytes(entry);
-    state.applyingIndex += entries.length;
+    state.lastApplyingIndex += entries.length;
     state.applyingBytes += bytes;
-    state.applyingBatches.push({ index: state.applyingIndex, bytes });
+    state.applyingBatches.push({ index: state.lastApplyingIndex, bytes });
     state.emit({ type: 'apply', entries });
     const snapshotInterval = limits.snapshotEveryEntries;
     if (
       snapshotInterval > 0 &&
-      state.applyingIndex % snapshotInterval === 0 &&
+      state.lastApplyingIndex % snapshotInterval === 0 &&
       state.pendingSnapshotIndex === null
     ) {
-      state.pendingSnapshotIndex = state.applyingIndex;
-      const term = log.termAt(state.applyingIndex);
+      state.pendingSnapshotIndex = state.lastApplyingIndex;
+      const term = log.termAt(state.lastApplyingIndex);
       assert(term !== null, 'the entry passed to the state machine is in the log');
-      const configuration = state.configurations.at(state.applyingIndex);
-      state.emit({ type: 'takeSnapshot', index: state.applyingIndex, term, configuration });
+      const configuration = state.configurations.at(state.lastApplyingIndex);
+      state.emit({ type: 'takeSnapshot', index: state.lastApplyingIndex, term, configuration });
     }
   }
 }
@@ -41,11 +41,11 @@ export function handToStateMachine(state: ReplicaState): void {
 function nextSnapshotIndex(state: ReplicaState): LogIndex {
   const snapshotInterval = state.limits.snapshotEveryEntries;
   if (snapshotInterval === 0) return Number.POSITIVE_INFINITY;
-  return (Math.floor(state.applyingIndex / snapshotInterval) + 1) * snapshotInterval;
+  return (Math.floor(state.lastApplyingIndex / snapshotInterval) + 1) * snapshotInterval;
 }
 
 export function onApplied(state: ReplicaState, index: LogIndex): void {
-  assert(index <= state.applyingIndex, 'only entries passed to the state machine are applied');
+  assert(index <= state.lastApplyingIndex, 'only entries passed to the state machine are applied');
   if (index <= state.appliedIndex) return;
   state.appliedIndex = index;
   while ((state.applyingBatches[0]?.index ?? Number.POSITIVE_INFINITY) <= index) {
@@ -53,5 +53,5 @@ export function onApplied(state: ReplicaState, index: LogIndex): void {
   }
   discardUnusedSnapshots(state);
   answerAppliedReads(state);
-  handToStateMachine(state);
+  applyCommittedEntries(state);
 }

@@ -37,6 +37,6 @@ export function coversLostTail(
 }
 
 /** Called when our log matches the leader's up to `position`, which may repair the lost tail. */
-export function repairLostTail(state: ReplicaState, position: LogPosition): void {
+export function clearLostTailIfCovered(state: ReplicaState, position: LogPosition): void {
   if (coversLostTail(state, position)) state.lostTailEnd = null;
 }

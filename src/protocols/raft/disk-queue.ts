@@ -19,7 +19,7 @@ export interface IssuedWrite {
   lastIndex: LogIndex;
   readonly installedSnapshot: Snapshot | null;
   /** The snapshot that is complete after this chunk is written, or null. */
-  readonly completedSnapshot: Snapshot | null;
+  readonly fullyWrittenSnapshot: Snapshot | null;
 }
 
 /** The replica state that a write reads its content from. */
@@ -35,8 +35,8 @@ export interface PersistableState {
 }
 
 export class DiskQueue {
-  #issuedToken = 0;
-  #durableToken = 0;
+  #lastIssuedWriteToken = 0;
+  #lastDurableWriteToken = 0;
   #termWriteToken = 0;
   #isTermDirty = false;
   #firstDirtyIndex: LogIndex | null = null;
@@ -75,14 +75,14 @@ export class DiskQueue {
     nowUs: number,
     isLastChunk: boolean,
   ): void {
-    this.#issuedToken += 1;
-    const token = this.#issuedToken;
+    this.#lastIssuedWriteToken += 1;
+    const token = this.#lastIssuedWriteToken;
     this.#pendingWrites.push({
       token,
       issuedAtUs: nowUs,
       lastIndex: 0,
       installedSnapshot: null,
-      completedSnapshot: isLastChunk ? snapshot : null,
+      fullyWrittenSnapshot: isLastChunk ? snapshot : null,
     });
     this.#pendingChunkEffects.push({ type: 'persistSnapshotChunk', token, snapshot, offset, data });
   }
@@ -102,8 +102,8 @@ export class DiskQueue {
     this.#pendingChunkEffects.length = 0;
     if (!this.#needsPersist) return;
     const from = this.#firstDirtyIndex;
-    this.#issuedToken += 1;
-    const token = this.#issuedToken;
+    this.#lastIssuedWriteToken += 1;
+    const token = this.#lastIssuedWriteToken;
     if (this.#isTermDirty) this.#termWriteToken = token;
     const { log } = source;
     const lastIndex = from === null ? (this.#snapshotToInstall?.index ?? 0) : log.lastIndex;
@@ -112,7 +112,7 @@ export class DiskQueue {
       issuedAtUs: source.nowUs,
       lastIndex,
       installedSnapshot: this.#snapshotToInstall,
-      completedSnapshot: null,
+      fullyWrittenSnapshot: null,
     });
     const persist: Persist = {
       type: 'persist',
@@ -129,18 +129,18 @@ export class DiskQueue {
 
   writeTokenToAwait(durability: 'none' | 'term' | 'all'): number | null {
     if (durability === 'none') return null;
-    const token = durability === 'term' ? this.#termWriteToken : this.#issuedToken;
-    return token > this.#durableToken ? token : null;
+    const token = durability === 'term' ? this.#termWriteToken : this.#lastIssuedWriteToken;
+    return token > this.#lastDurableWriteToken ? token : null;
   }
 
   get isTermDurable(): boolean {
-    return !this.#isTermDirty && this.#termWriteToken <= this.#durableToken;
+    return !this.#isTermDirty && this.#termWriteToken <= this.#lastDurableWriteToken;
   }
 
   /** Removes and returns the writes up to `token`, oldest first. */
-  takeCompleted(token: number): readonly IssuedWrite[] {
-    assert(token <= this.#issuedToken, 'only an issued write becomes durable');
-    this.#durableToken = Math.max(this.#durableToken, token);
+  takeDurableWrites(token: number): readonly IssuedWrite[] {
+    assert(token <= this.#lastIssuedWriteToken, 'only an issued write becomes durable');
+    this.#lastDurableWriteToken = Math.max(this.#lastDurableWriteToken, token);
     let count = 0;
     while ((this.#pendingWrites[count]?.token ?? Number.POSITIVE_INFINITY) <= token) count += 1;
     return this.#pendingWrites.splice(0, count);

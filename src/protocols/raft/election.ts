@@ -45,7 +45,7 @@ export function onElectionTimer(state: ReplicaState): void {
   expireForwardedReads(state);
   if (state.nowUs < state.electionDeadlineUs) return state.armElectionTimer();
   if (mayStartElection(state)) return startPreVote(state);
-  state.drawElectionTimeout();
+  state.randomizeElectionTimeout();
 }
 
 function mayStartElection(state: ReplicaState): boolean {
@@ -107,7 +107,7 @@ function becomeCandidate(
   state.votes.clear();
   state.changeRole(role, null, reason);
   dropForwardedReads(state);
-  state.drawElectionTimeout();
+  state.randomizeElectionTimeout();
 }
 
 function otherVoters(state: ReplicaState): readonly number[] {
@@ -210,7 +210,7 @@ export function believesLeaderAlive(state: ReplicaState): boolean {
  * that we still have, so callers must check separately for entries lost to corruption.
  */
 function isCandidateUpToDate(state: ReplicaState, lastIndex: number, lastTerm: number): boolean {
-  return !state.voteDamaged && state.log.isCoveredBy(lastIndex, lastTerm);
+  return !state.voteDamaged && state.log.isNoNewerThan(lastIndex, lastTerm);
 }
 
 export function onPreVoteRequest(state: ReplicaState, message: PreVoteRequest): void {
@@ -243,15 +243,15 @@ export function onPreVoteReply(state: ReplicaState, message: PreVoteReply): void
 export function onVoteRequest(state: ReplicaState, message: VoteRequest): void {
   const { from: to, lastIndex, lastTerm, transfer, unanimous } = message;
   const { term } = state;
-  const isLoyalToLeader = state.leader !== null || (!transfer && believesLeaderAlive(state));
-  const isVoteAvailable = state.vote === to || (state.vote === null && !isLoyalToLeader);
+  const hasCurrentLeader = state.leader !== null || (!transfer && believesLeaderAlive(state));
+  const isVoteAvailable = state.vote === to || (state.vote === null && !hasCurrentLeader);
   const isLostTailCovered =
     unanimous || coversLostTail(state, { index: lastIndex, term: lastTerm });
   const granted =
     isVoteAvailable && isLostTailCovered && isCandidateUpToDate(state, lastIndex, lastTerm);
   if (granted) {
     if (state.vote === null) state.setTerm(term, to);
-    state.drawElectionTimeout();
+    state.randomizeElectionTimeout();
   }
   state.send({ type: 'voteReply', from: state.id, to, term, granted }, 'term');
 }

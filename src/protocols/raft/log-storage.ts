@@ -60,7 +60,7 @@ export interface SnapshotCarrier {
    * Returns the snapshot that host `from` has delivered, or null, and deletes all stored
    * deliveries.
    */
-  collect(from: string, name: string, done: Completion<Uint8Array | null>): void;
+  takeDelivered(from: string, name: string, done: Completion<Uint8Array | null>): void;
 }
 
 export type OpenRaftLog = (

@@ -63,7 +63,7 @@ export class RaftLog {
   }
 
   /** Whether a log that ends at (index, term) is at least as up-to-date as ours. */
-  isCoveredBy(index: LogIndex, term: Term): boolean {
+  isNoNewerThan(index: LogIndex, term: Term): boolean {
     return isAtOrBeyond({ index, term }, { index: this.lastIndex, term: this.lastTerm });
   }
 

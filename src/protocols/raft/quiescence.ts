@@ -9,7 +9,7 @@
  * Only liveness depends on this. Leases and reads count real replies, and resting never shortens
  * the time for which a voter rejects candidates.
  */
-import { quorumValue } from './configuration/quorum.ts';
+import { highestQuorumValue } from './configuration/quorum.ts';
 import type { Heartbeat, HeartbeatReply, Message } from './data.ts';
 import type { FollowerProgress } from './replication/progress.ts';
 import type { ReplicaState } from './state.ts';
@@ -94,7 +94,7 @@ export function recordPeerQuiescence(
 export function quiesceIfAccepted(state: ReplicaState): void {
   const { restUs, heartbeatUs } = state.timing;
   if (restUs === undefined || state.quiescenceEndUs !== null || !isLeaderIdle(state)) return;
-  const quorumQuiescenceEndUs = quorumValue(state.configuration, (id) =>
+  const quorumQuiescenceEndUs = highestQuorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs + restUs : (state.peers.get(id)?.quiescenceEndUs ?? 0),
   );
   const heartbeatDeadlineUs = Math.min(
@@ -120,7 +120,7 @@ export function acceptQuiescence(
   if (
     restUs === undefined ||
     restUs > state.timing.restUs ||
-    state.reads.forwardedDeadlinesUs.size > 0
+    state.reads.forwardedReadDeadlinesUs.size > 0
   )
     return { isResting: false };
   state.lastLeaderContactUs = state.nowUs + restUs;
@@ -148,12 +148,12 @@ function needsLeader(state: ReplicaState, input: Input): boolean {
 }
 
 /** The first to wake tells the other voters too. If the leader is dead, it needs their votes. */
-function wakeFollower(state: ReplicaState, isFirstToWake: boolean): void {
+function wakeFollower(state: ReplicaState, shouldWakeVoters: boolean): void {
   state.lastLeaderContactUs = state.nowUs;
   state.postponeElection();
   const { id: from, term, leader, configuration } = state;
   const recipients = new Set(
-    isFirstToWake ? [...configuration.voters, ...configuration.votersOutgoing] : [],
+    shouldWakeVoters ? [...configuration.voters, ...configuration.votersOutgoing] : [],
   );
   if (leader !== null) recipients.add(leader);
   recipients.delete(from);

@@ -14,7 +14,7 @@ import { assert } from '../../util/assert.ts';
 import type { ElectionState } from '../consensus/election-state.ts';
 import { onApplied } from './apply.ts';
 import type { Entry } from './data.ts';
-import { onDurable } from './durable.ts';
+import { onWritesDurable } from './durable.ts';
 import { electionStateOf, onElectionTimer, startPreVote } from './election.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { wakeIfNeeded } from './quiescence.ts';
@@ -90,7 +90,7 @@ function handleInput(
     case 'read':
       return startRead(state, input.requestId, input.guarantee);
     case 'persisted':
-      return onDurable(state, input.token);
+      return onWritesDurable(state, input.token);
     case 'applied':
       return onApplied(state, input.index);
     case 'snapshotTaken':

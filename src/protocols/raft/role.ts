@@ -31,7 +31,7 @@ export function becomeFollower(
   dropLeaderReads(state);
   dropForwardedReads(state);
   endLeadershipTransfer(state, leader);
-  state.drawElectionTimeout();
+  state.randomizeElectionTimeout();
 }
 
 /** Reports the outcome of a leadership transfer, once the next leader is known. */

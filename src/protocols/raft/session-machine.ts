@@ -76,8 +76,8 @@ export class SessionMachine {
       const proposal = this.#proposalByIndex.get(entry.index);
       if (proposal === undefined) continue;
       this.#proposalByIndex.delete(entry.index);
-      const isOurs = proposal.term === entry.term && result !== null;
-      const outcome: ProposalOutcome = isOurs ? result : { kind: 'replaced' };
+      const isOwnProposalApplied = proposal.term === entry.term && result !== null;
+      const outcome: ProposalOutcome = isOwnProposalApplied ? result : { kind: 'replaced' };
       settled.push({ requestId: proposal.requestId, outcome });
     }
     return settled;

@@ -19,7 +19,7 @@ import type { Effect, RaftLimits, RaftOptions, RaftTiming, Restored, Role } from
  * replica never acts in a term that it could forget. `all`: every write so far, for vote requests
  * and for acknowledgements of log entries. `none` is only for pre-votes.
  */
-export type Durability = 'none' | 'term' | 'all';
+export type RequiredDurability = 'none' | 'term' | 'all';
 
 /**
  * Builds the in-memory log from what was on disk. If the stored entries end before the snapshot's
@@ -32,14 +32,15 @@ function restoredLog({ snapshot, compacted, entries }: Restored): RaftLog {
 }
 
 /**
- * A partly received snapshot. `issuedBytes` have been passed to the disk, but may not be durable.
+ * A partly received snapshot. `bytesIssuedToDisk` have been passed to the disk, but may not be
+ * durable.
  */
 export interface PartialSnapshot {
   readonly snapshot: Snapshot;
   readonly term: Term;
   /** The leader's heartbeat round in which it offered this snapshot. */
   readonly round: number;
-  issuedBytes: number;
+  bytesIssuedToDisk: number;
   /**
    * `verifying` once all bytes have arrived; `installing` once the final disk write is requested.
    */
@@ -90,7 +91,7 @@ export class ReplicaState {
    * The last index passed to the state machine. `applyingBatches` lists the batches that are not applied
    * yet.
    */
-  applyingIndex: LogIndex;
+  lastApplyingIndex: LogIndex;
   readonly applyingBatches: { index: LogIndex; bytes: number }[] = [];
   applyingBytes = 0;
 
@@ -136,7 +137,7 @@ export class ReplicaState {
   #otherEffects: Effect[] = [];
   /** This step's outgoing messages, and what must be durable before each is sent. */
   #outbox: Message[] = [];
-  readonly #outboxDurabilities: Durability[] = [];
+  readonly #outboxDurabilities: RequiredDurability[] = [];
 
   constructor(options: RaftOptions) {
     const { restored } = options;
@@ -166,7 +167,7 @@ export class ReplicaState {
     assert(restored.appliedIndex >= snapshot.index, 'the state machine holds its snapshot');
     assert(restored.appliedIndex <= this.commit, 'only committed entries were applied');
     this.appliedIndex = restored.appliedIndex;
-    this.applyingIndex = restored.appliedIndex;
+    this.lastApplyingIndex = restored.appliedIndex;
     this.snapshot = snapshot;
     const { lastIndex: index, lastTerm } = this.log;
     this.lostTailEnd = lostTailEndOf(restored, this.term, { index, term: lastTerm });
@@ -178,7 +179,7 @@ export class ReplicaState {
             snapshot: partialSnapshot.snapshot,
             term: this.term,
             round: 0,
-            issuedBytes: partialSnapshot.receivedBytes,
+            bytesIssuedToDisk: partialSnapshot.receivedBytes,
             phase: 'receiving',
           };
     this.reads = new ReadQueue(this.random.below(2 ** 48));
@@ -202,7 +203,7 @@ export class ReplicaState {
     this.#otherEffects.push(effect);
   }
 
-  send(message: Message, durability: Durability): void {
+  send(message: Message, durability: RequiredDurability): void {
     this.#outbox.push(message);
     this.#outboxDurabilities.push(durability);
   }
@@ -213,17 +214,17 @@ export class ReplicaState {
     if (first === undefined) return;
     this.log.append(entries);
     this.disk.onAppended(first.index);
-    if (this.configurations.recordEntries(entries)) this.announceConfiguration();
+    if (this.configurations.recordEntries(entries)) this.emitConfigurationChanged();
   }
 
   truncate(index: LogIndex): void {
     assert(index > this.commit, 'committed entries are never truncated');
     this.log.truncate(index);
     this.disk.onTruncated(index);
-    if (this.configurations.truncate(index)) this.announceConfiguration();
+    if (this.configurations.truncate(index)) this.emitConfigurationChanged();
   }
 
-  announceConfiguration(): void {
+  emitConfigurationChanged(): void {
     const { current: configuration, currentIndex: index } = this.configurations;
     this.emit({ type: 'configurationChanged', index, configuration });
   }
@@ -242,7 +243,7 @@ export class ReplicaState {
   }
 
   /** Picks a new random election timeout, which makes repeated split votes unlikely. */
-  drawElectionTimeout(): void {
+  randomizeElectionTimeout(): void {
     const { electionUs } = this.timing;
     this.electionTimeoutUs = electionUs + this.random.below(electionUs);
     this.postponeElection();
@@ -286,7 +287,7 @@ export class ReplicaState {
     const effects: Effect[] = [];
     this.disk.flush(this, effects);
     for (let at = 0; at < this.#outbox.length; at += 1) {
-      const after = this.disk.writeTokenToAwait(this.#outboxDurabilities[at] as Durability);
+      const after = this.disk.writeTokenToAwait(this.#outboxDurabilities[at] as RequiredDurability);
       effects.push({ type: 'send', after, message: this.#outbox[at] as Message });
     }
     for (const effect of others) effects.push(effect);

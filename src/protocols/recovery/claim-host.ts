@@ -3,7 +3,7 @@
  * names that host, so a VM that has failed over meanwhile is left alone.
  */
 import type { DwcpError, Outcome } from '../../util/errors.ts';
-import { undecidedCopyError } from '../migration/source/claimed-copy.ts';
+import { frozenCopyUndecidedError } from '../migration/source/claimed-copy.ts';
 
 export interface ClaimHostStep {
   readonly type: 'claim' | 'start';
@@ -17,7 +17,7 @@ export interface ClaimStepResult {
   readonly host?: string;
 }
 
-export interface ClaimedVm {
+export interface VmClaimResult {
   readonly vm: string;
   readonly isClaimed: boolean;
   /** Where the VM runs now, or null. */
@@ -29,14 +29,14 @@ export interface ClaimedVm {
 export function* claimHost(
   self: string,
   vms: readonly string[],
-  onVmResult: (result: ClaimedVm) => void,
+  onVmResult: (result: VmClaimResult) => void,
 ): Generator<ClaimHostStep, void, Outcome<ClaimStepResult>> {
   for (const vm of vms) {
     const claimOutcome = yield { type: 'claim', vm };
     const baseResult = { vm, isClaimed: claimOutcome.ok, host: null, error: null };
     if (!claimOutcome.ok) onVmResult({ ...baseResult, error: claimOutcome.error });
     else if (claimOutcome.value.isCopyUndecided)
-      onVmResult({ ...baseResult, error: undecidedCopyError(vm) });
+      onVmResult({ ...baseResult, error: frozenCopyUndecidedError(vm) });
     else if (claimOutcome.value.resumed) onVmResult({ ...baseResult, host: self });
     else {
       const started = yield { type: 'start', vm };

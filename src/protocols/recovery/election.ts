@@ -56,11 +56,13 @@ function electorsOf(
   const members = survivors.filter((each) =>
     hosts.wasDismissed(each.host) ? hasReplica(each) : isOriginalMember(each, lastState),
   );
-  const reporters = members.filter(reportOf);
-  const newest = reporters.find((each) => !reporters.some((other) => hasNewerLog(other, each)));
-  const hostTableVoterIds = hosts.voters().flatMap((host) => hosts.numberOf(host) ?? []);
+  const membersWithElectionState = members.filter(reportOf);
+  const newest = membersWithElectionState.find(
+    (each) => !membersWithElectionState.some((other) => hasNewerLog(other, each)),
+  );
+  const hostTableVoterIds = hosts.voters().flatMap((host) => hosts.hostNumberOf(host) ?? []);
   return members.flatMap((survivor) => {
-    const id = hosts.numberOf(survivor.host);
+    const id = hosts.hostNumberOf(survivor.host);
     if (id === null) return [];
     const reportedElectionState =
       newest && !hasNewerLog(survivor, newest) ? newest.election : undefined;

@@ -2,7 +2,7 @@
  * The first part of `dwcp group recover`: asks every member what it has, until each has either
  * answered or proved unreachable.
  */
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Survivor } from './survivors.ts';
 
 export interface InquiryDependencies {
@@ -25,7 +25,7 @@ export type InquiryEffect =
 type Phase = 'asking' | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = { asking: ['ended'], ended: [] };
-const ASK_INTERVAL_US = 500_000;
+const PEER_POLL_INTERVAL_US = 500_000;
 /** A host whose agent has just started needs this long to link with its peers. */
 const INQUIRY_DURATION_MIN_US = 3_000_000;
 /** Longer than it takes to detect a dead link in any link mode. */
@@ -34,7 +34,7 @@ const INQUIRY_DURATION_MAX_US = 20_000_000;
 export class SurvivorInquiry {
   readonly #dependencies: InquiryDependencies;
   readonly #beganUs: number;
-  readonly #phases = new Phases<Phase>('the inquiry of a recovery', TRANSITIONS, 'asking');
+  readonly #phases = new PhaseMachine<Phase>('the inquiry of a recovery', TRANSITIONS, 'asking');
   readonly #survivorByHost = new Map<string, Survivor>();
 
   constructor(dependencies: InquiryDependencies, nowUs: number) {
@@ -52,13 +52,14 @@ export class SurvivorInquiry {
     }
     const reachable = peers.filter(this.#dependencies.mayBeReachable);
     const unresponsiveHosts = reachable.filter((peer) => !this.#survivorByHost.has(peer));
-    const ageUs = input.nowUs - this.#beganUs;
+    const inquiryElapsedUs = input.nowUs - this.#beganUs;
     if (
-      ageUs < (unresponsiveHosts.length > 0 ? INQUIRY_DURATION_MAX_US : INQUIRY_DURATION_MIN_US)
+      inquiryElapsedUs <
+      (unresponsiveHosts.length > 0 ? INQUIRY_DURATION_MAX_US : INQUIRY_DURATION_MIN_US)
     ) {
       // Hosts that have answered are asked again, so that no answer is old at the end.
       const askEffects = reachable.map((peer) => ({ type: 'ask', peer }) as const);
-      return [...askEffects, { type: 'schedulePoll', atUs: input.nowUs + ASK_INTERVAL_US }];
+      return [...askEffects, { type: 'schedulePoll', atUs: input.nowUs + PEER_POLL_INTERVAL_US }];
     }
     this.#phases.enter('ended');
     if (unresponsiveHosts.length > 0) return [{ type: 'giveUp', silent: unresponsiveHosts }];

@@ -31,7 +31,7 @@ export interface RecoveryParameters {
   readonly markUnconfirmed: (definition: string) => string | null;
 }
 
-interface HostedVmProcess extends SurvivingCopy {
+interface SurvivingCopyWithHost extends SurvivingCopy {
   readonly host: string;
 }
 
@@ -64,7 +64,8 @@ export function applyForcedRecovery(
   const copies = survivors.flatMap(({ host, copies }) => copies.map((copy) => ({ ...copy, host })));
   const epochs = [...machine.list(), ...copies].map((each) => each.epoch);
   const epoch =
-    epochs.reduce((a, b) => Math.max(a, b), machine.highestRetiredEpoch) + RECOVERY_EPOCH_JUMP;
+    epochs.reduce((a, b) => Math.max(a, b), machine.highestUnregisteredVmEpoch) +
+    RECOVERY_EPOCH_JUMP;
   const vms: RecoveredVm[] = [];
   const entries: VmOwnership[] = [];
   for (const vm of allVmNames(machine, copies)) {
@@ -72,17 +73,17 @@ export function applyForcedRecovery(
     const vmCopies = copies.filter((copy) => copy.vm === vm);
     const recoveredVm = recoveredVmOf(vm, machine, vmCopies, survivors);
     const definition = machine.documents.byKey.get(VM_DEFINITION_PREFIX + vm)?.text;
-    const markedDefinition =
+    const unconfirmedDefinition =
       recoveredVm.state === 'running' || !definition
         ? null
         : parameters.markUnconfirmed(definition);
-    if (markedDefinition !== null)
-      machine.documents.overwrite(VM_DEFINITION_PREFIX + vm, markedDefinition);
+    if (unconfirmedDefinition !== null)
+      machine.documents.overwrite(VM_DEFINITION_PREFIX + vm, unconfirmedDefinition);
     const previousMigrationTarget = before?.migration?.to ?? null;
     vms.push({
       vm,
       ...recoveredVm,
-      needsConfirmation: markedDefinition !== null,
+      needsConfirmation: unconfirmedDefinition !== null,
       wasMovingTo: previousMigrationTarget,
     });
     const { owner, state } = recoveredVm;
@@ -128,7 +129,7 @@ function admitAsNonVoter(machine: OwnershipMachine, host: string): void {
 
 function allVmNames(
   machine: OwnershipMachine,
-  copies: readonly HostedVmProcess[],
+  copies: readonly SurvivingCopyWithHost[],
 ): readonly string[] {
   const defined = [...machine.documents.byKey.keys()]
     .filter((key) => key.startsWith(VM_DEFINITION_PREFIX))
@@ -139,12 +140,12 @@ function allVmNames(
 function recoveredVmOf(
   vm: string,
   machine: OwnershipMachine,
-  copies: readonly HostedVmProcess[],
+  copies: readonly SurvivingCopyWithHost[],
   survivors: readonly Survivor[],
 ): Pick<RecoveredVm, 'owner' | 'state'> {
   const entry = machine.get(vm);
   const { lastEpoch = 0, ranEpoch = 0 } = machine.histories.get(vm) ?? {};
-  const isCurrent = ({ host, epoch, isFrozen }: HostedVmProcess): boolean => {
+  const isCurrent = ({ host, epoch, isFrozen }: SurvivingCopyWithHost): boolean => {
     if (epoch >= lastEpoch) return true;
     if (!isFrozen) return entry?.owner === host;
     if (entry === null) return false;

@@ -40,7 +40,7 @@ export function recoveryRecordOf({
 }
 
 /** Whether the cluster has this identity, or had it before a recovery. */
-export function hasHadIdentity(machine: OwnershipMachine, identity: string): boolean {
+export function hasHadClusterIdentity(machine: OwnershipMachine, identity: string): boolean {
   return [machine.upgrade.identity, ...recoveryRecordOf(machine).formerIdentities].includes(
     identity,
   );
@@ -55,7 +55,7 @@ export function absentHosts(machine: OwnershipMachine): readonly string[] {
 }
 
 /** Such a host may return with its old log even after its removal, and must then hear of the recovery. */
-export function missedRecovery(machine: OwnershipMachine, host: string): boolean {
+export function wasAbsentFromRecovery(machine: OwnershipMachine, host: string): boolean {
   return recoveryRecordOf(machine).absent.some((each) => each.host === host);
 }
 

@@ -11,14 +11,14 @@ import type { OwnershipMachine } from '../ownership/machine.ts';
 
 export type UnconfirmedReason = 'restored' | 'recovered';
 
-interface MarkedDefinition {
+interface DefinitionWithUnconfirmedMark {
   readonly unconfirmed?: UnconfirmedReason;
   readonly spec?: { kind?: string; sharedDisks?: unknown[]; localDisks?: unknown[] };
 }
 
 /** Marks a definition after a recovery. Null if the VM has no writable disk that could have moved. */
 export function markAsUnconfirmed(text: string): string | null {
-  const definition = readJson(text) as MarkedDefinition | null | undefined;
+  const definition = readJson(text) as DefinitionWithUnconfirmedMark | null | undefined;
   const { kind = 'memory', sharedDisks, localDisks } = definition?.spec ?? {};
   const isDiskless = kind === 'qemu' && !sharedDisks?.length && !localDisks?.length;
   if (kind === 'memory' || isDiskless) return null;
@@ -30,7 +30,8 @@ export function unconfirmedStartError(vm: string, machine: OwnershipMachine): Dw
   const text = machine.documents.byKey.get(VM_DEFINITION_PREFIX + vm)?.text ?? '';
   // Nearly every definition is spared the parsing.
   if (!text.includes('"unconfirmed"')) return null;
-  const unconfirmedReason = (readJson(text) as MarkedDefinition | null | undefined)?.unconfirmed;
+  const unconfirmedReason = (readJson(text) as DefinitionWithUnconfirmedMark | null | undefined)
+    ?.unconfirmed;
   if (unconfirmedReason === undefined) return null;
   const why =
     unconfirmedReason === 'restored'

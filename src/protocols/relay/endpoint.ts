@@ -27,7 +27,7 @@ export function parseEndpoints(text: string): readonly SocketAddress[] | null {
     return address === null ? null : [address];
   }
   const length = Number(last) - first.port + 1;
-  if (length < 1 || length > RANGE_PORTS_MAX || Number(last) > 65_535) return null;
+  if (length < 1 || length > PORTS_PER_RANGE_MAX || Number(last) > 65_535) return null;
   return Array.from({ length }, (_, index) => ({ host: first.host, port: first.port + index }));
 }
 
@@ -39,4 +39,4 @@ export function formatEndpoint(address: SocketAddress): string {
 
 /** The kernel's limit for the path of a unix socket. */
 const UNIX_PATH_BYTES_MAX = 107;
-const RANGE_PORTS_MAX = 256;
+const PORTS_PER_RANGE_MAX = 256;

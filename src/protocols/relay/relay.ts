@@ -49,7 +49,7 @@ export class RelayCore {
       case 'dialled':
         return this.#onDialResult(input, input.error);
       case 'sentAll':
-        return this.#onSentAll(input);
+        return this.#onLocalSentAll(input);
       case 'broke':
         return this.#end(input, input.reason, true);
       case 'handshakeDue':
@@ -57,7 +57,10 @@ export class RelayCore {
         return this.#end(input, `the program on ${input.peer} did not answer in time`, true);
       case 'cutDue':
         if (this.#linkedPeers.has(input.peer)) return [];
-        return this.#endAll(input.peer, `the link to ${input.peer} stayed down too long`);
+        return this.#endConnectionsWith(
+          input.peer,
+          `the link to ${input.peer} stayed down too long`,
+        );
       case 'stopping':
         return [...this.#connections.values()].flatMap((each) =>
           this.#end(each, 'a relay was stopped', true),
@@ -86,7 +89,7 @@ export class RelayCore {
 
   #onLinkUp(peer: string, peerRestarted: boolean): RelayEffect[] {
     this.#linkedPeers.add(peer);
-    if (peerRestarted) return this.#endAll(peer, `the relay on ${peer} was restarted`);
+    if (peerRestarted) return this.#endConnectionsWith(peer, `the relay on ${peer} was restarted`);
     const liveConnections = this.#connectionsWith(peer);
     const effects: RelayEffect[] = [
       sendToPeer(peer, { type: 'held', connections: liveConnections.map(connectionNumberOf) }),
@@ -105,27 +108,28 @@ export class RelayCore {
     if (message.type === 'held')
       return this.#reconcileConnections(peer, new Set(message.connections));
     const connectionRef = { peer, connection: message.connection };
-    const tracked = this.#connections.get(keyOf(connectionRef));
+    const trackedConnection = this.#connections.get(keyOf(connectionRef));
     switch (message.type) {
       case 'open':
-        return tracked === undefined
+        return trackedConnection === undefined
           ? this.#onOpenRequest(connectionRef, message)
-          : this.#repeatOpenReply(tracked);
+          : this.#repeatOpenReply(trackedConnection);
       case 'opened':
-        if (tracked?.state !== 'opening' || !tracked.isLocallyInitiated) return [];
-        if (message.isEncoded !== tracked.isEncoded) {
+        if (trackedConnection?.state !== 'opening' || !trackedConnection.isLocallyInitiated)
+          return [];
+        if (message.isEncoded !== trackedConnection.isEncoded) {
           return this.#end(
-            tracked,
+            trackedConnection,
             `${peer} does not support encoding: upgrade it, or use --encode never`,
             true,
           );
         }
-        tracked.state = 'open';
+        trackedConnection.state = 'open';
         return [{ type: 'send', ...connectionRef }];
       case 'ended':
-        if (tracked === undefined) return [];
-        tracked.peerSentAll = true;
-        return this.#closeIfBothDone(tracked);
+        if (trackedConnection === undefined) return [];
+        trackedConnection.peerSentAll = true;
+        return this.#closeIfBothDone(trackedConnection);
       case 'closed':
         return this.#end(connectionRef, message.reason, false);
     }
@@ -180,12 +184,13 @@ export class RelayCore {
   }
 
   #onDialResult(connectionRef: ConnectionRef, error: string | null): RelayEffect[] {
-    const tracked = this.#connections.get(keyOf(connectionRef));
+    const trackedConnection = this.#connections.get(keyOf(connectionRef));
     const { peer, connection } = connectionRef;
-    if (tracked?.state !== 'dialling') return [{ type: 'close', peer, connection, reason: null }];
+    if (trackedConnection?.state !== 'dialling')
+      return [{ type: 'close', peer, connection, reason: null }];
     if (error !== null) return this.#end(connectionRef, error, true);
-    tracked.state = 'open';
-    const { isEncoded } = tracked;
+    trackedConnection.state = 'open';
+    const { isEncoded } = trackedConnection;
     return [
       { type: 'receive', peer, connection, isEncoded },
       { type: 'send', peer, connection },
@@ -193,33 +198,46 @@ export class RelayCore {
     ];
   }
 
-  #onSentAll(connectionRef: ConnectionRef): RelayEffect[] {
-    const tracked = this.#connections.get(keyOf(connectionRef));
-    if (tracked === undefined) return [];
-    tracked.sentAll = true;
-    const { peer, connection } = tracked;
-    return [sendToPeer(peer, { type: 'ended', connection }), ...this.#closeIfBothDone(tracked)];
+  #onLocalSentAll(connectionRef: ConnectionRef): RelayEffect[] {
+    const trackedConnection = this.#connections.get(keyOf(connectionRef));
+    if (trackedConnection === undefined) return [];
+    trackedConnection.sentAll = true;
+    const { peer, connection } = trackedConnection;
+    return [
+      sendToPeer(peer, { type: 'ended', connection }),
+      ...this.#closeIfBothDone(trackedConnection),
+    ];
   }
 
-  #closeIfBothDone(tracked: Connection): RelayEffect[] {
-    return tracked.sentAll && tracked.peerSentAll ? this.#end(tracked, null, false) : [];
+  #closeIfBothDone(trackedConnection: Connection): RelayEffect[] {
+    return trackedConnection.sentAll && trackedConnection.peerSentAll
+      ? this.#end(trackedConnection, null, false)
+      : [];
   }
 
   /** After a reconnect, closes the connections that the peer no longer has. */
   #reconcileConnections(peer: string, liveConnections: ReadonlySet<number>): RelayEffect[] {
     return this.#connectionsWith(peer)
       .filter(({ state, connection }) => state !== 'opening' && !liveConnections.has(connection))
-      .flatMap((tracked) =>
-        this.#end(tracked, tracked.sentAll ? null : `${peer} dropped the connection`, false),
+      .flatMap((trackedConnection) =>
+        this.#end(
+          trackedConnection,
+          trackedConnection.sentAll ? null : `${peer} dropped the connection`,
+          false,
+        ),
       );
   }
 
   #connectionsWith(peer: string): Connection[] {
-    return [...this.#connections.values()].filter((tracked) => tracked.peer === peer);
+    return [...this.#connections.values()].filter(
+      (trackedConnection) => trackedConnection.peer === peer,
+    );
   }
 
-  #endAll(peer: string, reason: string): RelayEffect[] {
-    return this.#connectionsWith(peer).flatMap((tracked) => this.#end(tracked, reason, false));
+  #endConnectionsWith(peer: string, reason: string): RelayEffect[] {
+    return this.#connectionsWith(peer).flatMap((trackedConnection) =>
+      this.#end(trackedConnection, reason, false),
+    );
   }
 
   #end(

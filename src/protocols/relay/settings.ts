@@ -32,21 +32,21 @@ export const RELAY_DEFAULTS: RelaySettings = {
  * trips if the relay re-encodes it, and five otherwise. The rest allows for packet loss and for
  * asking the agent who owns the VM.
  */
-const HANDSHAKE_TIMING = { roundTrips: 15, slackUs: 2_500_000, maxUs: 5_000_000 };
+const NBD_HANDSHAKE_TIMING = { roundTrips: 15, slackUs: 2_500_000, maxUs: 5_000_000 };
 
 export function handshakeTimeoutUs(
   { handshakeTimeoutMs }: RelaySettings,
   path: Pick<BulkPathStats, 'rttMinUs'> | null,
 ): number {
   if (handshakeTimeoutMs !== 'auto') return handshakeTimeoutMs * 1000;
-  const { roundTrips, slackUs, maxUs } = HANDSHAKE_TIMING;
+  const { roundTrips, slackUs, maxUs } = NBD_HANDSHAKE_TIMING;
   return path?.rttMinUs ? Math.min(maxUs, slackUs + roundTrips * path.rttMinUs) : maxUs;
 }
 
 /**
  * Below this round-trip time the peer is assumed to be on a LAN, where compression does not pay.
  */
-const LAN_RTT_US = 1_000;
+const LAN_RTT_THRESHOLD_US = 1_000;
 
 /**
  * Whether to compress a new connection's data. `path` is null if the peer has not connected yet.
@@ -56,6 +56,6 @@ export function shouldEncode(
   path: Pick<BulkPathStats, 'streams' | 'rttMinUs'> | null,
 ): boolean {
   if (encode !== 'auto') return encode === 'always';
-  const isOnLan = path !== null && path.streams > 0 && path.rttMinUs < LAN_RTT_US;
+  const isOnLan = path !== null && path.streams > 0 && path.rttMinUs < LAN_RTT_THRESHOLD_US;
   return maxBytesPerSec > 0 || !isOnLan;
 }

@@ -3,15 +3,15 @@
  * buckets, and hosts below a threshold get the flag. The hash differs for each flag.
  */
 import type { Flag } from '../../ports/rollout.ts';
-import { seededStream } from '../../util/seeded-stream.ts';
+import { seededRandomStream } from '../../util/seeded-stream.ts';
 
 export const BUCKET_COUNT: number = 2 ** 31;
 
 /** A host's bucket for a flag. Never change this hash: hosts on different releases must agree. */
 export function bucketOf(flag: Flag, host: string): number {
-  const mix = (hash: number, letter: string): number =>
-    seededStream(hash ^ letter.charCodeAt(0)).below(BUCKET_COUNT);
-  return [...`${flag}/${host}`].reduce(mix, 0);
+  const mixCharIntoHash = (hash: number, letter: string): number =>
+    seededRandomStream(hash ^ letter.charCodeAt(0)).below(BUCKET_COUNT);
+  return [...`${flag}/${host}`].reduce(mixCharIntoHash, 0);
 }
 
 /**

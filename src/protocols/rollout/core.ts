@@ -31,7 +31,7 @@ export class RolloutCore {
    * When this host first saw each flag's current roll-out revision. A step's waiting (soak) period
    * counts from then, because hosts share no clock. A restart can only lengthen the wait.
    */
-  readonly #firstSeenRevisions = new Map<
+  readonly #seenRevisionByFlag = new Map<
     Flag,
     { readonly revision: number; readonly sinceUs: number }
   >();
@@ -41,9 +41,9 @@ export class RolloutCore {
   }
 
   step({ flag, revision, rollout, isDecidingHost, nowUs }: RolloutInput): readonly RolloutEffect[] {
-    const seenRevision = this.#firstSeenRevisions.get(flag) ?? { revision: 0, sinceUs: nowUs };
+    const seenRevision = this.#seenRevisionByFlag.get(flag) ?? { revision: 0, sinceUs: nowUs };
     if (seenRevision.revision !== revision) {
-      this.#firstSeenRevisions.set(flag, { revision, sinceUs: nowUs });
+      this.#seenRevisionByFlag.set(flag, { revision, sinceUs: nowUs });
       return [{ type: 'audit' }];
     }
     const next =

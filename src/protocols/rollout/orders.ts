@@ -6,7 +6,7 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts
 import { bucketThresholdFor } from './buckets.ts';
 import { advanceToStep, type Rollout, withDecision } from './rollout.ts';
 
-export const DEFAULT_PARAMETERS: RolloutTerms = {
+export const DEFAULT_ROLLOUT_PARAMETERS: RolloutTerms = {
   steps: [10, 50, 100],
   soakMs: 3_600_000,
   minMoves: 20,
@@ -61,7 +61,7 @@ export function applyOrder(
 
 function start({ order, operator, hosts }: OperatorOrder): Rollout {
   const { flag } = order;
-  const parameters = { ...DEFAULT_PARAMETERS, ...('terms' in order && order.terms) };
+  const parameters = { ...DEFAULT_ROLLOUT_PARAMETERS, ...('terms' in order && order.terms) };
   const bucketThresholds = parameters.steps.map((percent) =>
     bucketThresholdFor(flag, hosts, percent),
   );

@@ -76,14 +76,14 @@ export function advanceToStep(rollout: Rollout, step: number, by: string, reason
  * Adds migration results to the roll-out, keeping at most `SAMPLES_PER_ARM_MAX` each with the flag on and
  * off. Ids are random, so keeping the lowest gives an unbiased sample that all hosts agree on.
  */
-export function withMigrations(
+export function withMigrationObservations(
   rollout: Rollout,
   newObservations: readonly MigrationObservation[],
 ): Rollout {
-  const byId = new Map(
+  const observationById = new Map(
     [...newObservations, ...rollout.moves].map((migration) => [migration.id, migration]),
   );
-  const sorted = [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
+  const sorted = [...observationById.values()].sort((a, b) => (a.id < b.id ? -1 : 1));
   const samplesOfArm = (isOn: boolean) =>
     sorted.filter((migration) => migration.isOn === isOn).slice(0, SAMPLES_PER_ARM_MAX);
   return { ...rollout, moves: [...samplesOfArm(true), ...samplesOfArm(false)] };

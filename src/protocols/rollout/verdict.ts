@@ -7,12 +7,12 @@ import { median } from '../../util/median.ts';
 import type { MigrationObservation } from './rollout.ts';
 
 /** The z-score for a one-sided p of 0.05. */
-const Z_SIGNIFICANT = 1.645;
+const SIGNIFICANT_Z_SCORE = 1.645;
 /**
  * The z-score (p of about 1/4,000) at which a bad step is rolled back early. It is strict because
  * the test is repeated after every migration.
  */
-const Z_EARLY_ROLLBACK = 3.5;
+const EARLY_ROLLBACK_Z_SCORE = 3.5;
 /** The failure rate with the flag may exceed the rate without the flag by this much. */
 const FAILURE_RATE_MARGIN = 0.01;
 
@@ -39,7 +39,7 @@ export function evaluateStep(
   const [on, off] = [armOf(migrations, true), armOf(migrations, false)];
   const verdict = (outcome: Verdict['outcome'], finding: string, zScore = 0): Verdict => ({
     outcome,
-    needsEarlyRollback: zScore > Z_EARLY_ROLLBACK,
+    needsEarlyRollback: zScore > EARLY_ROLLBACK_Z_SCORE,
     reason: `${finding} (on: ${describeArm(on)}; off: ${describeArm(off)})`,
   });
   if (Math.min(on.count, off.count) < minMoves) {
@@ -54,11 +54,11 @@ export function evaluateStep(
     on.msPerGibSamples,
     off.msPerGibSamples.map((ms) => (ms * (100 + tolerancePercent)) / 100),
   );
-  if (failureZScore > Math.max(Z_SIGNIFICANT, slowdownZScore))
+  if (failureZScore > Math.max(SIGNIFICANT_Z_SCORE, slowdownZScore))
     return verdict('bad', 'more migrations fail', failureZScore);
-  if (slowdownZScore > Z_SIGNIFICANT)
+  if (slowdownZScore > SIGNIFICANT_Z_SCORE)
     return verdict('bad', `over ${tolerancePercent} % slower`, slowdownZScore);
-  if (slowdownZScore < -Z_SIGNIFICANT && excessFailureRate <= 0)
+  if (slowdownZScore < -SIGNIFICANT_Z_SCORE && excessFailureRate <= 0)
     return verdict('good', `at most ${tolerancePercent} % slower`);
   return verdict('unclear', 'too close to tell');
 }

@@ -1,6 +1,6 @@
 /** The state of this host's end of one stream. */
-import { Phases, type Transitions } from '../phases.ts';
-import type { OpenRequest, StreamEnd, StreamMessage } from './types.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
+import type { LocalStreamEndpoint, OpenRequest, StreamMessage } from './types.ts';
 
 /**
  * A writer is `waiting` until the link is up, and `opening` until the reader answers. A reader is
@@ -18,17 +18,21 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 export class Stream {
-  readonly end: StreamEnd;
+  readonly end: LocalStreamEndpoint;
   readonly openRequest: OpenRequest;
-  readonly phase: Phases<Phase>;
+  readonly phase: PhaseMachine<Phase>;
   /** When the stream fails unless its link comes up. Null while the link is up. */
-  linkDeadlineUs: number | null = null;
+  linkUpDeadlineUs: number | null = null;
   sizeBytes = 0;
 
-  constructor(end: StreamEnd, { name, header }: OpenRequest) {
+  constructor(end: LocalStreamEndpoint, { name, header }: OpenRequest) {
     this.end = end;
     this.openRequest = header === undefined ? { name } : { name, header };
-    this.phase = new Phases('a stream', TRANSITIONS, end.side === 'writer' ? 'waiting' : 'reading');
+    this.phase = new PhaseMachine(
+      'a stream',
+      TRANSITIONS,
+      end.side === 'writer' ? 'waiting' : 'reading',
+    );
   }
 
   /** What this end tells the other. */

@@ -20,10 +20,10 @@ import { RecentStreamResults } from './results.ts';
 import { Stream } from './stream.ts';
 import {
   keyOf,
+  type LocalStreamEndpoint,
   type OpenRequest,
   type ReaderState,
   STREAM_LIMITS,
-  type StreamEnd,
   type StreamMessage,
   type StreamsEffect,
   type StreamsInput,
@@ -140,7 +140,7 @@ export class StreamsCore {
   }
 
   /** Why this host cannot take one more stream, or null. */
-  #refusal({ peer, side }: StreamEnd): Failure | null {
+  #refusal({ peer, side }: LocalStreamEndpoint): Failure | null {
     const { self, isMember } = this.#options;
     if (this.#isStopped) return this.#nodeStoppedFailure();
     if (!isMember(peer)) return this.#unknownPeerFailure(peer);
@@ -164,7 +164,7 @@ export class StreamsCore {
     }
   }
 
-  #onReaderState(end: StreamEnd, state: ReaderState): void {
+  #onReaderState(end: LocalStreamEndpoint, state: ReaderState): void {
     const stream = this.#streams.get(keyOf(end));
     if (stream === undefined) {
       if (state.type === 'reading') this.#sendResult(end, this.#forgottenStreamFailure());
@@ -186,7 +186,7 @@ export class StreamsCore {
     }
   }
 
-  #onWriterState(end: StreamEnd, state: WriterState): void {
+  #onWriterState(end: LocalStreamEndpoint, state: WriterState): void {
     const stream = this.#streams.get(keyOf(end));
     if (stream === undefined) {
       if (state.type === 'aborted') return;
@@ -215,22 +215,22 @@ export class StreamsCore {
   #resumeOnLinkUp(stream: Stream): void {
     const error = this.#refusalByLinkedPeer.get(stream.end.peer) ?? null;
     if (error !== null) return this.#remove(stream, error);
-    stream.linkDeadlineUs = null;
+    stream.linkUpDeadlineUs = null;
     if (stream.phase.is('waiting')) stream.phase.enter('opening');
     this.#sendStateToPeer(stream);
   }
 
   #awaitLink(stream: Stream, waitMs: number): void {
-    stream.linkDeadlineUs = this.#nowUs + waitMs * 1000;
+    stream.linkUpDeadlineUs = this.#nowUs + waitMs * 1000;
     this.#checkDeadline(stream);
   }
 
   #checkDeadline(stream: Stream): void {
-    if (stream.linkDeadlineUs === null) return;
+    if (stream.linkUpDeadlineUs === null) return;
     const { self, linkLossGraceMs, isMember } = this.#options;
     if (!isMember(stream.end.peer))
       return this.#closeAndNotifyPeer(stream, this.#unknownPeerFailure(stream.end.peer));
-    if (this.#nowUs < stream.linkDeadlineUs) return;
+    if (this.#nowUs < stream.linkUpDeadlineUs) return;
     const why = stream.phase.is('waiting')
       ? 'did not come up in time'
       : `stayed down for ${linkLossGraceMs} ms (resumeGraceMs)`;
@@ -272,7 +272,7 @@ export class StreamsCore {
     this.#effects.push({ type: 'close', end, error });
   }
 
-  #sendResult({ peer, side, id }: StreamEnd, cause: Failure | null): void {
+  #sendResult({ peer, side, id }: LocalStreamEndpoint, cause: Failure | null): void {
     const type = side === 'writer' ? 'aborted' : 'failed';
     const result: StreamMessage = cause ? { id, type, failure: cause } : { id, type: 'succeeded' };
     if (side === 'reader') this.#results.add(peer, result);

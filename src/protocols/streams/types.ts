@@ -35,13 +35,13 @@ export type ReaderState =
 export type Side = 'writer' | 'reader';
 
 /** Identifies this host's end of a stream. */
-export interface StreamEnd {
+export interface LocalStreamEndpoint {
   readonly peer: string;
   readonly side: Side;
   readonly id: number;
 }
 
-export function keyOf({ peer, side, id }: StreamEnd): string {
+export function keyOf({ peer, side, id }: LocalStreamEndpoint): string {
   return `${peer} ${side} ${id}`;
 }
 
@@ -51,15 +51,19 @@ export type StreamsInput =
   | { readonly type: 'linkDown'; readonly peer: string }
   | { readonly type: 'received'; readonly peer: string; readonly message: StreamMessage }
   /** The stream fails if the link has not been up within `linkWaitMs`. */
-  | ({ readonly type: 'open'; readonly end: StreamEnd; readonly linkWaitMs: number } & OpenRequest)
+  | ({
+      readonly type: 'open';
+      readonly end: LocalStreamEndpoint;
+      readonly linkWaitMs: number;
+    } & OpenRequest)
   /** The writer has written its last byte. */
-  | { readonly type: 'ended'; readonly end: StreamEnd; readonly sizeBytes: number }
+  | { readonly type: 'ended'; readonly end: LocalStreamEndpoint; readonly sizeBytes: number }
   /** The handler has read every byte and has succeeded. */
-  | { readonly type: 'succeeded'; readonly end: StreamEnd }
+  | { readonly type: 'succeeded'; readonly end: LocalStreamEndpoint }
   /** The embedder gave the stream up. */
-  | { readonly type: 'failed'; readonly end: StreamEnd; readonly failure: Failure }
+  | { readonly type: 'failed'; readonly end: LocalStreamEndpoint; readonly failure: Failure }
   /** The stream's transfer failed, or could not be opened. */
-  | { readonly type: 'broke'; readonly end: StreamEnd; readonly error: DwcpError }
+  | { readonly type: 'broke'; readonly end: LocalStreamEndpoint; readonly error: DwcpError }
   | { readonly type: 'beat' }
   | { readonly type: 'stop' };
 
@@ -68,10 +72,10 @@ export type StreamsEffect =
   | { readonly type: 'needLink'; readonly peer: string }
   | { readonly type: 'scheduleBeat' }
   /** Opens the transfer and calls the handler. It precedes the message that lets the peer write. */
-  | ({ readonly type: 'read'; readonly end: StreamEnd } & OpenRequest)
+  | ({ readonly type: 'read'; readonly end: LocalStreamEndpoint } & OpenRequest)
   /** Opens the transfer and hands the stream to the caller of `open`. */
-  | { readonly type: 'write'; readonly end: StreamEnd }
+  | { readonly type: 'write'; readonly end: LocalStreamEndpoint }
   /** The reader's stream ends after this many bytes. */
-  | { readonly type: 'expect'; readonly end: StreamEnd; readonly sizeBytes: number }
+  | { readonly type: 'expect'; readonly end: LocalStreamEndpoint; readonly sizeBytes: number }
   /** The last effect for every stream. `error` is null after a success. */
-  | { readonly type: 'close'; readonly end: StreamEnd; readonly error: DwcpError | null };
+  | { readonly type: 'close'; readonly end: LocalStreamEndpoint; readonly error: DwcpError | null };

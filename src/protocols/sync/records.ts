@@ -19,7 +19,7 @@ import type {
   TransmittedRecord,
 } from './record-types.ts';
 
-export interface RecordsOptions {
+export interface HostRecordGossipOptions {
   readonly self: string;
   /** How often this host has started. */
   readonly bootCount: number;
@@ -60,21 +60,21 @@ export function predatesBoot({ version }: LocalRecord, bootCount: number): boole
 }
 
 export class HostRecordGossip {
-  readonly #options: RecordsOptions;
+  readonly #options: HostRecordGossipOptions;
   readonly #table = new RecordTable();
   #hosts: ReadonlySet<string> = new Set();
   #peers: readonly string[] = [];
-  #version: number;
+  #ownRecordVersion: number;
   /**
    * The fraction of the republishing interval to wait. It is random the first time and 1 after
    * that, so that hosts which started together do not all republish at once.
    */
-  #renewalFraction = 1;
+  #renewalIntervalFraction = 1;
   #nowUs = 0;
 
-  constructor(options: RecordsOptions) {
+  constructor(options: HostRecordGossipOptions) {
     this.#options = options;
-    this.#version = options.bootCount * VERSIONS_PER_BOOT;
+    this.#ownRecordVersion = options.bootCount * VERSIONS_PER_BOOT;
   }
 
   get(host: string): LocalRecord | null {
@@ -109,9 +109,9 @@ export class HostRecordGossip {
 
   #isOwnRecordDue(isSignificantChange: boolean): boolean {
     const ownRecord = this.get(this.#options.self);
-    if (ownRecord?.version !== this.#version) return true;
+    if (ownRecord?.version !== this.#ownRecordVersion) return true;
     const share = Math.min(
-      this.#renewalFraction,
+      this.#renewalIntervalFraction,
       isSignificantChange ? 1 / UPDATES_PER_RENEWAL_MAX : 1,
     );
     return this.#nowUs - ownRecord.writtenUs >= share * renewalIntervalUs(this.#hosts.size);
@@ -119,9 +119,9 @@ export class HostRecordGossip {
 
   #write(body: Uint8Array): readonly RecordEffect[] {
     const { self: host, notary, random } = this.#options;
-    this.#renewalFraction = this.get(host) === null ? random.below(1_000) / 1_000 : 1;
-    this.#version += 1;
-    const unsignedRecord = { host, version: this.#version, body };
+    this.#renewalIntervalFraction = this.get(host) === null ? random.below(1_000) / 1_000 : 1;
+    this.#ownRecordVersion += 1;
+    const unsignedRecord = { host, version: this.#ownRecordVersion, body };
     const record = {
       ...unsignedRecord,
       proof: notary.sign(recordBytesToSign(unsignedRecord)),
@@ -219,7 +219,7 @@ export class HostRecordGossip {
       return [{ type: 'forged', from, host }];
     // A peer has a newer record of this host than we do, written before our disk was replaced. Do
     // not store it, but make sure that our next version is higher.
-    if (host === self) this.#version = Math.max(this.#version, version);
+    if (host === self) this.#ownRecordVersion = Math.max(this.#ownRecordVersion, version);
     else this.#table.set({ host, version, body, proof, writtenUs: this.#nowUs - ageMs * 1_000 });
     return [];
   }

@@ -5,7 +5,7 @@
 import type { IncomingEndpoint } from '../../ports/hypervisor.ts';
 
 export interface QemuEndpoint {
-  readonly memory: DirectOffer | StreamOffer;
+  readonly memory: DirectPathOffer | StreamPathOffer;
   /**
    * For deduplicating memory pages against disks that both hosts can read: the key for each file's
    * block hashes.
@@ -13,7 +13,7 @@ export interface QemuEndpoint {
   readonly keptDisks: Readonly<Record<string, string>>;
 }
 
-export interface DirectOffer {
+export interface DirectPathOffer {
   readonly path: 'direct';
   /** The RAM is untouched, so the source may skip the pages that its guest never touched. */
   readonly isEmpty: boolean;
@@ -26,7 +26,7 @@ export interface DirectOffer {
   readonly isStarting?: boolean;
 }
 
-export interface StreamOffer {
+export interface StreamPathOffer {
   readonly path: 'stream';
   /** The pages may be sent separately from the stream. Otherwise it must be sent unparsed. */
   readonly takesPages: boolean;

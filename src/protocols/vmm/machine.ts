@@ -51,7 +51,7 @@ export function isDisconnection(error: DwcpError): boolean {
 }
 
 /** For a `catch`: null if QEMU refused the question. One that got no answer says nothing, and throws. */
-export function nullIfRefused(error: unknown): null {
+export function nullIfQemuRefused(error: unknown): null {
   if (isRefusal(error)) return null;
   throw error;
 }

@@ -4,7 +4,7 @@ import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { ImagePathContext } from '../../ports/vmm/disk-images.ts';
 import { readJson } from '../../util/input/json.ts';
 import { type Fields, fieldsOf, listOf } from './answers.ts';
-import { FILTER_DRIVERS, imageFile } from './disks/image-names.ts';
+import { FILTER_DRIVERS, filePathOfImageName } from './disks/image-names.ts';
 
 /** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
 export const TEMPORARY_OVERLAY_PATTERN: RegExp = /\/vl\.\w{6}$/;
@@ -61,13 +61,13 @@ function chainWithoutFilters(top: unknown): readonly Fields[] {
 function parseImageName(image: Fields): { readonly name: string; readonly isPlain: boolean } {
   const name = String(image['filename']);
   if (!name.startsWith('json:'))
-    return { name: imageFile(name), isPlain: imageFile(name) === name };
+    return { name: filePathOfImageName(name), isPlain: filePathOfImageName(name) === name };
   let isPlain = !FILTER_DRIVERS.has(image['format']);
   for (const node of followLinkedList(readJson(name.slice(5)), 'file')) {
     isPlain &&= Object.keys(node).every((key) => PLAIN_IMAGE_OPTIONS.has(key));
     if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
   }
-  return { name: imageFile(name), isPlain: false };
+  return { name: filePathOfImageName(name), isPlain: false };
 }
 
 /** Follows a linked list: `first`, then `first[key]`, and so on. */

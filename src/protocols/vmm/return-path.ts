@@ -10,7 +10,7 @@
  */
 import { DwcpError } from '../../util/errors.ts';
 
-export interface ReturnPathStep {
+export interface ReturnPathFilterResult {
   /** The complete messages to pass on to the source, in order; may be empty. */
   readonly bytesToForward: Uint8Array;
   /**
@@ -60,10 +60,10 @@ export class ReturnPathFilter {
   private failureStatus: number | null = null;
   private isLoadedMessageReleased = false;
   /** The highest ping answered. A replacement QEMU answers old pings again; those are dropped. */
-  private lastPong = -1;
+  private highestPongValue = -1;
 
   /** Takes bytes in pieces of any size. Throws `ERR_DWCP_PROTOCOL` for an invalid message. */
-  push(bytes: Uint8Array): ReturnPathStep {
+  push(bytes: Uint8Array): ReturnPathFilterResult {
     const input = concatBytes(this.incompleteMessage, bytes);
     const view = new DataView(input.buffer, input.byteOffset, input.byteLength);
     const forwardedMessages: Uint8Array[] = [];
@@ -106,8 +106,8 @@ export class ReturnPathFilter {
   }
 
   private isNewPong(token: number): boolean {
-    if (token <= this.lastPong) return false;
-    this.lastPong = token;
+    if (token <= this.highestPongValue) return false;
+    this.highestPongValue = token;
     return true;
   }
 

@@ -43,11 +43,11 @@ export const MANAGED_CAPABILITIES = [
  * Parameters that dwcp resets, because an operator's values would change the stream or the time of
  * the switchover.
  */
-const NEUTRAL_PARAMETERS = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
+const PARAMETER_RESET_VALUES = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
 
 /** Every parameter that a migration by dwcp may set. Only these are restored. */
 export const MANAGED_PARAMETERS: ReadonlySet<string> = new Set([
-  ...Object.keys(NEUTRAL_PARAMETERS),
+  ...Object.keys(PARAMETER_RESET_VALUES),
   ...['max-bandwidth', 'max-postcopy-bandwidth', 'downtime-limit', 'throttle-trigger-threshold'],
   ...['cpu-throttle-initial', 'cpu-throttle-increment', 'max-cpu-throttle'],
 ]);
@@ -157,7 +157,7 @@ export function commandsToPrepare(
   );
   const differsFromCurrent = (name: string, value: unknown) =>
     (currentSettings.parameters[name] ?? value) !== value;
-  const parametersToReset = filterRecord<unknown>(NEUTRAL_PARAMETERS, differsFromCurrent);
+  const parametersToReset = filterRecord<unknown>(PARAMETER_RESET_VALUES, differsFromCurrent);
   return [
     setCapabilitiesCommand(Object.fromEntries(changes)),
     ...(Object.keys(parametersToReset).length > 0

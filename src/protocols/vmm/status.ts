@@ -18,7 +18,7 @@ export interface MigrationInfo {
   readonly dirtyPagesPerSec: number;
 }
 
-const BLOCKER_LENGTH_MAX = 1_000;
+const BLOCKER_TEXT_LENGTH_MAX = 1_000;
 const FINISHED_STATUSES: ReadonlySet<string> = new Set([
   'none',
   'completed',
@@ -42,16 +42,18 @@ const MIGRATABLE_RUN_STATES: ReadonlySet<string> = new Set([
 export function parseMigrationInfo(answer: unknown): MigrationInfo {
   const ram = field(answer, 'ram');
   const reasons = field(answer, 'blocked-reasons');
-  const blocker = Array.isArray(reasons) ? reasons.join('; ').slice(0, BLOCKER_LENGTH_MAX) : '';
+  const blocker = Array.isArray(reasons)
+    ? reasons.join('; ').slice(0, BLOCKER_TEXT_LENGTH_MAX)
+    : '';
   return {
     status: textField(answer, 'status') ?? 'none',
     errorText: textField(answer, 'error-desc'),
     blocker: blocker === '' ? null : blocker,
-    normalPages: countField(ram, 'normal'),
-    zeroPages: countField(ram, 'duplicate'),
-    remainingBytes: countField(ram, 'remaining'),
-    totalBytes: countField(ram, 'total'),
-    dirtyPagesPerSec: countField(ram, 'dirty-pages-rate'),
+    normalPages: counterFieldOrZero(ram, 'normal'),
+    zeroPages: counterFieldOrZero(ram, 'duplicate'),
+    remainingBytes: counterFieldOrZero(ram, 'remaining'),
+    totalBytes: counterFieldOrZero(ram, 'total'),
+    dirtyPagesPerSec: counterFieldOrZero(ram, 'dirty-pages-rate'),
   };
 }
 
@@ -103,7 +105,7 @@ function textField(value: unknown, name: string): string | null {
   return typeof fieldValue === 'string' ? fieldValue : null;
 }
 
-function countField(value: unknown, name: string): number {
+function counterFieldOrZero(value: unknown, name: string): number {
   const fieldValue = field(value, name);
   return typeof fieldValue === 'number' && fieldValue > 0 ? fieldValue : 0;
 }

@@ -11,7 +11,7 @@ import {
   type VmInput,
 } from './procedure.ts';
 
-export interface Candidate {
+export interface CandidateHost {
   readonly host: string;
   /** If false, the host has yet to be asked. */
   readonly isChosen: boolean;
@@ -24,9 +24,9 @@ export class HostSearch {
   readonly #vm: VmFacts;
   readonly #preference: HostPreference;
   readonly #knowledge: HostKnowledge;
-  readonly #refusals = new Map<string, DwcpError>();
+  readonly #refusalByHost = new Map<string, DwcpError>();
   /** The hosts that cannot tell. They are the last resort. */
-  readonly #uncertainHosts = new Set<string>();
+  readonly #hostsUnsureOfAdmission = new Set<string>();
 
   constructor(vm: VmFacts, cluster: Cluster, preference: HostPreference, knowledge: HostKnowledge) {
     this.#vm = vm;
@@ -35,11 +35,11 @@ export class HostSearch {
     this.#knowledge = knowledge;
   }
 
-  next(): Outcome<Candidate> {
+  next(): Outcome<CandidateHost> {
     const avoided = [
       ...(this.#preference.avoidedHosts ?? []),
-      ...this.#refusals.keys(),
-      ...this.#uncertainHosts,
+      ...this.#refusalByHost.keys(),
+      ...this.#hostsUnsureOfAdmission,
     ];
     const best = chooseHost(
       this.#vm,
@@ -48,29 +48,29 @@ export class HostSearch {
       this.#knowledge,
     );
     if (best.ok) return succeeded({ host: best.value, isChosen: false });
-    const [host] = this.#uncertainHosts;
+    const [host] = this.#hostsUnsureOfAdmission;
     if (host !== undefined) return succeeded({ host, isChosen: true });
     return failed(this.#refusal() ?? best.error);
   }
 
   /** Takes the answer to the action `admit`. */
-  onAdmitAnswer(host: string, answer: VmInput): Outcome<Candidate> {
+  onAdmitAnswer(host: string, answer: VmInput): Outcome<CandidateHost> {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
     if (answer.type === 'admitted' && answer.isCertain) return succeeded({ host, isChosen: true });
     // An older release rejects the question itself.
     if (answer.type === 'admitted' || answer.error.code === 'ERR_DWCP_USAGE')
-      this.#uncertainHosts.add(host);
+      this.#hostsUnsureOfAdmission.add(host);
     else {
-      this.#uncertainHosts.delete(host);
-      this.#refusals.set(host, answer.error);
+      this.#hostsUnsureOfAdmission.delete(host);
+      this.#refusalByHost.set(host, answer.error);
     }
     return this.next();
   }
 
   #refusal(): DwcpError | null {
-    const [first] = this.#refusals.values();
+    const [first] = this.#refusalByHost.values();
     if (first === undefined) return null;
-    const reasons = [...this.#refusals]
+    const reasons = [...this.#refusalByHost]
       .slice(0, SHOWN_REFUSALS_MAX)
       .map(([host, { message }]) => `on ${host}: ${message}`);
     const what = `"${this.#vm.name}" cannot start ${reasons.join('; nor ')}`;

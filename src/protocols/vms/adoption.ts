@@ -14,7 +14,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, outcomeOf, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { StartVerdict } from '../ownership/custody.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import { adoptionPlan, refusalToStartProcess, type StartPlan } from './boot.ts';
 import type { HostKnowledge } from './procedure.ts';
 
@@ -39,10 +39,10 @@ export interface AdoptedVm {
  * log as it was. If another host may own the VM, it waits until the log has `registered` it
  * here, so that a mistaken name does not disturb that VM.
  */
-export type PreparationTime = 'first' | 'registered';
+export type PreparationStage = 'first' | 'registered';
 
 export type AdoptInput =
-  | { readonly type: 'begin'; readonly preparation?: PreparationTime | undefined }
+  | { readonly type: 'begin'; readonly preparation?: PreparationStage | undefined }
   | { readonly type: 'prepared' | 'rechecked'; readonly outcome: Outcome<void> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'opened'; readonly outcome: Outcome<GuestReference> }
@@ -89,10 +89,10 @@ export class Adopt {
   readonly #adoptedVm: AdoptedVm;
   readonly #knowledge: HostKnowledge;
   readonly #startVerdictFor: (entry: VmOwnership) => StartVerdict;
-  readonly #phases = new Phases<Phase>('an adoption', TRANSITIONS, 'new');
-  #preparationTime: PreparationTime | undefined;
+  readonly #phases = new PhaseMachine<Phase>('an adoption', TRANSITIONS, 'new');
+  #preparationStage: PreparationStage | undefined;
   #plan: StartPlan | undefined;
-  #wasPrepared = false;
+  #wasPreparedByEmbedder = false;
   #hasRetriedRegistration = false;
   #epoch = 0;
   /** No other process of the VM can be running here, so a failure may unregister it again. */
@@ -114,13 +114,13 @@ export class Adopt {
   step(input: AdoptInput): Effects {
     switch (input.type) {
       case 'begin':
-        if (!this.#adoptedVm.adoptsProcess) this.#preparationTime = input.preparation;
-        return this.#preparationTime === 'first' ? this.#prepare() : this.#register();
+        if (!this.#adoptedVm.adoptsProcess) this.#preparationStage = input.preparation;
+        return this.#preparationStage === 'first' ? this.#prepare() : this.#register();
       case 'prepared':
         if (!input.outcome.ok) return this.#rollBackAndFail(input.outcome.error);
         // A node that has just started waits for handlers, even if its program has none.
-        this.#wasPrepared = this.#knowledge.needsPreparation?.() === true;
-        return this.#preparationTime === 'first' ? this.#register() : this.#recheck();
+        this.#wasPreparedByEmbedder = this.#knowledge.needsPreparation?.() === true;
+        return this.#preparationStage === 'first' ? this.#register() : this.#recheck();
       case 'rechecked':
         return input.outcome.ok
           ? this.#openUnlessRefused()
@@ -147,14 +147,14 @@ export class Adopt {
   }
 
   #recheck(): Effects {
-    return this.#enter('rechecking', { type: 'recheck', wasPrepared: this.#wasPrepared });
+    return this.#enter('rechecking', { type: 'recheck', wasPrepared: this.#wasPreparedByEmbedder });
   }
 
   #openUnlessRefused(): Effects {
     const plan = this.#plan;
     const { name } = this.#adoptedVm;
     const checked = outcomeOf(
-      () => plan && refusalToStartProcess(name, plan, this.#knowledge, this.#wasPrepared),
+      () => plan && refusalToStartProcess(name, plan, this.#knowledge, this.#wasPreparedByEmbedder),
     );
     const refusal = checked.ok ? checked.value : checked.error;
     return refusal ? this.#rollBackAndFail(refusal) : this.#enter('opening', { type: 'open' });
@@ -176,7 +176,7 @@ export class Adopt {
     this.#isKnownOff = verdict === 'start';
     if (verdict === 'migrating')
       return this.#finish(failed(guestStateError(`"${vm}" is in a migration`)));
-    if (verdict === 'start' && this.#preparationTime === 'registered') return this.#prepare();
+    if (verdict === 'start' && this.#preparationStage === 'registered') return this.#prepare();
     if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess)) return this.#recheck();
     if (verdict === 'mayRun' || this.#hasRetriedRegistration)
       return this.#finish(failed(mayStillRunError(vm, host)));

@@ -18,7 +18,7 @@ import { isRestartWanted, lastRunEnd, wouldStopChangeState } from './restart/wan
 interface AdoptionPlan {
   readonly type: 'adopt';
   /** As in `BootAction`. */
-  readonly yieldsToStop: boolean;
+  readonly isCancellableByStop: boolean;
   readonly wasDrained: boolean;
   readonly wasShuttingDown: boolean;
 }
@@ -37,7 +37,7 @@ export function bootAction(vm: string, spec: StoredSpec, knowledge: HostKnowledg
 export function adoptionPlan(vm: string, knowledge: HostKnowledge): StartPlan {
   return {
     type: 'adopt',
-    yieldsToStop: wouldStopChangeState(vm, knowledge),
+    isCancellableByStop: wouldStopChangeState(vm, knowledge),
     wasDrained: knowledge.isDrained(knowledge.self),
     wasShuttingDown: knowledge.isShuttingDown(),
   };
@@ -86,7 +86,7 @@ function overruledStartRefusal(
   if (hostRefusal !== null && !isClaimed) return hostRefusal;
   if (plan.type === 'boot' && plan.isRestart && !isRestartWanted(vm, knowledge))
     return restartNoLongerWantedError(vm);
-  return plan.yieldsToStop ? stoppedDuringStartRefusal(vm, knowledge) : null;
+  return plan.isCancellableByStop ? stoppedDuringStartRefusal(vm, knowledge) : null;
 }
 
 /** libvirt starts the definition that it has, so a newer one in the log is no reason to refuse. */

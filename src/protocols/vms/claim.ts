@@ -17,9 +17,9 @@ import {
   type ClaimRefusal,
   claimRefusal,
   type FrozenCopyStatus,
-  isCopyInDoubt,
+  isFrozenCopyInDoubt,
 } from '../ownership/claim.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 
 export interface ClaimRequest {
   readonly vm: string;
@@ -118,7 +118,7 @@ const TRANSITIONS: Transitions<Phase> = {
 export class Claim {
   readonly #request: ClaimRequest;
   readonly #knowledge: ClaimKnowledge;
-  readonly #phases = new Phases<Phase>('a claim', TRANSITIONS, 'new');
+  readonly #phases = new PhaseMachine<Phase>('a claim', TRANSITIONS, 'new');
   /** The VM's owner and epoch in the replicated log when the operator's command arrived. */
   readonly #ownershipAtRequest: VmOwnership | null;
   /**
@@ -127,7 +127,7 @@ export class Claim {
    */
   #migrationId: string | null = null;
   #hasFormerOwnerAnswered = false;
-  #isPrepared = false;
+  #wasPreparedByEmbedder = false;
 
   constructor(request: ClaimRequest, knowledge: ClaimKnowledge) {
     this.#request = request;
@@ -165,7 +165,7 @@ export class Claim {
     const { frozenCopyChoice } = this.#request;
     if (frozenCopyChoice === null) return this.#finish({ type: 'choiceMissing' });
     const isResumed = frozenCopyChoice === 'resume';
-    if (isResumed && this.#mustPrepare()) return this.#prepare();
+    if (isResumed && this.#mustEmbedderPrepare()) return this.#prepare();
     const finish = this.#finish({ type: 'claimed', epoch, copy: isResumed ? 'resumed' : 'none' });
     return [{ type: isResumed ? 'tellSource' : 'discardCopy' }, ...finish];
   }
@@ -203,7 +203,7 @@ export class Claim {
     const source = this.#committedOutgoingMigration(entry);
     const mayResume =
       source !== null && source.copy !== 'outdated' && this.#request.frozenCopyChoice !== 'discard';
-    if (mayResume && this.#mustPrepare()) return this.#prepare();
+    if (mayResume && this.#mustEmbedderPrepare()) return this.#prepare();
     this.#phases.enter('proposing');
     this.#migrationId = source?.migrationId ?? null;
     const { vm, operator, frozenCopyChoice } = this.#request;
@@ -215,9 +215,9 @@ export class Claim {
   }
 
   /** Only a claim that resumes a frozen copy lets the VM run. After any other, a start has to. */
-  #mustPrepare(): boolean {
+  #mustEmbedderPrepare(): boolean {
     const { guest, needsPreparation } = this.#knowledge;
-    return !this.#isPrepared && guest() !== undefined && needsPreparation?.() === true;
+    return !this.#wasPreparedByEmbedder && guest() !== undefined && needsPreparation?.() === true;
   }
 
   #prepare(): readonly ClaimEffect[] {
@@ -228,7 +228,7 @@ export class Claim {
   /** A refusal changes nothing, so the claim can be repeated. Consent may have taken long. */
   #onPrepared(outcome: Outcome<void>, nowUs: number): readonly ClaimEffect[] {
     if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
-    this.#isPrepared = true;
+    this.#wasPreparedByEmbedder = true;
     this.#phases.enter('prepared');
     return this.step({ type: 'review', nowUs });
   }
@@ -245,12 +245,14 @@ export class Claim {
     // This host may still have a stopped process of the VM from migrating it away. It may be
     // resumed only if that migration went to the owner that is now dead. An earlier migration
     // destroys its own process when it sees the takeover in the replicated log.
-    const isOwnCopy = source !== null && source.migrationId === this.#migrationId;
+    const isCopyOfSameMigration = source !== null && source.migrationId === this.#migrationId;
     const epoch = answer.vm?.epoch ?? 0;
     const copy =
-      source === null || isOwnCopy ? this.#predictCopyOutcome(source?.copy ?? null, epoch) : 'none';
+      source === null || isCopyOfSameMigration
+        ? this.#predictCopyOutcome(source?.copy ?? null, epoch)
+        : 'none';
     const finish = this.#finish({ type: 'claimed', epoch, copy });
-    return isOwnCopy ? [{ type: 'tellSource' }, ...finish] : finish;
+    return isCopyOfSameMigration ? [{ type: 'tellSource' }, ...finish] : finish;
   }
 
   /**
@@ -262,7 +264,7 @@ export class Claim {
     const hasRunElsewhere = copy !== null && this.#knowledge.history()?.ranEpoch === epoch - 1;
     if (this.#knowledge.guest() === undefined || copy === 'outdated' || hasRunElsewhere)
       return 'none';
-    return isCopyInDoubt(copy) && this.#request.frozenCopyChoice !== 'resume'
+    return isFrozenCopyInDoubt(copy) && this.#request.frozenCopyChoice !== 'resume'
       ? 'undecided'
       : 'resumed';
   }

@@ -1,6 +1,6 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
 import type { VmSpec } from '../../ports/vms.ts';
-import { libvirtDomainError, undefinedVmError, upgradeRequiredRefusal } from './errors.ts';
+import { managedByLibvirtError, undefinedVmError, upgradeRequiredRefusal } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -39,7 +39,7 @@ export class Define extends Procedure<Phase, void> {
           knowledge.domains.get(vm) !== null &&
           (this.#spec !== null || knowledge.log().get(vm))
         ) {
-          return this.fail(libvirtDomainError(vm));
+          return this.fail(managedByLibvirtError(vm));
         }
         const put = { type: 'putDefinition', spec: this.#spec } as const;
         if (!this.#autostart) return this.enter('writing', put);

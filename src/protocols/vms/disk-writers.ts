@@ -22,7 +22,7 @@ import {
 } from './procedure.ts';
 
 /** Well below the time that the host which asked for the start waits for it. */
-const ANSWER_TIMEOUT_MS = 5_000;
+const FIND_WRITERS_TIMEOUT_MS = 5_000;
 const DISK_IN_USE_CODE = 'ERR_DWCP_GUEST_STATE';
 
 /** Of two VMs that start at once, the later one sees the other if it asks after its registration. */
@@ -105,16 +105,16 @@ export class CheckDiskWriters extends Procedure<'asking', void> {
       hosts: [...new Set([knowledge.self, ...members.map(({ host }) => host)])],
       request: { type: 'findWriters', vm, starter: knowledge.self, disks },
       fatalErrorCode: DISK_IN_USE_CODE,
-      timeoutMs: ANSWER_TIMEOUT_MS,
+      timeoutMs: FIND_WRITERS_TIMEOUT_MS,
     });
   }
 }
 
-type FindRequest = Extract<VmRequest, { readonly type: 'findWriters' }>;
+type FindWritersRequest = Extract<VmRequest, { readonly type: 'findWriters' }>;
 
-type FindPhase = 'reading' | 'readingOwn';
+type FindWritersPhase = 'reading' | 'readingOwn';
 
-const FIND_TRANSITIONS: ProcedureTransitions<FindPhase> = {
+const FIND_WRITERS_TRANSITIONS: ProcedureTransitions<FindWritersPhase> = {
   new: ['reading'],
   reading: ['readingOwn', 'ended'],
   readingOwn: ['ended'],
@@ -122,15 +122,15 @@ const FIND_TRANSITIONS: ProcedureTransitions<FindPhase> = {
 };
 
 /** Every host's part. */
-export class FindLocalDiskWriters extends Procedure<FindPhase, void> {
-  readonly #request: FindRequest;
+export class FindLocalDiskWriters extends Procedure<FindWritersPhase, void> {
+  readonly #request: FindWritersRequest;
 
-  constructor(request: FindRequest, knowledge: HostKnowledge) {
-    super(request.vm, knowledge, FIND_TRANSITIONS);
+  constructor(request: FindWritersRequest, knowledge: HostKnowledge) {
+    super(request.vm, knowledge, FIND_WRITERS_TRANSITIONS);
     this.#request = request;
   }
 
-  protected advance(phase: FindPhase | 'new', input: VmInput): VmEffects<void> {
+  protected advance(phase: FindWritersPhase | 'new', input: VmInput): VmEffects<void> {
     const { vm, starter, disks } = this.#request;
     const { self, domains } = this.knowledge;
     const paths = disks.map(({ location }) => location);
@@ -151,8 +151,8 @@ export class FindLocalDiskWriters extends Procedure<FindPhase, void> {
     const { self, domains, log } = this.knowledge;
     const [spec, history] = [domains.get(this.vm)?.spec, log().histories.get(this.vm)];
     if (spec === undefined) return false;
-    const hasOwnedSince = history?.lastOwner === self && history.lastEpoch > spec.epoch;
-    return hasOwnedSince || homeHostOf(spec, history) === self;
+    const hasOwnedSinceDefinition = history?.lastOwner === self && history.lastEpoch > spec.epoch;
+    return hasOwnedSinceDefinition || homeHostOf(spec, history) === self;
   }
 
   /** Saved memory holds writes that the disks lack, and the log may not have heard of it yet. */

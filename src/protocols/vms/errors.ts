@@ -9,7 +9,7 @@ export function undefinedVmError(vm: string): DwcpError {
   });
 }
 
-export function libvirtDomainError(vm: string): DwcpError {
+export function managedByLibvirtError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is a domain of libvirt`, {
     hint: `Change it with "virsh edit". To hand it back to libvirt: dwcp vm release ${shellQuote(vm)}`,
   });
@@ -37,9 +37,9 @@ export function stillStartingError(vm: string, host: string, pid: number | null 
  * How long a start or stop waits until this host has applied the change, so that the caller's next
  * command sees it.
  */
-export const APPLY_TIMEOUT_MS = 20_000;
+export const LOCAL_LOG_APPLY_TIMEOUT_MS = 20_000;
 
-export function notConfirmedError(vm: string, host: string): DwcpError {
+export function logConfirmationTimeoutError(vm: string, host: string): DwcpError {
   const what = `"${host}" carried out the request for "${vm}", but the cluster did not confirm it to this host in time, so this host may still show the old state of the VM`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: 'Check the VM and the quorum with: dwcp status',

@@ -2,7 +2,7 @@
 
 import { PRIORITY_WEIGHTS, type VmRules } from '../../ports/placement.ts';
 import type { Outcome } from '../../util/errors.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import { FENCING_FAILED_CODE } from './host-fencer.ts';
 import type { HostKnowledge } from './procedure.ts';
 import { isStopping } from './restart/wanted.ts';
@@ -29,17 +29,17 @@ type Phase = 'idle' | 'trying';
 const TRANSITIONS: Transitions<Phase> = { idle: ['trying'], trying: ['idle'] };
 
 /** A failed attempt to fence costs every host an entry in the log. */
-const FENCE_RETRY_ROUNDS = 5;
+const FENCE_RETRY_DELAY_ROUNDS = 5;
 
 export class FailoverQueue {
   readonly #knowledge: HostKnowledge;
   readonly #priorityOf: (vm: string) => VmRules['priority'];
-  readonly #phases = new Phases<Phase>('the failover queue', TRANSITIONS, 'idle');
+  readonly #phases = new PhaseMachine<Phase>('the failover queue', TRANSITIONS, 'idle');
   #vmsLeftInRound: string[] = [];
   #roundNumber = 0;
   /** The VM whose turn it is. */
   #currentVm: string | null = null;
-  readonly #slowVms = new Set<string>();
+  readonly #vmsWithSlowFailover = new Set<string>();
   /** The round from which each host that nobody could fence is tried again. */
   readonly #retryRoundByHost = new Map<string, number>();
   /** The last reason why each VM could not fail over, kept so that a reason is logged only once. */
@@ -54,7 +54,7 @@ export class FailoverQueue {
     if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
     if (input.type === 'slow') return this.#skipSlowVm(input.vm);
     const { vm, outcome } = input;
-    if (this.#slowVms.delete(vm)) return this.#warnOfNewObstacle(vm, outcome);
+    if (this.#vmsWithSlowFailover.delete(vm)) return this.#warnOfNewObstacle(vm, outcome);
     this.#phases.enter('idle');
     const hasFencingFailed = !outcome.ok && outcome.error.code === FENCING_FAILED_CODE;
     const affectedVms = [vm, ...(hasFencingFailed ? this.#postponeHostOf(vm) : [])];
@@ -66,7 +66,7 @@ export class FailoverQueue {
 
   #skipSlowVm(vm: string): readonly QueueEffect[] {
     if (!this.#phases.is('trying') || vm !== this.#currentVm) return [];
-    this.#slowVms.add(vm);
+    this.#vmsWithSlowFailover.add(vm);
     this.#phases.enter('idle');
     return this.#failOverNextVm();
   }
@@ -76,7 +76,7 @@ export class FailoverQueue {
     const host = this.#ownerOf(vm);
     const others = this.#vmsLeftInRound.filter((each) => this.#ownerOf(each) === host);
     this.#vmsLeftInRound = this.#vmsLeftInRound.filter((each) => this.#ownerOf(each) !== host);
-    this.#retryRoundByHost.set(host, this.#roundNumber + FENCE_RETRY_ROUNDS);
+    this.#retryRoundByHost.set(host, this.#roundNumber + FENCE_RETRY_DELAY_ROUNDS);
     return others;
   }
 
@@ -93,7 +93,7 @@ export class FailoverQueue {
     const entries = hosts.length === 0 ? [] : this.#knowledge.log().list();
     const vms = hosts
       .flatMap((host) => entries.filter(({ owner }) => owner === host))
-      .filter(({ vm }) => !isStopping(vm, this.#knowledge) && !this.#slowVms.has(vm));
+      .filter(({ vm }) => !isStopping(vm, this.#knowledge) && !this.#vmsWithSlowFailover.has(vm));
     if (vms.length === 0) this.#lastObstacleByVm.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
     this.#roundNumber += 1;

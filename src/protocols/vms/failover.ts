@@ -8,7 +8,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
 import type { Cluster } from '../placement/cluster.ts';
 import { findHostFacts } from '../placement/cluster.ts';
-import { type Candidate, HostSearch } from './admission.ts';
+import { type CandidateHost, HostSearch } from './admission.ts';
 import { secondCopyRefusal } from './choice.ts';
 import { FENCING_FAILED_CODE, NO_FENCING_COMMAND_CODE } from './host-fencer.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
@@ -103,9 +103,9 @@ export class Failover extends Procedure<Phase, void> {
     // The destination of an unfinished migration may still have a process under the VM's name. If it
     // does, it refuses to take over.
     const to = knowledge.log().get(vm)?.migration?.to;
-    const holdsCopy =
+    const destinationHoldsCopy =
       to !== undefined && findHostFacts(cluster, to)?.heldCopies?.[vm] !== undefined;
-    const preference = holdsCopy ? { avoidedHosts: [to] } : { lastResort: to };
+    const preference = destinationHoldsCopy ? { avoidedHosts: [to] } : { lastResort: to };
     this.#search = new HostSearch(needs.value.facts, cluster, preference, knowledge);
     return this.#tryCandidate(this.#search.next(), cluster);
   }
@@ -118,7 +118,7 @@ export class Failover extends Procedure<Phase, void> {
     );
   }
 
-  #tryCandidate(candidate: Outcome<Candidate>, cluster: Cluster): VmEffects<void> {
+  #tryCandidate(candidate: Outcome<CandidateHost>, cluster: Cluster): VmEffects<void> {
     if (!candidate.ok) return this.#discardHeldCopies(cluster) ?? this.fail(candidate.error);
     const { vm, knowledge } = this;
     const { host, isChosen } = candidate.value;

@@ -6,7 +6,7 @@
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { Fencing } from '../../ports/vms.ts';
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { FenceProof, HostKnowledge } from './procedure.ts';
 
 /**
@@ -44,7 +44,7 @@ interface FenceRequest<Asker> {
 
 interface DeadHost<Asker> {
   readonly host: string;
-  readonly phases: Phases<Phase>;
+  readonly phases: PhaseMachine<Phase>;
   /**
    * The dead host's count of agent starts. If it changes, the agent has restarted, and the host no
    * longer counts as dead.
@@ -144,7 +144,7 @@ export class HostFencer<Asker> {
   #onHostDied(host: string): void {
     this.#deadHosts.set(host, {
       host,
-      phases: new Phases<Phase>('fencing', TRANSITIONS, 'dead'),
+      phases: new PhaseMachine<Phase>('fencing', TRANSITIONS, 'dead'),
       bootCount: this.#knowledge.log().lastBootOf(host)?.bootCount,
       fencingDueUs: this.#nextAttemptUs(),
       run: 0,

@@ -3,7 +3,7 @@
  * time that has passed, so an action that failed is simply repeated. Stopping needs no quorum.
  */
 import type { ShutdownProgress, ShutdownSettings } from '../../ports/shutdown.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 
 export interface LocalVm {
   readonly name: string;
@@ -47,7 +47,7 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 /** Hosts that shut down together must hear of each other before they choose destinations. */
-const ANNOUNCEMENT_WAIT_US = 2_000_000;
+const PEER_SHUTDOWN_NOTICE_WAIT_US = 2_000_000;
 /** A guest that is still booting misses its power button. */
 const ACTION_REPEAT_INTERVAL_US = 3_000_000;
 /**
@@ -57,19 +57,19 @@ const ACTION_REPEAT_INTERVAL_US = 3_000_000;
 const GRACE_MAX_US = 30_000_000;
 
 interface StopProgress {
-  readonly requestedUs: number;
-  lastRunningUs: number;
+  readonly requestedAtUs: number;
+  lastSeenRunningAtUs: number;
 }
 
 export class HostShutdown {
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
   readonly #beganUs: number;
   readonly #timeoutUs: number;
   readonly #graceUs: number;
   readonly #stopProgressByVm = new Map<string, StopProgress>();
   readonly #killedVms = new Set<string>();
   /** When each action may be repeated. */
-  readonly #nextRepeatUs = new Map<string, number>();
+  readonly #nextRepeatUsByAction = new Map<string, number>();
   /** Outgoing migrations are cancelled after this. */
   readonly #evacuationDeadlineUs: number;
   #lastEvacuationActivityUs: number;
@@ -77,7 +77,7 @@ export class HostShutdown {
 
   constructor({ vms, timeoutMs }: ShutdownSettings, nowUs: number) {
     const shouldMigrateVms = vms === 'migrate';
-    this.#phases = new Phases(
+    this.#phases = new PhaseMachine(
       'the shutdown',
       TRANSITIONS,
       shouldMigrateVms ? 'announcing' : 'stopping',
@@ -101,7 +101,9 @@ export class HostShutdown {
     this.#remainingVms = [...new Set(names)];
     const cancelEffects = migrations
       .filter(({ isLeaving }) => !isLeaving || nowUs >= this.#evacuationDeadlineUs)
-      .flatMap(({ migrationId }) => this.#rateLimited({ type: 'cancel', migrationId }, nowUs));
+      .flatMap(({ migrationId }) =>
+        this.#emitUnlessRateLimited({ type: 'cancel', migrationId }, nowUs),
+      );
     const stopEffects = vms
       .filter((vm) => this.#staysOnHost(vm, input))
       .flatMap((vm) => this.#stop(vm, nowUs));
@@ -114,7 +116,7 @@ export class HostShutdown {
     switch (this.#phases.current) {
       case 'announcing':
         if (isEmpty) return this.#enter('stopping');
-        if (nowUs < this.#beganUs + ANNOUNCEMENT_WAIT_US) return [];
+        if (nowUs < this.#beganUs + PEER_SHUTDOWN_NOTICE_WAIT_US) return [];
         return this.#enter('evacuating', { type: 'evacuate' });
       case 'evacuating': {
         const isBusy =
@@ -151,14 +153,20 @@ export class HostShutdown {
   }
 
   #stop({ name: vm, state }: LocalVm, nowUs: number): readonly ShutdownEffect[] {
-    const stopping = this.#stopProgressByVm.get(vm) ?? { requestedUs: nowUs, lastRunningUs: nowUs };
+    const stopping = this.#stopProgressByVm.get(vm) ?? {
+      requestedAtUs: nowUs,
+      lastSeenRunningAtUs: nowUs,
+    };
     this.#stopProgressByVm.set(vm, stopping);
-    if (state === 'running') stopping.lastRunningUs = nowUs;
-    const isPastDeadline = nowUs >= stopping.requestedUs + this.#timeoutUs;
-    if (!isPastDeadline && nowUs < stopping.lastRunningUs + this.#graceUs) {
-      return this.#rateLimited({ type: state === 'paused' ? 'resume' : 'pressButton', vm }, nowUs);
+    if (state === 'running') stopping.lastSeenRunningAtUs = nowUs;
+    const isPastDeadline = nowUs >= stopping.requestedAtUs + this.#timeoutUs;
+    if (!isPastDeadline && nowUs < stopping.lastSeenRunningAtUs + this.#graceUs) {
+      return this.#emitUnlessRateLimited(
+        { type: state === 'paused' ? 'resume' : 'pressButton', vm },
+        nowUs,
+      );
     }
-    const kill = this.#rateLimited({ type: 'kill', vm }, nowUs);
+    const kill = this.#emitUnlessRateLimited({ type: 'kill', vm }, nowUs);
     if (this.#killedVms.has(vm)) return kill;
     this.#killedVms.add(vm);
     const why = isPastDeadline
@@ -167,10 +175,10 @@ export class HostShutdown {
     return [{ type: 'log', vm, message: `"${vm}" ${why}, so it is killed` }, ...kill];
   }
 
-  #rateLimited(action: ShutdownEffect, nowUs: number): readonly ShutdownEffect[] {
+  #emitUnlessRateLimited(action: ShutdownEffect, nowUs: number): readonly ShutdownEffect[] {
     const key = JSON.stringify(action);
-    if (nowUs < (this.#nextRepeatUs.get(key) ?? nowUs)) return [];
-    this.#nextRepeatUs.set(key, nowUs + ACTION_REPEAT_INTERVAL_US);
+    if (nowUs < (this.#nextRepeatUsByAction.get(key) ?? nowUs)) return [];
+    this.#nextRepeatUsByAction.set(key, nowUs + ACTION_REPEAT_INTERVAL_US);
     return [action];
   }
 

@@ -2,7 +2,7 @@
  * The last resort of a host that shuts down while no agent can run, as with a broken configuration.
  * Nobody can say who owns a VM then, so this only presses power buttons, and resumes and kills nothing.
  */
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 
 export type ButtonInput =
   /** `qemus` are the QMP sockets of the QEMUs that dwcp started and that are still alive. */
@@ -26,7 +26,11 @@ const TRANSITIONS: Transitions<Phase> = { pressing: ['pressing', 'over'], over: 
 const BUTTON_PRESS_INTERVAL_US = 2_000_000;
 
 export class PowerButtons {
-  readonly #phases = new Phases<Phase>('the shutdown without an agent', TRANSITIONS, 'pressing');
+  readonly #phases = new PhaseMachine<Phase>(
+    'the shutdown without an agent',
+    TRANSITIONS,
+    'pressing',
+  );
   readonly #deadlineUs: number;
   /** A frozen QEMU does not answer, which must not hold up the others. */
   readonly #qemusAwaitingReply = new Set<string>();

@@ -19,7 +19,7 @@ import {
   succeeded,
 } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { Phases, type Transitions } from '../phases.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
 
@@ -34,7 +34,7 @@ export interface HostKnowledge {
   readonly group: () => GroupView;
   /** The hosts that the failure detector reports dead and to which no link is up. */
   readonly deadHosts: () => readonly string[];
-  readonly isLinked: (host: string) => boolean;
+  readonly isLinkUpTo: (host: string) => boolean;
   /** The host is closed for maintenance. */
   readonly isDrained: (host: string) => boolean;
   /** This host has begun to shut down. */
@@ -66,14 +66,14 @@ export interface HostKnowledge {
   readonly specOf: (vm: string) => StoredSpec | null;
   readonly disksOf: (spec: StoredSpec) => readonly WritableDisk[];
   /** What the VM requires of a host, according to its definition. Fails if it has none. */
-  readonly needsOf: (vm: string) => Outcome<VmNeeds>;
+  readonly needsOf: (vm: string) => Outcome<VmPlacementNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
   readonly bootSpec: (vm: string, host: string) => Outcome<StoredSpec>;
   /** Changes whenever the VM's definition or its current disks do. */
   readonly bootVersion: (vm: string) => string;
 }
 
-export interface VmNeeds {
+export interface VmPlacementNeeds {
   readonly facts: VmFacts;
   /** The host that has the VM's local disks; null without any. */
   readonly diskHost: string | null;
@@ -152,7 +152,7 @@ export interface BootAction {
   /** No operator asked for this boot, so a stop that comes first prevents it. */
   readonly isRestart?: true;
   /** `vm stop` succeeds for a VM whose last run ended unasked, so it must prevent this boot too. */
-  readonly yieldsToStop?: boolean;
+  readonly isCancellableByStop?: boolean;
   /** The epoch of a failover's claim. From now on the VM should run, even if this boot fails. */
   readonly failoverEpoch?: number;
   /** A `check` came first, so the VM is registered without delay. */
@@ -234,7 +234,7 @@ export type VmInput =
 
 export type VmEffects<Result> = readonly VmEffect<Result>[];
 
-export interface VmCore<Result> {
+export interface VmProcedureCore<Result> {
   readonly vm: string;
   step(input: VmInput): VmEffects<Result>;
 }
@@ -243,16 +243,16 @@ export interface VmCore<Result> {
  * The base class of a state machine for one operation on a VM, such as a start. Its first phase is
  * `new`. If one of its actions fails, the operation ends with that error.
  */
-export abstract class Procedure<Phase extends string, Result> implements VmCore<Result> {
+export abstract class Procedure<Phase extends string, Result> implements VmProcedureCore<Result> {
   readonly vm: string;
   protected readonly knowledge: HostKnowledge;
-  readonly #phases: Phases<Phase | 'new' | 'ended'>;
+  readonly #phases: PhaseMachine<Phase | 'new' | 'ended'>;
   #isWritingDefinition = false;
 
   constructor(vm: string, knowledge: HostKnowledge, transitions: ProcedureTransitions<Phase>) {
     this.vm = vm;
     this.knowledge = knowledge;
-    this.#phases = new Phases(new.target.name, transitions, 'new');
+    this.#phases = new PhaseMachine(new.target.name, transitions, 'new');
   }
 
   protected get phase(): Phase | 'new' | 'ended' {

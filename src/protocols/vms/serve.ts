@@ -7,14 +7,14 @@ import { bootAction } from './boot.ts';
 import { FindLocalDiskWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/adopt.ts';
 import { ReconcileDomain } from './domains/reconcile.ts';
-import { APPLY_TIMEOUT_MS } from './errors.ts';
+import { LOCAL_LOG_APPLY_TIMEOUT_MS } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
-  type VmCore,
   type VmEffects,
+  type VmProcedureCore,
   type VmRequest,
 } from './procedure.ts';
 import { Restart } from './restart/restart.ts';
@@ -41,7 +41,10 @@ export function untrustedPeerRefusal(
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }
 
-export function procedureFor(request: VmRequest, knowledge: HostKnowledge): VmCore<unknown> {
+export function procedureFor(
+  request: VmRequest,
+  knowledge: HostKnowledge,
+): VmProcedureCore<unknown> {
   switch (request.type) {
     case 'admit':
       return new CheckBoot(request.vm, knowledge);
@@ -97,7 +100,7 @@ class Boot extends Procedure<BootPhase, void> {
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('booting', {
           ...bootAction(this.vm, spec.value, this.knowledge),
-          yieldsToStop: wouldStopChangeState(this.vm, this.knowledge),
+          isCancellableByStop: wouldStopChangeState(this.vm, this.knowledge),
         });
       }
       case 'booting':
@@ -160,7 +163,11 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
   #logStop(): VmEffects<void> {
     const run = { vm: this.vm, host: this.knowledge.self, epoch: this.#lastEpoch };
     const command = { type: 'ended', ...run, ending: 'stopped', bootId: null } as const;
-    return this.enter('logging', { type: 'propose', command, timeoutMs: APPLY_TIMEOUT_MS });
+    return this.enter('logging', {
+      type: 'propose',
+      command,
+      timeoutMs: LOCAL_LOG_APPLY_TIMEOUT_MS,
+    });
   }
 
   #hasEnded(): boolean {

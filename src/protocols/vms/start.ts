@@ -4,10 +4,10 @@ import type { VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { type Cluster, findHostFacts } from '../placement/cluster.ts';
-import { type Candidate, HostSearch } from './admission.ts';
+import { type CandidateHost, HostSearch } from './admission.ts';
 import { restartNoLongerWantedError, stoppedDuringStartRefusal } from './boot.ts';
 import { secondCopyRefusal } from './choice.ts';
-import { APPLY_TIMEOUT_MS, notConfirmedError } from './errors.ts';
+import { LOCAL_LOG_APPLY_TIMEOUT_MS, logConfirmationTimeoutError } from './errors.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
 import {
   type HostKnowledge,
@@ -52,7 +52,7 @@ export class Start extends Procedure<Phase, VmPlace> {
   #candidateHost = '';
   #hasSyncedDefinition = false;
   /** As in `BootAction`. The next host cannot tell that a stop came while an earlier one prepared. */
-  #yieldsToStop = false;
+  #isCancellableByStop = false;
 
   /** `failedHosts` makes it a restart, which avoids the hosts that could not boot the VM. */
   constructor(
@@ -83,7 +83,7 @@ export class Start extends Procedure<Phase, VmPlace> {
       case 'following':
         return this.enter('catchingUp', { type: 'catchUp' });
       case 'catchingUp': {
-        this.#yieldsToStop ||= wouldStopChangeState(vm, knowledge);
+        this.#isCancellableByStop ||= wouldStopChangeState(vm, knowledge);
         const needs = knowledge.needsOf(vm);
         return needs.ok ? this.enter('surveying', { type: 'survey' }) : this.fail(needs.error);
       }
@@ -97,10 +97,13 @@ export class Start extends Procedure<Phase, VmPlace> {
         return this.#boot();
       case 'booting':
         if (this.#isStartInLocalLog()) return this.succeed({ vm, host });
-        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLY_TIMEOUT_MS });
+        return this.enter('awaitingLog', {
+          type: 'watchLog',
+          timeoutMs: LOCAL_LOG_APPLY_TIMEOUT_MS,
+        });
       case 'awaitingLog':
         if (this.#isStartInLocalLog()) return this.succeed({ vm, host });
-        return input.type === 'timeout' ? this.fail(notConfirmedError(vm, host)) : [];
+        return input.type === 'timeout' ? this.fail(logConfirmationTimeoutError(vm, host)) : [];
     }
   }
 
@@ -130,7 +133,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     return this.#tryCandidate(this.#search.next());
   }
 
-  #tryCandidate(candidate: Outcome<Candidate>): VmEffects<VmPlace> {
+  #tryCandidate(candidate: Outcome<CandidateHost>): VmEffects<VmPlace> {
     if (!candidate.ok) return this.fail(candidate.error);
     const { host, isChosen } = candidate.value;
     this.#candidateHost = host;
@@ -138,7 +141,9 @@ export class Start extends Procedure<Phase, VmPlace> {
     const [vm, owner] = [this.vm, this.#owner];
     if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));
-    const stopRefusal = this.#yieldsToStop ? stoppedDuringStartRefusal(vm, this.knowledge) : null;
+    const stopRefusal = this.#isCancellableByStop
+      ? stoppedDuringStartRefusal(vm, this.knowledge)
+      : null;
     if (stopRefusal !== null) return this.fail(stopRefusal);
     if (owner === null || owner === this.#candidateHost) return this.#boot();
     return this.enter('freeingName', { type: 'ask', host: owner, request: { type: 'giveUp', vm } });

@@ -9,8 +9,8 @@ import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { isStartingOn, secondCopyRefusal } from './choice.ts';
 import {
-  APPLY_TIMEOUT_MS,
-  notConfirmedError,
+  LOCAL_LOG_APPLY_TIMEOUT_MS,
+  logConfirmationTimeoutError,
   stillStartingError,
   unknownVmError,
 } from './errors.ts';
@@ -82,13 +82,16 @@ export class Stop extends Procedure<Phase, VmPlace> {
       }
       case 'stopping':
         if (this.#isStopInLocalLog()) return this.succeed({ vm, host });
-        return this.enter('awaitingLog', { type: 'watchLog', timeoutMs: APPLY_TIMEOUT_MS });
+        return this.enter('awaitingLog', {
+          type: 'watchLog',
+          timeoutMs: LOCAL_LOG_APPLY_TIMEOUT_MS,
+        });
       case 'awaitingLog': {
         if (this.#isStopInLocalLog()) return this.succeed({ vm, host });
         if (input.type !== 'timeout') return [];
         const { force, alreadyOff } = this.#options;
         return this.fail(
-          force || alreadyOff ? notConfirmedError(vm, host) : notPoweredOffError(vm),
+          force || alreadyOff ? logConfirmationTimeoutError(vm, host) : notPoweredOffError(vm),
         );
       }
     }
@@ -112,7 +115,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
   }
 
   #begin(): VmEffects<VmPlace> {
-    const { log, self, isLinked, isDefined } = this.knowledge;
+    const { log, self, isLinkUpTo, isDefined } = this.knowledge;
     const entry = log().get(this.vm) ?? this.#lastRun();
     if (entry === null)
       return this.fail(isDefined(this.vm) ? notRunningError(this.vm) : unknownVmError(this.vm, []));
@@ -121,7 +124,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     this.#epoch = entry.epoch;
     // In a large cluster, this host may have no link to the owner yet. Collecting the state of all
     // hosts (`survey`) opens one.
-    const isReachable = entry.owner === self || isLinked(entry.owner);
+    const isReachable = entry.owner === self || isLinkUpTo(entry.owner);
     if (isReachable && !this.#options.alreadyOff) return this.#sendStopRequest();
     return this.enter('surveying', { type: 'survey' });
   }
@@ -136,7 +139,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const isHandledLocally =
       wouldStopChangeState(vm, knowledge) &&
       trustsPeers(knowledge) &&
-      !knowledge.isLinked(lastOwner);
+      !knowledge.isLinkUpTo(lastOwner);
     return { owner: isHandledLocally ? knowledge.self : lastOwner, epoch: lastEpoch };
   }
 
@@ -149,7 +152,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
       hasEnded &&
       trustsPeers(knowledge) &&
       this.#ownerHost !== knowledge.self &&
-      !knowledge.isLinked(this.#ownerHost)
+      !knowledge.isLinkUpTo(this.#ownerHost)
     );
   }
 
@@ -184,7 +187,7 @@ function notRunningError(vm: string): DwcpError {
 }
 
 function notPoweredOffError(vm: string): DwcpError {
-  const what = `"${vm}" was asked to power off, and has not done so within ${APPLY_TIMEOUT_MS / 1000} s`;
+  const what = `"${vm}" was asked to power off, and has not done so within ${LOCAL_LOG_APPLY_TIMEOUT_MS / 1000} s`;
   const hint = `It is not restarted once it ends. Give the guest more time, or end its process: dwcp vm stop ${shellQuote(vm)} --force`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
 }

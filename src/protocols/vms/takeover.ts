@@ -47,14 +47,14 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
 
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.phase !== 'fencing') return super.step(input);
-    const { self, log, isLinked } = this.knowledge;
+    const { self, log, isLinkUpTo } = this.knowledge;
     if (input.error.code === FENCING_FAILED_CODE && trustsPeers(this.knowledge)) {
       const hosts = log()
         .hosts.list()
         .map(({ host }) => host);
       this.#peerFencing ??= {
         failure: input.error,
-        remainingPeers: hosts.filter((host) => host !== self && isLinked(host)),
+        remainingPeers: hosts.filter((host) => host !== self && isLinkUpTo(host)),
       };
     }
     const by = this.#peerFencing?.remainingPeers.shift();
@@ -144,7 +144,9 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     const { self, hasProcess, bootSpec, isMigrating } = this.knowledge;
     if (isStopping(this.vm, this.knowledge)) return failed(restartNoLongerWantedError(this.vm));
     const mayHaveLocalProcess = hasProcess(this.vm) || isMigrating(this.vm);
-    return mayHaveLocalProcess ? failed(oldProcessError(this.vm, self)) : bootSpec(this.vm, self);
+    return mayHaveLocalProcess
+      ? failed(leftoverProcessError(this.vm, self))
+      : bootSpec(this.vm, self);
   }
 }
 
@@ -244,7 +246,7 @@ function hasOwnerRestarted({ owner, bootCount }: FenceProof, { log }: HostKnowle
   return log().lastBootOf(owner)?.bootCount !== bootCount;
 }
 
-function oldProcessError(vm: string, host: string): DwcpError {
+function leftoverProcessError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${host}" still has a process of "${vm}"`, {
     hint: `The VM cannot fail over to ${host} until that old process has ended. See: dwcp status`,
   });

@@ -54,10 +54,12 @@ export function backingVolumesToCheck(
   record: VolumeRecord,
 ): readonly BackingVolume[] {
   if (record.host === boot.host || (boot.currentAt ?? -1) >= record.revision) return [];
-  const isDeclared = (file: string): boolean => isDeclaredShared(file, boot.sharedDisks);
+  const isFileDeclaredShared = (file: string): boolean => isDeclaredShared(file, boot.sharedDisks);
   return record.backing
-    .filter(({ top = '', summary }) => summary && boot.files.includes(top) && isDeclared(top))
-    .filter(({ file }) => boot.kind === 'libvirt' || isDeclared(file));
+    .filter(
+      ({ top = '', summary }) => summary && boot.files.includes(top) && isFileDeclaredShared(top),
+    )
+    .filter(({ file }) => boot.kind === 'libvirt' || isFileDeclaredShared(file));
 }
 
 /** A declared volume that is missing is no reason to refuse, because a hook may yet activate it. */
@@ -71,9 +73,9 @@ export function refusalOfVolume(
   const verdict = compareVolumeIdentity(identity, foundVolume);
   if (needsIdentityProof(boot, record, file) ? verdict === 'same' : verdict !== 'different')
     return null;
-  const hasOnlyLostProbe =
+  const isSameHostAndInode =
     record.host === host && foundVolume && hasSameInode(identity, foundVolume.identity);
-  if (hasOnlyLostProbe) return null;
+  if (isSameHostAndInode) return null;
   const what = `${displayName(file)} on ${host} is not the volume that "${vm}" last wrote to on ${record.host}`;
   return wrongVolumeError(boot, what);
 }

@@ -76,9 +76,9 @@ export function isUnchangedFormerDevice(
   if (record.state !== 'left' || record.label !== found.label) return false;
   if (samples === null || record.samples !== samples.summary) return false;
   // Samples miss most writes to a large device, so without the kernel's count the operator decides.
-  const isUnwritten =
+  const isProvablyUnmodified =
     samples.isWhole || (found.writes !== undefined && found.writes === record.writes);
-  if (!isUnwritten && !disk.mayOverwrite) return false;
+  if (!isProvablyUnmodified && !disk.mayOverwrite) return false;
   if (record.epoch === sourceEpoch || hasComparableIdentities(disk, evidence)) return true;
   // The disk may have returned to this volume through a third host. A volume that has not changed
   // since it was left would then read the same on the source.

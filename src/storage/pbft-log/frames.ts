@@ -11,13 +11,13 @@ import { ByteWriter } from '../raft-log/byte-writer.ts';
 import { crc32c } from '../raft-log/crc32c.ts';
 import { SECTOR_BYTES } from '../raft-log/formats/batch-format.ts';
 
-const WRITE_MAGIC = new TextEncoder().encode('DWCPPBWR');
-const WRITE_HEADER_BYTES = WRITE_MAGIC.length + 8;
+const WRITE_HEADER_MAGIC = new TextEncoder().encode('DWCPPBWR');
+const WRITE_HEADER_BYTES = WRITE_HEADER_MAGIC.length + 8;
 const RECORD_HEADER_BYTES = 8;
 
 export function encodeWrite(offset: number, records: readonly Uint8Array[]): Uint8Array {
   const writer = new ByteWriter();
-  writer.raw(WRITE_MAGIC);
+  writer.raw(WRITE_HEADER_MAGIC);
   writer.u64(offset);
   for (const record of records) {
     writer.u32(record.length);
@@ -61,8 +61,8 @@ export function decodeWrites(bytes: Uint8Array): DecodedWrites {
 }
 
 function isWriteHeaderAt(bytes: Uint8Array, at: number): boolean {
-  if (!WRITE_MAGIC.every((byte, index) => bytes[at + index] === byte)) return false;
-  return new ByteReader(bytes, at + WRITE_MAGIC.length).u64() === at;
+  if (!WRITE_HEADER_MAGIC.every((byte, index) => bytes[at + index] === byte)) return false;
+  return new ByteReader(bytes, at + WRITE_HEADER_MAGIC.length).u64() === at;
 }
 
 /** The offset at which the record ends, or null if the data ends first. */
@@ -78,7 +78,7 @@ function storedCrcAt(bytes: Uint8Array, at: number): number {
 /** Whether this is a torn last write: no write follows, and part of the record was never written. */
 function isTornLastWrite(bytes: Uint8Array, at: number, isFirstWrite: boolean): boolean {
   for (let next = at + 1; next < bytes.length; next += 1) {
-    if (bytes[next] === WRITE_MAGIC[0] && isWriteHeaderAt(bytes, next)) return false;
+    if (bytes[next] === WRITE_HEADER_MAGIC[0] && isWriteHeaderAt(bytes, next)) return false;
   }
   const end = endOfRecord(bytes, at);
   if (end === null || bytes[end - 1] === 0) return true;

@@ -4,7 +4,7 @@ import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { OpenedPbftLog, PbftLog } from '../../protocols/pbft/log-storage.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import { openEraDisk } from '../era-disk.ts';
 import { createDurably } from '../raft-log/durable-file.ts';
 import { runInSequence, type Step } from '../raft-log/steps.ts';
@@ -70,7 +70,7 @@ function damagedLogError(name: string, offset: number): DwcpError {
     'ERR_DWCP_CORRUPT',
     `${name}, offset ${offset}: the stored PBFT log is damaged (the file in the data directory where this host records its votes on cluster decisions)`,
     {
-      hint: `This host could contradict its earlier votes, so it must rejoin the cluster as a new member. Check the disk; then start its agent with an empty data directory, and run "dwcp group add" with its name on the other voting hosts. ${KEEP_OLD_DIRECTORY_HINT}`,
+      hint: `This host could contradict its earlier votes, so it must rejoin the cluster as a new member. Check the disk; then start its agent with an empty data directory, and run "dwcp group add" with its name on the other voting hosts. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
     },
   );
 }
@@ -85,11 +85,11 @@ class FilePbftLog implements PbftLog {
   #fileNumber: number;
   #endOffset: number;
   /**
-   * Writes that arrived while the disk was busy; they will share one sync. `#replacesLog` is true if
-   * they replace the whole log instead of being appended.
+   * Writes that arrived while the disk was busy; they will share one sync. `#nextFlushReplacesLog`
+   * is true if they replace the whole log instead of being appended.
    */
   #pendingWrites: PendingWrite[] = [];
-  #replacesLog = false;
+  #nextFlushReplacesLog = false;
   #isBusy = false;
 
   constructor(disk: Disk, file: number, endOffset: number) {
@@ -103,7 +103,7 @@ class FilePbftLog implements PbftLog {
       // This write replaces the whole log, so the queued records need not be written. Keep their
       // callbacks, which complete together with this write.
       this.#pendingWrites = this.#pendingWrites.map((each) => ({ ...each, records: [] }));
-      this.#replacesLog = true;
+      this.#nextFlushReplacesLog = true;
     }
     this.#pendingWrites.push({ records: records.map(encodeRecord), done });
     this.#flushPendingWrites();
@@ -120,7 +120,7 @@ class FilePbftLog implements PbftLog {
       for (const each of waiting) each.done(outcome);
       this.#flushPendingWrites();
     };
-    if (this.#replacesLog) this.#begin(records, done);
+    if (this.#nextFlushReplacesLog) this.#begin(records, done);
     else this.#append(records, done);
   }
 
@@ -137,7 +137,7 @@ class FilePbftLog implements PbftLog {
   }
 
   #begin(records: readonly Uint8Array[], done: Completion<void>): void {
-    this.#replacesLog = false;
+    this.#nextFlushReplacesLog = false;
     const previousFileNumber = this.#fileNumber;
     this.#fileNumber += 1;
     const bytes = encodeWrite(0, records);

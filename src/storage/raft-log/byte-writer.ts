@@ -29,7 +29,7 @@ export class ByteWriter {
 
   u32(value: number): void {
     this.#reserve(4);
-    this.putU32(this.length, value);
+    this.overwriteU32At(this.length, value);
     this.length += 4;
   }
 
@@ -59,7 +59,7 @@ export class ByteWriter {
   }
 
   /** Overwrites four written bytes. */
-  putU32(at: number, value: number): void {
+  overwriteU32At(at: number, value: number): void {
     const bytes = this.#bytes;
     bytes[at] = value;
     bytes[at + 1] = value >>> 8;

@@ -148,13 +148,13 @@ export class DurableRaftLog implements RaftLog {
     const terminalError = this.#terminalError;
     // If the log has failed or is closed, write nothing. Do an empty read instead, so that the
     // error is still delivered asynchronously.
-    const work = terminalError === null ? this.#stepsOf(round, head) : [this.#emptyRead];
+    const work = terminalError === null ? this.#stepsOf(round, head) : [this.#deferViaEmptyRead];
     runInSequence(work, (outcome) =>
       this.#finish(round, terminalError === null ? outcome : failed(terminalError)),
     );
   }
 
-  readonly #emptyRead: Step = (next) =>
+  readonly #deferViaEmptyRead: Step = (next) =>
     this.#disk.readAt(VOTE_FILE, 0, 0, (outcome) =>
       next(outcome.ok ? succeeded(undefined) : outcome),
     );
@@ -189,7 +189,7 @@ export class DurableRaftLog implements RaftLog {
   }
 
   #stepsOf(round: readonly QueuedOperation[], head: QueuedOperation): readonly Step[] {
-    if (head.kind === 'close') return [this.#emptyRead];
+    if (head.kind === 'close') return [this.#deferViaEmptyRead];
     if (head.kind === 'chunk') {
       const chunks = round.flatMap((each) => (each.kind === 'chunk' ? [each.chunk] : []));
       return [(next) => this.#snapshotFiles.receive(chunks, next)];
@@ -199,7 +199,7 @@ export class DurableRaftLog implements RaftLog {
       return [
         (next) =>
           received
-            ? this.#snapshotFiles.discardReceived(snapshot, next)
+            ? this.#snapshotFiles.discardPartialSnapshot(snapshot, next)
             : this.#snapshotFiles.discard(snapshot, next),
       ];
     }

@@ -1,10 +1,10 @@
 import { DwcpError } from '../../util/errors.ts';
-import { KEEP_OLD_DIRECTORY_HINT } from '../../util/hints.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 
 /** The error for damage in synced bytes. The log must not be used any further. */
 export function corruptLogError(file: string, offset: number, what: string): DwcpError {
   return new DwcpError('ERR_DWCP_CORRUPT', `${file}, offset ${offset}: ${what}`, {
-    hint: `Nothing was overwritten. Check the disk; then remove this host from the cluster and add it again with an empty data directory. ${KEEP_OLD_DIRECTORY_HINT}`,
+    hint: `Nothing was overwritten. Check the disk; then remove this host from the cluster and add it again with an empty data directory. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
   });
 }
 

@@ -1,6 +1,6 @@
 /** Opens a replica's log, or creates it. See `recovery.ts` for which logs are refused. */
 import type { Disk } from '../../ports/disk.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OpenedRaftLog, RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { Restored } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
@@ -20,7 +20,7 @@ export function openRaftLog(
   disk: Disk,
   identity: RaftLogIdentity,
   initialState: Restored,
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   done: Completion<OpenedRaftLog>,
   options: Partial<RaftLogOptions> = {},
 ): void {
@@ -45,7 +45,7 @@ function createLog(
   disk: Disk,
   identity: RaftLogIdentity,
   initialState: Restored,
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   options: RaftLogOptions,
   done: Completion<OpenedRaftLog>,
 ): void {
@@ -83,7 +83,7 @@ function createLog(
 function createDurableLog(
   disk: Disk,
   identity: RaftLogIdentity,
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   options: RaftLogOptions,
   recovered: RecoveredLog,
 ): DurableRaftLog {

@@ -4,7 +4,7 @@
  */
 
 import type { Disk, DiskFile } from '../../ports/disk.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/data.ts';
 import { isAtOrBeyond, type LogPosition } from '../../protocols/raft/log.ts';
@@ -16,7 +16,7 @@ import {
   readSegmentHeader,
   type SegmentHeader,
 } from './formats/segment-header.ts';
-import { readReceivedCount, readSnapshotHeader } from './formats/snapshot-format.ts';
+import { readReceivedByteCount, readSnapshotHeader } from './formats/snapshot-format.ts';
 import { corruptLogError } from './log-error.ts';
 import {
   isSnapshotFile,
@@ -67,7 +67,7 @@ const SNAPSHOT_HEADER_BYTES_MAX = 256 * 1024;
 export function recoverLog(
   disk: Disk,
   identity: RaftLogIdentity,
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   done: Completion<RecoveredLog | null>,
 ): void {
   disk.list(RAFT_LOG_DIRECTORY, (listing) => {
@@ -188,7 +188,7 @@ function replaySegments(
       throw corruptLogError(file, 0, 'it does not follow the segment before it');
     }
     const { sequence, nextBatchSequence } = header;
-    const syncedEnd = segments[at + 1]?.header.previousSegmentBytes ?? null;
+    const syncedEndOffset = segments[at + 1]?.header.previousSegmentBytes ?? null;
     const { fileBytes } = header;
     const scan = scanSegment(bytes, {
       file,
@@ -196,7 +196,7 @@ function replaySegments(
       firstBatchOffset,
       nextBatchSequence,
       fileBytes,
-      syncedEnd,
+      syncedEndOffset,
     });
     let lastIndex = header.last.index;
     for (const batch of scan.batches) {
@@ -251,15 +251,15 @@ function recoverVote(stored: StoredVote | null, last: LogPosition): StoredVote {
  * past it again.
  */
 function lastLostPositionOf(
-  knownPosition: LogPosition | null,
+  recordedLostPosition: LogPosition | null,
   damage: TailDamage | null,
   last: LogPosition,
   term: number,
 ): LogPosition | null {
-  let lost = knownPosition;
+  let lost = recordedLostPosition;
   if (damage !== null) {
     const damagedTailEnd =
-      'last' in damage ? damage.last : { index: last.index + damage.entriesMax, term };
+      'last' in damage ? damage.last : { index: last.index + damage.lostEntriesMax, term };
     if (lost === null || isAtOrBeyond(damagedTailEnd, lost)) lost = damagedTailEnd;
   }
   return lost === null || isAtOrBeyond(last, lost) ? null : lost;
@@ -268,7 +268,7 @@ function lastLostPositionOf(
 function checkSnapshot(
   disk: Disk,
   identity: RaftLogIdentity,
-  digest: SnapshotDigest,
+  digest: SnapshotHasher,
   snapshot: Snapshot,
   done: Completion<void>,
 ): void {
@@ -313,9 +313,9 @@ function readPartialSnapshot(
     if (!read.ok) return done(succeeded(null));
     const layout = read.value;
     const { index, sizeBytes } = layout.snapshot;
-    const receivedBytes = Math.min(readReceivedCount(outcome.value, layout), sizeBytes);
-    const isUseful = receivedBytes > 0 && index > current.index;
-    done(succeeded(isUseful ? { layout, receivedBytes } : null));
+    const receivedBytes = Math.min(readReceivedByteCount(outcome.value, layout), sizeBytes);
+    const isWorthResuming = receivedBytes > 0 && index > current.index;
+    done(succeeded(isWorthResuming ? { layout, receivedBytes } : null));
   });
 }
 

@@ -11,22 +11,22 @@ export class LogReplayer {
   /** The contiguous entries that follow {@link #before}. */
   #entries: Entry[] = [];
   #positionBeforeEntries: LogPosition;
-  #last: LogPosition;
+  #lastPosition: LogPosition;
   #commitIndex: number;
   #snapshot: Snapshot;
-  #compacted: LogPosition | null;
+  #compactedThrough: LogPosition | null;
 
   /** Starts from the summary in the oldest segment's header. */
   constructor({ last, commit, snapshot, compacted }: LogSummary) {
     this.#positionBeforeEntries = last;
-    this.#last = last;
+    this.#lastPosition = last;
     this.#commitIndex = commit;
     this.#snapshot = snapshot;
-    this.#compacted = compacted;
+    this.#compactedThrough = compacted;
   }
 
   get last(): LogPosition {
-    return this.#last;
+    return this.#lastPosition;
   }
   get commit(): number {
     return this.#commitIndex;
@@ -35,7 +35,7 @@ export class LogReplayer {
     return this.#snapshot;
   }
   get compacted(): LogPosition | null {
-    return this.#compacted;
+    return this.#compactedThrough;
   }
 
   /** Throws `ERR_DWCP_CORRUPT` if the batch does not continue the log. */
@@ -45,11 +45,11 @@ export class LogReplayer {
         throw corruptLogError(file, end, 'its log entries are not consecutive');
     }
     const { index, term } = header.last;
-    if (index !== this.#last.index || term !== this.#last.term) {
+    if (index !== this.#lastPosition.index || term !== this.#lastPosition.term) {
       throw corruptLogError(
         file,
         end,
-        `the log ends at ${this.#last.index}, but a batch header says ${index}`,
+        `the log ends at ${this.#lastPosition.index}, but a batch header says ${index}`,
       );
     }
     this.#commitIndex = header.commit;
@@ -57,8 +57,8 @@ export class LogReplayer {
 
   /** The entries after the compacted part, or after the snapshot if nothing is compacted. */
   entries(file: string): readonly Entry[] {
-    const base = (this.#compacted ?? this.#snapshot).index;
-    if (this.#last.index <= base) return [];
+    const base = (this.#compactedThrough ?? this.#snapshot).index;
+    if (this.#lastPosition.index <= base) return [];
     if (this.#positionBeforeEntries.index > base) {
       throw corruptLogError(
         file,
@@ -74,7 +74,7 @@ export class LogReplayer {
       case 'entry':
         return this.#append(record.entry);
       case 'compact':
-        this.#compacted = record.through;
+        this.#compactedThrough = record.through;
         return record.through.index <= this.#snapshot.index;
       case 'snapshot':
         // Ignore a snapshot that this replica took itself if a newer one is already in place. The
@@ -88,7 +88,7 @@ export class LogReplayer {
 
   #append(entry: Entry): boolean {
     const { index, term } = entry;
-    if (index > this.#last.index + 1) return false;
+    if (index > this.#lastPosition.index + 1) return false;
     if (index <= this.#positionBeforeEntries.index) {
       this.#entries = [];
       this.#positionBeforeEntries = { index: index - 1, term: 0 };
@@ -97,14 +97,14 @@ export class LogReplayer {
     const previousTerm = this.#entries.at(-1)?.term ?? this.#positionBeforeEntries.term;
     if (term < previousTerm) return false;
     this.#entries.push(entry);
-    this.#last = { index, term };
+    this.#lastPosition = { index, term };
     return true;
   }
 
   #resetToSnapshot({ index, term }: Snapshot): void {
     this.#entries = [];
     this.#positionBeforeEntries = { index, term };
-    this.#last = { index, term };
-    this.#compacted = null;
+    this.#lastPosition = { index, term };
+    this.#compactedThrough = null;
   }
 }

@@ -31,11 +31,11 @@ export interface ScannedSegment {
 
 /**
  * What is known about the entries lost in a damaged last batch. If its header is intact, `last` is
- * the last entry that it held. Otherwise `entriesMax` bounds how many it could have held.
+ * the last entry that it held. Otherwise `lostEntriesMax` bounds how many it could have held.
  */
 export type TailDamage =
   | { readonly at: number; readonly last: LogPosition }
-  | { readonly at: number; readonly entriesMax: number };
+  | { readonly at: number; readonly lostEntriesMax: number };
 
 export interface ScanOptions {
   readonly file: string;
@@ -48,12 +48,12 @@ export interface ScanOptions {
   /**
    * This segment file's synced length, as recorded in the next segment; null for the newest one.
    */
-  readonly syncedEnd: number | null;
+  readonly syncedEndOffset: number | null;
 }
 
 /** Throws `ERR_DWCP_CORRUPT` where synced bytes are damaged. */
 export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSegment {
-  const { file, sequence, syncedEnd } = options;
+  const { file, sequence, syncedEndOffset } = options;
   const batches: Batch[] = [];
   let { fileBytes } = options;
   let at = options.firstBatchOffset;
@@ -65,11 +65,11 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
         `the file is truncated here, but ${fileBytes} bytes were synced`,
       );
     }
-    if (at === syncedEnd) return { batches, end: at, fileBytes, damage: null };
+    if (at === syncedEndOffset) return { batches, end: at, fileBytes, damage: null };
     const header = readBatchHeader(bytes, sequence, at);
     const isExpectedSequence = header?.sequence === options.nextBatchSequence + batches.length;
     if (header === null || !isExpectedSequence || header.syncedEnd !== at) {
-      if (syncedEnd !== null) throw corruptLogError(file, at, 'a synced batch is damaged');
+      if (syncedEndOffset !== null) throw corruptLogError(file, at, 'a synced batch is damaged');
       const damage = findTailDamage(bytes, at, options, batches.length);
       return { batches, end: at, fileBytes, damage };
     }
@@ -77,7 +77,7 @@ export function scanSegment(bytes: Uint8Array, options: ScanOptions): ScannedSeg
     const end = batchEnd(at, header);
     const read = readBatchRecords(bytes, sequence, at, header);
     if ('damagedAt' in read) {
-      const isLast = syncedEnd === null && lastNonZeroOffset(bytes, end) < 0;
+      const isLast = syncedEndOffset === null && lastNonZeroOffset(bytes, end) < 0;
       if (!isLast) throw corruptLogError(file, read.damagedAt, 'a synced record is damaged');
       if (bytes.length < fileBytes) continue;
       return { batches, end: at, fileBytes, damage: { at: read.damagedAt, last: header.last } };
@@ -118,7 +118,7 @@ function findTailDamage(
     }
   }
   const bodyBytes = Math.max(0, lastDataOffset + 1 - at - BATCH_HEADER_BYTES);
-  return { at, entriesMax: Math.ceil(bodyBytes / ENTRY_RECORD_BYTES_MIN) };
+  return { at, lostEntriesMax: Math.ceil(bodyBytes / ENTRY_RECORD_BYTES_MIN) };
 }
 
 /** The offset of the last non-zero byte at or after `from`, or -1. */

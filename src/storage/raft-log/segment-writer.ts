@@ -94,7 +94,7 @@ export class SegmentWriter {
       offset,
       records,
       { sequence: nextBatchSequence, last, commit },
-      (batchEnd) => this.#fileBytesFor(batchEnd),
+      (batchEnd) => this.#fileBytesForBatchEnd(batchEnd),
     );
     const bytes = this.#buffer.written;
     const write: Step = (next) => this.#writeAndSync(offset, bytes, next);
@@ -107,11 +107,11 @@ export class SegmentWriter {
     };
     if (fileBytes === previousFileBytes) return write(done);
     const isLargeBatch = bytes.length * ZERO_FILL_BATCHES_MIN >= fileBytes - end;
-    const grow: Step = (next) =>
+    const growFile: Step = (next) =>
       isLargeBatch
         ? this.#growSparsely(fileBytes, next)
         : this.#writeZeros(previousFileBytes, fileBytes, next);
-    runInSequence([grow, write], done);
+    runInSequence([growFile, write], done);
   }
 
   /** Rewrites and syncs bytes that the file already holds. */
@@ -123,12 +123,12 @@ export class SegmentWriter {
    * The file length needed for a batch that ends at `end`. At least one sector stays free after the
    * batch, so that a truncation exactly at its end is detected.
    */
-  #fileBytesFor(end: number): number {
+  #fileBytesForBatchEnd(end: number): number {
     const { fileBytes } = this.#writePosition;
     if (end + SECTOR_BYTES <= fileBytes) return fileBytes;
     const { growthBytesMin, growthBytesMax } = this.#options;
-    const growth = Math.min(Math.max(fileBytes, growthBytesMin), growthBytesMax);
-    return roundUpToSector(end + growth);
+    const growthBytes = Math.min(Math.max(fileBytes, growthBytesMin), growthBytesMax);
+    return roundUpToSector(end + growthBytes);
   }
 
   /**
@@ -157,8 +157,8 @@ export class SegmentWriter {
     change((outcome) => {
       changeOutcome = outcome;
     });
-    this.#disk.fdatasync(name, (synced) => {
-      const outcome = changeOutcome?.ok === false ? changeOutcome : synced;
+    this.#disk.fdatasync(name, (syncOutcome) => {
+      const outcome = changeOutcome?.ok === false ? changeOutcome : syncOutcome;
       done(outcome.ok ? outcome : failed(withFileAndOffset(name, offset, outcome.error)));
     });
   }

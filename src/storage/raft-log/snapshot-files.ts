@@ -1,6 +1,6 @@
 /** The snapshot files: complete snapshots under their names, and at most one partial snapshot. */
 import type { Disk } from '../../ports/disk.ts';
-import type { SnapshotDigest } from '../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { Snapshot } from '../../protocols/raft/data.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
@@ -9,7 +9,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
 import { createDurably } from './durable-file.ts';
 import {
-  encodeReceivedCount,
+  encodeReceivedByteCount,
   type SnapshotLayout,
   writeSnapshotHeader,
 } from './formats/snapshot-format.ts';
@@ -31,7 +31,7 @@ export interface PartialSnapshotFile {
 export class SnapshotFiles {
   readonly #disk: Disk;
   readonly #identity: RaftLogIdentity;
-  readonly #digest: SnapshotDigest;
+  readonly #computeDigest: SnapshotHasher;
   #partialSnapshot: {
     readonly layout: SnapshotLayout;
     writtenBytes: number;
@@ -41,12 +41,12 @@ export class SnapshotFiles {
   constructor(
     disk: Disk,
     identity: RaftLogIdentity,
-    digest: SnapshotDigest,
+    digest: SnapshotHasher,
     partial: PartialSnapshotFile | null,
   ) {
     this.#disk = disk;
     this.#identity = identity;
-    this.#digest = digest;
+    this.#computeDigest = digest;
     this.#partialSnapshot = null;
     if (partial === null) return;
     const { layout, receivedBytes } = partial;
@@ -101,10 +101,10 @@ export class SnapshotFiles {
     const partial = this.#partialSnapshot;
     assert(partial !== null, 'a begun snapshot');
     const { layout, syncedBytes, writtenBytes } = partial;
-    const received = encodeReceivedCount(layout, syncedBytes);
+    const received = encodeReceivedByteCount(layout, syncedBytes);
     work.push(
       (next) =>
-        this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, layout.receivedCountOffset, received, next),
+        this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, layout.receivedByteCountOffset, received, next),
       (next) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, next),
     );
     if (isNewFile) work.push((next) => this.#disk.syncDir(next));
@@ -143,7 +143,7 @@ export class SnapshotFiles {
     );
   }
 
-  discardReceived(snapshot: Snapshot, done: Completion<void>): void {
+  discardPartialSnapshot(snapshot: Snapshot, done: Completion<void>): void {
     const partial = this.#partialSnapshot;
     const isOtherSnapshot = partial !== null && !isSameSnapshot(partial.layout.snapshot, snapshot);
     if (!isOtherSnapshot) this.#partialSnapshot = null;
@@ -185,7 +185,7 @@ export class SnapshotFiles {
       if (!outcome.ok)
         return done(failed(withFileAndOffset(PARTIAL_SNAPSHOT_FILE, 0, outcome.error)));
       const data = outcome.value;
-      hashParts(this.#digest, [data], (digest) =>
+      hashParts(this.#computeDigest, [data], (digest) =>
         done(succeeded(data.length === snapshot.sizeBytes && digest === snapshot.digest)),
       );
     });

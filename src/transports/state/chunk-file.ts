@@ -14,7 +14,7 @@ const COMPRESSION_SAMPLE_BYTES = 16_384;
  * A chunk is stored compressed only if it shrinks to this fraction. A smaller gain is not worth
  * decompressing at every read.
  */
-const COMPRESSED_FRACTION_MAX = 0.75;
+const COMPRESSED_SIZE_RATIO_MAX = 0.75;
 
 export function paddedBytes({ storedBytes }: StateChunk): number {
   return Math.ceil(storedBytes / PAGE_BYTES) * PAGE_BYTES;
@@ -55,7 +55,7 @@ export async function packChunk(
 async function compressIfSmaller(bytes: Uint8Array): Promise<Uint8Array | null> {
   const { compress } = await import('lz4-napi');
   const packed = await compress(bytes);
-  return packed.length <= COMPRESSED_FRACTION_MAX * bytes.length ? packed : null;
+  return packed.length <= COMPRESSED_SIZE_RATIO_MAX * bytes.length ? packed : null;
 }
 
 /** Decompresses a stored chunk if necessary. Null if the result does not have the chunk's size. */

@@ -58,9 +58,11 @@ export class FileShelf implements StateStore {
   }
 
   serve(link: BulkLink, transfer: ChunkTransfer, done: Completion<void>): { close(): void } {
-    const serving = this.#trackTransfer(serveChunk(this.#pathOf(transfer), link, transfer));
-    completeFromPromise(() => withShelfErrors(serving.ended), done);
-    return serving;
+    const outgoingTransfer = this.#trackTransfer(
+      serveChunk(this.#pathOf(transfer), link, transfer),
+    );
+    completeFromPromise(() => withShelfErrors(outgoingTransfer.ended), done);
+    return outgoingTransfer;
   }
 
   write(state: StateName, bytes: Uint8Array): Promise<StateManifest> {

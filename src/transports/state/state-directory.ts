@@ -48,7 +48,7 @@ export class StateDirectory {
   /** Removes the leftovers of earlier attempts, and resolves with the hashes of the chunks already stored. */
   async begin(chunks: readonly StateChunk[]): Promise<readonly string[]> {
     const whole = await this.chunks().catch(() => null);
-    const names = await this.#keepOnly([...(whole ?? []), ...chunks]);
+    const names = await this.#removeChunksExcept([...(whole ?? []), ...chunks]);
     const presentChunks = chunks.filter(({ hash }) => names.has(hash));
     return (
       await mapConcurrently(presentChunks, async (chunk) =>
@@ -67,7 +67,7 @@ export class StateDirectory {
     await Promise.all(
       [this.path, dirname(this.path), dirname(dirname(this.path))].map(syncDirectory),
     );
-    await this.#keepOnly(chunks);
+    await this.#removeChunksExcept(chunks);
   }
 
   async write(bytes: Uint8Array): Promise<readonly StateChunk[]> {
@@ -129,7 +129,7 @@ export class StateDirectory {
    * Deletes all files but the manifest and these chunks. Resolves with the names of the remaining
    * files.
    */
-  async #keepOnly(chunks: readonly StateChunk[]): Promise<ReadonlySet<string>> {
+  async #removeChunksExcept(chunks: readonly StateChunk[]): Promise<ReadonlySet<string>> {
     const namesToKeep = new Set([MANIFEST_FILE, ...chunks.map(({ hash }) => hash)]);
     const names = await readdir(this.path);
     await mapConcurrently(

@@ -9,7 +9,12 @@ import {
   spawnLinks,
 } from '../../../src/actors/link/spawn.ts';
 import { type Authority, createAuthority, issueNode } from '../../../src/identity/authority.ts';
-import { createPageSet, createRegion, digestPages, fillRegion } from '../../../src/native.ts';
+import {
+  createPageSet,
+  createRegion,
+  digestPages,
+  fillRegionWithTestPages,
+} from '../../../src/native.ts';
 import type { BulkTransport, HostPort } from '../../../src/ports/transport.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import { systemRandom } from '../../../src/system/random.ts';
@@ -138,7 +143,7 @@ test('with streams set to auto, a busy link tries an extra stream or drops a slo
   const sizeBytes = 64 * 2 ** 20;
   const region = createRegion({ name: 'climb-a', sizeBytes });
   const received = createRegion({ name: 'climb-b', sizeBytes });
-  fillRegion(region, 7, 0);
+  fillRegionWithTestPages(region, 7, 0);
   const pages = createPageSet(sizeBytes / 4096);
   pages.addAll();
   const up = [lastUp(a), lastUp(b)];

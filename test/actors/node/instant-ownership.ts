@@ -87,7 +87,7 @@ export class InstantOwnership {
       onChange: (listener) => void this.#listeners.push(listener),
       group: () => this.#group(),
       history: (vm) => this.#machine.histories.get(vm),
-      highestRetiredEpoch: () => this.#machine.highestRetiredEpoch,
+      highestRetiredEpoch: () => this.#machine.highestUnregisteredVmEpoch,
     };
   }
 

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { configuredInitialVoters } from '../../../src/actors/consensus/voters.ts';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
-import { OffRecords } from '../../../src/actors/node/custody/off-records.ts';
+import { VmOffRecords } from '../../../src/actors/node/custody/off-records.ts';
 import type { NodeMessage } from '../../../src/actors/node/messages.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
-import { Adoption } from '../../../src/actors/vms/adoption.ts';
+import { VmAdopter } from '../../../src/actors/vms/adoption.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
 import {
   type Completion,
@@ -29,7 +29,7 @@ class Host {
   readonly view = new NodeView();
   opened = 0;
   recordOutcome: Outcome<void> = succeeded(undefined);
-  readonly adoption: Adoption;
+  readonly adoption: VmAdopter;
 
   constructor() {
     const node = {
@@ -44,9 +44,9 @@ class Host {
     } as unknown as ActorRef<NodeMessage>;
     const ownership = this.log.portOf('a');
     const { view } = this;
-    const offRecords = new OffRecords({ host: 'a', storage: newStorage(), ownership }, new Map());
+    const offRecords = new VmOffRecords({ host: 'a', storage: newStorage(), ownership }, new Map());
     const checks = () => ({ knowledge: new Scene().known, recheck: () => assert.fail() });
-    this.adoption = new Adoption({ host: 'a', ownership, node, view, offRecords, checks });
+    this.adoption = new VmAdopter({ host: 'a', ownership, node, view, offRecords, checks });
   }
 
   adopt(

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
 import { BandwidthTable } from '../../../src/actors/node/bandwidth.ts';
-import { type CpuBudget, LinkGovernor } from '../../../src/actors/node/governor.ts';
+import { CpuBandwidthGovernor, type CpuBudget } from '../../../src/actors/node/governor.ts';
 import { LinkTable } from '../../../src/actors/node/links.ts';
 import type { NodeContext } from '../../../src/actors/node/messages.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
@@ -96,8 +96,8 @@ test('the CPU limit becomes a bandwidth limit shared by the busy links, and an i
     nowUs: () => nowUs,
     setTimer: (_id: string, atUs: number) => timers.push(atUs),
   } as unknown as NodeContext;
-  const budget: CpuBudget = { maxCpuPercent: 50, usedUs: () => usedUs };
-  const governor = new LinkGovernor(budget, view.links, table, context);
+  const budget: CpuBudget = { maxCpuPercent: 50, cpuUsedUs: () => usedUs };
+  const governor = new CpuBandwidthGovernor(budget, view.links, table, context);
   // Sending 200 MB uses 200 ms of CPU in 200 ms, so half a core allows 500 MB/s.
   const pass = (bytes: Readonly<Record<string, number>>): void => {
     nowUs = timers.at(-1) ?? 0;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
-  acceptBandwidth,
-  acceptMigrateOptions,
-  acceptNodeOptions,
+  validateBandwidth,
+  validateMigrateOptions,
+  validateNodeOptions,
 } from '../../../src/actors/options/accept.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
 
@@ -16,10 +16,10 @@ const MINIMAL: StartNodeOptions = {
 };
 
 test('node options within their ranges are accepted, and so is a minimal set of options', () => {
-  assert.deepEqual(acceptNodeOptions(MINIMAL), MINIMAL);
+  assert.deepEqual(validateNodeOptions(MINIMAL), MINIMAL);
   const some = { ...MINIMAL, streams: 'auto', chunkBytes: 65_536, maxConcurrentMigrations: 1 };
-  assert.deepEqual(acceptNodeOptions(some as StartNodeOptions), some);
-  acceptNodeOptions({ ...MINIMAL, streams: 512, windowBytes: 2 ** 32, maxCpuPercent: 6400 });
+  assert.deepEqual(validateNodeOptions(some as StartNodeOptions), some);
+  validateNodeOptions({ ...MINIMAL, streams: 512, windowBytes: 2 ** 32, maxCpuPercent: 6400 });
 });
 
 test('an out-of-range node option is refused with a usage error that names the option', () => {
@@ -32,7 +32,7 @@ test('an out-of-range node option is refused with a usage error that names the o
   ];
   for (const options of wrong) {
     const [name] = Object.keys(options);
-    assert.throws(() => acceptNodeOptions({ ...MINIMAL, ...options }), {
+    assert.throws(() => validateNodeOptions({ ...MINIMAL, ...options }), {
       code: 'ERR_DWCP_USAGE',
       message: new RegExp(`^${name}(\\.electionMs)? cannot be `),
       hint: /^It must be /,
@@ -42,7 +42,7 @@ test('an out-of-range node option is refused with a usage error that names the o
 
 test('missing, unknown, duplicate and wrongly typed node options are refused with an error that names them', () => {
   const refused = (more: object, message: RegExp): void =>
-    assert.throws(() => acceptNodeOptions({ ...MINIMAL, ...more }), {
+    assert.throws(() => validateNodeOptions({ ...MINIMAL, ...more }), {
       code: 'ERR_DWCP_USAGE',
       message,
     });
@@ -69,27 +69,27 @@ test('missing, unknown, duplicate and wrongly typed node options are refused wit
 
 test('a port given as a string and an IPv6 address in brackets are accepted and normalized', () => {
   const listen = { host: '[::1]', port: '7000' } as unknown as StartNodeOptions['listen'];
-  assert.deepEqual(acceptNodeOptions({ ...MINIMAL, listen }).listen, { host: '::1', port: 7000 });
+  assert.deepEqual(validateNodeOptions({ ...MINIMAL, listen }).listen, { host: '::1', port: 7000 });
 });
 
 test('a negative, fractional, infinite or too large bandwidth limit is refused', () => {
-  acceptBandwidth(0);
-  acceptBandwidth(Number.MAX_SAFE_INTEGER);
+  validateBandwidth(0);
+  validateBandwidth(Number.MAX_SAFE_INTEGER);
   for (const bytesPerSec of [-1, 0.5, Number.POSITIVE_INFINITY, 2 ** 60]) {
-    assert.throws(() => acceptBandwidth(bytesPerSec), { code: 'ERR_DWCP_USAGE' });
+    assert.throws(() => validateBandwidth(bytesPerSec), { code: 'ERR_DWCP_USAGE' });
   }
 });
 
 test('invalid migration options are refused with a usage error that names the option', () => {
   const options = { to: 'b', maxDowntimeMs: 100, maxDowntimeCeilingMs: 200 } as const;
-  assert.deepEqual(acceptMigrateOptions(options), options);
+  assert.deepEqual(validateMigrateOptions(options), options);
   const wrong = [
     ...[{ verify: 'yes' }, { profile: 'v9' }, { to: 'b b' }, { maxDowntimeCeilingMs: 99 }],
     ...[{ throttlePercentMax: 100 }, { maxDowntimeMs: Number.NaN }, { allowPostcopy: 1 }],
   ];
   for (const more of wrong) {
     const [name] = Object.keys(more);
-    assert.throws(() => acceptMigrateOptions({ ...options, ...more } as never), {
+    assert.throws(() => validateMigrateOptions({ ...options, ...more } as never), {
       code: 'ERR_DWCP_USAGE',
       message: new RegExp(`^${name} cannot be`),
     });

@@ -4,9 +4,9 @@ import { dwcp } from '#wire';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
-import { OffRecords } from '../../../src/actors/node/custody/off-records.ts';
+import { VmOffRecords } from '../../../src/actors/node/custody/off-records.ts';
 import { type NodeMessage, nodeActor } from '../../../src/actors/node/node.ts';
-import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
+import { type RecoveredNodeState, recover } from '../../../src/actors/node/recovery.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import type { ClaimReceipt, MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
 import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
@@ -49,7 +49,9 @@ export async function startTestNode(
 ): Promise<TestNode> {
   const view = new NodeView();
   const hypervisors = new Map([['memory', hypervisor]] as const);
-  const recovery = await toPromise<Recovery>((done) => recover(storage, hypervisors, done));
+  const recovery = await toPromise<RecoveredNodeState>((done) =>
+    recover(storage, hypervisors, done),
+  );
   const host = createNactHost({
     clock: systemClock(),
     onFatal: (error) => {
@@ -60,7 +62,7 @@ export async function startTestNode(
     },
   });
   const ownership = log.portOf(id);
-  const offRecords = new OffRecords({ host: id, storage, ownership }, recovery.off);
+  const offRecords = new VmOffRecords({ host: id, storage, ownership }, recovery.off);
   const actor = host.spawn(
     nodeActor({
       id,

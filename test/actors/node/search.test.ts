@@ -1,7 +1,7 @@
 /** What a restarted agent does with a guest that was arriving by post-copy. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { findArrival } from '../../../src/actors/node/search.ts';
+import { findUsableArrivedGuest } from '../../../src/actors/node/search.ts';
 import type { Guest, GuestState } from '../../../src/ports/hypervisor.ts';
 import type { ArrivalRecord } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
@@ -21,7 +21,7 @@ function fateOf(state: Outcome<GuestState>, hasAllMemory: Outcome<boolean>): str
   };
   const adopt = (_: unknown, done: (found: Outcome<unknown>) => void) => done(succeeded(guest));
   const record = { reference: { kind: 'qemu' }, postcopy: true } as ArrivalRecord;
-  findArrival(new Map([['qemu', { adopt }]]) as never, record, (found) => {
+  findUsableArrivedGuest(new Map([['qemu', { adopt }]]) as never, record, (found) => {
     if (!found.ok) fate.push('silent');
     else fate.push(found.value === null ? 'gone' : 'found');
   });

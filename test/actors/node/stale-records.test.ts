@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeRecordValue } from '../../../src/actors/migration/records.ts';
-import { type Recovery, recover } from '../../../src/actors/node/recovery.ts';
+import { type RecoveredNodeState, recover } from '../../../src/actors/node/recovery.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { toPromise } from '../../../src/util/promised.ts';
@@ -20,7 +20,7 @@ test('a restarted agent that finds two switchover records for the same VM proces
     list: (prefix, done) => done(succeeded(records.filter(({ key }) => key.startsWith(prefix)))),
     remove: (key, done) => done(succeeded(void removed.push(key))),
   };
-  const { frozenMigrations } = await toPromise<Recovery>((done) =>
+  const { frozenMigrations } = await toPromise<RecoveredNodeState>((done) =>
     recover(storage as Storage, new Map(), done),
   );
   assert.deepEqual(

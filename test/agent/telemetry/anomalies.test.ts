@@ -3,12 +3,12 @@ import { test } from 'node:test';
 import { Registry } from 'prom-client';
 import { countAnomalies } from '../../../src/agent/telemetry/anomalies.ts';
 import { Baseline } from '../../../src/agent/telemetry/baseline.ts';
-import { seededStream } from '../../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../../src/util/seeded-stream.ts';
 import { FakeNode } from '../fake-node.ts';
 import { RECEIPT, STATUS } from '../samples.ts';
 
 test('threefold outliers in 20% noise are detected with at least 95% precision and 85% recall', (t) => {
-  const random = seededStream(1);
+  const random = seededRandomStream(1);
   const uniform = (): number => (random.below(1e6) + 1) / 1e6;
   const normal = (): number =>
     Math.sqrt(-2 * Math.log(uniform())) * Math.cos(2 * Math.PI * uniform());

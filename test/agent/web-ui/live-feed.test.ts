@@ -4,7 +4,7 @@ import { EventEmitter } from 'node:events';
 import type { ServerResponse } from 'node:http';
 import { mock, test } from 'node:test';
 import { LiveFeed } from '../../../src/agent/web-ui/live-feed.ts';
-import { seededStream } from '../../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../../src/util/seeded-stream.ts';
 import { EventReader } from './event-reader.ts';
 
 /**
@@ -55,7 +55,7 @@ function connect(feed: LiveFeed, lastId?: string): FakeReader {
 
 test('a client whose event stream is cut at 100 random offsets misses no change after reconnecting', (context) => {
   context.mock.timers.enable({ apis: ['setInterval'] });
-  const random = seededStream(1);
+  const random = seededRandomStream(1);
   const documents = new Map<string, object>();
   const feed = new LiveFeed(() => documents);
   const change = (times: number): void => {

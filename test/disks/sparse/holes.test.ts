@@ -21,7 +21,7 @@ import type { Qmp } from '../../../src/hypervisors/vmm/qmp.ts';
 import { DiskImage } from '../../../src/native.ts';
 import type { DigestRun, Digests } from '../../../src/ports/memory.ts';
 import type { SourceImage } from '../../../src/ports/vmm/disk-host.ts';
-import type { CopiedDisk, ExistingContent } from '../../../src/ports/vmm/disk-parameters.ts';
+import type { CopiedDisk, TargetImageContent } from '../../../src/ports/vmm/disk-parameters.ts';
 import { forEachDifference, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
 import { blockCountOf, DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { toPromise } from '../../../src/util/promised.ts';
@@ -108,7 +108,7 @@ async function read(disk: CopiedDisk, file: string): Promise<Digests> {
 async function copy(
   disk: CopiedDisk,
   file: string,
-  holds: ExistingContent,
+  holds: TargetImageContent,
   writes: readonly string[] = [],
 ) {
   const copying = await vm.open(pair, { disk, file, holds });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AgentOptions } from '../../../sim/agents/agent-options.ts';
-import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
+import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
 import type { ActorDefinition, DwcpNode } from '../../../src/api.ts';
 import { PendingCalls } from '../../../src/util/open-calls.ts';
@@ -37,7 +37,7 @@ class Sinks {
       strangers,
       {
         ...options,
-        protocols: ({ name }) => [...PROTOCOLS, ...(actors.get(name)?.protocols ?? [])],
+        protocols: ({ name }) => [...BASE_PROTOCOLS, ...(actors.get(name)?.protocols ?? [])],
         onStarted: ({ name }) => {
           const dependencies = {
             node: { id: name } as DwcpNode,

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { pino } from 'pino';
 import { RunningNode } from '../../../src/actors/assembly/running-node.ts';
-import { RestartNeeded } from '../../../src/actors/consensus/cluster-errors.ts';
+import { RestartNeededError } from '../../../src/actors/consensus/cluster-errors.ts';
 import { startupGates } from '../../../src/actors/embedder/startup-gate.ts';
 import {
   type Agent,
@@ -41,7 +41,7 @@ async function start(host: Host, more: StartAgentOptions = {}): Promise<Agent> {
   return agent;
 }
 
-function halt(node: DwcpNode, error: DwcpError = new RestartNeeded('a test')): void {
+function halt(node: DwcpNode, error: DwcpError = new RestartNeededError('a test')): void {
   assert.ok(node instanceof RunningNode);
   node.halt(error);
 }

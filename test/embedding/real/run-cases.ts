@@ -9,7 +9,7 @@ import { type NodeDependencies, startNodeFrom } from '../../../src/actors/assemb
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
 import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
 import { identityFiles, saveNodeIdentity } from '../../../src/identity/files.ts';
-import { freePortRange } from '../../../src/lab/free-ports.ts';
+import { reserveFreePortRange } from '../../../src/lab/free-ports.ts';
 import type { HostPort } from '../../../src/ports/transport.ts';
 import {
   type EmbedderCase,
@@ -46,7 +46,7 @@ export class RealCluster implements TestCluster {
   }
 
   async open(): Promise<void> {
-    this.#firstPort = await freePortRange(2 * HOSTS.length);
+    this.#firstPort = await reserveFreePortRange(2 * HOSTS.length);
     const authority = await createAuthority();
     for (const host of HOSTS) {
       saveNodeIdentity(join(this.#root, host), await issueNode(authority, host));
@@ -133,9 +133,9 @@ function redirected(
   const dialBulk = dependencies.bulk.dial.bind(dependencies.bulk);
   dependencies.bulk.dial = (options) =>
     dialBulk({ ...options, address: redirect(options.address) });
-  const makeControl: NodeDependencies['makeControl'] = (...args) => {
-    const control = dependencies.makeControl(...args);
+  const makeControlTransport: NodeDependencies['makeControlTransport'] = (...args) => {
+    const control = dependencies.makeControlTransport(...args);
     return { ...control, dial: (address, ...rest) => control.dial(redirect(address), ...rest) };
   };
-  return { ...dependencies, makeControl };
+  return { ...dependencies, makeControlTransport };
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
-import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
+import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderStreams } from '../../../src/actors/embedder/streams/facade.ts';
 import { ActorRestartTracker } from '../../../src/actors/embedder/succession.ts';
 import type { DwcpNode, Streams } from '../../../src/api.ts';
@@ -24,7 +24,7 @@ test('in a large cluster, a stream opens a link on demand and keeps it open whil
   const group = new Group([...hosts], ['a'], others, {
     meshHostsMax: 3,
     streams: 1,
-    protocols: ({ name }) => [...PROTOCOLS, ...(facades.get(name)?.protocols ?? [])],
+    protocols: ({ name }) => [...BASE_PROTOCOLS, ...(facades.get(name)?.protocols ?? [])],
   });
   const streamsOf = (host: string): Streams =>
     (facades.get(host) as EmbedderStreams).start({

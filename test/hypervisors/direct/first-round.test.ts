@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { FirstRound } from '../../../src/hypervisors/first-round.ts';
+import { FirstRoundSlices } from '../../../src/hypervisors/first-round.ts';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet } from '../../../src/native.ts';
 import { toPromise } from '../../../src/util/promised.ts';
@@ -22,7 +22,7 @@ async function track(t: TestContext, fileCount: number, filePages: number, writt
     tracker.close();
     region.close();
   });
-  const round = new FirstRound({
+  const round = new FirstRoundSlices({
     host: { createPageSet, nowUs: () => 0 },
     pageCount: fileCount * filePages,
     trackNextSlice: (into, done) => tracker.trackNextSlice?.(into, 'skip', done),
@@ -64,7 +64,7 @@ test(
     assert.equal(round.remainingPages, 4);
     assert.deepEqual(await next(), [2 * SLICE, 2 * SLICE + 1]);
     assert.deepEqual(await next(), [3 * SLICE, 3 * SLICE + 1]);
-    assert.deepEqual([round.hasNext, round.skippedPages], [false, PAGES - 8]);
+    assert.deepEqual([round.canPrepareNextSlice, round.skippedPages], [false, PAGES - 8]);
     assert.deepEqual(await scan(), [1]);
   },
 );
@@ -105,7 +105,7 @@ test(
     const tablesKiB = () =>
       Number(/VmPTE:\s+(\d+)/.exec(readFileSync(`/proc/${holder.pid}/status`, 'utf8'))?.[1]);
     const before = tablesKiB();
-    while (round.hasNext) await toPromise((done) => round.next(done));
+    while (round.canPrepareNextSlice) await toPromise((done) => round.next(done));
     await holder.do('write', pageCount - 1, 1);
     const found = createPageSet(pageCount);
     await scanned(tracker, found);

@@ -104,8 +104,8 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
         put: ([key]) => recordingStep(key),
         remove: ([key]) => [`remove ${kindOf(key)}`],
       }),
-    makeControl: (identity) => {
-      const control = dependencies.makeControl(identity);
+    makeControlTransport: (identity) => {
+      const control = dependencies.makeControlTransport(identity);
       return {
         listen: (address, onChannel, done) =>
           control.listen(address, (channel) => onChannel(wrapChannel(channel)), done),

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import { isAlive } from '../../../src/hypervisors/process-control.ts';
-import { OwnRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
+import { AgentOwnedRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { prepareLinuxVm } from '../../../src/lab/linux-guest.ts';
@@ -67,7 +67,7 @@ test(`a VM that constantly reads its disk with direct I/O migrates ${MIGRATION_C
 
 test(`a QEMU with an iothread and a busy disk survives starting and stopping write tracking ${TRACKINGS} times`, async () => {
   const { qemu, args } = await reader();
-  const ram = new OwnRam([...args, ...readerDisk(join(directory, 'tracked.raw'))]);
+  const ram = new AgentOwnedRam([...args, ...readerDisk(join(directory, 'tracked.raw'))]);
   const runDirectory = join(directory, 'qemu-guests', 'vm');
   const running = await launchQemu(qemu, ram.args, runDirectory, '', ram.descriptors);
   ram.close();

@@ -7,7 +7,7 @@ import { execFile } from 'node:child_process';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import type { DemoDocument } from '../../../src/cli/demo/scenario.ts';
+import type { DemoResult } from '../../../src/cli/demo/scenario.ts';
 import { checkout } from '../../../src/util/checkout.ts';
 
 const LAB = join(checkout, 'dist/test/lab/rdma/lab.js');
@@ -27,7 +27,7 @@ test('the demo migrates a running VM over RDMA, and every page is verified', {
     [LAB, '--limit', `${LIMIT_SEC}`, '--', ...command],
     { env },
   );
-  const migrationSummary = JSON.parse(stdout) as DemoDocument;
+  const migrationSummary = JSON.parse(stdout) as DemoResult;
   console.log(`demo: ${stdout}`);
   assert.equal(migrationSummary.verified, true);
   assert.equal(migrationSummary.workload.invariantHeld, true);

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import { demoQemu, runScript } from '../../../src/lab/linux-guest.ts';
+import { fetchDemoQemu, runScript } from '../../../src/lab/linux-guest.ts';
 import { checkout } from '../../../src/util/checkout.ts';
 import { saveNodeKeys } from '../../kvm/node-keys.ts';
 import { withMemlock } from '../../rdma/device.ts';
@@ -32,7 +32,7 @@ test('a QEMU with more data than the memlock limit migrates zero-copy, and its R
   const symbols = [`PAGES=${PAGES}`, `PAGES_PER_TICK=${PAGES_PER_TICK}`, 'TICKS_PER_SEC=4'];
   await runScript('guests/counter.mjs', firmware, 'rewriter', ...symbols, 'NO_KVMCLOCK=1');
   const plan: QemuPlan = {
-    qemu: await demoQemu(),
+    qemu: await fetchDemoQemu(),
     args: [
       ...['-machine', 'q35', '-accel', 'tcg', '-m', `${RAM_BYTES / MIB}M`, '-nodefaults'],
       ...['-display', 'none', '-no-reboot', '-serial', 'file:@RUN@/serial', '-bios', firmware],

@@ -98,7 +98,7 @@ class Host {
 }
 
 class World {
-  readonly leases = new Leases({ clusterId: () => 'c', recoveryCount: () => 0 });
+  readonly leases = new Leases({ clusterId: () => 'c', forcedRecoveryCount: () => 0 });
   readonly hosts: readonly Host[];
   nowMs = 0;
 

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { IncomingRamAllocator } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
 import { hasKsmMergedPages } from '../../../src/hypervisors/libvirt/real/ram.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
-import type { RamOffer } from '../../../src/ports/libvirt/memory.ts';
+import type { DestinationRamOffer } from '../../../src/ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import { chooseArrivalRam } from '../../../src/protocols/libvirt/direct/arrival-ram.ts';
 import { usesBackingDirectory } from '../../../src/protocols/libvirt/direct/backing.ts';
@@ -17,7 +17,7 @@ import { call } from '../../../src/util/steps.ts';
 const GIB = 2 ** 30;
 const SHARED = "<memoryBacking><source type='file'/><access mode='shared'/></memoryBacking>";
 const tmpfs = (freeBytes: number | null) => ({ directory: { path: '/ram', freeBytes } });
-const OFFER: RamOffer = {
+const OFFER: DestinationRamOffer = {
   isEnabled: true,
   directUnderKvm: true,
   canTrackWrites: true,
@@ -25,7 +25,7 @@ const OFFER: RamOffer = {
   ...tmpfs(GIB),
 };
 
-type Case = Partial<RamOffer & RamParameters & Record<'live' | 'definition', string>>;
+type Case = Partial<DestinationRamOffer & RamParameters & Record<'live' | 'definition', string>>;
 
 function domain(body = ''): XmlElement {
   return parseXml(`<domain type='kvm'><memory>${GIB / 1024}</memory>${body}</domain>`);

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import {
   chooseEncoding,
   type EncodingFacts,
-  isWorthProbing,
+  isBandwidthProbeUseful,
 } from '../../../src/protocols/link/encoding.ts';
 
 const FRESH: EncodingFacts = {
@@ -51,7 +51,7 @@ test('an internet link always encodes pages, and a pinned datacenter link only t
 
 test('the network is probed only if its rate could change whether pages are encoded', () => {
   const isProbed = (facts: Partial<EncodingFacts>): boolean =>
-    isWorthProbing({ ...FRESH, ...facts });
+    isBandwidthProbeUseful({ ...FRESH, ...facts });
   assert.ok(isProbed({}) && isProbed({ limitBytesPerSec: 500e6 }));
   assert.ok(!isProbed({ limitBytesPerSec: 30e6 }));
   assert.ok(!isProbed({ isModePinned: true }));

@@ -31,7 +31,7 @@ const base: HandshakeOptions = {
   lastPeerIncarnation: null,
   features: [],
   requiredFeatures: [],
-  bulkListen: { host: '127.0.0.1', port: 7001 },
+  bulkListenAddress: { host: '127.0.0.1', port: 7001 },
   keyRandom: new Uint8Array(32).fill(3),
 };
 const hello: dwcp.ILinkHello = {
@@ -73,7 +73,7 @@ test("two hosts of the same version complete the handshake and learn each other'
     peerRestarted: false,
     encryption: null,
     peerIncarnation: base.incarnation,
-    peerBulkAddress: base.bulkListen,
+    peerBulkAddress: base.bulkListenAddress,
   });
 });
 

@@ -6,13 +6,13 @@ import {
   type ModeDecision,
   ModeGovernor,
   type ModePolicy,
-  type ModeView,
+  type ModePreference,
 } from '../../../src/protocols/link/mode-governor.ts';
 
 const SECOND_US = 1_000_000;
 const MINUTE_US = 60 * SECOND_US;
 
-function view(mode: LinkMode | null, policy: ModePolicy = 'auto'): ModeView {
+function view(mode: LinkMode | null, policy: ModePolicy = 'auto'): ModePreference {
   return { policy, verdict: mode === null ? null : { mode, reason: 'measured', sinceUs: 0 } };
 }
 
@@ -22,8 +22,8 @@ const NONE = view(null);
 function drive(
   governor: ModeGovernor,
   nowUs: number,
-  own: ModeView,
-  peer: ModeView = NONE,
+  own: ModePreference,
+  peer: ModePreference = NONE,
 ): ModeDecision | null {
   const decision = governor.decide(nowUs, own, peer);
   if (decision !== null) governor.onModeChanged(nowUs, decision.to, decision.forced);

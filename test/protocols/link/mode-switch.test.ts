@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LinkMode } from '../../../src/ports/link-mode.ts';
 import {
-  MODE_STEPS,
-  type ModeStep,
+  MODE_SWITCH_STEPS,
   ModeSwitch,
   type ModeSwitchEffect,
   type ModeSwitchInput,
+  type ModeSwitchStep,
 } from '../../../src/protocols/link/mode-switch.ts';
 
 const TIMEOUT_US = 1000;
@@ -17,11 +17,13 @@ const TIMEOUT_US = 1000;
  */
 class Side {
   readonly core = new ModeSwitch('datacenter', TIMEOUT_US);
-  readonly mode = new Map<ModeStep, LinkMode>(MODE_STEPS.map((step) => [step, 'datacenter']));
+  readonly mode = new Map<ModeSwitchStep, LinkMode>(
+    MODE_SWITCH_STEPS.map((step) => [step, 'datacenter']),
+  );
   readonly steps: string[] = [];
   readonly effects: ModeSwitchEffect[] = [];
   /** The step that fails, and how often. */
-  fails: { step: ModeStep; mode: LinkMode; times: number } | null = null;
+  fails: { step: ModeSwitchStep; mode: LinkMode; times: number } | null = null;
 
   run(input: ModeSwitchInput): void {
     this.#perform(this.core.step(input));
@@ -80,7 +82,7 @@ test('both sides run every step of a mode switch in order and end in the same mo
   begin(lead);
   assert.deepEqual(
     lead.steps,
-    MODE_STEPS.map((step) => `${step} internet`),
+    MODE_SWITCH_STEPS.map((step) => `${step} internet`),
   );
   assert.equal(lead.core.isIdle, false, 'the peer was not heard yet');
   deliver(lead, follow);
@@ -92,11 +94,11 @@ test('both sides run every step of a mode switch in order and end in the same mo
 });
 
 test('if a step fails locally, earlier steps are rolled back in reverse and the peer is not notified', () => {
-  for (const [index, step] of MODE_STEPS.entries()) {
+  for (const [index, step] of MODE_SWITCH_STEPS.entries()) {
     const lead = new Side();
     lead.fails = { step, mode: 'internet', times: 1 };
     begin(lead);
-    const back = MODE_STEPS.slice(0, index + 1).reverse();
+    const back = MODE_SWITCH_STEPS.slice(0, index + 1).reverse();
     assert.deepEqual(
       lead.steps.slice(index),
       back.map((each) => `${each} datacenter`),
@@ -109,7 +111,7 @@ test('if a step fails locally, earlier steps are rolled back in reverse and the 
 });
 
 test('if a step fails at the peer, the mode switch is rolled back on both sides', () => {
-  for (const step of MODE_STEPS) {
+  for (const step of MODE_SWITCH_STEPS) {
     const [lead, follow] = [new Side(), new Side()];
     follow.fails = { step, mode: 'internet', times: 1 };
     begin(lead);

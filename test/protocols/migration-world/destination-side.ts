@@ -13,7 +13,7 @@ import {
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import type {
   ArrivalRecord,
-  IncomingRecord,
+  IncomingMigrationRecord,
   MigrationMessage,
 } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
@@ -58,7 +58,7 @@ export class DestinationSide {
       const isAlive = copy === 'stopped' || copy === 'running';
       return this.#begin({ type: 'arrived', record: arrival, isAlive });
     }
-    const incoming = found.get('incoming/m1')?.value as IncomingRecord | undefined;
+    const incoming = found.get('incoming/m1')?.value as IncomingMigrationRecord | undefined;
     const isHalf = incoming !== undefined && guest.copies.destination === 'stopped';
     if (isHalf) return this.#begin({ type: 'partial', record: incoming });
     found.delete('incoming/m1');
@@ -194,6 +194,6 @@ export class DestinationSide {
    * earlier agent is checked separately.
    */
   get #isEarly(): boolean {
-    return this.machine?.awaitsMemory ?? false;
+    return this.machine?.awaitsPostcopyPages ?? false;
   }
 }

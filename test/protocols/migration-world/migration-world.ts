@@ -12,10 +12,10 @@ import type {
   DestinationMachine,
 } from '../../../src/protocols/migration/destination.ts';
 import type {
+  PageComparisonResult,
   SourceEffect,
   SourceInput,
   SourceMachine,
-  Verification,
 } from '../../../src/protocols/migration/source.ts';
 import type {
   MigrationMessage,
@@ -101,7 +101,7 @@ export class MigrationWorld {
     return this.#destination.machine;
   }
   /** The result of the verification, once the guest has migrated. */
-  get verification(): Verification | null {
+  get verification(): PageComparisonResult | null {
     return this.#source.verification;
   }
   get settledBy(): string | null {

@@ -5,10 +5,10 @@
 import { PAGE_DIGEST_BYTES, PAGE_HASH_KEY_BYTES } from '../../../src/ports/memory.ts';
 import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
 import {
+  type PageComparisonResult,
   type SourceEffect,
   type SourceInput,
   SourceMachine,
-  type Verification,
 } from '../../../src/protocols/migration/source.ts';
 import type { FreezeRecord } from '../../../src/protocols/migration/types.ts';
 import { failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
@@ -26,7 +26,7 @@ export class SourceSide {
    * Null while the session runs. A restarted agent has no session unless it had frozen the guest.
    */
   settledBy: string | null = null;
-  verification: Verification | null = null;
+  verification: PageComparisonResult | null = null;
   readonly #world: MigrationWorld;
   readonly #options: WorldOptions;
   #isResumed = false;

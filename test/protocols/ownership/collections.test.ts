@@ -226,7 +226,7 @@ test('the call queue keeps an open batch unchanged until it is closed, and drops
     sequence: 2,
     calls: [third],
     writes: [third.write],
-    deferredCalls: [],
+    callsAwaitingLeaseSupport: [],
   });
   const accepted = Array.from({ length: 300 }, () => queue.add(large())).filter(Boolean);
   assert.equal(accepted.length, Math.floor((16 << 20) / 60_001));

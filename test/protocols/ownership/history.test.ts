@@ -99,7 +99,11 @@ test("a host's record that it has not yet started a VM is distrusted once the lo
 });
 
 test('VM histories are bounded: unused ones are evicted, and images that do not fit count as unreported', () => {
-  const limits = { unusedHistoriesMax: 2, imageCharsPerVmMax: 200, totalImageCharsMax: 300 };
+  const limits = {
+    unusedHistoriesMax: 2,
+    imageRecordCharsPerVmMax: 200,
+    totalImageRecordCharsMax: 300,
+  };
   const histories = new VmHistories((vm) => vm === 'used', limits);
   const report = (vm: string, length: number) =>
     histories.recordRun({

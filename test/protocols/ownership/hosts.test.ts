@@ -108,6 +108,6 @@ describe('the hosts of a cluster', () => {
     assert.deepEqual(restored.hosts.list(), machine.hosts.list());
     assert.deepEqual(restored.encode(), machine.encode());
     restored.apply({ type: 'join', host: 'e' });
-    assert.equal(restored.hosts.numberOf('e'), 5);
+    assert.equal(restored.hosts.hostNumberOf('e'), 5);
   });
 });

@@ -8,7 +8,7 @@ import { courtOf } from '../../../sim/checkers/pbft/court.ts';
 import { PbftWatch } from '../../../sim/checkers/pbft/watch.ts';
 import { PbftGroup } from '../../../sim/pbft/group.ts';
 import { signedMessage } from '../../../sim/pbft/liars.ts';
-import { evaluateProof } from '../../../src/protocols/pbft/evidence/evidence.ts';
+import { evaluateFaultProof } from '../../../src/protocols/pbft/evidence/evidence.ts';
 import { findFaultyReplicas } from '../../../src/protocols/pbft/evidence/forensics.ts';
 import type {
   Certificate,
@@ -67,10 +67,10 @@ test('a fork caused by a conflicting certificate convicts its signers, not the m
 test("a VIEW-CHANGE whose certificate conflicts with the sender's own commit is judged a forgotten commit", () => {
   const commit = signedMessage(2, { type: 'commit', vote }).signed;
   assert.equal(
-    evaluateProof(court, [commit, viewChange(2, preparedRival)])?.offence,
+    evaluateFaultProof(court, [commit, viewChange(2, preparedRival)])?.offence,
     'forgotten commit',
   );
-  assert.equal(evaluateProof(court, [commit, viewChange(2, prepared)]), null);
+  assert.equal(evaluateFaultProof(court, [commit, viewChange(2, prepared)]), null);
 });
 
 test('a member convicts another that prepares one batch and commits a second in the same view', () => {

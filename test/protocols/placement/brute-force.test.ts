@@ -40,7 +40,7 @@ test('with 4 hosts and 8 VMs, exactly the hosts whose VMs fit nowhere else lack 
   const property = fc.property(placed, exactly(4, fc.nat(9)), (vms, free) => {
     const sizes = HOSTS.map((at) => vms.filter(([on]) => on === at).map(([, gib]) => gib));
     const expected = HOSTS.filter((at) => !fitsSomehow(sizes[at] ?? [], free.with(at, 0)));
-    const parameters = { protectedHosts: HOSTS, mayRestartOn: () => true };
+    const parameters = { hostsNeedingFailoverCapacity: HOSTS, mayRestartOn: () => true };
     assert.deepEqual(
       hostsWithoutFailover(new PlacementChecker(groupOf(sizes, free)).evaluator, parameters),
       expected,

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { withNeeds } from '../../../src/actors/placement/own-facts.ts';
+import { withCpuNeedsAndBlocker } from '../../../src/actors/placement/own-facts.ts';
 import { decodePlacement, encodePlacement } from '../../../src/actors/placement/wire.ts';
 import type { PlanGoal } from '../../../src/ports/placement.ts';
 import type { HostFacts } from '../../../src/protocols/placement/cluster.ts';
@@ -45,8 +45,11 @@ test('rebalancing migrates only the VMs whose CPU features the less loaded host 
 
 test("a CPU feature that the VM's current host does not list excludes no host", () => {
   const needs = { cpu: { kind: 'kvm', features: ['sse2', 'topoext'] }, blocker: null };
-  assert.deepEqual(withNeeds(vm('v', 1), needs, { kvm: ['avx2', 'sse2'] }).cpu?.features, ['sse2']);
-  assert.equal(withNeeds(vm('v', 1), needs, {}).cpu, undefined);
+  assert.deepEqual(
+    withCpuNeedsAndBlocker(vm('v', 1), needs, { kvm: ['avx2', 'sse2'] }).cpu?.features,
+    ['sse2'],
+  );
+  assert.equal(withCpuNeedsAndBlocker(vm('v', 1), needs, {}).cpu, undefined);
 });
 
 test('the CPU features of hosts and VMs survive encoding and decoding', () => {

@@ -78,11 +78,13 @@ function cost(problem: PlacementModel, hosts: readonly number[]): number {
   const services = migratedVms.map(
     ({ service }) => migratedVms.filter((vm) => vm.service === service).length,
   );
-  sum += migrationCosts.perService * Math.max(0, ...services);
+  sum += migrationCosts.mostMigratedServiceWeight * Math.max(0, ...services);
   for (const [vm, { host, moveCost }] of vms.entries()) {
     const now = hosts[vm] ?? 0;
     if (now !== host)
-      sum += moveCost * migrationCosts.perVm + (migrationCosts.byHostPair?.[host]?.[now] ?? 0);
+      sum +=
+        moveCost * migrationCosts.vmMoveCostWeight +
+        (migrationCosts.byHostPair?.[host]?.[now] ?? 0);
   }
   return sum;
 }
@@ -126,8 +128,8 @@ function problemOf(vmCount: number): fc.Arbitrary<PlacementModel> {
     affinities: fc.array(tieOf(vmCount), { maxLength: 3 }),
     balances: fc.constantFrom([], [{ against: 0, of: 1, target: 2, weight: 3 }]),
     migrationCosts: fc.record({
-      perVm: fc.nat(3),
-      perService: fc.nat(9),
+      vmMoveCostWeight: fc.nat(3),
+      mostMigratedServiceWeight: fc.nat(9),
       byHostPair: fc.option(fc.array(row, { minLength: HOSTS, maxLength: HOSTS })),
     }),
   });
@@ -171,7 +173,7 @@ test('with eight VMs, a migration from a valid placement is refused exactly when
       const wouldBreak = broken(problem, after);
       const rules = RULES.filter((rule) => (wouldBreak[rule] ?? 0) > 0);
       const isLegal = evaluator.violationCount === 0;
-      const breaches = evaluator.violationsOn(vm, to).map(({ type }) => type as string);
+      const breaches = evaluator.violationsIfMovedTo(vm, to).map(({ type }) => type as string);
       if (isLegal) {
         assert.deepEqual([...new Set(breaches)].sort(), [...rules].sort());
         for (const rule of breaches) seen.add(rule);

@@ -4,11 +4,11 @@ import type { PlacementProblem } from '../../../src/ports/placement.ts';
 import {
   type HeldMigration,
   MigrationOrderHandler,
-  type OrderedMigration,
+  type PlanMigrationOrder,
 } from '../../../src/protocols/placement/plans/orders.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../../src/util/errors.ts';
 
-const MIGRATION: OrderedMigration = {
+const MIGRATION: PlanMigrationOrder = {
   planId: 'p',
   operator: 'ann',
   vm: 'v',
@@ -41,7 +41,7 @@ class Source {
     verificationProblemOf: () => this.difference,
   });
 
-  order(change: Partial<OrderedMigration> = {}, planner = 'c'): string {
+  order(change: Partial<PlanMigrationOrder> = {}, planner = 'c'): string {
     const migration = { ...MIGRATION, ...change };
     const { effects, report } = this.#orders.step({ type: 'order', migration, planner });
     return [...effects, report].map(({ type }) => type).join(' ');
@@ -88,7 +88,10 @@ test('a repeated migration order changes the bandwidth limit only once, and a re
   const source = new Source();
   source.order();
   source.guest = { migrationId: 'm' };
-  const twice = (change: Partial<OrderedMigration>) => [source.order(change), source.order(change)];
+  const twice = (change: Partial<PlanMigrationOrder>) => [
+    source.order(change),
+    source.order(change),
+  ];
   assert.deepEqual(twice({ maxBandwidth: 5 }), ['limit moving', 'moving']);
   assert.deepEqual(twice({ isWithdrawn: true }), ['cancel moving', 'moving']);
 });

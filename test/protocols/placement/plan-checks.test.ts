@@ -4,18 +4,18 @@ import type { PlanGoal } from '../../../src/ports/placement.ts';
 import type { Cluster, MigrationRoute } from '../../../src/protocols/placement/cluster.ts';
 import { type PlannedSteps, plan } from '../../../src/protocols/placement/planning.ts';
 import {
-  type CheckReport,
   CONCURRENT_DRY_RUNS_MAX,
+  type DryRunReport,
   PlanDryRuns,
 } from '../../../src/protocols/placement/plans/plan-checks.ts';
 import { cluster, GIB, host, link, vm } from './scene.ts';
 
 const EVACUATE: PlanGoal = { type: 'evacuate', subject: 'a' };
-const REFUSED: CheckReport = {
+const REFUSED: DryRunReport = {
   type: 'refused',
   problem: { code: 'ERR_DWCP_LOCAL_DISK', message: 'no such disc', hint: null },
 };
-const passed = (gib: number, freeGib: number): CheckReport => {
+const passed = (gib: number, freeGib: number): DryRunReport => {
   const space = { neededBytes: gib * GIB, roomBytes: freeGib * GIB };
   return { type: 'passed', diskBytes: gib * GIB, space };
 };
@@ -30,7 +30,7 @@ function hosts(vmCount: number, others: readonly string[]): Cluster {
 function checked(
   goal: PlanGoal,
   group: Cluster,
-  answer: (way: MigrationRoute) => CheckReport | null,
+  answer: (way: MigrationRoute) => DryRunReport | null,
   below: (count: number) => number = () => 0,
 ): PlannedSteps {
   const checks = new PlanDryRuns(goal, group, plan(goal, group) ?? assert.fail());
@@ -65,8 +65,8 @@ test('for random seeds, a plan has only migrations that passed their checks, fit
       return state % Math.max(1, count);
     };
     const [count, freeGib, isLossy] = [1 + below(12), 2 + below(12), below(4) === 0];
-    const told = new Map<string, CheckReport | null>();
-    const answer = ({ vm: name, to }: MigrationRoute): CheckReport | null => {
+    const told = new Map<string, DryRunReport | null>();
+    const answer = ({ vm: name, to }: MigrationRoute): DryRunReport | null => {
       assert.ok(!told.has(`${name} ${to}`), `seed ${seed} checks a migration once`);
       const report = below(3) === 0 ? REFUSED : passed(2, freeGib);
       told.set(`${name} ${to}`, isLossy && below(4) === 0 ? null : report);

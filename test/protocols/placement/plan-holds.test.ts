@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { cannotHoldError } from '../../../src/protocols/migration/unholdable.ts';
+import { cannotHoldMigrationError } from '../../../src/protocols/migration/unholdable.ts';
 import type { HostFacts } from '../../../src/protocols/placement/cluster.ts';
 import {
   type PlannedMigrationReport,
@@ -55,7 +55,10 @@ test('a plan copies VMs one at a time, holds them all before switchover, then sw
 test('a VM whose migration cannot be held, or whose host runs an older release, starts migrating only at the cutover', () => {
   const plan = new Evacuation();
   plan.beat();
-  plan.report('v1', { type: 'failed', problem: cannotHoldError('v1', 'its RAM is private') });
+  plan.report('v1', {
+    type: 'failed',
+    problem: cannotHoldMigrationError('v1', 'its RAM is private'),
+  });
   assert.equal(plan.beat(), 'v2 keep');
   plan.report('v2', HOLDING);
   plan.run.step({ type: 'cutover' });

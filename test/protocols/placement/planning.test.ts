@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { machineNeeds } from '../../../src/actors/placement/own-facts.ts';
+import { requiredHostProperties } from '../../../src/actors/placement/own-facts.ts';
 import { PlacementChecker } from '../../../src/protocols/placement/checker.ts';
 import { plan } from '../../../src/protocols/placement/planning.ts';
 import { PlanTable } from '../../../src/protocols/placement/plans/plan-table.ts';
@@ -114,7 +114,9 @@ test('rebalancing moves VMs from full hosts to empty ones, and leaves a balanced
 });
 
 test('a VM matches a host that lists its machine type, despite the -machine suffix that a running QEMU reports', () => {
-  const vms = [vm('v1', 1, { machine: machineNeeds({ machine: 'pc-q35-10.0-machine' }, {}) })];
+  const vms = [
+    vm('v1', 1, { machine: requiredHostProperties({ machine: 'pc-q35-10.0-machine' }, {}) }),
+  ];
   const hosts = [host('a', 9, { vms }), host('b', 9, { machine: { machine: ['pc-q35-10.0'] } })];
   assert.deepEqual(ways(planned(cluster(hosts), EMPTY_A)), ['v1 a>b']);
 });

@@ -5,7 +5,7 @@ import { describePlan } from '../../../src/cli/plan-display.ts';
 import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
 import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { fairShares, sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
-import { seededStream } from '../../../src/util/seeded-stream.ts';
+import { seededRandomStream } from '../../../src/util/seeded-stream.ts';
 import { cluster, GIB, host, link, migrationFacts, planned, vm, ways } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;
@@ -86,7 +86,7 @@ test('a plan does not use a link that a manually started migration is using', ()
 
 test('the schedules for 50 random clusters finish within 1.3 times the minimum that their links allow', () => {
   for (let seed = 1; seed <= 50; seed += 1) {
-    const chance = seededStream(seed);
+    const chance = seededRandomStream(seed);
     const vms = Array.from({ length: 10 }, (_, at) => vm(`v${at}`, 1 + chance.below(16)));
     const links = ['b', 'c'].map((peer) => link(peer, (1 + chance.below(10)) / 20));
     const { moves: migrations } = planned(

@@ -37,7 +37,7 @@ test('the rebalancing planner yields after each migration that it chooses', (con
 
 test('the planner that returns VMs to a restored host yields after each VM', (context) => {
   const { mock } = context.mock.method(PlacementChecker.prototype, 'refusals');
-  const group = { ...twoHosts(200), formerVmsOf: () => VMS.map(({ name }) => name) };
+  const group = { ...twoHosts(200), vmsAtLastDrainOf: () => VMS.map(({ name }) => name) };
   assert.ok(stepsCalling(mock, { type: 'restore', subject: 'b' }, group) >= VMS.length);
 });
 

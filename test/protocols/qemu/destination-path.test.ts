@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { chooseDestinationPath } from '../../../src/protocols/qemu/destination/data-path.ts';
+import { chooseDestinationDataPath } from '../../../src/protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../src/protocols/qemu/destination/orphans.ts';
 import { decodeQemuEndpoint, encodeQemuEndpoint } from '../../../src/protocols/vmm/endpoint.ts';
 
@@ -13,7 +13,7 @@ test('the destination chooses the fastest data path that both sides support', ()
       ...changes,
     };
     const abilities = { hasSharedRam: true, ...changes };
-    return chooseDestinationPath(dataPathOptions, abilities).kind;
+    return chooseDestinationDataPath(dataPathOptions, abilities).kind;
   };
   assert.equal(choose({ hasDigestKey: false }), 'direct');
   assert.equal(choose({ mayPostcopy: true }), 'stream');

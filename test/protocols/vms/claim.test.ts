@@ -12,7 +12,7 @@ function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: Claim
     { vm: 'v', operator: 'ann', from: null, frozenCopyChoice: null, linkDownDeadlineUs: 10 },
     {
       self: 'a',
-      isHostReachable: scene.known.isLinked,
+      isHostReachable: scene.known.isLinkUpTo,
       entry: () => scene.log.get('v'),
       history: () => null,
       guest: () => undefined,

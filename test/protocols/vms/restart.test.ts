@@ -117,7 +117,7 @@ test("under PBFT only a VM's own host may change its desired state", () => {
   const { log } = ended('crashed');
   const stop = { type: 'ended', vm: 'x', epoch: 1, ending: 'stopped', bootId: null } as const;
   const by = (host: string) =>
-    log.wantedStates.apply({ ...stop, host }, log.histories.get('x'), false);
+    log.wantedVmStates.apply({ ...stop, host }, log.histories.get('x'), false);
   assert.deepEqual([by('c'), by('a')], ['otherOwner', null]);
 });
 

@@ -10,9 +10,9 @@ import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.t
 import type { LoggedDomain } from '../../../src/protocols/vms/domains/knowledge.ts';
 import type {
   HostKnowledge,
-  VmCore,
   VmEffects,
   VmInput,
+  VmProcedureCore,
 } from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
@@ -61,7 +61,7 @@ export class Scene {
       } as unknown as GroupView;
     },
     deadHosts: () => this.dead,
-    isLinked: (host) => !this.dead.includes(host),
+    isLinkUpTo: (host) => !this.dead.includes(host),
     isShuttingDown: () => this.isShuttingDown,
     hostRecordOf: (host) => this.records.get(host) ?? null,
     isDrained: (host) => this.drained.includes(host),
@@ -115,6 +115,9 @@ export function shown(effects: VmEffects<unknown>): string {
 }
 
 /** Steps the core through the inputs, and returns a summary of each one's effects. */
-export function steps(core: VmCore<unknown>, ...inputs: readonly VmInput[]): readonly string[] {
+export function steps(
+  core: VmProcedureCore<unknown>,
+  ...inputs: readonly VmInput[]
+): readonly string[] {
   return inputs.map((input) => shown(core.step(input)));
 }

@@ -40,10 +40,10 @@ const BUGS: Record<string, Bug> = {
     log.histories.onOwnerChanged = () => {};
   },
   'a-stop-outranks-a-failover': ({ log }) => {
-    log.wantedStates.recordClaim = (vm) => log.wantedStates.forget(vm);
+    log.wantedVmStates.recordClaim = (vm) => log.wantedVmStates.forget(vm);
   },
   'an-end-belongs-to-its-run': ({ log }) => {
-    log.wantedStates.recordRun = () => {};
+    log.wantedVmStates.recordRun = () => {};
   },
   'pbft-words-are-used-once': ({ log }) => {
     log.attestations.forget = () => {};

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
+import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import type { Protocol } from '../../../src/actors/protocols.ts';
 import { Group } from '../agent-group.ts';
 
-const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ routePrefix, spawn }) => ({
+const BOASTING: readonly Protocol[] = BASE_PROTOCOLS.map(({ routePrefix, spawn }) => ({
   routePrefix,
   spawn: (host, dependencies) =>
     spawn(host, {
@@ -16,7 +16,7 @@ const BOASTING: readonly Protocol[] = PROTOCOLS.map(({ routePrefix, spawn }) => 
 test('a host that reports more free memory than total memory is suspected, but not convicted', () => {
   const names = ['a', 'b', 'c'];
   const group = new Group(names, names, [], {
-    protocols: ({ name }) => (name === 'c' ? BOASTING : PROTOCOLS),
+    protocols: ({ name }) => (name === 'c' ? BOASTING : BASE_PROTOCOLS),
   });
   group.world.run(group.world.nowUs + 20e6);
   const { reputes } = group.node('a').ownership.group().consensus ?? assert.fail();

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
+import { logFeedersOf } from '../../../src/protocols/membership/feeders.ts';
 import { chooseLogSources } from '../../../src/protocols/membership/log-sources.ts';
 import { GossipRings } from '../../../src/protocols/membership/rings.ts';
 
@@ -13,7 +13,7 @@ const [voters, others] = [peers.slice(0, 3), peers.slice(3)];
 const rings = new GossipRings(peers);
 const tree = others.map((self) => ({
   self,
-  feeders: feedersOf(self, { voters, nonVoters: others, fanOutMax: 32 }),
+  feeders: logFeedersOf(self, { voters, nonVoters: others, fanOutMax: 32 }),
 }));
 
 function mostLinks(dead: readonly string[]): number {

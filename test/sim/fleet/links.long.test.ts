@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { feedersOf } from '../../../src/protocols/membership/feeders.ts';
+import { logFeedersOf } from '../../../src/protocols/membership/feeders.ts';
 import { GossipRings } from '../../../src/protocols/membership/rings.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
@@ -33,7 +33,7 @@ const hasLeader = (name: string) =>
 
 function feederOf(name: string): string | undefined {
   if (VOTERS.includes(name)) return undefined;
-  return feedersOf(name, { voters: VOTERS, nonVoters: OTHERS, fanOutMax: FED_MAX })[0];
+  return logFeedersOf(name, { voters: VOTERS, nonVoters: OTHERS, fanOutMax: FED_MAX })[0];
 }
 
 /** True if the host follows the log, and has only the links that docs/internals/links.md lists. */

@@ -50,7 +50,7 @@ it('states are compared even when the log is never quiescent', () => {
   const busy = (): void => ownership.propose({ type: 'barrier', host: 'a' }, null, busy);
   for (let each = 0; each < 7; each += 1) busy();
   cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
-  assert.equal(cluster.log('d').outvotedAt?.index, DIGEST_EVERY_ENTRIES);
+  assert.equal(cluster.log('d').divergedAt?.index, DIGEST_EVERY_ENTRIES);
 });
 
 it('a large state is transferred to a restarted non-voter, and is also checked for divergence', () => {

@@ -1,6 +1,6 @@
 /** A simulated cluster whose data directories a test can replace, and whose applied logs it can reach. */
 import assert from 'node:assert/strict';
-import { PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
+import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import type { Protocol } from '../../../src/actors/protocols.ts';
 import { discardingActor } from '../../../src/actors/router.ts';
@@ -33,7 +33,7 @@ export class WatchedCluster {
       },
     };
     this.group = new Group(hosts, voters, [], {
-      protocols: () => [...PROTOCOLS, spy],
+      protocols: () => [...BASE_PROTOCOLS, spy],
       group: ({ name }) => (this.joining.has(name) ? { voters: [], join: true } : { consensus }),
       onLog: ({ name }, _, message) => void this.logged.push(`${name}: ${message}`),
     });

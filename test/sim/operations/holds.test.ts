@@ -8,7 +8,7 @@ import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
-import { HoldState } from '../../../src/protocols/migration/source/hold-state.ts';
+import { HeldMigrationState } from '../../../src/protocols/migration/source/hold-state.ts';
 
 const ids = { migrationId: 'abcdef012345', transferId: 0xabcdef012345 };
 
@@ -77,6 +77,6 @@ it('a held migration survives a long outage of its destination, and refuses a cu
 });
 
 it('the checkers catch a source that does not wait for the cutover', (t) => {
-  t.mock.getter(HoldState.prototype, 'isHeld', () => false);
+  t.mock.getter(HeldMigrationState.prototype, 'isHeld', () => false);
   assert.equal(whileHeld(1, (op) => op.sleep(1))?.checker, 'held-copies');
 });

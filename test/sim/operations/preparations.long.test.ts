@@ -10,7 +10,7 @@ import type { Copy } from '../../../sim/operations/site/copies.ts';
 import type { Site } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
-import type { Preparations } from '../../../src/ports/preparations.ts';
+import type { VmPrepareHandlers } from '../../../src/ports/preparations.ts';
 import { embedderRefusalError } from '../../../src/protocols/vms/preparation.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
 
@@ -26,9 +26,9 @@ interface Consent {
   instance?: number | undefined;
 }
 
-function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
+function program(site: Site, host: SimHost, consents: Consent[]): VmPrepareHandlers {
   const random = host.random('program');
-  const prepare: Preparations['prepare'] = ({ vm }, done) => {
+  const prepare: VmPrepareHandlers['prepare'] = ({ vm }, done) => {
     const attempts = (): Consent[] =>
       consents.filter((each) => each.host === host.name && each.vm === vm);
     const isHeld = attempts().some(({ toUs }) => toUs === Infinity);
@@ -49,7 +49,7 @@ function program(site: Site, host: SimHost, consents: Consent[]): Preparations {
       consent.instance = site.copies.on(host).find(isHere)?.process.instance;
     };
   };
-  return { isNeeded: () => true, prepare };
+  return { isPreparationNeeded: () => true, prepare };
 }
 
 test("a VM starts or arrives on a host only while an approval from that host's preparation hook is in effect", () => {
@@ -64,7 +64,7 @@ test("a VM starts or arrives on a host only while an approval from that host's p
           if (!managedSinceUs.has(vm)) managedSinceUs.set(vm, site.world.nowUs);
         });
         site.journal.on('agentStarted', (host, { node }) => {
-          node.view.preparations = program(site, host, consents);
+          node.view.embedderPreparations = program(site, host, consents);
         });
       },
     });

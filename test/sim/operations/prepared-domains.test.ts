@@ -22,8 +22,8 @@ function* untilPreparing(op: Operator, begin: () => void): Script<Script> {
   let hasAccepted = false;
   const accept = yield* wait<() => void>((resume) => {
     for (const host of world.hosts) {
-      (agents.node(host) ?? assert.fail()).view.preparations = {
-        isNeeded: () => true,
+      (agents.node(host) ?? assert.fail()).view.embedderPreparations = {
+        isPreparationNeeded: () => true,
         prepare: ({ vm }, done) => {
           const answer = () => void host.after(0, 'prepared', () => done(succeeded(undefined)));
           if (hasAccepted || vm !== 'cache') answer();

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import { EndReports } from '../../../src/actors/node/custody/end-reports.ts';
+import { VmEndReports } from '../../../src/actors/node/custody/end-reports.ts';
 import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import { RestartLoop } from '../../../src/protocols/vms/restart/loop.ts';
 
@@ -32,11 +32,17 @@ for (const [truth, lie, finding] of [
   it(`the checkers catch an agent that reports the end of a VM's run as "${lie}" instead of "${truth}"`, ({
     mock,
   }) => {
-    const { add } = EndReports.prototype;
+    const { add } = VmEndReports.prototype;
     mock.method(
-      EndReports.prototype,
+      VmEndReports.prototype,
       'add',
-      function (this: EndReports, vm: string, epoch: number, ending: RunEnding, done?: () => void) {
+      function (
+        this: VmEndReports,
+        vm: string,
+        epoch: number,
+        ending: RunEnding,
+        done?: () => void,
+      ) {
         add.call(this, vm, epoch, ending === truth ? lie : ending, done);
       },
     );

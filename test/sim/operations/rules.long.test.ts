@@ -9,7 +9,7 @@ import { Operator } from '../../../sim/operations/operator/operator.ts';
 import { perform, type Script } from '../../../sim/operations/operator/script.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import { RunReports } from '../../../src/actors/node/custody/run-reports.ts';
+import { VmRunReporter } from '../../../src/actors/node/custody/run-reports.ts';
 import { QemuRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import { Attestations } from '../../../src/protocols/ownership/attestations.ts';
@@ -49,7 +49,7 @@ it('the checkers catch an agent that treats an unreadable record as a dead proce
 });
 
 it('the checkers catch a snapshot that is reported only when the VM stops', ({ mock }) => {
-  mock.method(RunReports.prototype, 'poll', () => {});
+  mock.method(VmRunReporter.prototype, 'poll', () => {});
   assert.equal(firstChecker('sharedDisk', 'monitor'), 'host/reports-images');
 });
 

@@ -32,7 +32,7 @@ const PLANTED = [
     pass,
     LEFT_BEHIND,
   ],
-  ['a start on a clone', 'sharedDisk', 'checkBoot', pass, /lost a write/],
+  ['a start on a clone', 'sharedDisk', 'checkVolumesBeforeBoot', pass, /lost a write/],
   ['a copy onto its own source', 'localDisk', 'describe', misname, /is copied onto/],
 ] as const;
 

@@ -19,14 +19,14 @@ type ReplicatedState = ProtocolDependencies['applied']['machine'];
 interface RoleResolver {
   readonly name: Validator<string>;
   /** As in `the owner of "web"`. */
-  readonly noun: string;
+  readonly roleNoun: string;
   readonly resolve: (name: string, log: ReplicatedState) => RoleResolution;
 }
 
 const ROLE_RESOLVERS: Readonly<Record<string, RoleResolver>> = {
   ownerOf: {
     name: guestName,
-    noun: 'owner',
+    roleNoun: 'owner',
     resolve: (vm, log) => {
       const host = log.get(vm)?.owner;
       return host === undefined ? { refusal: UNKNOWN_VM_REFUSAL } : { host };
@@ -34,7 +34,7 @@ const ROLE_RESOLVERS: Readonly<Record<string, RoleResolver>> = {
   },
   holderOf: {
     name: collectionNameValidator,
-    noun: 'holder',
+    roleNoun: 'holder',
     resolve: (name, log) => {
       const host = log.leases.holderOf(name);
       return host === null ? { waitReason: 'no host holds it' } : { host };
@@ -63,7 +63,7 @@ const roleAddressValidator: Validator<readonly [string, RoleResolver, unknown]> 
 };
 
 /** Checks the second argument of `node.actor`. */
-export function acceptAddress(actor: string, address: unknown): string | Role {
+export function validateActorAddress(actor: string, address: unknown): string | Role {
   const what = `the host of actor "${actor}"`;
   if (record.read(address) === null) return validateInput(nodeId, what, address);
   const [kind, resolver, name] = validateInput(roleAddressValidator, what, address);
@@ -72,7 +72,7 @@ export function acceptAddress(actor: string, address: unknown): string | Role {
 
 export function describeAddress(address: string | Role): string {
   if (typeof address === 'string') return address;
-  return `the ${resolverOf(address.kind)?.noun} of "${address.name}"`;
+  return `the ${resolverOf(address.kind)?.roleNoun} of "${address.name}"`;
 }
 
 export function resolveRole(

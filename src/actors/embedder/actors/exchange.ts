@@ -2,11 +2,11 @@
 import { UNKNOWN_PEER_REFUSAL } from '../../../protocols/messaging/channel.ts';
 import { refusal } from '../../../protocols/messaging/refusal.ts';
 import {
-  type Answer,
   type MessageHeader,
+  NO_REPLY_ASK_ID,
   QUEUE_LENGTH_MAX,
+  type ReplyOrRefusal,
   type Role,
-  TELL_ASK_ID,
 } from '../../../protocols/messaging/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import type { ActorHost, ActorRef, TellResult } from '../../host/system.ts';
@@ -95,14 +95,14 @@ export class Exchange implements ActorRef<PeerEvent> {
 
   send(host: string | Role, actor: string, payload: Uint8Array): void {
     if (typeof host !== 'string') {
-      const onAnswer = (answer: Answer, to: string): void => {
+      const onAnswer = (answer: ReplyOrRefusal, to: string): void => {
         if (!(answer instanceof Uint8Array)) this.#refusedTellReporter.report(actor, to, answer);
       };
       return this.roleMail.send({ role: host, actor, payload, isTell: true, onAnswer });
     }
     const route = this.#routeTo(host);
     if (route === null) this.#refusedTellReporter.report(actor, host, UNKNOWN_PEER_REFUSAL);
-    else route.send({ actor, ask: TELL_ASK_ID }, payload);
+    else route.send({ actor, ask: NO_REPLY_ASK_ID }, payload);
   }
 
   /** Calls `onAnswer` once, unless the returned function is called first. */
@@ -110,10 +110,10 @@ export class Exchange implements ActorRef<PeerEvent> {
     host: string,
     subject: Omit<MessageHeader, 'ask'>,
     payload: Uint8Array,
-    onAnswer: (answer: Answer) => void,
+    onAnswer: (answer: ReplyOrRefusal) => void,
   ): () => void {
     // A caller that retries a refusal at once would otherwise never let the event loop turn.
-    const settle = (answer: Answer): void =>
+    const settle = (answer: ReplyOrRefusal): void =>
       answer instanceof Uint8Array
         ? onAnswer(answer)
         : this.scheduler.defer(() => onAnswer(answer));
@@ -128,8 +128,13 @@ export class Exchange implements ActorRef<PeerEvent> {
   }
 
   createLocalDelivery(subject: MessageHeader, payload: Uint8Array): Delivery {
-    const answer = (reply: Answer): void => this.#localRoute.asks.onAnswer(subject, reply);
-    return { from: this.#dependencies.self, payload, isAsk: subject.ask !== TELL_ASK_ID, answer };
+    const answer = (reply: ReplyOrRefusal): void => this.#localRoute.asks.onAnswer(subject, reply);
+    return {
+      from: this.#dependencies.self,
+      payload,
+      isAsk: subject.ask !== NO_REPLY_ASK_ID,
+      answer,
+    };
   }
 
   #deliver({ actor, role }: MessageHeader, delivery: Delivery): void {

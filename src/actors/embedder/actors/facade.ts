@@ -1,17 +1,21 @@
 /** `node.actor`: checks and encodes what the embedder sends, and turns answers into promises. */
 import type { ActorHandle, ActorType, DwcpNode } from '../../../api.ts';
 import { refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
-import { type Answer, type Role, TELL_ASK_ID } from '../../../protocols/messaging/types.ts';
+import {
+  NO_REPLY_ASK_ID,
+  type ReplyOrRefusal,
+  type Role,
+} from '../../../protocols/messaging/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import type { CallOptions, PendingCalls } from '../../../util/open-calls.ts';
 import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
-import { acceptCallOptions } from '../call-options.ts';
+import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import { startupGates } from '../startup-gate.ts';
 import { ActorRestartTracker } from '../succession.ts';
-import { acceptAddress, describeAddress } from './address.ts';
+import { describeAddress, validateActorAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkActorType } from './define.ts';
 import { Exchange } from './exchange.ts';
@@ -50,7 +54,7 @@ export class EmbedderActors {
     const exchange = this.#exchange;
     assert(exchange !== null, "the embedder's protocols have been spawned");
     for (const definition of this.#definitions) {
-      const subject = { actor: definition.name, ask: TELL_ASK_ID };
+      const subject = { actor: definition.name, ask: NO_REPLY_ASK_ID };
       exchange.supervisors.get(definition.name)?.start({
         node,
         onException,
@@ -61,9 +65,9 @@ export class EmbedderActors {
     }
     if (this.#definitions.length > 0) {
       // Jobs run in order, so this one follows every `initialState`.
-      const releaseGate = startupGates.get(node)?.hold();
+      const releaseStartupGate = startupGates.get(node)?.hold();
       const runOnce = (): boolean => {
-        releaseGate?.();
+        releaseStartupGate?.();
         return false;
       };
       exchange.scheduler.schedule({ runOnce });
@@ -83,7 +87,7 @@ function createActorHandle<Message, Reply>(
 ): ActorHandle<Message, Reply> {
   const { name } = type;
   const what = `the message to actor "${name}"`;
-  const host = acceptAddress(name, address);
+  const host = validateActorAddress(name, address);
   return {
     tell(message) {
       if (exchange.scheduler.isStopped) {
@@ -95,12 +99,12 @@ function createActorHandle<Message, Reply>(
     },
     async ask(message, options) {
       const payload = encode(type.message, message, what);
-      const callOptions = acceptCallOptions(options, ASK_TIMEOUT_MS);
+      const callOptions = validateCallOptions(options, ASK_TIMEOUT_MS);
       if (typeof host !== 'string')
         return askRole(exchange, calls, type, host, payload, callOptions);
       let abandonAsk = (): void => {};
       try {
-        const answer = await calls.begin<Answer>((done) => {
+        const answer = await calls.begin<ReplyOrRefusal>((done) => {
           abandonAsk = exchange.ask(host, { actor: name }, payload, (reply) =>
             done(succeeded(reply)),
           );
@@ -122,11 +126,15 @@ async function askRole<Reply>(
   options: CallOptions,
 ): Promise<Reply> {
   let message: RoleMessage | undefined;
-  const answerPromise = calls.begin<{ readonly answer: Answer; readonly to: string }>((done) => {
-    const onAnswer = (answer: Answer, to: string): void => done(succeeded({ answer, to }));
-    message = { role, actor: type.name, payload, isTell: false, onAnswer };
-    roleMail.send(message);
-  }, options);
+  const answerPromise = calls.begin<{ readonly answer: ReplyOrRefusal; readonly to: string }>(
+    (done) => {
+      const onAnswer = (answer: ReplyOrRefusal, to: string): void =>
+        done(succeeded({ answer, to }));
+      message = { role, actor: type.name, payload, isTell: false, onAnswer };
+      roleMail.send(message);
+    },
+    options,
+  );
   const { answer, to } = await answerPromise.catch((error: unknown) => {
     const undeliveredRefusal = message && roleMail.withdraw(message);
     const timedOutUndelivered =
@@ -141,7 +149,7 @@ async function askRole<Reply>(
 function decodeReplyOrThrow<Reply>(
   type: ActorType<unknown, Reply>,
   host: string,
-  answer: Answer,
+  answer: ReplyOrRefusal,
 ): Reply {
   if (!(answer instanceof Uint8Array)) throw refusalError(type.name, host, answer);
   if (type.reply === undefined) return undefined as Reply;

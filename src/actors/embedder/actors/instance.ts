@@ -1,11 +1,11 @@
 /** One of the embedder's actors, from `initialState` until it crashes or its node stops. */
 import type { ActorTools, DwcpNode } from '../../../api.ts';
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
-import type { Answer } from '../../../protocols/messaging/types.ts';
+import type { ReplyOrRefusal } from '../../../protocols/messaging/types.ts';
 import { QUEUE_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { guardedAbortController } from '../guarded-signal.ts';
-import type { ActorRestartTracker, Caller } from '../succession.ts';
+import type { ActorRestartTracker, CallingActorInstance } from '../succession.ts';
 import { decode, encode } from './codec.ts';
 import type { AnyActor } from './define.ts';
 import type { ActorTimers } from './timers.ts';
@@ -16,7 +16,7 @@ export interface Delivery {
   readonly payload: Uint8Array;
   readonly isAsk: boolean;
   /** Called at most once. A tell is answered only with a refusal. */
-  readonly answer: (answer: Answer) => void;
+  readonly answer: (answer: ReplyOrRefusal) => void;
   /** Call it just before the handler. If it returns false, it has refused the message. */
   readonly admit?: () => boolean;
 }
@@ -28,7 +28,7 @@ export interface InstanceDependencies {
   readonly send: (host: string, message: unknown) => void;
   readonly succession: ActorRestartTracker;
   readonly isStopped: () => boolean;
-  /** The promise that `isAwaiting` stood for has resolved. */
+  /** The promise that `isAwaitingNextState` stood for has resolved. */
   readonly onNextStateResolved: () => void;
   /** Must call `end`. */
   readonly onCrash: (thrown: unknown) => void;
@@ -37,7 +37,7 @@ export interface InstanceDependencies {
 
 const EMPTY_REPLY = new Uint8Array();
 
-export class ActorInstance implements Caller {
+export class ActorInstance implements CallingActorInstance {
   readonly actor: string;
   readonly #dependencies: InstanceDependencies;
   readonly #abortController: AbortController;
@@ -45,7 +45,7 @@ export class ActorInstance implements Caller {
   /** The asks that the behavior has seen and not answered, oldest first. */
   readonly #unansweredAsks = new Set<Delivery>();
   #state: unknown;
-  #isAwaiting = false;
+  #isAwaitingNextState = false;
   #hasEnded = false;
 
   constructor(dependencies: InstanceDependencies) {
@@ -63,8 +63,8 @@ export class ActorInstance implements Caller {
   }
 
   /** The next state is still a promise, so no message may be handled. */
-  get isAwaiting(): boolean {
-    return this.#isAwaiting;
+  get isAwaitingNextState(): boolean {
+    return this.#isAwaitingNextState;
   }
 
   get hasEnded(): boolean {
@@ -72,7 +72,7 @@ export class ActorInstance implements Caller {
   }
 
   start(): void {
-    this.#dependencies.succession.leaveBackground(this);
+    this.#dependencies.succession.removeBackgroundCaller(this);
     this.#run(() => this.#dependencies.definition.initialState({ ...this.#tools }));
   }
 
@@ -92,7 +92,7 @@ export class ActorInstance implements Caller {
   /** Makes this instance's tools and its pending promise do nothing. */
   end(): void {
     this.#hasEnded = true;
-    this.#dependencies.succession.enterBackground(this);
+    this.#dependencies.succession.addBackgroundCaller(this);
   }
 
   refuseUnanswered(cause: Refusal): void {
@@ -121,13 +121,13 @@ export class ActorInstance implements Caller {
 
   #awaitNextState(next: PromiseLike<unknown>): void {
     const { succession, onNextStateResolved } = this.#dependencies;
-    this.#isAwaiting = true;
-    succession.enterBackground(this);
+    this.#isAwaitingNextState = true;
+    succession.addBackgroundCaller(this);
     const onStateResolved = (state: unknown): void => {
       if (this.hasEnded) return;
       this.#setState(state);
-      this.#isAwaiting = false;
-      succession.leaveBackground(this);
+      this.#isAwaitingNextState = false;
+      succession.removeBackgroundCaller(this);
       onNextStateResolved();
     };
     Promise.resolve(next).then(onStateResolved, (thrown) => this.#crash(thrown));
@@ -171,7 +171,7 @@ export class ActorInstance implements Caller {
     }
   }
 
-  #answer(delivery: Delivery, answer: Answer): void {
+  #answer(delivery: Delivery, answer: ReplyOrRefusal): void {
     if (this.#unansweredAsks.delete(delivery)) delivery.answer(answer);
   }
 }

@@ -1,16 +1,16 @@
 /** Matches one host's answers to the messages that this host sent there. */
 import type { Refusal } from '../../../protocols/messaging/refusal.ts';
 import {
-  type Answer,
   type MessageHeader,
+  NO_REPLY_ASK_ID,
   QUEUE_LENGTH_MAX,
-  TELL_ASK_ID,
+  type ReplyOrRefusal,
 } from '../../../protocols/messaging/types.ts';
 
 export class OpenAsks {
   readonly #onRefusedTell: (actor: string, refusal: Refusal) => void;
-  readonly #callbacksByAskId = new Map<number, (answer: Answer) => void>();
-  #lastAskId = TELL_ASK_ID;
+  readonly #callbacksByAskId = new Map<number, (answer: ReplyOrRefusal) => void>();
+  #lastAskId = NO_REPLY_ASK_ID;
 
   constructor(onRefusedTell: (actor: string, refusal: Refusal) => void) {
     this.#onRefusedTell = onRefusedTell;
@@ -21,7 +21,7 @@ export class OpenAsks {
   }
 
   /** Returns the number of the new ask, or null if too many are open. */
-  open(onAnswer: (answer: Answer) => void): number | null {
+  open(onAnswer: (answer: ReplyOrRefusal) => void): number | null {
     if (this.#callbacksByAskId.size >= QUEUE_LENGTH_MAX) return null;
     this.#lastAskId += 1;
     this.#callbacksByAskId.set(this.#lastAskId, onAnswer);
@@ -32,8 +32,9 @@ export class OpenAsks {
     this.#callbacksByAskId.delete(ask);
   }
 
-  onAnswer({ actor, ask }: MessageHeader, answer: Answer): void {
-    if (ask === TELL_ASK_ID && !(answer instanceof Uint8Array)) this.#onRefusedTell(actor, answer);
+  onAnswer({ actor, ask }: MessageHeader, answer: ReplyOrRefusal): void {
+    if (ask === NO_REPLY_ASK_ID && !(answer instanceof Uint8Array))
+      this.#onRefusedTell(actor, answer);
     const onAnswer = this.#callbacksByAskId.get(ask);
     this.#callbacksByAskId.delete(ask);
     onAnswer?.(answer);

@@ -5,10 +5,10 @@ import type {
   ChannelInput,
   MessageHeader,
 } from '../../../protocols/messaging/types.ts';
-import { TELL_ASK_ID } from '../../../protocols/messaging/types.ts';
+import { NO_REPLY_ASK_ID } from '../../../protocols/messaging/types.ts';
 import type { ActorRef } from '../../host/system.ts';
 import type { LinkCommand } from '../../link/reports.ts';
-import type { ProtocolGroup } from '../../protocols.ts';
+import type { ProtocolClusterView } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { Delivery } from './instance.ts';
@@ -22,7 +22,7 @@ export interface PeerDependencies {
   readonly host: string;
   readonly asks: OpenAsks;
   readonly scheduler: Scheduler;
-  readonly group: Pick<ProtocolGroup, 'needLink' | 'mayBeMember'>;
+  readonly group: Pick<ProtocolClusterView, 'needLink' | 'mayBeMember'>;
   /** The peer has no link, and nothing waits for one. */
   readonly onUnused: () => void;
   readonly deliver: (subject: MessageHeader, delivery: Delivery) => void;
@@ -35,7 +35,7 @@ export class Peer {
   #link: ActorRef<LinkCommand> | null = null;
   /** The frames that the link's mailbox had no room for. The window bounds them. */
   #unsentFrames: Uint8Array[] = [];
-  #isTicking = false;
+  #isLinkRequestTimerSet = false;
 
   constructor(dependencies: PeerDependencies) {
     this.#dependencies = dependencies;
@@ -53,7 +53,7 @@ export class Peer {
 
   send(subject: MessageHeader, payload: Uint8Array): void {
     this.#step({ type: 'send', subject, payload });
-    if (!this.#isTicking) this.#requestLinkUntilIdle();
+    if (!this.#isLinkRequestTimerSet) this.#requestLinkUntilIdle();
   }
 
   receive(event: PeerEvent): void {
@@ -77,9 +77,9 @@ export class Peer {
   #requestLinkUntilIdle(): void {
     const { host, scheduler, group, onUnused } = this.#dependencies;
     group.needLink(host);
-    this.#isTicking = true;
+    this.#isLinkRequestTimerSet = true;
     scheduler.setTimer(`tick ${host}`, CHANNEL_TICK_US, () => {
-      this.#isTicking = false;
+      this.#isLinkRequestTimerSet = false;
       this.#step({ type: 'tick' });
       if (!group.mayBeMember(host)) this.#step({ type: 'noMember' });
       if (!this.#isIdle) this.#requestLinkUntilIdle();
@@ -108,7 +108,7 @@ export class Peer {
         return this.#dependencies.deliver(subject, {
           from: this.#dependencies.host,
           payload,
-          isAsk: subject.ask !== TELL_ASK_ID,
+          isAsk: subject.ask !== NO_REPLY_ASK_ID,
           answer: (answer) => this.#step({ type: 'answer', session, subject, answer }),
         });
       }

@@ -5,10 +5,10 @@
  */
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import {
-  type Answer,
   QUEUE_BOUNDS_TEXT,
   QUEUE_BYTES_MAX,
   QUEUE_LENGTH_MAX,
+  type ReplyOrRefusal,
   type Role,
 } from '../../../protocols/messaging/types.ts';
 import { describeAddress, LOG_LAG_REASON, type RoleResolution } from './address.ts';
@@ -21,7 +21,7 @@ export interface RoleMessage {
   readonly payload: Uint8Array;
   readonly isTell: boolean;
   /** A tell gets an empty reply when its handler starts. `to` is for error messages. */
-  readonly onAnswer: (answer: Answer, to: string) => void;
+  readonly onAnswer: (answer: ReplyOrRefusal, to: string) => void;
 }
 
 export interface RoleMailDependencies {
@@ -34,7 +34,7 @@ export interface RoleMailDependencies {
   readonly send: (
     host: string,
     message: RoleMessage,
-    onAnswer: (answer: Answer) => void,
+    onAnswer: (answer: ReplyOrRefusal) => void,
   ) => () => void;
 }
 
@@ -67,7 +67,7 @@ export class RoleMail {
   readonly #barrierByMessage = new Map<RoleMessage, number>();
   #pendingCount = 0;
   #pendingBytes = 0;
-  #isTicking = false;
+  #isRetryTimerSet = false;
 
   constructor(dependencies: RoleMailDependencies) {
     this.#dependencies = dependencies;
@@ -94,23 +94,23 @@ export class RoleMail {
     this.#pendingCount += 1;
     this.#pendingBytes += payload.length;
     if (message.isTell) this.#tellDeadlinesUs.set(message, scheduler.nowUs() + TELL_TIMEOUT_US);
-    this.#keepTicking();
+    this.#ensureRetryTimer();
     if (queue.waitReason === null) this.#dispatch(queue, [message]);
   }
 
   /** Gives a message up. Returns the error of its time-out, if it was still waiting here. */
   withdraw(message: RoleMessage): Refusal | null {
     const queue = this.#queues.get(roleKeyOf(message.role));
-    const abandonAnswer = queue?.pendingMessages.get(message);
-    if (queue === undefined || abandonAnswer === undefined) return null;
+    const stopAwaitingAnswer = queue?.pendingMessages.get(message);
+    if (queue === undefined || stopAwaitingAnswer === undefined) return null;
     queue.pendingMessages.delete(message);
     if (queue.pendingMessages.size === 0) this.#queues.delete(queue.key);
     this.#tellDeadlinesUs.delete(message);
     this.#barrierByMessage.delete(message);
     this.#pendingCount -= 1;
     this.#pendingBytes -= message.payload.length;
-    abandonAnswer?.();
-    if (abandonAnswer !== null) return null;
+    stopAwaitingAnswer?.();
+    if (stopAwaitingAnswer !== null) return null;
     return timeoutRefusal(queue.waitReason);
   }
 
@@ -150,7 +150,7 @@ export class RoleMail {
   }
 
   #transmit(queue: RoleQueue, message: RoleMessage, host: string): void {
-    const abandonAnswer = this.#dependencies.send(host, message, (answer) => {
+    const stopAwaitingAnswer = this.#dependencies.send(host, message, (answer) => {
       const isOverdue = !queue.pendingMessages.has(message);
       if (isOverdue && !message.isTell) return;
       if (!(answer instanceof Uint8Array) && answer.code === NOT_ROLE_HOLDER_REFUSAL.code) {
@@ -163,7 +163,7 @@ export class RoleMail {
       this.withdraw(message);
       message.onAnswer(answer, `${host}, ${describeAddress(message.role)},`);
     });
-    queue.pendingMessages.set(message, abandonAnswer);
+    queue.pendingMessages.set(message, stopAwaitingAnswer);
   }
 
   /** Deferred, because a caller that retries at once would never let the event loop turn. */
@@ -182,18 +182,18 @@ export class RoleMail {
     if (refused !== null) this.#refuse(tell, refused);
   }
 
-  #keepTicking(): void {
-    if (this.#isTicking || this.#pendingCount === 0) return;
+  #ensureRetryTimer(): void {
+    if (this.#isRetryTimerSet || this.#pendingCount === 0) return;
     const { scheduler } = this.#dependencies;
-    this.#isTicking = true;
+    this.#isRetryTimerSet = true;
     scheduler.setTimer('roles', RETRY_TICK_US, () => {
-      this.#isTicking = false;
+      this.#isRetryTimerSet = false;
       for (const [message, deadlineUs] of this.#tellDeadlinesUs) {
         if (deadlineUs > scheduler.nowUs()) break;
         this.#expireTell(message);
       }
       this.retryWaitingMessages();
-      this.#keepTicking();
+      this.#ensureRetryTimer();
     });
   }
 }

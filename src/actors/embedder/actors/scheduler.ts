@@ -31,7 +31,7 @@ export class Scheduler {
   readonly #timerChanges = new Map<string, Timer | null>();
   #deferredCalls: (() => void)[] = [];
   #clock: Pick<ActorContext<Message>, 'nowUs'> | null = null;
-  #isAwake = false;
+  #isTurnQueuedOrRunning = false;
   #isYielding = false;
   #isStopped = false;
 
@@ -85,14 +85,14 @@ export class Scheduler {
   }
 
   #wake(): void {
-    if (this.#isAwake) return;
-    this.#isAwake = true;
+    if (this.#isTurnQueuedOrRunning) return;
+    this.#isTurnQueuedOrRunning = true;
     // `full` means that a wake-up is already on its way.
     if (this.actor.tell({ type: 'wake' }) === 'dead') this.#isStopped = true;
   }
 
   #runTurn(message: Message, context: ActorContext<Message>): void {
-    this.#isAwake = true;
+    this.#isTurnQueuedOrRunning = true;
     if (message.type === 'timer') message.fire();
     if (!this.#isYielding) this.#runSlice(context);
     const deferred = this.#deferredCalls;
@@ -106,7 +106,7 @@ export class Scheduler {
         context.setTimer(id, context.nowUs() + timer.delayUs, { type: 'timer', fire: timer.fire });
     }
     this.#timerChanges.clear();
-    this.#isAwake = false;
+    this.#isTurnQueuedOrRunning = false;
   }
 
   #runSlice(context: ActorContext<Message>): void {

@@ -44,8 +44,8 @@ export class StallWatch {
     const { actor, host, scheduler, report } = this.#dependencies;
     this.#isTimerArmed = false;
     if (this.#blockedSinceUs === null) return;
-    const leftUs = this.#blockedSinceUs + STALL_THRESHOLD_US - scheduler.nowUs();
-    if (leftUs > 0) return this.#armTimer(leftUs);
+    const untilStallUs = this.#blockedSinceUs + STALL_THRESHOLD_US - scheduler.nowUs();
+    if (untilStallUs > 0) return this.#armTimer(untilStallUs);
     const what = `actor "${actor}" on ${host} has kept its messages waiting for ${STALL_THRESHOLD_US / 1e6} s, because its promise has not settled`;
     const hint =
       'Check what it awaits. It must not await an ask to itself, or to an actor that asks it.';

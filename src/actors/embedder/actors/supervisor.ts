@@ -91,12 +91,12 @@ export class Supervisor implements Job {
     if (this.#dependencies === null || this.#isAwaitingRestart) return false;
     if (this.#instance === null) {
       this.#startInstance(this.#dependencies);
-    } else if (!this.#instance.isAwaiting) {
+    } else if (!this.#instance.isAwaitingNextState) {
       const delivery = this.#takeNextDelivery(this.#dependencies);
       if (delivery !== null && delivery.admit?.() !== false) this.#instance.handle(delivery);
     }
     if (this.#mailbox.size === 0 || this.#dependencies === null) return false;
-    if (this.#instance?.isAwaiting !== true) return true;
+    if (this.#instance?.isAwaitingNextState !== true) return true;
     this.#stallWatch.onBlocked();
     return false;
   }
@@ -164,7 +164,7 @@ export class Supervisor implements Job {
     }
     this.#restartLater();
     const what = `actor "${this.#definition.name}" on ${dependencies.node.id} crashed: ${text}`;
-    const mayHaveAskedItself = instance.isAwaiting && hadLocalAsk && isTimeout(thrown);
+    const mayHaveAskedItself = instance.isAwaitingNextState && hadLocalAsk && isTimeout(thrown);
     const hint = mayHaveAskedItself ? `${CRASH_HINT} ${SELF_ASK_HINT}` : CRASH_HINT;
     dependencies.onException(
       new DwcpError('ERR_DWCP_HANDLER_FAILED', what, { cause: thrown, hint }),

@@ -4,7 +4,7 @@ import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { isClusterId } from '../../../protocols/ownership/upgrade.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
-import { acceptCallOptions } from '../call-options.ts';
+import { validateCallOptions } from '../call-options.ts';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 const NAME_BYTES_MAX = 255;
@@ -36,9 +36,11 @@ const lease: Validator<Lease> = {
   allowed: 'the lease that node.elect passed to its callback, or a copy of it',
   read: (value) => {
     const { name, token, cluster } = record.read(value) ?? {};
-    const isNamed = typeof name === 'string' && collectionNameValidator.read(name) !== null;
-    const hasCluster = typeof cluster === 'string' && isClusterId(cluster);
-    return isNamed && hasCluster && revision.read(token) !== null ? (value as Lease) : null;
+    const hasValidName = typeof name === 'string' && collectionNameValidator.read(name) !== null;
+    const hasValidClusterId = typeof cluster === 'string' && isClusterId(cluster);
+    return hasValidName && hasValidClusterId && revision.read(token) !== null
+      ? (value as Lease)
+      : null;
   },
 };
 
@@ -47,7 +49,7 @@ const writeOptionNameValidator: Validator<unknown> = {
   read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
 };
 
-export function acceptCollection(name: unknown, options: unknown): void {
+export function validateCollectionArguments(name: unknown, options: unknown): void {
   validateInput(collectionNameValidator, 'the name of a collection', name);
   validateInput(
     parseFunctionValidator,
@@ -56,15 +58,15 @@ export function acceptCollection(name: unknown, options: unknown): void {
   );
 }
 
-export function acceptDocumentName(name: unknown): string {
+export function validateDocumentName(name: unknown): string {
   return validateInput(documentNameValidator, 'the name of a document', name);
 }
 
-export function acceptReadOptions(options: unknown): CallOptions {
-  return acceptCallOptions(options, DEFAULT_TIMEOUT_MS);
+export function validateReadOptions(options: unknown): CallOptions {
+  return validateCallOptions(options, DEFAULT_TIMEOUT_MS);
 }
 
-export function acceptWriteOptions(
+export function validateWriteOptions(
   options: unknown = {},
 ): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
   // A misspelt `ifRevision` would silently make the write unconditional.
@@ -72,7 +74,7 @@ export function acceptWriteOptions(
   for (const key of Object.keys(others))
     validateInput(writeOptionNameValidator, 'an option of a write', key);
   return {
-    ...acceptReadOptions(others),
+    ...validateReadOptions(others),
     ifRevision: ifRevision === undefined ? null : validateInput(revision, 'ifRevision', ifRevision),
     ifHeld: ifHeld === undefined ? null : validateInput(lease, 'ifHeld', ifHeld),
   };

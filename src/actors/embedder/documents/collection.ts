@@ -21,10 +21,10 @@ import type { EmbedderDependencies } from '../dependencies.ts';
 import { isLeaseKnownLost } from '../elections/term.ts';
 import { guardObservable } from '../guarded.ts';
 import {
-  acceptCollection,
-  acceptDocumentName,
-  acceptReadOptions,
-  acceptWriteOptions,
+  validateCollectionArguments,
+  validateDocumentName,
+  validateReadOptions,
+  validateWriteOptions,
 } from './arguments.ts';
 import type { KeyChange } from './changes.ts';
 import { leaseLostError, queueFullError, timeoutError, writeErrorOf } from './errors.ts';
@@ -46,7 +46,7 @@ export class Collection<T> implements Documents<T> {
   readonly #parse: (value: unknown) => T;
 
   constructor(dependencies: CollectionDependencies, name: string, options: DocumentsOptions<T>) {
-    acceptCollection(name, options);
+    validateCollectionArguments(name, options);
     this.#dependencies = dependencies;
     this.#name = name;
     this.#keyPrefix = `${name}/`;
@@ -62,11 +62,11 @@ export class Collection<T> implements Documents<T> {
   }
 
   async get(name: string, options?: CallOptions): Promise<StoredDocument<T> | null> {
-    const key = this.#keyPrefix + acceptDocumentName(name);
+    const key = this.#keyPrefix + validateDocumentName(name);
     await this.#submitCall(
       `read ${this.#describeDocument(name)}`,
       null,
-      acceptReadOptions(options),
+      validateReadOptions(options),
     );
     const found = this.#dependencies.applied.machine.collections.byKey.get(key);
     return found === undefined ? null : this.#decode(key, found);
@@ -76,7 +76,7 @@ export class Collection<T> implements Documents<T> {
     await this.#submitCall(
       `list the documents of "${this.#name}"`,
       null,
-      acceptReadOptions(options),
+      validateReadOptions(options),
     );
     return [...this.#dependencies.applied.machine.collections.byKey]
       .filter(([key]) => key.startsWith(this.#keyPrefix))
@@ -85,13 +85,13 @@ export class Collection<T> implements Documents<T> {
   }
 
   async put(name: string, value: T, options?: WriteOptions): Promise<number> {
-    const what = `write ${this.#describeDocument(acceptDocumentName(name))}`;
+    const what = `write ${this.#describeDocument(validateDocumentName(name))}`;
     return this.#write(what, name, encodeValue(what, value, this.#parse), options);
   }
 
   async delete(name: string, options?: WriteOptions): Promise<void> {
     await this.#write(
-      `delete ${this.#describeDocument(acceptDocumentName(name))}`,
+      `delete ${this.#describeDocument(validateDocumentName(name))}`,
       name,
       null,
       options,
@@ -104,8 +104,8 @@ export class Collection<T> implements Documents<T> {
     text: string | null,
     rawOptions: unknown,
   ): Promise<number> {
-    const { ifRevision, ifHeld, ...options } = acceptWriteOptions(rawOptions);
-    const guard = ifHeld && { ifHeld: leaseGuardOf(what, ifHeld) };
+    const { ifRevision, ifHeld, ...options } = validateWriteOptions(rawOptions);
+    const guard = ifHeld && { ifHeld: copyLeaseIdOrThrow(what, ifHeld) };
     const write = { key: this.#keyPrefix + name, text, ifRevision, ...guard };
     const result = (await this.#submitCall(what, write, options)) as WriteResult;
     const refusal = writeErrorOf(what, write, result);
@@ -155,7 +155,7 @@ export class Collection<T> implements Documents<T> {
 }
 
 /** Copies the lease, which the caller could change while the write waits. */
-function leaseGuardOf(what: string, lease: Lease): LeaseId {
+function copyLeaseIdOrThrow(what: string, lease: Lease): LeaseId {
   if (isLeaseKnownLost(lease)) throw leaseLostError(what, lease);
   return { name: lease.name, token: lease.token, cluster: lease.cluster };
 }

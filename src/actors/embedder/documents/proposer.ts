@@ -85,7 +85,7 @@ export class DocumentProposer {
   }
 
   get #clusterSupportsLeases(): boolean {
-    return this.#dependencies.applied.machine.upgrade.hasLeases;
+    return this.#dependencies.applied.machine.upgrade.areLeasesEnabled;
   }
 
   #propose(context: Context): void {
@@ -138,7 +138,7 @@ export class DocumentProposer {
   }
 
   #completeDeferredCalls(outcome: Outcome<WriteResult>, context: Context): void {
-    for (const call of this.#queue.open().deferredCalls) {
+    for (const call of this.#queue.open().callsAwaitingLeaseSupport) {
       this.#queue.withdraw(call);
       context.effect(() => call.done(outcome));
     }

@@ -1,45 +1,45 @@
 /** `node.eachVm`: keeps the registrations, and ties their handlers to the VMs that come and go. */
 import type { DwcpNode, NodeEvent } from '../../../api.ts';
-import type { PreparationRequest, Preparations } from '../../../ports/preparations.ts';
+import type { PreparationRequest, VmPrepareHandlers } from '../../../ports/preparations.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { arrivalCancelledError, Preparation } from './preparation.ts';
-import { acceptRegistration, type Registration } from './registration.ts';
+import { type Registration, validateEachVmOptions } from './registration.ts';
 import { Registrations, type RegistrationsDependencies } from './registrations.ts';
 import {
-  type HostFacts,
+  type HostStateSources,
   isFrozen,
   type ResidencyDependencies,
   residentGuestOf,
   VmResidency,
 } from './residency.ts';
-import { HandlerSignals } from './signals.ts';
+import { HandlerAbortSignals } from './signals.ts';
 
-export class EachVm implements Preparations {
-  readonly #facts: HostFacts;
+export class EachVm implements VmPrepareHandlers {
+  readonly #hostStateSources: HostStateSources;
   readonly #dependencies: ResidencyDependencies & RegistrationsDependencies;
   readonly #registrations: Registrations;
   readonly #preparations = new Map<string, Preparation>();
   readonly #residencies = new Map<string, VmResidency>();
   #onException: EmbedderDependencies['onException'] = () => {};
   #lastPreparationId = 0;
-  #isWatching = false;
+  #isWatchingVmEvents = false;
   #isStopped = false;
 
-  constructor(facts: HostFacts, dependencies: RegistrationsDependencies) {
+  constructor(facts: HostStateSources, dependencies: RegistrationsDependencies) {
     const onException: EmbedderDependencies['onException'] = (error) => this.#onException(error);
-    this.#facts = facts;
+    this.#hostStateSources = facts;
     this.#dependencies = {
       ...dependencies,
       onException,
-      signals: new HandlerSignals(dependencies.scheduler, onException),
+      signals: new HandlerAbortSignals(dependencies.scheduler, onException),
     };
     this.#registrations = new Registrations(dependencies, (ended) => this.#onUnregistered(ended));
   }
 
   start({ onException }: EmbedderDependencies): DwcpNode['eachVm'] {
     this.#onException = onException;
-    return (options) => this.#register(acceptRegistration(options));
+    return (options) => this.#register(validateEachVmOptions(options));
   }
 
   stop(): void {
@@ -51,9 +51,9 @@ export class EachVm implements Preparations {
     this.#registrations.endAll();
   }
 
-  isNeeded(): boolean {
+  isPreparationNeeded(): boolean {
     // A stopping node has lost its registrations, and must not take that for their consent.
-    if (this.#isStopped && this.#isWatching) return true;
+    if (this.#isStopped && this.#isWatchingVmEvents) return true;
     if (!this.#dependencies.gate.isOpen || this.#registrations.missingHandlerReason() !== null)
       return true;
     return [...this.#registrations].some(({ prepare }) => prepare);
@@ -78,7 +78,7 @@ export class EachVm implements Preparations {
     if (knownPreparation?.isOver === false) return knownPreparation;
     this.#lastPreparationId += 1;
     const preparation = new Preparation(request, {
-      self: this.#facts.self,
+      self: this.#hostStateSources.self,
       ...this.#dependencies,
       registrations: this.#registrations,
       id: this.#lastPreparationId,
@@ -103,9 +103,9 @@ export class EachVm implements Preparations {
   }
 
   #watchVmEvents(): void {
-    if (this.#isWatching) return;
-    const { view } = this.#facts;
-    this.#isWatching = true;
+    if (this.#isWatchingVmEvents) return;
+    const { view } = this.#hostStateSources;
+    this.#isWatchingVmEvents = true;
     view.events$.subscribe((event) => {
       const vm = vmAffectedBy(event);
       if (vm !== null) this.#reconcileVm(vm);
@@ -115,8 +115,8 @@ export class EachVm implements Preparations {
 
   #reconcileVm(vm: string): void {
     if (this.#isStopped) return;
-    const { self, view, ownership } = this.#facts;
-    const guest = residentGuestOf(vm, this.#facts);
+    const { self, view, ownership } = this.#hostStateSources;
+    const guest = residentGuestOf(vm, this.#hostStateSources);
     const residency = this.#residencies.get(vm);
     const entry = ownership.get(vm);
     const isOwner = entry?.owner === self;
@@ -125,7 +125,11 @@ export class EachVm implements Preparations {
       this.#residencies.delete(vm);
       residency.end(reason);
       this.#dropPreparation(vm, reason);
-    } else if (residency === undefined && guest !== null && !isFrozen(guest, this.#facts)) {
+    } else if (
+      residency === undefined &&
+      guest !== null &&
+      !isFrozen(guest, this.#hostStateSources)
+    ) {
       // The status learns the epoch of a claim only at the next poll.
       this.#beginResidency(vm, Math.max(guest.epoch, isOwner ? entry.epoch : 0));
     }

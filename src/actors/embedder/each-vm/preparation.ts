@@ -10,39 +10,39 @@ import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
 import type { Registration } from './registration.ts';
 import type { Registrations } from './registrations.ts';
-import type { HandlerSignals } from './signals.ts';
+import type { HandlerAbortSignals } from './signals.ts';
 
 export interface PreparationDependencies {
   readonly self: string;
   readonly scheduler: Scheduler;
-  readonly signals: HandlerSignals;
+  readonly signals: HandlerAbortSignals;
   readonly gate: StartupGate;
   readonly registrations: Registrations;
   /** Unique on this node, and names the timers. */
   readonly id: number;
 }
 
-export interface Attempt extends PreparationRequest {
+export interface PreparationAttempt extends PreparationRequest {
   readonly done: Completion<void>;
 }
 
 const WAIT_REPORT_INTERVAL_US = 3_000_000;
 /** Longer than one restart of an actor shuts the gate. Repeated crashes could keep it shut. */
-const GATE_WAIT_MAX_US = 15_000_000;
+const STARTUP_GATE_WAIT_MAX_US = 15_000_000;
 
 export class Preparation {
   readonly #vm: string;
   readonly #sourceHost: string | null;
   readonly #dependencies: PreparationDependencies;
   readonly #abortController: AbortController;
-  readonly #attempts = new Set<Attempt>();
+  readonly #attempts = new Set<PreparationAttempt>();
   /** The attempts that have no answer yet. */
-  readonly #waitingAttempts = new Set<Attempt>();
+  readonly #waitingAttempts = new Set<PreparationAttempt>();
   readonly #calledRegistrations = new Set<Registration>();
   /** The timer of each handler that has not settled. */
   readonly #pendingHandlerTimers = new Map<Registration, string>();
   /** How long the waiting attempts have spent at the gate, in steps of one report. */
-  #waitedAtGateUs = 0;
+  #startupGateWaitedUs = 0;
   #isOver = false;
   #wasAccepted = false;
 
@@ -61,14 +61,14 @@ export class Preparation {
     return this.#attempts.size > 0;
   }
 
-  join(attempt: Attempt): void {
+  join(attempt: PreparationAttempt): void {
     this.#attempts.add(attempt);
     this.#waitingAttempts.add(attempt);
     if (this.#waitingAttempts.size === 1) this.#scheduleWaitReport();
     this.#advanceLater();
   }
 
-  removeAttempt(attempt: Attempt): void {
+  removeAttempt(attempt: PreparationAttempt): void {
     this.#attempts.delete(attempt);
     if (!this.#waitingAttempts.delete(attempt)) return;
     const error = arrivalCancelledError(this.#vm);
@@ -98,7 +98,7 @@ export class Preparation {
     if (!this.#wasAccepted) this.#abortController.abort(reason);
   }
 
-  #end(): readonly Attempt[] {
+  #end(): readonly PreparationAttempt[] {
     this.#isOver = true;
     for (const timer of this.#pendingHandlerTimers.values())
       this.#dependencies.scheduler.cancelTimer(timer);
@@ -106,10 +106,10 @@ export class Preparation {
     return this.#takeWaitingAttempts();
   }
 
-  #takeWaitingAttempts(): readonly Attempt[] {
+  #takeWaitingAttempts(): readonly PreparationAttempt[] {
     const waiting = [...this.#waitingAttempts];
     this.#waitingAttempts.clear();
-    this.#waitedAtGateUs = 0;
+    this.#startupGateWaitedUs = 0;
     this.#dependencies.scheduler.cancelTimer(`preparing ${this.#dependencies.id}`);
     return waiting;
   }
@@ -167,8 +167,9 @@ export class Preparation {
     const { scheduler, registrations, id } = this.#dependencies;
     scheduler.setTimer(`preparing ${id}`, WAIT_REPORT_INTERVAL_US, () => {
       if (this.#waitingAttempts.size === 0) return;
-      if (this.#pendingHandlerTimers.size === 0) this.#waitedAtGateUs += WAIT_REPORT_INTERVAL_US;
-      if (this.#waitedAtGateUs >= GATE_WAIT_MAX_US)
+      if (this.#pendingHandlerTimers.size === 0)
+        this.#startupGateWaitedUs += WAIT_REPORT_INTERVAL_US;
+      if (this.#startupGateWaitedUs >= STARTUP_GATE_WAIT_MAX_US)
         return this.#refuse(registrations.missingHandlerReason() ?? 'it is still starting');
       this.#scheduleWaitReport();
       for (const { onWait } of this.#waitingAttempts) onWait?.();

@@ -2,7 +2,7 @@
 import type { EachVmOptions } from '../../../api.ts';
 import { integerInRange, keyword } from '../../../util/input/number.ts';
 import { callable, record, validateInput } from '../../../util/input/validator.ts';
-import { acceptCallOptions } from '../call-options.ts';
+import { validateCallOptions } from '../call-options.ts';
 
 export interface Registration extends EachVmOptions {
   readonly prepareTimeoutMs: number;
@@ -14,7 +14,7 @@ const DEFAULT_PREPARE_TIMEOUT_MS = 20_000;
 const PREPARE_TIMEOUT_VALIDATOR = integerInRange({ min: 1, max: 1_800_000 });
 const OPTION_NAME_VALIDATOR = keyword(['prepare', 'run', 'prepareTimeoutMs', 'signal']);
 
-export function acceptRegistration(options: EachVmOptions): Registration {
+export function validateEachVmOptions(options: EachVmOptions): Registration {
   // A misspelled `prepare` would otherwise let every VM in.
   for (const name of Object.keys(validateInput(record, 'the options of eachVm', options)))
     validateInput(OPTION_NAME_VALIDATOR, 'an option of eachVm', name);
@@ -29,6 +29,6 @@ export function acceptRegistration(options: EachVmOptions): Registration {
       'prepareTimeoutMs',
       prepareTimeoutMs,
     ),
-    signal: acceptCallOptions({ signal }).signal,
+    signal: validateCallOptions({ signal }).signal,
   };
 }

@@ -1,7 +1,7 @@
 /** The registrations of `eachVm`, which the restart of an actor neither doubles nor leaves a gap in. */
 import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
-import type { ActorOutage, ActorRestartTracker, IsSuperseded } from '../succession.ts';
+import type { ActorOutage, ActorRestartTracker, SupersededCheck } from '../succession.ts';
 import type { Registration } from './registration.ts';
 
 export interface RegistrationsDependencies {
@@ -13,9 +13,9 @@ export interface RegistrationsDependencies {
 /** An actor whose crash has ended a `prepare`, and which is expected to register again. */
 interface AwaitedRestart {
   readonly outage: Readonly<ActorOutage>;
-  readonly hasRestarted: IsSuperseded;
+  readonly hasRestarted: SupersededCheck;
   /** Ends the hold on the gate. From then on VMs are refused, for as long as the outage lasts. */
-  readonly releaseGate: () => void;
+  readonly releaseStartupGate: () => void;
 }
 
 /** Twice the longest pause before an actor restarts. */
@@ -26,7 +26,7 @@ export class Registrations implements Iterable<Registration> {
   readonly #onEnded: (registration: Registration) => void;
   readonly #activeRegistrations = new Map<
     Registration,
-    { end(): void; isSuperseded: IsSuperseded }
+    { end(): void; isSuperseded: SupersededCheck }
   >();
   readonly #awaitedRestarts = new Set<AwaitedRestart>();
   #lastTimerId = 0;
@@ -72,7 +72,7 @@ export class Registrations implements Iterable<Registration> {
     for (const awaitedRestart of this.#awaitedRestarts) {
       if (!prepare || !awaitedRestart.hasRestarted()) continue;
       this.#awaitedRestarts.delete(awaitedRestart);
-      awaitedRestart.releaseGate();
+      awaitedRestart.releaseStartupGate();
     }
     return end;
   }
@@ -81,16 +81,16 @@ export class Registrations implements Iterable<Registration> {
     for (const { end } of this.#activeRegistrations.values()) end();
   }
 
-  #awaitRestart(outage: Readonly<ActorOutage>, hasRestarted: IsSuperseded): void {
+  #awaitRestart(outage: Readonly<ActorOutage>, hasRestarted: SupersededCheck): void {
     const { gate, scheduler } = this.#dependencies;
     const admitVms = gate.hold();
     this.#lastTimerId += 1;
     const timer = `registration ${this.#lastTimerId}`;
-    const releaseGate = (): void => {
+    const releaseStartupGate = (): void => {
       scheduler.cancelTimer(timer);
       admitVms();
     };
-    this.#awaitedRestarts.add({ outage, hasRestarted, releaseGate });
-    scheduler.setTimer(timer, ACTOR_RESTART_WAIT_US, releaseGate);
+    this.#awaitedRestarts.add({ outage, hasRestarted, releaseStartupGate });
+    scheduler.setTimer(timer, ACTOR_RESTART_WAIT_US, releaseStartupGate);
   }
 }

@@ -5,9 +5,9 @@ import type { ProtocolDependencies } from '../../protocols.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import { handlerFailedError } from '../guarded.ts';
 import type { Registration } from './registration.ts';
-import type { HandlerSignals } from './signals.ts';
+import type { HandlerAbortSignals } from './signals.ts';
 
-export type HostFacts = Pick<ProtocolDependencies, 'self' | 'view' | 'ownership'>;
+export type HostStateSources = Pick<ProtocolDependencies, 'self' | 'view' | 'ownership'>;
 
 /** In these phases of an outgoing migration, the VM may already belong to the destination. */
 const SWITCHOVER_PHASES: ReadonlySet<MigrationPhase> = new Set([
@@ -20,7 +20,7 @@ const SWITCHOVER_PHASES: ReadonlySet<MigrationPhase> = new Set([
 /** The VM's process, unless there is none or the log has given the VM to another host. */
 export function residentGuestOf(
   vm: string,
-  { self, view, ownership }: HostFacts,
+  { self, view, ownership }: HostStateSources,
 ): GuestStatus | null {
   const [guest, entry] = [view.guests.get(vm), ownership.get(vm)];
   if (guest === undefined) return null;
@@ -29,7 +29,7 @@ export function residentGuestOf(
 }
 
 /** Whether the process is frozen for a switchover. That ends no stay, but none begins then. */
-export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boolean {
+export function isFrozen({ name, state }: GuestStatus, { view }: HostStateSources): boolean {
   if (state !== 'running' && state !== 'paused') return true;
   return view
     .unfinishedMigrations()
@@ -41,7 +41,7 @@ export function isFrozen({ name, state }: GuestStatus, { view }: HostFacts): boo
 
 export interface ResidencyDependencies {
   readonly scheduler: Scheduler;
-  readonly signals: HandlerSignals;
+  readonly signals: HandlerAbortSignals;
   readonly onException: (error: DwcpError) => void;
 }
 

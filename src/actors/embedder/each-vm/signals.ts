@@ -4,7 +4,7 @@ import type { Scheduler } from '../actors/scheduler.ts';
 import { handlerFailedError } from '../guarded.ts';
 import { guardedAbortController } from '../guarded-signal.ts';
 
-export class HandlerSignals {
+export class HandlerAbortSignals {
   readonly #scheduler: Scheduler;
   readonly #onException: (error: DwcpError) => void;
   readonly #pendingAborts = new Map<AbortController, DwcpError>();

@@ -37,13 +37,15 @@ export class Candidate {
   readonly #effects: CandidacyEffect[] = [];
   #lease: LeaseRecord | null = null;
   #wakeTimer: { readonly atUs: number; readonly timer: Timer } | null = null;
-  #term: { readonly controller: AbortController; readonly resumeWatch: Timer | undefined } | null =
-    null;
+  #term: {
+    readonly controller: AbortController;
+    readonly clockResumeWatch: Timer | undefined;
+  } | null = null;
   #runningCallbackSignal: AbortSignal | null = null;
   #isStarted = false;
   #isWithdrawn = false;
   #stopReason: DwcpError | null = null;
-  #onReleased = (): void => {};
+  #resolveStop = (): void => {};
 
   constructor(dependencies: CandidateDependencies, options: CandidateOptions) {
     this.#dependencies = dependencies;
@@ -64,8 +66,8 @@ export class Candidate {
     return this.#runningCallbackSignal?.aborted === false;
   }
 
-  get awaitsCallback(): boolean {
-    return this.#candidacy.awaitsCallback;
+  get isBlockedByTermCallback(): boolean {
+    return this.#candidacy.isBlockedByCallback;
   }
 
   start(): void {
@@ -88,7 +90,7 @@ export class Candidate {
   stop(reason: DwcpError): Promise<void> {
     this.#stopReason = reason;
     return new Promise((resolve) => {
-      this.#onReleased = resolve;
+      this.#resolveStop = resolve;
       this.withdraw();
     });
   }
@@ -101,7 +103,7 @@ export class Candidate {
     );
     this.#setTimer(this.#candidacy.wakeAtUs);
     for (let next = this.#effects.shift(); next; next = this.#effects.shift()) this.#perform(next);
-    if (this.#candidacy.wakeAtUs === null) this.#onReleased();
+    if (this.#candidacy.wakeAtUs === null) this.#resolveStop();
   }
 
   #setTimer(atUs: number | null): void {
@@ -131,7 +133,7 @@ export class Candidate {
         return this.#begin(effect.token);
       case 'abort': {
         const reason = this.#stopReason ?? termEndedError(this.#options.name, effect.why);
-        this.#term?.resumeWatch?.cancel();
+        this.#term?.clockResumeWatch?.cancel();
         return this.#term?.controller.abort(reason);
       }
       case 'end':
@@ -147,7 +149,7 @@ export class Candidate {
       ),
     );
     const checkLease = (): void => this.#checkLeaseIfDue();
-    this.#term = { controller, resumeWatch: clock.onResume?.(checkLease) };
+    this.#term = { controller, clockResumeWatch: clock.onResume?.(checkLease) };
     const cluster = applied.machine.upgrade.identity ?? '';
     const term = createTerm(
       { name: this.#options.name, token, cluster },

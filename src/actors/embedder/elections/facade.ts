@@ -2,15 +2,15 @@
 import type { ElectOptions, Term } from '../../../api.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import { LEASE_LIMITS } from '../../../ports/ownership/collections.ts';
-import { CALLBACK_CLEAN_UP_US } from '../../../protocols/elections/candidacy.ts';
+import { CALLBACK_CLEAN_UP_TIMEOUT_US } from '../../../protocols/elections/candidacy.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { integerInRange } from '../../../util/input/number.ts';
 import { callable, record, type Validator, validateInput } from '../../../util/input/validator.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
-import { acceptCallOptions } from '../call-options.ts';
+import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { collectionNameValidator } from '../documents/arguments.ts';
-import type { ActorRestartTracker, IsSuperseded } from '../succession.ts';
+import type { ActorRestartTracker, SupersededCheck } from '../succession.ts';
 import { Candidate, type CandidateDependencies } from './candidate.ts';
 import { noLeasesUnderPbftError } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
@@ -19,7 +19,7 @@ import { activeTermCheckByLog } from './term.ts';
 /** A term then ends before a call on documents times out because its host is cut off. */
 const DEFAULT_TTL_MS = 10_000;
 const TTL_VALIDATOR = integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs });
-const STOP_TIMEOUT_US = CALLBACK_CLEAN_UP_US + 500_000;
+const STOP_TIMEOUT_US = CALLBACK_CLEAN_UP_TIMEOUT_US + 500_000;
 
 const electOptionNameValidator: Validator<unknown> = {
   allowed: 'ttlMs or signal',
@@ -31,9 +31,9 @@ export class Elections {
   /** By name: the active candidate, and at most one that waits for it to end. */
   readonly #candidates = new Map<string, readonly Candidate[]>();
   /** Each resolves the promise of a call. */
-  readonly #pendingResolvers = new Set<() => void>();
+  readonly #electCallResolvers = new Set<() => void>();
   readonly #restartTracker: ActorRestartTracker;
-  readonly #supersededChecks = new WeakMap<Candidate, IsSuperseded>();
+  readonly #supersededChecks = new WeakMap<Candidate, SupersededCheck>();
   #isLeaseCheckQueued = false;
   #isStopped = false;
 
@@ -57,7 +57,7 @@ export class Elections {
 
   elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {
     validateInput(collectionNameValidator, 'the name of an election', name);
-    const { ttlMs, signal } = acceptElectOptions(options);
+    const { ttlMs, signal } = validateElectOptions(options);
     validateInput(callable, `the callback of the election "${name}"`, callback);
     if (this.#isStopped || signal?.aborted) return Promise.resolve();
     for (const each of this.#candidatesFor(name))
@@ -67,7 +67,7 @@ export class Elections {
       const withdraw = (): void => candidate.withdraw();
       const finish = (): void => {
         signal?.removeEventListener('abort', withdraw);
-        this.#pendingResolvers.delete(finish);
+        this.#electCallResolvers.delete(finish);
         resolve();
       };
       const onEnd = (): void => {
@@ -77,14 +77,16 @@ export class Elections {
       };
       const candidate = new Candidate(this.#dependencies, { name, ttlMs, callback, onEnd });
       this.#supersededChecks.set(candidate, this.#restartTracker.trackNamedRegistration());
-      this.#pendingResolvers.add(finish);
+      this.#electCallResolvers.add(finish);
       signal?.addEventListener('abort', withdraw, { once: true });
       this.#setCandidates(name, [...this.#candidatesFor(name), candidate]);
     });
   }
 
   warnings(): readonly string[] {
-    const stuckElections = [...this.#candidates].filter(([, [active]]) => active?.awaitsCallback);
+    const stuckElections = [...this.#candidates].filter(
+      ([, [active]]) => active?.isBlockedByTermCallback,
+    );
     const why = 'the callback of its last term has not returned, although its signal is aborted';
     return [
       ...this.#dependencies.proposer.warnings,
@@ -96,20 +98,20 @@ export class Elections {
   async stop(): Promise<void> {
     this.#isStopped = true;
     const { self, clock, proposer } = this.#dependencies;
-    if (this.#pendingResolvers.size > 0 || proposer.isBusy) {
+    if (this.#electCallResolvers.size > 0 || proposer.isBusy) {
       const reason = new DwcpError('ERR_DWCP_CLOSED', `node "${self}" was stopped`, {
         hint: 'Use the node that the next startNode returns.',
       });
-      const stops = [...this.#candidates.values()].flat().map((each) => each.stop(reason));
+      const stopPromises = [...this.#candidates.values()].flat().map((each) => each.stop(reason));
       let timeoutTimer: Timer | undefined;
       await new Promise<void>((resolve) => {
         timeoutTimer = clock.setTimer(clock.nowUs() + STOP_TIMEOUT_US, resolve);
-        void Promise.all(stops).then(() => proposer.drain().then(resolve));
+        void Promise.all(stopPromises).then(() => proposer.drain().then(resolve));
       });
       timeoutTimer?.cancel();
     }
     proposer.close();
-    for (const finish of this.#pendingResolvers) finish();
+    for (const finish of this.#electCallResolvers) finish();
   }
 
   #checkCanJoinElection(name: string): void {
@@ -149,16 +151,16 @@ export class Elections {
   }
 }
 
-function acceptElectOptions(options: unknown = {}): {
+function validateElectOptions(options: unknown = {}): {
   ttlMs: number;
   signal: AbortSignal | undefined;
 } {
-  const acceptedOptions = validateInput(record, 'the options of elect', options);
-  for (const key of Object.keys(acceptedOptions))
+  const validatedOptions = validateInput(record, 'the options of elect', options);
+  for (const key of Object.keys(validatedOptions))
     validateInput(electOptionNameValidator, 'an option of elect', key);
-  const { ttlMs = DEFAULT_TTL_MS, signal } = acceptedOptions;
+  const { ttlMs = DEFAULT_TTL_MS, signal } = validatedOptions;
   return {
     ttlMs: validateInput(TTL_VALIDATOR, 'ttlMs', ttlMs),
-    signal: acceptCallOptions({ signal }).signal,
+    signal: validateCallOptions({ signal }).signal,
   };
 }

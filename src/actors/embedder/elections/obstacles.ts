@@ -7,23 +7,23 @@ const FIRST_START_GRACE_US = 10_000_000;
 
 /**
  * An error needs an operator, whereas `passing` ends by itself or with the return of a quorum. The
- * host has wanted a lease since `wantedSinceUs`.
+ * host has wanted a lease since `leaseWantedSinceUs`.
  */
 export function leaseChangeObstacle(
   change: LeaseChange,
-  wantedSinceUs: number,
+  leaseWantedSinceUs: number,
   { ownership, applied, clock }: ProtocolDependencies,
 ): DwcpError | 'passing' | null {
   const { machine } = applied;
   if (ownership.hasCaughtUp?.() === false) return 'passing';
   if (machine.eraVoting.era.engine === 'pbft') return noLeasesUnderPbftError();
   const { leader, voters } = ownership.group();
-  if (!machine.upgrade.hasLeases) {
+  if (!machine.upgrade.areLeasesEnabled) {
     const hostsWithoutLeases = machine.upgrade.hostsWithoutLeaseSupport();
     if (hostsWithoutLeases.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
       const isStarting = hostsWithoutLeases.every((host) => machine.lastBootOf(host) === null);
-      return isStarting && clock.nowUs() < wantedSinceUs + FIRST_START_GRACE_US
+      return isStarting && clock.nowUs() < leaseWantedSinceUs + FIRST_START_GRACE_US
         ? 'passing'
         : upgradeRequiredError(hostsWithoutLeases);
     }

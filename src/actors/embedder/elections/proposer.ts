@@ -22,7 +22,7 @@ export class LeaseProposer {
   /** The messages of the obstacles that were reported and still exist. */
   #reportedObstacles: readonly string[] = [];
   #firstSubmittedAtUs = 0;
-  #sequence = 0;
+  #lastProposalSequence = 0;
   #isProposing = false;
   #isClosed = false;
   #timer: Timer | null = null;
@@ -97,8 +97,8 @@ export class LeaseProposer {
     const changes = dueProposals.map(({ change }) => change);
     for (const { name } of changes) this.#queuedProposals.delete(name);
     this.#isProposing = true;
-    this.#sequence += 1;
-    const sequence = this.#sequence;
+    this.#lastProposalSequence += 1;
+    const sequence = this.#lastProposalSequence;
     const sentUs = clock.nowUs();
     const onAnswer = (isOk: boolean): void => {
       this.#isProposing = false;

@@ -1,17 +1,17 @@
 /** One call of `streams.accept`: its handler, and the open streams that its signal ends. */
-import type { IsSuperseded } from '../succession.ts';
+import type { SupersededCheck } from '../succession.ts';
 import type { StreamHandler, StreamReader } from './reader.ts';
 
 export interface AcceptorDependencies {
   readonly handler: StreamHandler;
   readonly signal: AbortSignal | undefined;
-  readonly isSuperseded: IsSuperseded;
+  readonly isSuperseded: SupersededCheck;
   readonly unregister: () => void;
 }
 
 export class Acceptor {
   readonly handler: StreamHandler;
-  readonly isSuperseded: IsSuperseded;
+  readonly isSuperseded: SupersededCheck;
   readonly #signal: AbortSignal | undefined;
   readonly #unregister: () => void;
   readonly #readers = new Set<StreamReader>();

@@ -6,8 +6,8 @@ import type { BulkLink, PipeOptions } from '../../../ports/transport.ts';
 import { StreamsCore, type StreamsOptions } from '../../../protocols/streams/streams.ts';
 import {
   keyOf,
+  type LocalStreamEndpoint,
   type OpenRequest,
-  type StreamEnd,
   type StreamsEffect,
   type StreamsInput,
 } from '../../../protocols/streams/types.ts';
@@ -32,21 +32,21 @@ export type StreamsActorMessage =
       readonly input: StreamsInput & { type: 'open' };
       readonly writer: StreamWriter;
     }
-  /** `done` runs once the peers have been told, or at the latest after `STOP_WAIT_US`. */
+  /** `done` runs once the peers have been told, or at the latest after `STOP_NOTICE_TIMEOUT_US`. */
   | { readonly type: 'stop'; readonly done: () => void }
   | { readonly type: 'stopDue'; readonly done: () => void };
 
 export interface StreamsActorDependencies extends Pick<ProtocolDependencies, 'send' | 'group'> {
   readonly options: Omit<StreamsOptions, 'hasHandler'>;
   readonly acceptors: ReadonlyMap<string, Acceptor>;
-  readonly streamEndDependencies: (end: StreamEnd, name: string) => StreamEndDependencies;
+  readonly streamEndDependencies: (end: LocalStreamEndpoint, name: string) => StreamEndDependencies;
   readonly report: StreamEndDependencies['sendToCore'];
 }
 
 type Context = ActorContext<StreamsActorMessage>;
 
 const HEARTBEAT_INTERVAL_US = 1_000_000;
-const STOP_WAIT_US = 500_000;
+const STOP_NOTICE_TIMEOUT_US = 500_000;
 /** The unacknowledged bytes of one stream. */
 const WINDOW_BYTES = 8 * 2 ** 20;
 /** Migrations and state transfers count their epochs up from 1, so their names never collide. */
@@ -113,7 +113,7 @@ export class StreamsActor {
     const effects = this.#step({ type: 'stop' }, context);
     const peers = new Set(effects.flatMap((effect) => (effect.type === 'send' ? effect.peer : [])));
     if (peers.size === 0) return done();
-    context.setTimer('stop', context.nowUs() + STOP_WAIT_US, { type: 'stopDue', done });
+    context.setTimer('stop', context.nowUs() + STOP_NOTICE_TIMEOUT_US, { type: 'stopDue', done });
     for (const peer of peers) {
       const onPeerResponse = (): void => void (peers.delete(peer) && peers.size === 0 && done());
       this.#links.get(peer)?.link.tell({ type: 'probe', onPeerResponse });
@@ -149,7 +149,7 @@ export class StreamsActor {
     }
   }
 
-  #read(end: StreamEnd, { name, header }: OpenRequest): void {
+  #read(end: LocalStreamEndpoint, { name, header }: OpenRequest): void {
     const acceptor = this.#dependencies.acceptors.get(name);
     assert(acceptor !== undefined, 'the core accepts only streams that have a handler');
     const reader: StreamReader = new StreamReader(
@@ -164,7 +164,7 @@ export class StreamsActor {
     });
   }
 
-  #openPipe(end: StreamEnd, open: (link: BulkLink, options: PipeOptions) => void): void {
+  #openPipe(end: LocalStreamEndpoint, open: (link: BulkLink, options: PipeOptions) => void): void {
     const link = this.#links.get(end.peer)?.bulk;
     assert(link !== undefined, 'the core opens pipes only on links that are up');
     const onFailure = (error: DwcpError): void =>
@@ -179,7 +179,7 @@ export class StreamsActor {
     if (!opened.ok) onFailure(opened.error);
   }
 
-  #close(end: StreamEnd, error: DwcpError | null): void {
+  #close(end: LocalStreamEndpoint, error: DwcpError | null): void {
     const ends = end.side === 'writer' ? this.#writers : this.#readers;
     ends.get(keyOf(end))?.close(error);
     ends.delete(keyOf(end));

@@ -2,12 +2,12 @@
 import { EventEmitter } from 'node:events';
 import type { Writable } from 'node:stream';
 import type { StreamLabel } from '../../../protocols/streams/failures.ts';
-import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.ts';
+import type { LocalStreamEndpoint, StreamsInput } from '../../../protocols/streams/types.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { runGuarded } from '../guarded.ts';
 
 export interface StreamEndDependencies {
-  readonly end: StreamEnd;
+  readonly end: LocalStreamEndpoint;
   readonly label: StreamLabel;
   /** Passes an input to the core. It is never refused. */
   readonly sendToCore: (input: StreamsInput) => void;
@@ -15,14 +15,14 @@ export interface StreamEndDependencies {
   readonly onException: (error: DwcpError) => void;
 }
 
-/** The options that a stream needs for `containErrors`. */
+/** The options that a stream needs for `catchStreamErrors`. */
 export const CAPTURE_REJECTIONS = { captureRejections: true } as const;
 
 /**
  * Keeps a stream from ending the process, through an 'error' event that nobody listens to or
  * through a listener that throws or rejects.
  */
-export function containErrors(stream: EventEmitter, onThrown: (thrown: unknown) => void): void {
+export function catchStreamErrors(stream: EventEmitter, onThrown: (thrown: unknown) => void): void {
   const emit = stream.emit.bind(stream);
   stream.on('error', () => {});
   stream[EventEmitter.captureRejectionSymbol] = onThrown;
@@ -37,7 +37,10 @@ export function containErrors(stream: EventEmitter, onThrown: (thrown: unknown) 
 }
 
 /** Does the same for the callbacks of `write` and `end`, which Node may call in a later tick. */
-export function containCallbacks(stream: Writable, onThrown: (thrown: unknown) => void): void {
+export function catchWriteCallbackErrors(
+  stream: Writable,
+  onThrown: (thrown: unknown) => void,
+): void {
   const guardIfCallback = (argument: unknown): unknown =>
     typeof argument === 'function'
       ? (...results: unknown[]) => runGuarded(() => argument(...results), onThrown)

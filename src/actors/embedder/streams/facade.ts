@@ -1,7 +1,7 @@
 /** `node.streams`: checks the embedder's arguments, and passes its requests to the actor. */
 import type { Writable } from 'node:stream';
 import { NODE_DEFAULTS, type StartNodeOptions, type Streams } from '../../../api.ts';
-import type { StreamEnd, StreamsInput } from '../../../protocols/streams/types.ts';
+import type { LocalStreamEndpoint, StreamsInput } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import { nodeId } from '../../../util/input/name.ts';
@@ -10,7 +10,7 @@ import { onAbortOrTimeout } from '../../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
 import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
-import { acceptCallOptions } from '../call-options.ts';
+import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { ActorRestartTracker } from '../succession.ts';
@@ -76,7 +76,7 @@ export class EmbedderStreams {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const peer = validateInput(nodeId, 'the host of a stream', host);
     validateInput(streamNameValidator, 'the name of a stream', name);
-    const options = acceptCallOptions(rawOptions);
+    const options = validateCallOptions(rawOptions);
     const header = rawOptions?.header === undefined ? undefined : encodeHeader(rawOptions.header);
     if (peer === this.#settings.id) {
       throw new DwcpError('ERR_DWCP_USAGE', `${peer} cannot open a stream to itself`, {
@@ -86,7 +86,7 @@ export class EmbedderStreams {
     const id = this.#spawned.dependencies.random
       .stream(STREAMS_PATH_PREFIX)
       .below(Number.MAX_SAFE_INTEGER);
-    const end: StreamEnd = { peer, side: 'writer', id };
+    const end: LocalStreamEndpoint = { peer, side: 'writer', id };
     const linkWaitMs = options.timeoutMs === undefined ? LINK_WAIT_MS : Number.POSITIVE_INFINITY;
     let openingStream: Writable | undefined;
     try {
@@ -107,7 +107,7 @@ export class EmbedderStreams {
   #accept(name: string, handler: StreamHandler, options: unknown): () => void {
     validateInput(streamNameValidator, 'the name of a stream', name);
     validateInput(callable, 'the handler of a stream', handler);
-    const { signal } = acceptCallOptions(options);
+    const { signal } = validateCallOptions(options);
     if (signal?.aborted) return () => {};
     const previousAcceptor = this.#acceptors.get(name);
     if (previousAcceptor?.isSuperseded()) previousAcceptor.close();
@@ -167,7 +167,7 @@ export class EmbedderStreams {
   readonly #sendToCore = (input: StreamsInput): void =>
     this.#deliverToActor({ type: 'input', input });
 
-  #streamEndDependencies(end: StreamEnd, name: string): StreamEndDependencies {
+  #streamEndDependencies(end: LocalStreamEndpoint, name: string): StreamEndDependencies {
     const { id: self } = this.#settings;
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     return {

@@ -8,7 +8,7 @@ import type { PipeReader } from '../../../ports/transport.ts';
 import { type Failure, failure, streamError } from '../../../protocols/streams/failures.ts';
 import { DwcpError, isAbortError } from '../../../util/errors.ts';
 import { describeThrown } from '../actors/codec.ts';
-import { CAPTURE_REJECTIONS, containErrors, type StreamEndDependencies } from './ends.ts';
+import { CAPTURE_REJECTIONS, catchStreamErrors, type StreamEndDependencies } from './ends.ts';
 
 export type StreamHandler = (incoming: IncomingStream) => unknown;
 
@@ -25,7 +25,7 @@ export class StreamReader {
   /** Null until the writer has ended the stream. */
   #finalSizeBytes: number | null = null;
   #hasHandlerReturned = false;
-  #wasAbandoned = false;
+  #wasAbandonedAtLastCheck = false;
   /** Why this side ended the stream. A handler that passes one on, even wrapped, has no bug. */
   readonly #ownAbortReasons = new Set<unknown>();
 
@@ -42,7 +42,7 @@ export class StreamReader {
         process.nextTick(() => this.#reportOutcomeIfDone());
       },
     });
-    containErrors(this.#stream, (thrown) => this.#onHandlerThrew(thrown));
+    catchStreamErrors(this.#stream, (thrown) => this.#onHandlerThrew(thrown));
   }
 
   start(pipe: PipeReader, handler: StreamHandler, headerJson: string | undefined): void {
@@ -86,8 +86,8 @@ export class StreamReader {
     const isUnread =
       this.#hasHandlerReturned && listenerCount === 0 && stream.readableFlowing !== true;
     const isAbandoned = !stream.readableEnded && (stream.destroyed || isUnread);
-    if (isAbandoned && this.#wasAbandoned) this.#failAsAbandoned();
-    this.#wasAbandoned = isAbandoned;
+    if (isAbandoned && this.#wasAbandonedAtLastCheck) this.#failAsAbandoned();
+    this.#wasAbandonedAtLastCheck = isAbandoned;
   }
 
   /** The signal of `accept` was aborted. */

@@ -6,7 +6,7 @@ import { isValidHeaderJson } from './header.ts';
 import { streamNameValidator } from './name.ts';
 
 /** See `StreamOpening` in `proto/streams.proto`. */
-const NAME_FOR_OLDER_RELEASES = 'dwcp: a stream with a header';
+const PLACEHOLDER_STREAM_NAME = 'dwcp: a stream with a header';
 
 export function encodeStreamMessage(message: StreamMessage): Uint8Array {
   return dwcp.StreamMessage.encode({
@@ -18,7 +18,7 @@ export function encodeStreamMessage(message: StreamMessage): Uint8Array {
 function wirePayloadOf(message: StreamMessage): object {
   if ('failure' in message) return message.failure;
   if (message.type !== 'opening' || message.header === undefined) return message;
-  return { name: NAME_FOR_OLDER_RELEASES, header: { name: message.name, json: message.header } };
+  return { name: PLACEHOLDER_STREAM_NAME, header: { name: message.name, json: message.header } };
 }
 
 export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {

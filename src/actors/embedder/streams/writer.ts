@@ -6,8 +6,8 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../util/err
 import { describeThrown } from '../actors/codec.ts';
 import {
   CAPTURE_REJECTIONS,
-  containCallbacks,
-  containErrors,
+  catchStreamErrors,
+  catchWriteCallbackErrors,
   type StreamEndDependencies,
 } from './ends.ts';
 
@@ -54,8 +54,8 @@ export class StreamWriter {
         });
       },
     });
-    containErrors(this.stream, (thrown) => this.#onCallbackThrew(thrown));
-    containCallbacks(this.stream, (thrown) => this.#onCallbackThrew(thrown));
+    catchStreamErrors(this.stream, (thrown) => this.#onCallbackThrew(thrown));
+    catchWriteCallbackErrors(this.stream, (thrown) => this.#onCallbackThrew(thrown));
   }
 
   start(pipe: PipeWriter): void {

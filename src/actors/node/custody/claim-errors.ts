@@ -4,7 +4,7 @@ import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { ClaimRefusal } from '../../../protocols/ownership/claim.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { nothingToClaimError } from '../../migration/shell.ts';
+import { claimOfOwnVmError } from '../../migration/shell.ts';
 
 export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): DwcpError {
   const claimCommand = `dwcp vm claim ${shellQuote(vm)} --from ${owner} --host-is-fenced`;
@@ -13,7 +13,7 @@ export function claimError(refusal: ClaimRefusal, { vm, owner }: VmOwnership): D
     new DwcpError('ERR_DWCP_NOT_OWNER', what, { hint });
   switch (refusal.type) {
     case 'ownVm':
-      return nothingToClaimError(vm);
+      return claimOfOwnVmError(vm);
     case 'otherOwner':
       return notOwnerError(
         `"${vm}" is owned by "${owner}", not by the host that you named as powered off`,
@@ -50,7 +50,7 @@ export function staleLocalCopyError({ vm, owner }: VmOwnership): DwcpError {
   });
 }
 
-export function discardAndResumeError(): DwcpError {
+export function discardResumeConflictError(): DwcpError {
   return new DwcpError(
     'ERR_DWCP_USAGE',
     'cannot both discard and resume the paused VM process that a migration left on this host',

@@ -5,7 +5,7 @@
  */
 import type { ClaimReceipt } from '../../../api.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
-import { undecidedCopyError } from '../../../protocols/migration/source/claimed-copy.ts';
+import { frozenCopyUndecidedError } from '../../../protocols/migration/source/claimed-copy.ts';
 import {
   Claim,
   type ClaimEffect,
@@ -96,11 +96,11 @@ export class Claims {
     const choice = discardCopy ? 'discard' : resumeCopy ? 'resume' : null;
     return new Claim(
       { vm, operator, linkDownDeadlineUs: untilUs, from, frozenCopyChoice: choice },
-      this.#knowledgeOf(vm),
+      this.#claimKnowledgeOf(vm),
     );
   }
 
-  #knowledgeOf(vm: string): ClaimKnowledge {
+  #claimKnowledgeOf(vm: string): ClaimKnowledge {
     const { options, guests, sessions } = this.#dependencies;
     const { id: self, ownership, view, awaitsLink } = options;
     return {
@@ -112,7 +112,7 @@ export class Claims {
       history: () => ownership.history(vm),
       guest: () => guests.get(vm),
       unresponsivePid: () => view.unresponsivePidByVm.get(vm),
-      needsPreparation: () => view.preparations.isNeeded(),
+      needsPreparation: () => view.embedderPreparations.isPreparationNeeded(),
       source: () => {
         const session = sessions.sourceSessionOf(vm);
         if (session === undefined) return null;
@@ -162,7 +162,10 @@ export class Claims {
           message({ type: 'prepared', outcome, nowUs: context.nowUs() }),
         );
         return context.effect(() => {
-          claim.endPreparation = options.view.preparations.prepare({ vm, from: null }, done);
+          claim.endPreparation = options.view.embedderPreparations.prepare(
+            { vm, from: null },
+            done,
+          );
         });
       }
       case 'propose': {
@@ -189,7 +192,7 @@ function claimOutcomeOf(vm: string, host: string, result: ClaimResult): Outcome<
       );
     }
     case 'choiceMissing':
-      return failed(undecidedCopyError(vm));
+      return failed(frozenCopyUndecidedError(vm));
     case 'unknownVm':
       return failed(unknownVmError(vm));
     case 'refused':

@@ -5,13 +5,13 @@
 
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { Storage } from '../../../ports/storage.ts';
-import { isRunEnding, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
+import { isRunEndingKind, supersedesRunEnd } from '../../../protocols/ownership/wanted.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 
 const END_REPORT_KEY_PREFIX = 'lost/';
 
-export class EndReports {
+export class VmEndReports {
   onAdded: (vm: string) => void = () => {};
   readonly #host: string;
   readonly #bootId: string;
@@ -35,7 +35,7 @@ export class EndReports {
         const stored: Partial<RunEnd> = Object(readJson(new TextDecoder().decode(value)));
         // Up to data format 3, only the boot id told whether an agent had seen the VM end.
         const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
-        if (typeof epoch !== 'number' || !isRunEnding(ending)) continue;
+        if (typeof epoch !== 'number' || !isRunEndingKind(ending)) continue;
         this.#unloggedEndByVm.set(key.slice(END_REPORT_KEY_PREFIX.length), {
           host: this.#host,
           epoch,
@@ -57,7 +57,7 @@ export class EndReports {
    * For the first start after an upgrade. An older release kept no stops, so a VM that has ended
    * since it ran may have been stopped. As under that release, only autostart starts it.
    */
-  markAllUnexplained(): void {
+  markAllEndsUnexplained(): void {
     for (const [vm, end] of this.#unloggedEndByVm)
       this.#store(vm, { ...end, ending: 'unexplained' }, () => {});
   }

@@ -17,8 +17,8 @@ export function reportExit(
   if (!endReports) return;
   // The hypervisor needs a moment to tell. Until then, nothing may restart the VM.
   endReports.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'unexplained');
-  guest.hasCrashed?.((crashed) => {
-    if (crashed.ok && crashed.value !== null)
-      endReports.add(name, epoch, crashed.value ? 'crashed' : 'shutDown');
+  guest.hasCrashed?.((crashCheckOutcome) => {
+    if (crashCheckOutcome.ok && crashCheckOutcome.value !== null)
+      endReports.add(name, epoch, crashCheckOutcome.value ? 'crashed' : 'shutDown');
   });
 }

@@ -13,14 +13,14 @@ import { readJson } from '../../../util/input/json.ts';
 
 const OFF_RECORD_KEY_PREFIX = 'off/';
 
-export interface OffRecordsDependencies {
+export interface VmOffRecordsDependencies {
   readonly host: string;
   readonly storage: Storage;
   readonly ownership: Ownership;
 }
 
-export class OffRecords {
-  readonly #dependencies: OffRecordsDependencies;
+export class VmOffRecords {
+  readonly #dependencies: VmOffRecordsDependencies;
   readonly #records: Map<string, VmOffRecord>;
   /**
    * For each VM that this host owns, the last seen ownership epoch, which rises with each new
@@ -28,7 +28,7 @@ export class OffRecords {
    */
   readonly #epochByOwnedVm = new Map<string, number>();
 
-  constructor(dependencies: OffRecordsDependencies, recovered: ReadonlyMap<string, VmOffRecord>) {
+  constructor(dependencies: VmOffRecordsDependencies, recovered: ReadonlyMap<string, VmOffRecord>) {
     this.#dependencies = dependencies;
     this.#records = new Map(recovered);
     const { host, ownership } = dependencies;
@@ -42,7 +42,7 @@ export class OffRecords {
     return this.#records.get(vm) ?? null;
   }
 
-  listEnded(): readonly { readonly vm: string; readonly epoch: number }[] {
+  listEndedVms(): readonly { readonly vm: string; readonly epoch: number }[] {
     return [...this.#records].flatMap(([vm, { epoch, isEnded }]) => (isEnded ? { vm, epoch } : []));
   }
 

@@ -60,7 +60,7 @@ const IMAGE_POLL_INTERVAL_US = 1_000_000;
  * The longest that stopping a VM waits for its disk images to be reported to the log, in case QEMU
  * hangs or the cluster has no quorum.
  */
-const FLUSH_TIMEOUT_US = 2_000_000;
+const REPORT_FLUSH_TIMEOUT_US = 2_000_000;
 
 /** A migrating VM is reported until its switchover begins. After that its QEMU may be frozen. */
 export function shouldReportImages(
@@ -72,7 +72,7 @@ export function shouldReportImages(
   return phase === 'preflight' || phase === 'precopy';
 }
 
-export class RunReports {
+export class VmRunReporter {
   readonly #host: string;
   readonly #ownership: Ownership;
   readonly #volumes: VolumeRegistry | undefined;
@@ -89,8 +89,8 @@ export class RunReports {
   }
 
   /**
-   * Reports the VM's current disk images to the replicated log, waiting at most `FLUSH_TIMEOUT_US`,
-   * and then calls `next`.
+   * Reports the VM's current disk images to the replicated log, waiting at most
+   * `REPORT_FLUSH_TIMEOUT_US`, and then calls `next`.
    */
   flush(run: VmRun, next: () => void, context: Context): void {
     if (run.guest.images === undefined || !this.#logAcceptsReports(run))
@@ -98,7 +98,10 @@ export class RunReports {
     const { currentCheckCallbacks, nextCheckCallbacks } = this.#reportStateOf(run);
     if (nextCheckCallbacks.push(next) === 1 && !currentCheckCallbacks?.length) {
       const timer = `flush ${run.guest.reference.name}`;
-      context.setTimer(timer, context.nowUs() + FLUSH_TIMEOUT_US, { type: 'flushLate', run });
+      context.setTimer(timer, context.nowUs() + REPORT_FLUSH_TIMEOUT_US, {
+        type: 'flushLate',
+        run,
+      });
     }
     this.#check(run, context);
   }
@@ -108,10 +111,10 @@ export class RunReports {
     const reportState = this.#reportStateOf(run);
     if (message.type === 'imagesRead' && message.outcome.ok) {
       reportState.images = message.outcome.value;
-      const reported = reportState.images.filter(({ isUnreported }) => !isUnreported);
-      const text = JSON.stringify([run.epoch, reported]);
+      const reportableImages = reportState.images.filter(({ isUnreported }) => !isUnreported);
+      const text = JSON.stringify([run.epoch, reportableImages]);
       if (text !== reportState.acknowledgedReport)
-        return this.#propose(run, reported, text, context);
+        return this.#propose(run, reportableImages, text, context);
     }
     if (message.type === 'runReported') reportState.acknowledgedReport = message.text;
     for (const next of reportState.currentCheckCallbacks?.splice(0) ?? []) context.effect(next);

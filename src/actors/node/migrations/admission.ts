@@ -36,7 +36,7 @@ export class MigrationAdmission {
         hint: 'Wait for it to end, or cancel it. See its progress with: dwcp migrations',
       });
     }
-    if (managed.isEndingWithHost) {
+    if (managed.isShuttingDownWithHost) {
       return new DwcpError(
         'ERR_DWCP_GUEST_STATE',
         `"${guestName}" is shutting down with its host`,
@@ -83,7 +83,7 @@ export class MigrationAdmission {
   /** Why this host cannot receive the VM, or null if it can. */
   refusalToReceive(parameters: MigrationParameters, from: string): DwcpError | null {
     const { id, maxConcurrentMigrations } = this.#options;
-    if (this.isFull()) return limitReachedError(id, maxConcurrentMigrations);
+    if (this.isFull()) return concurrentMigrationLimitError(id, maxConcurrentMigrations);
     // The source has checked this too, but not against a migration that began here meanwhile.
     const isLinkFull = this.#sessions.isLinkFull(from, countTransfers(parameters, 'destination'));
     return isLinkFull ? linkFullError(from, id) : this.refusalToHostVm(parameters.guestName);
@@ -108,7 +108,7 @@ export class MigrationAdmission {
   }
 }
 
-export function limitReachedError(host: string, max: number): DwcpError {
+export function concurrentMigrationLimitError(host: string, max: number): DwcpError {
   const what = `"${host}" is at its limit of ${max} concurrent migrations`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Wait for one to end, or raise migrations.concurrent (maxConcurrentMigrations in the library).',

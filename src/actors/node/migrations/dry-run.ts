@@ -10,7 +10,7 @@ import type { Guest, GuestDescription } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
-import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
+import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
 import {
   type Completion,
   DwcpError,
@@ -41,7 +41,7 @@ const DRY_RUN_TIMEOUT_US = 25_000_000;
 const LINK_POLL_US = 100_000;
 
 const diskSpaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
-const streamReasonSchema = z.string().regex(/^[ -~]{1,200}$/);
+const qemuStreamReasonSchema = z.string().regex(/^[ -~]{1,200}$/);
 
 interface DryRunCommand {
   readonly step: 'begin';
@@ -120,13 +120,13 @@ export class DryRuns {
       ...(diskSpace && { diskSpace }),
       ...(notes.length > 0 && { notes }),
     };
-    const destinationStreamReason =
-      streamReasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
-    if (destinationStreamReason !== null && run.options.hold) {
-      const why = [destinationStreamReason, ...notes].join('; ');
-      return this.#end(run, failed(cannotHoldError(run.guestName, why)), context);
+    const destinationQemuStreamReason =
+      qemuStreamReasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
+    if (destinationQemuStreamReason !== null && run.options.hold) {
+      const why = [destinationQemuStreamReason, ...notes].join('; ');
+      return this.#end(run, failed(cannotHoldMigrationError(run.guestName, why)), context);
     }
-    const estimate = this.#buildResult(run, run.sourceCheck, destinationStreamReason);
+    const estimate = this.#buildResult(run, run.sourceCheck, destinationQemuStreamReason);
     if (estimate.memory === 'direct')
       advisories.warnings.push(...slowDirtyScanWarnings(run.guest, run.sourceCheck.parameters));
     this.#end(run, succeeded({ ...estimate, ...advisories }), context);
@@ -160,14 +160,14 @@ export class DryRuns {
     const { leader, problem } = this.#nodeOptions.ownership.group();
     if (refusal !== null) return refusal;
     if (leader === null && problem !== null) return noQuorumError(guestName, problem);
-    return this.#refusalByLog(guestName);
+    return this.#predictedPrepareRefusal(guestName);
   }
 
   /**
    * The error with which the log would refuse the migration's `prepare` entry, judging by the state
    * applied on this host.
    */
-  #refusalByLog(guestName: string): DwcpError | null {
+  #predictedPrepareRefusal(guestName: string): DwcpError | null {
     const { id, ownership } = this.#nodeOptions;
     const { owner = id, migration = null } = ownership.get(guestName) ?? {};
     const hint = 'See the owner and migration of each VM with: dwcp status';
@@ -186,7 +186,7 @@ export class DryRuns {
   #buildResult(
     run: DryRun,
     { parameters, dirtyBytesPerSec }: SourceCheckResult,
-    destinationStreamReason: string | null,
+    destinationQemuStreamReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
     const { id: from, view, migrationBandwidth } = this.#nodeOptions;
     const { to, maxBandwidth = migrationBandwidth } = run.options;
@@ -196,9 +196,10 @@ export class DryRuns {
     const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = parameters;
     const bytes = firstRoundBytesOf(parameters);
     const dirtyModel = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
-    const needsStream = run.guest.memory && parameters.allowPostcopy;
+    const needsQemuStream = run.guest.memory && parameters.allowPostcopy;
     const memoryReason =
-      run.guest.memory?.reason ?? (needsStream ? POSTCOPY_STREAM_REASON : destinationStreamReason);
+      run.guest.memory?.reason ??
+      (needsQemuStream ? POSTCOPY_QEMU_STREAM_REASON : destinationQemuStreamReason);
     return {
       guest,
       from,
@@ -225,7 +226,7 @@ export class DryRuns {
   }
 }
 
-const POSTCOPY_STREAM_REASON = "post-copy needs QEMU's migration stream";
+const POSTCOPY_QEMU_STREAM_REASON = "post-copy needs QEMU's migration stream";
 
 function slowDirtyScanWarnings(
   guest: Guest,
@@ -243,7 +244,7 @@ function checkSourceVm(
   host: NodeActorOptions,
   done: Completion<SourceCheckResult>,
 ): void {
-  const checkDescribed: Completion<GuestDescription> = (described) => {
+  const preflightDescribedGuest: Completion<GuestDescription> = (described) => {
     if (!described.ok) return done(described);
     const parameters = buildMigrationParameters(
       { migrationId: id, transferId: 0, epoch: 0 },
@@ -259,7 +260,7 @@ function checkSourceVm(
       );
     });
   };
-  describeForMigration(guest, options, host, checkDescribed, () =>
+  describeForMigration(guest, options, host, preflightDescribedGuest, () =>
     host.view.flags.isOn('direct-memory'),
   );
 }
@@ -271,7 +272,7 @@ function dirtyRateOf(guest: Guest, onRate: (bytesPerSec: number | null) => void)
 }
 
 function dryRunTimeoutError({ guestName, options, sourceCheck }: DryRun): DwcpError {
-  const [who, hint] =
+  const [unresponsiveVmOrHost, hint] =
     sourceCheck === null
       ? [guestName, 'See the state of the VM with: dwcp vm list']
       : [
@@ -280,7 +281,7 @@ function dryRunTimeoutError({ guestName, options, sourceCheck }: DryRun): DwcpEr
         ];
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
-    `"${who}" did not answer the check (migrate --check) in time`,
+    `"${unresponsiveVmOrHost}" did not answer the check (migrate --check) in time`,
     { hint },
   );
 }

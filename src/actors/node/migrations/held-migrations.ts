@@ -3,7 +3,7 @@
  * stands in the way of a stop or a failover.
  */
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import type { NodeContext, ReadyStopOrRelease } from '../messages.ts';
+import type { NodeContext, UnblockedStopOrRelease } from '../messages.ts';
 import type { MigrationQueue } from './queue.ts';
 import type { MigrationSession, SessionTable } from './sessions.ts';
 
@@ -42,7 +42,7 @@ export class HeldMigrations {
    * Cancels the held migration of a VM that is to be stopped, and has the command repeated shortly.
    * Returns false once the stop need not wait any longer.
    */
-  postponeStopIfHeld(stop: ReadyStopOrRelease, context: NodeContext): boolean {
+  postponeStopIfHeld(stop: UnblockedStopOrRelease, context: NodeContext): boolean {
     const { guestName } = stop.command;
     const session = this.#sessions.sourceSessionOf(guestName);
     const stage = session?.holdStage?.() ?? null;
@@ -59,7 +59,7 @@ export class HeldMigrations {
   }
 
   /** Frees the names and the memory that the held copies of a dead host's VMs take here. */
-  dropCopiesFrom(host: string, done: Completion<void>, context: NodeContext): void {
+  cancelHeldMigrationsFrom(host: string, done: Completion<void>, context: NodeContext): void {
     for (const session of this.#sessions.heldSessionsFrom(host)) cancel(session);
     context.effect(() => done(succeeded(undefined)));
   }

@@ -28,7 +28,7 @@ export interface InboxDependencies {
 }
 
 /** The result of this host's preflight check for a dry run that `peer` requested. */
-export interface IncomingChecked {
+export interface IncomingDryRunResult {
   readonly type: 'incomingChecked';
   readonly peer: string;
   readonly id: string;
@@ -75,7 +75,7 @@ export class MigrationInbox {
     }
   }
 
-  checked({ peer, id, outcome }: IncomingChecked, context: NodeContext): void {
+  checked({ peer, id, outcome }: IncomingDryRunResult, context: NodeContext): void {
     this.#runningDryRunCount -= 1;
     const isFull = this.#dependencies.admission.isFull();
     const answer = outcome.ok

@@ -15,7 +15,11 @@ import {
 } from '../../migration/records.ts';
 import type { MigrateCommand, NodeContext } from '../messages.ts';
 import { type NodeActorOptions, reportFault } from '../options.ts';
-import { limitReachedError, type MigrationAdmission, noQuorumError } from './admission.ts';
+import {
+  concurrentMigrationLimitError,
+  type MigrationAdmission,
+  noQuorumError,
+} from './admission.ts';
 import { queuedStatus } from './queued-status.ts';
 import type { SessionTable } from './sessions.ts';
 
@@ -25,8 +29,8 @@ export const QUEUED_MIGRATIONS_MAX = 1_000;
  * The delays before a busy destination is asked again. They differ so that two hosts that migrate
  * to each other do not keep colliding.
  */
-const LOWER_ID_RETRY_DELAY_US = 500_000;
-const HIGHER_ID_RETRY_DELAY_US = 800_000;
+const LOWER_HOST_ID_RETRY_DELAY_US = 500_000;
+const HIGHER_HOST_ID_RETRY_DELAY_US = 800_000;
 /**
  * A queued migration tolerates a broken link for at least this long, because links are slow to
  * reconnect after a restart.
@@ -56,7 +60,7 @@ interface QueuedMigration {
    * True if the migration could not begin at once, so that its status was published and it was
    * stored on disk.
    */
-  isPublished: boolean;
+  wasPublishedAsWaiting: boolean;
   /** When the destination or the quorum became unreachable. */
   unreachableSinceUs: number | null;
   /**
@@ -111,12 +115,14 @@ export class MigrationQueue {
     migration.awaitsFirstConnection = awaitsFirstConnection;
     this.advance(context);
     if (migration.stage !== 'waiting') return;
-    const isFull = this.#waiting().length > QUEUED_MIGRATIONS_MAX;
+    const isFull = this.#waitingMigrations().length > QUEUED_MIGRATIONS_MAX;
     if (command.mayWait === true && !isFull)
       return this.#publishAndStoreWaiting(migration, context);
     this.#migrations.delete(migrationId);
     const { id, maxConcurrentMigrations } = this.#dependencies.options;
-    const error = isFull ? queueFullError(id) : limitReachedError(id, maxConcurrentMigrations);
+    const error = isFull
+      ? queueFullError(id)
+      : concurrentMigrationLimitError(id, maxConcurrentMigrations);
     context.effect(() => command.done(failed(error)));
   }
 
@@ -124,8 +130,8 @@ export class MigrationQueue {
    * Requeues the migrations that were waiting before the agent restarted, in their original order.
    */
   restore(records: readonly QueuedMigrationRecord[], context: NodeContext): void {
-    const inOrder = [...records].sort((one, other) => one.place - other.place);
-    for (const { place, attempt, ...request } of inOrder) {
+    const recordsInQueueOrder = [...records].sort((one, other) => one.place - other.place);
+    for (const { place, attempt, ...request } of recordsInQueueOrder) {
       this.#nextQueuePosition = place;
       // The migration had already begun, and the agent died before removing this record.
       if (this.#dependencies.sessions.findByMigrationId(request.migrationId) !== undefined) {
@@ -135,7 +141,7 @@ export class MigrationQueue {
       }
       const migration = this.#add({ type: 'migrate', ...request, mayWait: true, done: () => {} });
       migration.attempt = attempt;
-      this.#dependencies.options.view.inheritedMigrationIds.add(request.migrationId);
+      this.#dependencies.options.view.recoveredMigrationIds.add(request.migrationId);
       this.#publishStatus(migration, 'preflight', null, context);
     }
   }
@@ -143,8 +149,8 @@ export class MigrationQueue {
   /** Begins the migrations that can start now, and fails those that never can. */
   advance(context: NodeContext): void {
     // Small migrations must not overtake a large one for ever.
-    const fullLinks = new Set<string>();
-    for (const migration of this.#waiting()) {
+    const peersWithFullLink = new Set<string>();
+    for (const migration of this.#waitingMigrations()) {
       const { migrationId, guestName, options } = migration.command;
       const { isOwnershipUnsettled, begin } = this.#dependencies;
       const refusal = this.#refusal(migration);
@@ -154,8 +160,8 @@ export class MigrationQueue {
       if (refusal !== null) continue;
       migration.unreachableSinceUs = null;
       migration.awaitsFirstConnection = false;
-      if (this.#isLinkFull(migration)) fullLinks.add(options.to);
-      if (fullLinks.has(options.to) && migration.command.mayWait === true) continue;
+      if (this.#isLinkFull(migration)) peersWithFullLink.add(options.to);
+      if (peersWithFullLink.has(options.to) && migration.command.mayWait === true) continue;
       if (!this.#hasCapacityFor(options.to, context) || isOwnershipUnsettled(guestName)) continue;
       if (this.#retryAtUsByBusyPeer.has(options.to)) this.#scheduleRetry(options.to, context);
       migration.stage = 'running';
@@ -214,7 +220,7 @@ export class MigrationQueue {
    * Called when a migration's session actor has ended. Returns true if the migration was put back
    * in the queue because its destination was busy.
    */
-  sessionEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
+  requeueOrRemoveEnded(migrationId: string, peer: string | null, context: NodeContext): boolean {
     const migration = this.#migrations.get(migrationId);
     if (migration?.stage === 'refused') {
       migration.stage = 'waiting';
@@ -289,7 +295,7 @@ export class MigrationQueue {
     this.#migrations.delete(migrationId);
     this.#dependencies.sessions.releaseReservedSlot(migrationId);
     const phase = error.code === 'ERR_DWCP_CANCELLED' ? 'cancelled' : 'failed';
-    if (migration.isPublished) this.#publishStatus(migration, phase, error, context);
+    if (migration.wasPublishedAsWaiting) this.#publishStatus(migration, phase, error, context);
     this.#removeStoredRecord(migration, context);
     context.effect(() => migration.command.done(failed(error)));
   }
@@ -302,7 +308,7 @@ export class MigrationQueue {
       stage: 'waiting',
       place,
       attempt: 1,
-      isPublished: false,
+      wasPublishedAsWaiting: false,
       unreachableSinceUs: null,
       awaitsFirstConnection: false,
     };
@@ -310,7 +316,7 @@ export class MigrationQueue {
     return migration;
   }
 
-  #waiting(): readonly QueuedMigration[] {
+  #waitingMigrations(): readonly QueuedMigration[] {
     return [...this.#migrations.values()].filter(({ stage }) => stage === 'waiting');
   }
 
@@ -329,11 +335,11 @@ export class MigrationQueue {
    * Why the migration cannot begin now, or null. For a migration that has had to wait in the queue,
    * a cluster without a leader also counts as a reason.
    */
-  #refusal({ command, isPublished }: QueuedMigration): DwcpError | null {
+  #refusal({ command, wasPublishedAsWaiting }: QueuedMigration): DwcpError | null {
     const { guestName, options } = command;
     const refusal = this.#dependencies.admission.refusalToSend(guestName, options.to);
     const { leader, problem } = this.#dependencies.options.ownership.group();
-    if (refusal !== null || leader !== null || !isPublished) return refusal;
+    if (refusal !== null || leader !== null || !wasPublishedAsWaiting) return refusal;
     return noQuorumError(guestName, problem ?? 'the cluster has no leader');
   }
 
@@ -353,7 +359,9 @@ export class MigrationQueue {
 
   #scheduleRetry(to: string, context: NodeContext): void {
     const waitUs =
-      this.#dependencies.options.id < to ? LOWER_ID_RETRY_DELAY_US : HIGHER_ID_RETRY_DELAY_US;
+      this.#dependencies.options.id < to
+        ? LOWER_HOST_ID_RETRY_DELAY_US
+        : HIGHER_HOST_ID_RETRY_DELAY_US;
     this.#retryAtUsByBusyPeer.set(to, context.nowUs() + waitUs);
   }
 
@@ -421,8 +429,11 @@ export class MigrationQueue {
     });
   }
 
-  #removeStoredRecord({ isPublished, command }: QueuedMigration, context: NodeContext): void {
-    if (!isPublished) return;
+  #removeStoredRecord(
+    { wasPublishedAsWaiting, command }: QueuedMigration,
+    context: NodeContext,
+  ): void {
+    if (!wasPublishedAsWaiting) return;
     const { storage } = this.#dependencies.options;
     context.effect(() => storage.remove(queuedMigrationKey(command.migrationId), () => {}));
   }
@@ -433,11 +444,11 @@ export class MigrationQueue {
     error: DwcpError | null,
     context: NodeContext,
   ): void {
-    migration.isPublished = true;
+    migration.wasPublishedAsWaiting = true;
     const { id: from, view } = this.#dependencies.options;
     const { to } = migration.command.options;
     const busyHost = this.#retryAtUsByBusyPeer.has(to) ? to : from;
-    const isBlockedByFullLink = this.#waiting().some(
+    const isBlockedByFullLink = this.#waitingMigrations().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );
     const waitReason = isBlockedByFullLink

@@ -12,7 +12,7 @@ import {
   fitOnOneLink,
   type TransferCounts,
 } from '../../../protocols/migration/transfers.ts';
-import { heldTransferCount } from '../../../protocols/migration/unholdable.ts';
+import { heldMigrationTransferCount } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopyStatus } from '../../../protocols/ownership/claim.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
@@ -24,7 +24,7 @@ import type {
   DestinationSessionOptions,
   DestinationSpec,
 } from '../../migration/destination-options.ts';
-import type { HoldStage } from '../../migration/hold.ts';
+import type { HeldMigrationStage } from '../../migration/hold.ts';
 import {
   migrationEndedError,
   type SessionCommand,
@@ -58,7 +58,7 @@ export interface MigrationSession {
    */
   readonly frozenCopyState?: () => FrozenCopyStatus;
   /** Absent for an incoming migration. */
-  readonly holdStage?: () => HoldStage | null;
+  readonly holdStage?: () => HeldMigrationStage | null;
   readonly heldTransferCount?: number;
   readonly transfers: TransferCounts;
 }
@@ -181,7 +181,7 @@ export class SessionTable {
     const { migrationId, guestName } = spec.terms;
     this.releaseReservedSlot(migrationIdOfAttempt(migrationId));
     if (spec.isResumedPrecopy)
-      this.#options.view.inheritedMigrationIds.add(migrationIdOfAttempt(migrationId));
+      this.#options.view.recoveredMigrationIds.add(migrationIdOfAttempt(migrationId));
     const managed = this.#guests.get(guestName);
     if (managed !== undefined && spec.guest !== null) managed.migrationId = migrationId;
     const { id } = this.#options;
@@ -214,7 +214,7 @@ export class SessionTable {
       isResumedPrecopy: spec.isResumedPrecopy ?? false,
       frozenCopyState: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
-      heldTransferCount: heldTransferCount(spec.terms),
+      heldTransferCount: heldMigrationTransferCount(spec.terms),
       transfers: countTransfers(spec.terms, 'source'),
       done,
     });
@@ -236,7 +236,7 @@ export class SessionTable {
       ...spec,
       to: id,
       hypervisor,
-      preparations: () => this.#options.view.preparations,
+      getEmbedderPreparations: () => this.#options.view.embedderPreparations,
       link: this.#links.get(from),
       ...this.#sessionDependencies(migrationId, guestName, context),
       publishStatus: (status) => this.#publish(status, null),

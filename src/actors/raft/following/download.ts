@@ -1,5 +1,5 @@
 /** A snapshot that a non-voting follower is receiving. */
-import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../../protocols/consensus/application.ts';
 import { type HashedData, hashParts } from '../../../protocols/consensus/hashing.ts';
 import type { Snapshot } from '../../../protocols/raft/data.ts';
 import type { ActorContext } from '../../host/system.ts';
@@ -30,7 +30,7 @@ export class SnapshotDownload {
   }
 
   /** Sets `hashedData`: at once for a small snapshot, and otherwise before it sends `resume`. */
-  hash(digest: SnapshotDigest, context: ActorContext<ReplicaMessage>): void {
+  hash(digest: SnapshotHasher, context: ActorContext<ReplicaMessage>): void {
     let resume = (): unknown => null;
     this.#isHashing = true;
     hashParts(digest, [this.#data], (sum) => {

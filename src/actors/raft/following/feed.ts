@@ -3,17 +3,17 @@
  * longer buffered. Followers acknowledge what they have applied, which provides flow control.
  */
 import type { dwcp } from '#wire';
-import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../../protocols/consensus/application.ts';
 import { type HashedData, joinAndHash } from '../../../protocols/consensus/hashing.ts';
 import type { Entry } from '../../../protocols/raft/data.ts';
 import { entryBytes } from '../../../protocols/raft/entry-size.ts';
-import { entryToWire, replicaPath } from '../wire.ts';
+import { entryToWire, replicaActorPath } from '../wire.ts';
 
 const BUFFERED_ENTRIES_MAX = 4096;
 const BUFFERED_BYTES_MAX = 4 << 20;
 /** The most unacknowledged bytes in flight to one follower. */
 const UNACKED_BYTES_MAX = 1 << 20;
-const FEED_MESSAGE_BYTES = 128 << 10;
+const FEED_MESSAGE_TARGET_BYTES = 128 << 10;
 const FOLLOWERS_MAX = 1024;
 /** A follower that is silent for this long is forgotten. Followers poll every second. */
 const FOLLOWER_EXPIRY_US = 5_000_000;
@@ -22,7 +22,7 @@ export interface FeedOptions {
   readonly group: string;
   /** The cluster's initial voters. */
   readonly members: readonly string[];
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
   /** The whole state as of the last applied entry. */
   readonly encode: () => { readonly index: number; readonly parts: readonly Uint8Array[] };
   /** The current term and commit index, which every message to a follower includes. */
@@ -105,8 +105,8 @@ export class ReplicaFeed {
     if (before === undefined && this.#followers.size >= FOLLOWERS_MAX) return;
     const appliedIndex = request.appliedIndex ?? 0;
     // No progress since the follower's last request, so assume that the sent entries were lost.
-    const isStuck = before === undefined || before.appliedIndex === appliedIndex;
-    const sentIndex = isStuck ? appliedIndex : Math.max(before.sentIndex, appliedIndex);
+    const hasMadeNoProgress = before === undefined || before.appliedIndex === appliedIndex;
+    const sentIndex = hasMadeNoProgress ? appliedIndex : Math.max(before.sentIndex, appliedIndex);
     const follower = { lastContactUs: nowUs, appliedIndex, sentIndex };
     this.#followers.set(peer, follower);
     if (!request.group) this.#send(peer, { founders: [...this.#options.members] });
@@ -144,7 +144,7 @@ export class ReplicaFeed {
       const previousIndex = follower.sentIndex;
       const entries: dwcp.IRaftEntry[] = [];
       let bytes = 0;
-      for (let at = previousIndex + 1 - first; bytes < FEED_MESSAGE_BYTES; at += 1) {
+      for (let at = previousIndex + 1 - first; bytes < FEED_MESSAGE_TARGET_BYTES; at += 1) {
         const buffered = this.#buffer[at];
         if (buffered === undefined) break;
         entries.push(entryToWire(buffered.entry));
@@ -180,7 +180,7 @@ export class ReplicaFeed {
       sizeBytes: data.length,
       digest,
       offset,
-      data: data.subarray(offset, offset + FEED_MESSAGE_BYTES),
+      data: data.subarray(offset, offset + FEED_MESSAGE_TARGET_BYTES),
     };
     this.#send(peer, { state });
   }
@@ -198,7 +198,7 @@ export class ReplicaFeed {
 
   #send(peer: string, update: Pick<dwcp.IRaftFollowed, 'founders' | 'entries' | 'state'>): void {
     const { group, send, status, leader } = this.#options;
-    const path = replicaPath(group);
+    const path = replicaActorPath(group);
     const { term, commitIndex: commit } = status();
     const raftFollowed = { group, leader: leader() ?? '', term, commit, ...update };
     send(peer, { from: path, to: path, raftFollowed });

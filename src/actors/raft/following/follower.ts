@@ -12,7 +12,7 @@
 
 import type { dwcp } from '#wire';
 import type { Random } from '../../../ports/random.ts';
-import type { SnapshotDigest } from '../../../protocols/consensus/application.ts';
+import type { SnapshotHasher } from '../../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command } from '../../../protocols/raft/types.ts';
 import { nextAlignedTickUs } from '../../../util/beat.ts';
@@ -25,7 +25,7 @@ import { ReplicaMachine } from '../machine.ts';
 import type { ReplicaMessage } from '../messages.ts';
 import { PROPOSAL_LIMITS, REPLICA_LIMITS } from '../options.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from '../proposals.ts';
-import { encodeProposals, replicaPath } from '../wire.ts';
+import { encodeProposals, replicaActorPath } from '../wire.ts';
 import { decodeFeedMessage, decodeRaft, type FeedData, type FeedHeader } from '../wire-decode.ts';
 import { SnapshotDownload } from './download.ts';
 import { notVoterError, replicaReplacedError } from './errors.ts';
@@ -35,7 +35,7 @@ export interface FollowerOptions {
   readonly self: string;
   /** Null until this host has learned about its cluster. */
   readonly group: string | null;
-  readonly digest: SnapshotDigest;
+  readonly digest: SnapshotHasher;
   readonly random: Random;
   readonly send: (peer: string, envelope: dwcp.IEnvelope) => void;
   readonly application: OwnershipMachine;
@@ -49,12 +49,12 @@ export interface FollowerOptions {
 type FollowerContext = ActorContext<ReplicaMessage>;
 
 const MAILBOX_LIMIT = 16_384;
-const MESSAGE_BYTES = REPLICA_LIMITS.messageBytes;
+const MESSAGE_BYTES_MAX = REPLICA_LIMITS.messageBytes;
 /** How often timeouts and retries are checked while this host waits for something. */
 const TICK_US = 200_000;
 const FEED_POLL_INTERVAL_US = 1_000_000;
 /** If the host that supplies the replicated log is silent for this long, switch to another host. */
-const FEEDER_TIMEOUT_US = 2_500_000;
+const UPSTREAM_SILENCE_TIMEOUT_US = 2_500_000;
 
 export function followerActor(options: FollowerOptions): SpawnOptions<Follower, ReplicaMessage> {
   return {
@@ -75,14 +75,14 @@ class Follower {
   readonly #proposals: ReplicaProposals;
   readonly #linkedPeers = new Set<string>();
   readonly #randomStream: ReturnType<Random['stream']>;
-  #group: string | null;
+  #clusterName: string | null;
   #machine: ReplicaMachine | null = null;
   /** Serves the log onward to other non-voting hosts. Null until the first of them asks. */
   #downstreamFeed: ReplicaFeed | null = null;
   /**
    * The host that this follower reads the log from, and when we last polled it and heard from it.
    */
-  #feederHost: string | null = null;
+  #upstreamHost: string | null = null;
   #lastFeedRequestUs = Number.NEGATIVE_INFINITY;
   #lastContactUs = Number.NEGATIVE_INFINITY;
   #lastFeedHeader: FeedHeader | null = null;
@@ -91,10 +91,10 @@ class Follower {
 
   constructor(options: FollowerOptions, context: FollowerContext) {
     this.#options = options;
-    this.#group = options.group;
+    this.#clusterName = options.group;
     const { random } = options;
     this.#randomStream = random.stream('follower');
-    this.#proposals = new ReplicaProposals(PROPOSAL_LIMITS, MESSAGE_BYTES, () =>
+    this.#proposals = new ReplicaProposals(PROPOSAL_LIMITS, MESSAGE_BYTES_MAX, () =>
       makeNonce((count) => random.bytes(count)),
     );
     if (options.group !== null) this.#machine = this.#newMachine();
@@ -126,11 +126,11 @@ class Follower {
         return message.done(succeeded(this.#status()));
       case 'linkUp':
         this.#linkedPeers.add(message.peer);
-        if (this.#feederHost === null) this.#requestFeed(context);
+        if (this.#upstreamHost === null) this.#requestFeed(context);
         return;
       case 'linkDown':
         this.#linkedPeers.delete(message.peer);
-        if (this.#feederHost === message.peer) this.#switchFeeder(context);
+        if (this.#upstreamHost === message.peer) this.#switchUpstreamHost(context);
         return;
       case 'envelope':
         return this.#onEnvelope(message.peer, message.envelope, context);
@@ -152,11 +152,11 @@ class Follower {
     const { raftFollowed, raftRejections } = envelope;
     if (raftRejections) return this.#proposals.markAllForResend();
     if (!raftFollowed) return this.#serveDownstreamFollower(peer, envelope, context);
-    if (peer !== this.#feederHost) return;
+    if (peer !== this.#upstreamHost) return;
     const decoded = decodeFeedMessage(raftFollowed);
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message, context);
     const { header, followed: feedData } = decoded.value;
-    if (this.#group !== null && header.group !== this.#group) {
+    if (this.#clusterName !== null && header.group !== this.#clusterName) {
       return this.#refuse(peer, `it belongs to cluster ${header.group}`, context);
     }
     // A host that supplies us with the log but is cut off from the leader still sends empty
@@ -219,7 +219,7 @@ class Follower {
   }
 
   #bootstrap(initialVoters: readonly string[]): ReplicaMachine {
-    this.#group = this.#lastFeedHeader?.group ?? '';
+    this.#clusterName = this.#lastFeedHeader?.group ?? '';
     this.#options.onInitialVoters(initialVoters);
     return this.#newMachine();
   }
@@ -239,7 +239,7 @@ class Follower {
       { peer, code: 'ERR_DWCP_PROTOCOL' },
       `stopped reading the log from a peer: ${why}`,
     );
-    this.#switchFeeder(context);
+    this.#switchUpstreamHost(context);
   }
 
   // ---- serving other followers ------------------------------------------------------------------
@@ -258,12 +258,12 @@ class Follower {
       hosts.get(self),
     ];
     if (machine === null || group === undefined || ownHostRecord === null) return;
-    if ((hosts.numberOf(peer) ?? 0) <= ownHostRecord.number) return;
+    if ((hosts.hostNumberOf(peer) ?? 0) <= ownHostRecord.number) return;
     if (!envelope.raftFollow) {
       const decoded = decodeRaft(envelope, { group, peer: 0, self: ownHostRecord.number });
       if (!decoded.ok || decoded.value?.type !== 'proposals') return;
       const { proposals } = decoded.value;
-      return proposals.length === 0 ? this.#wakeVoters() : this.#forward(proposals);
+      return proposals.length === 0 ? this.#wakeVoters() : this.#forwardCommands(proposals);
     }
     this.#downstreamFeed ??= new ReplicaFeed(
       {
@@ -288,33 +288,34 @@ class Follower {
   #tick(context: FollowerContext): void {
     const nowUs = context.nowUs();
     this.#installSnapshot();
-    if (this.#feederHost !== null && nowUs - this.#lastContactUs > FEEDER_TIMEOUT_US)
-      this.#switchFeeder(context);
+    if (this.#upstreamHost !== null && nowUs - this.#lastContactUs > UPSTREAM_SILENCE_TIMEOUT_US)
+      this.#switchUpstreamHost(context);
     else if (nowUs >= nextAlignedTickUs(this.#lastFeedRequestUs, FEED_POLL_INTERVAL_US))
       this.#requestFeed(context);
     this.#proposals.expire(nowUs, () => noQuorumError(this.#status()));
-    this.#proposals.markForResendUpTo(nowUs - PROPOSAL_LIMITS.retryUs);
+    this.#proposals.markForResendIfSentBy(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
     const isWaiting = this.#proposals.count > 0;
     if (isWaiting) this.#wakeVoters();
     const isIdleAndInContact =
-      !isWaiting && this.#lastContactUs >= nowUs - FEEDER_TIMEOUT_US + FEED_POLL_INTERVAL_US;
+      !isWaiting &&
+      this.#lastContactUs >= nowUs - UPSTREAM_SILENCE_TIMEOUT_US + FEED_POLL_INTERVAL_US;
     this.#scheduleTick(context, isIdleAndInContact ? FEED_POLL_INTERVAL_US : TICK_US);
   }
 
   /** Commands go straight to the leader. If it is silent, the voters may rest without noticing. */
   #wakeVoters(): void {
-    if (this.#feederHost === null || this.#group === null) return;
-    this.#options.send(this.#feederHost, encodeProposals(this.#group, [], true));
+    if (this.#upstreamHost === null || this.#clusterName === null) return;
+    this.#options.send(this.#upstreamHost, encodeProposals(this.#clusterName, [], true));
   }
 
   #scheduleTick(context: FollowerContext, periodUs: number): void {
     context.setTimer('tick', nextAlignedTickUs(context.nowUs(), periodUs), { type: 'tick' });
   }
 
-  #switchFeeder(context: FollowerContext): void {
-    const before = this.#feederHost;
-    this.#feederHost = null;
+  #switchUpstreamHost(context: FollowerContext): void {
+    const before = this.#upstreamHost;
+    this.#upstreamHost = null;
     this.#lastFeedHeader = null;
     this.#snapshotDownload = null;
     this.#requestFeed(context, before);
@@ -323,43 +324,43 @@ class Follower {
 
   #requestFeed(context: FollowerContext, excludedPeer: string | null = null): void {
     const nowUs = context.nowUs();
-    if (this.#feederHost === null) {
+    if (this.#upstreamHost === null) {
       const others = [...this.#linkedPeers].filter((peer) => peer !== excludedPeer).sort();
       const candidates = others.length === 0 ? [...this.#linkedPeers] : others;
-      this.#feederHost =
+      this.#upstreamHost =
         candidates[this.#randomStream.below(Math.max(1, candidates.length))] ?? null;
       this.#lastContactUs = nowUs;
     }
-    if (this.#feederHost === null) return;
+    if (this.#upstreamHost === null) return;
     this.#lastFeedRequestUs = nowUs;
-    const group = this.#group ?? '';
-    const path = replicaPath(group);
+    const group = this.#clusterName ?? '';
+    const path = replicaActorPath(group);
     const raftFollow = {
       group,
       appliedIndex: this.#machine?.appliedIndex ?? 0,
       stateIndex: this.#snapshotDownload?.snapshot.index ?? 0,
       stateBytes: this.#snapshotDownload?.receivedBytes ?? 0,
     };
-    this.#options.send(this.#feederHost, { from: path, to: path, raftFollow });
+    this.#options.send(this.#upstreamHost, { from: path, to: path, raftFollow });
   }
 
   #propose(context: FollowerContext): void {
     if (this.#lastFeedHeader?.leader && this.#machine !== null)
-      this.#forward(this.#proposals.take(context.nowUs()));
+      this.#forwardCommands(this.#proposals.take(context.nowUs()));
   }
 
   /**
    * Sends commands to the leader if we have a link to it, and otherwise through the host that
    * supplies us with the log.
    */
-  #forward(commands: readonly Command[]): void {
+  #forwardCommands(commands: readonly Command[]): void {
     const leader = this.#lastFeedHeader?.leader ?? null;
-    if (leader === null || this.#feederHost === null) return;
-    const to = this.#linkedPeers.has(leader) ? leader : this.#feederHost;
+    if (leader === null || this.#upstreamHost === null) return;
+    const to = this.#linkedPeers.has(leader) ? leader : this.#upstreamHost;
     for (const envelope of packForwardedCommands(
-      this.#group ?? '',
+      this.#clusterName ?? '',
       commands,
-      MESSAGE_BYTES,
+      MESSAGE_BYTES_MAX,
       true,
     )) {
       this.#options.send(to, envelope);
@@ -383,7 +384,7 @@ class Follower {
     const appliedIndex = this.#machine?.appliedIndex ?? 0;
     const { leader = null, term = 0, commit = 0 } = this.#lastFeedHeader ?? {};
     return {
-      group: this.#group ?? '',
+      group: this.#clusterName ?? '',
       self,
       role: 'follower',
       term,
@@ -394,7 +395,7 @@ class Follower {
       commitIndex: Math.max(commit, appliedIndex),
       appliedIndex,
       snapshotMibReceived: Math.floor((this.#snapshotDownload?.receivedBytes ?? 0) / 2 ** 20),
-      waitingProposals: this.#proposals.count,
+      waitingProposalCount: this.#proposals.count,
       waitingBytes: this.#proposals.bytes,
       problem: this.#describeProblem(),
     };
@@ -403,7 +404,7 @@ class Follower {
   #describeProblem(): string | null {
     if (this.#lastFeedHeader === null)
       return 'this host is not a voter, and cannot reach any voter of its cluster';
-    if (this.#lastFeedHeader.leader === null) return `${this.#feederHost} knows of no leader`;
+    if (this.#lastFeedHeader.leader === null) return `${this.#upstreamHost} knows of no leader`;
     return this.#machine === null ? "this host is still receiving the cluster's state" : null;
   }
 }

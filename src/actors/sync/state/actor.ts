@@ -6,9 +6,9 @@ import type {
   ChunkReceiveEvent,
   ChunkTransfer,
   PublishOptions,
+  StateChunkStore,
   StateManifest,
   StateProgress,
-  StateShelf,
 } from '../../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../../ports/transport.ts';
 import { BulkStateDistributor } from '../../../protocols/sync/state/bulk-state.ts';
@@ -47,15 +47,15 @@ type Context = ActorContext<StateActorMessage>;
 
 export class StateActor {
   readonly #dependencies: ProtocolDependencies;
-  readonly #shelf: StateShelf;
+  readonly #shelf: StateChunkStore;
   readonly #namespace: StateNamespace;
   readonly #core: BulkStateDistributor;
   readonly #links = new Map<string, BulkLink>();
-  readonly #publications = new Map<string, PublishRequest>();
+  readonly #publishRequestByName = new Map<string, PublishRequest>();
   readonly #transfers = new Map<ChunkTransfer, { verify?(): void; close(): void }>();
   #hosts: ReadonlySet<string> = new Set();
 
-  constructor(dependencies: ProtocolDependencies, shelf: StateShelf, space: StateNamespace) {
+  constructor(dependencies: ProtocolDependencies, shelf: StateChunkStore, space: StateNamespace) {
     this.#namespace = space;
     this.#dependencies = dependencies;
     this.#shelf = shelf;
@@ -91,10 +91,10 @@ export class StateActor {
         this.#links.delete(event.peer);
         return event;
       case 'publish':
-        this.#publications.set(event.manifest.name, event);
+        this.#publishRequestByName.set(event.manifest.name, event);
         return event;
       case 'withdraw':
-        this.#publications.delete(event.name);
+        this.#publishRequestByName.delete(event.name);
         return event;
       default:
         return event;
@@ -140,10 +140,10 @@ export class StateActor {
       case 'refused':
         return log({ peer: effect.peer, code: effect.error.code }, effect.error.message);
       case 'progress':
-        return this.#publications.get(effect.name)?.onProgress?.(effect.progress);
+        return this.#publishRequestByName.get(effect.name)?.onProgress?.(effect.progress);
       case 'published':
-        this.#publications.get(effect.name)?.done(effect.outcome);
-        return void this.#publications.delete(effect.name);
+        this.#publishRequestByName.get(effect.name)?.done(effect.outcome);
+        return void this.#publishRequestByName.delete(effect.name);
     }
   }
 

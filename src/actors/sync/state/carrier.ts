@@ -41,7 +41,7 @@ export class StateSnapshotCarrier implements SnapshotCarrier {
     }, done);
   }
 
-  collect(from: string, name: string, done: Completion<Uint8Array | null>): void {
+  takeDelivered(from: string, name: string, done: Completion<Uint8Array | null>): void {
     completeFromPromise(
       () => this.state.read({ origin: from, name }).finally(() => this.state.clear()),
       done,

@@ -66,7 +66,7 @@ export class StateFacade implements SharedState {
     const { actor, dependencies } = this.#spawnedActor;
     const state = validateStateName({ origin: dependencies.self, name });
     const to = validateReceivers(options?.to, dependencies);
-    checkBytes(name, bytes);
+    validateStateBytes(name, bytes);
     if (this.#namesBeingPublished.has(name))
       throw busyError(`"${name}" is already being published`);
     // Run the caller's listener in a promise job, so that an exception in it cannot crash the actor.
@@ -165,7 +165,7 @@ function validateReceivers(
   return [...to];
 }
 
-function checkBytes(name: string, bytes: unknown): void {
+function validateStateBytes(name: string, bytes: unknown): void {
   if (!(bytes instanceof Uint8Array))
     throw new DwcpError(
       'ERR_DWCP_USAGE',

@@ -8,7 +8,7 @@ import { isValidChunkList } from '../../../transports/state/chunk-file.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
 import { isSafeCounter, isValidHostName, tryDecode } from '../../membership/wire.ts';
 
-const ACCEPTED_ERROR_CODES: readonly ErrorCode[] = [
+const ACCEPTED_PEER_ERROR_CODES: readonly ErrorCode[] = [
   'ERR_DWCP_LIMIT',
   'ERR_DWCP_CORRUPT',
   'ERR_DWCP_PEER_UNREACHABLE',
@@ -66,7 +66,7 @@ function reportFromWire(report: dwcp.IStateReport): StateMessage {
 function errorFromWire({ code, message }: dwcp.IStateFailure): DwcpError {
   const reason = (message ?? '').slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
   return new DwcpError(
-    ACCEPTED_ERROR_CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE',
+    ACCEPTED_PEER_ERROR_CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE',
     reason,
   );
 }

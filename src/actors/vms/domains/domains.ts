@@ -30,10 +30,14 @@ import {
 import { type InterruptibleWork, mapInterruptibly } from '../../../util/slices.ts';
 import { attempt } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
-import { acceptDomainSpec, type Definition, vmFactsOfSpec } from '../../definitions/definition.ts';
+import {
+  type Definition,
+  validateDomainSpec,
+  vmFactsOfSpec,
+} from '../../definitions/definition.ts';
 import { domainContentsOf } from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
-import { GuardedUuidList } from './hook-list.ts';
+import { HookUuidList } from './hook-list.ts';
 
 export interface DomainDependencies extends KnowledgeDependencies {
   readonly definitions: Shelf<Definition>;
@@ -55,19 +59,19 @@ const DONE_INPUT: VmInput = { type: 'done' };
 
 export class HostDomains {
   readonly domainKnowledge: DomainKnowledge;
-  readonly hookList: GuardedUuidList;
+  readonly hookUuidList: HookUuidList;
   readonly #dependencies: DomainDependencies;
-  readonly #startingDomains = new Map<string, { readonly wasAllowed: boolean }>();
+  readonly #startingDomains = new Map<string, { readonly wasAllowedByHook: boolean }>();
   readonly #indexCache = new WeakMap<object, DomainIndex>();
 
   constructor(dependencies: DomainDependencies) {
     this.#dependencies = dependencies;
-    this.hookList = new GuardedUuidList(dependencies.ports.domains?.hook);
+    this.hookUuidList = new HookUuidList(dependencies.ports.domains?.hook);
     this.domainKnowledge = {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
-      get: (vm) => loggedDomain(dependencies.definitions.get(vm)),
+      get: (vm) => domainFromDefinition(dependencies.definitions.get(vm)),
       vmOfUuid: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
-      adopterOf: (uuid) => this.hookList.adopterOf(uuid),
+      adopterOf: (uuid) => this.hookUuidList.adopterOf(uuid),
       isStarting: (vm) => this.#startingDomains.has(vm),
     };
   }
@@ -105,7 +109,7 @@ export class HostDomains {
     const all: [string, LoggedDomain][] = [];
     const vmByUuid = new Map<string, string>();
     for (const [vm, definition] of definitions) {
-      const domain = loggedDomain(definition);
+      const domain = domainFromDefinition(definition);
       if (domain === null) continue;
       all.push([vm, domain]);
       if (!vmByUuid.has(domain.spec.uuid)) vmByUuid.set(domain.spec.uuid, vm);
@@ -133,10 +137,10 @@ export class HostDomains {
       const [summary, contents] = [this.#summaryOf(vm, domain), domainContentsOf(spec)];
       if (summary === null || contents === null) return null;
       const { kind, uuid, sharedDisks } = spec;
-      const specWithProvenDisks =
-        this.#dependencies.volumes?.registry.withProvenDisks(vm, spec) ?? spec;
+      const specWithProvenSharedDisks =
+        this.#dependencies.volumes?.registry.withProvenSharedDisks(vm, spec) ?? spec;
       const localDisks = contents.files.filter(
-        (file) => !isDeclaredShared(file, specWithProvenDisks.sharedDisks),
+        (file) => !isDeclaredShared(file, specWithProvenSharedDisks.sharedDisks),
       );
       return { ...summary, spec: { kind, uuid, sharedDisks, localDisks } };
     });
@@ -164,7 +168,7 @@ export class HostDomains {
     };
   }
 
-  homeOf(vm: string, spec: DomainSpec): string | null {
+  homeHostOf(vm: string, spec: DomainSpec): string | null {
     return homeHostOf(spec, this.#dependencies.ownership.history(vm));
   }
 
@@ -187,11 +191,11 @@ export class HostDomains {
     const { self, ports } = this.#dependencies;
     if (!ports.domains?.isPresent()) return noLibvirtError(self);
     if (this.hookProblem !== null) return this.hookProblem;
-    return this.homeOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
+    return this.homeHostOf(vm, spec) === self ? null : ports.domains.check(vm, spec);
   }
 
   admit(vm: string, spec: DomainSpec, done: Completion<readonly string[]>): void {
-    const isHome = this.homeOf(vm, spec) === this.#dependencies.self;
+    const isHome = this.homeHostOf(vm, spec) === this.#dependencies.self;
     this.#withLibvirt(done, (libvirt) => libvirt.admit(vm, spec, isHome, done));
   }
 
@@ -203,12 +207,12 @@ export class HostDomains {
 
   /** The hook has let libvirt start the domain. */
   allowed(vm: string): void {
-    if (this.#startingDomains.has(vm)) this.#startingDomains.set(vm, { wasAllowed: true });
+    if (this.#startingDomains.has(vm)) this.#startingDomains.set(vm, { wasAllowedByHook: true });
   }
 
   /** Starts a domain that this host has just registered. */
   open(vm: string, spec: DomainSpec, done: Completion<Guest>, onProgress: OnProgress): void {
-    const isHome = this.homeOf(vm, spec) === this.#dependencies.self;
+    const isHome = this.homeHostOf(vm, spec) === this.#dependencies.self;
     this.#withLibvirt(done, (libvirt) =>
       libvirt.start(vm, spec, isHome, this.#trackStart(libvirt, vm, spec, done), onProgress),
     );
@@ -235,7 +239,7 @@ export class HostDomains {
       case 'recordSharedDisks':
         return this.#recordSharedDisks(vm, action.spec, done);
       case 'guardDomain':
-        return this.hookList.add(action.uuid, action.adopter, done);
+        return this.hookUuidList.add(action.uuid, action.adopter, done);
       case 'attachDomain':
         return this.#withLibvirt(done, (libvirt) => {
           const open = (opened: Completion<Guest>) =>
@@ -246,7 +250,9 @@ export class HostDomains {
           );
         });
       case 'expectDomain':
-        return this.#withLibvirt(done, (libvirt) => this.#expectStart(libvirt, vm, action, done));
+        return this.#withLibvirt(done, (libvirt) =>
+          this.#expectLibvirtStart(libvirt, vm, action, done),
+        );
       case 'releaseGuest':
         return this.#dependencies.releaseGuest(vm, done);
     }
@@ -269,7 +275,7 @@ export class HostDomains {
   }
 
   #putDefinition(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {
-    const accepted = outcomeOf(() => acceptDomainSpec(vm, spec));
+    const accepted = outcomeOf(() => validateDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
     const { definitions } = this.#dependencies;
     const { unconfirmed } = definitions.get(vm) ?? {};
@@ -289,11 +295,11 @@ export class HostDomains {
 
   #recordSharedDisks(vm: string, { uuid, sharedDisks }: DomainSpec, done: Completion<void>): void {
     const libvirt = this.#dependencies.ports.domains;
-    done(attempt(() => libvirt?.declareShared?.({ name: vm, uuid }, sharedDisks)));
+    done(attempt(() => libvirt?.declareSharedDisks?.({ name: vm, uuid }, sharedDisks)));
   }
 
   /** `onRegistered` lets libvirt go on with a start that an operator gave it. */
-  #expectStart(
+  #expectLibvirtStart(
     libvirt: LocalLibvirt,
     vm: string,
     plan: ExpectDomainAction,
@@ -329,15 +335,15 @@ export class HostDomains {
     const ended: Completion<Guest> = (outcome) => {
       const isOff = !outcome.ok && outcome.error.code !== 'ERR_DWCP_OUTCOME_UNKNOWN';
       // libvirt may have said "off" just before a start that the hook has allowed since.
-      if (isOff && this.#startingDomains.get(vm)?.wasAllowed) {
+      if (isOff && this.#startingDomains.get(vm)?.wasAllowedByHook) {
         firstFailure ??= outcome;
-        this.#startingDomains.set(vm, { wasAllowed: false });
+        this.#startingDomains.set(vm, { wasAllowedByHook: false });
         return libvirt.attach(vm, sharedDisks, ended);
       }
       this.#startingDomains.delete(vm);
       done((isOff && firstFailure) || outcome);
     };
-    this.#startingDomains.set(vm, { wasAllowed: false });
+    this.#startingDomains.set(vm, { wasAllowedByHook: false });
     return ended;
   }
 
@@ -348,7 +354,7 @@ export class HostDomains {
   }
 }
 
-function loggedDomain(definition: Definition | null): LoggedDomain | null {
+function domainFromDefinition(definition: Definition | null): LoggedDomain | null {
   if (definition?.spec.kind !== 'libvirt') return null;
   return { spec: definition.spec, autostart: definition.autostart === true };
 }

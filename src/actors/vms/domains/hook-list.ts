@@ -6,7 +6,7 @@ import type { DomainHook } from '../../../ports/domains.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 
 /** For how many calls of `syncWithLog` a UUID stays although the log has not shown it yet. */
-const UNLOGGED_UUID_GRACE_ROUNDS = 60;
+const PENDING_ADOPTION_GRACE_ROUNDS = 60;
 const PENDING_ADOPTIONS_MAX = 4_096;
 
 interface PendingAdoption {
@@ -15,18 +15,18 @@ interface PendingAdoption {
   graceRoundsLeft: number;
 }
 
-export class GuardedUuidList {
+export class HookUuidList {
   readonly #hook: DomainHook | undefined;
   readonly #pendingAdoptions = new Map<string, PendingAdoption>();
-  #loggedUuids: readonly string[] = [];
-  #installedUuidsKey = '';
+  #uuidsInReplicatedLog: readonly string[] = [];
+  #installedUuidsJoined = '';
 
   constructor(hook: DomainHook | undefined) {
     this.#hook = hook;
     for (const uuid of hook?.guardedUuids() ?? []) {
       this.#pendingAdoptions.set(uuid, {
         adopter: null,
-        graceRoundsLeft: UNLOGGED_UUID_GRACE_ROUNDS,
+        graceRoundsLeft: PENDING_ADOPTION_GRACE_ROUNDS,
       });
     }
   }
@@ -38,14 +38,14 @@ export class GuardedUuidList {
   add(uuid: string, adopter: string, done: Completion<void>): void {
     if (this.#pendingAdoptions.size >= PENDING_ADOPTIONS_MAX)
       return done(failed(tooManyAdoptionsError()));
-    this.#pendingAdoptions.set(uuid, { adopter, graceRoundsLeft: UNLOGGED_UUID_GRACE_ROUNDS });
+    this.#pendingAdoptions.set(uuid, { adopter, graceRoundsLeft: PENDING_ADOPTION_GRACE_ROUNDS });
     this.#installInHook(done);
   }
 
   /** Takes the UUIDs of a log that has caught up. It also repairs a hook that was removed. */
-  syncWithLog(loggedUuids: readonly string[], done: Completion<void>): void {
-    this.#loggedUuids = loggedUuids;
-    for (const uuid of loggedUuids) this.#pendingAdoptions.delete(uuid);
+  syncWithLog(uuidsInReplicatedLog: readonly string[], done: Completion<void>): void {
+    this.#uuidsInReplicatedLog = uuidsInReplicatedLog;
+    for (const uuid of uuidsInReplicatedLog) this.#pendingAdoptions.delete(uuid);
     for (const [uuid, pending] of this.#pendingAdoptions) {
       pending.graceRoundsLeft -= 1;
       if (pending.graceRoundsLeft <= 0) this.#pendingAdoptions.delete(uuid);
@@ -54,10 +54,12 @@ export class GuardedUuidList {
   }
 
   #installInHook(done: Completion<void>): void {
-    const uuids = [...new Set([...this.#loggedUuids, ...this.#pendingAdoptions.keys()])].sort();
-    const isUnused = uuids.length === 0 && this.#installedUuidsKey === '';
-    if (this.#hook === undefined || isUnused) return done(succeeded(undefined));
-    this.#installedUuidsKey = uuids.join();
+    const uuids = [
+      ...new Set([...this.#uuidsInReplicatedLog, ...this.#pendingAdoptions.keys()]),
+    ].sort();
+    const isListStillEmpty = uuids.length === 0 && this.#installedUuidsJoined === '';
+    if (this.#hook === undefined || isListStillEmpty) return done(succeeded(undefined));
+    this.#installedUuidsJoined = uuids.join();
     this.#hook.guard(uuids, done);
   }
 }

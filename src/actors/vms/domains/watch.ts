@@ -5,7 +5,7 @@
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
-import type { HostKnowledge, VmCore } from '../../../protocols/vms/procedure.ts';
+import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
 import { nextAlignedTickUs } from '../../../util/beat.ts';
 import type { Completion, Outcome } from '../../../util/errors.ts';
 import { type InterruptibleWork, runSlice } from '../../../util/slices.ts';
@@ -16,7 +16,7 @@ export interface WatchDependencies extends Pick<DomainDependencies, 'ownership' 
   readonly libvirt: LocalLibvirt;
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
-  readonly run: (core: VmCore<void>, done: Completion<void>) => void;
+  readonly run: (core: VmProcedureCore<void>, done: Completion<void>) => void;
 }
 
 type DomainWatchMessage =
@@ -28,7 +28,7 @@ type DomainWatchMessage =
       readonly type: 'reconciled';
       readonly vm: string;
       /** The state of the log for which a domain of another host needs no second look. */
-      readonly foreignStateKey: string | null;
+      readonly remoteStateFingerprint: string | null;
       readonly outcome: Outcome<void>;
     };
 
@@ -38,7 +38,7 @@ const DOMAIN_POLL_INTERVAL_US = 1_000_000;
 /** Bounds the load on libvirtd. A host with more domains sees an edit a few seconds later. */
 const CONCURRENT_CHECKS_MAX = 8;
 /** So that a round of this host's domains does not wait for thousands of other hosts' domains. */
-const FOREIGN_DOMAINS_PER_ROUND_MAX = 64;
+const REMOTE_DOMAINS_PER_ROUND_MAX = 64;
 
 export function domainWatchActor(
   dependencies: WatchDependencies,
@@ -59,7 +59,7 @@ class DomainWatcher {
   readonly stopServingHook: () => void;
   readonly #dependencies: WatchDependencies;
   readonly #reconcilingVms = new Set<string>();
-  readonly #reconciledKeyByVm = new Map<string, string>();
+  readonly #reconciledFingerprintByVm = new Map<string, string>();
   /** The last problem of each domain, and of the hook under the empty name. */
   readonly #lastProblemByVm = new Map<
     string,
@@ -67,8 +67,8 @@ class DomainWatcher {
   >();
   #vmsLeftInRound: string[] = [];
   /** The other hosts' domains that are due, and wait for a later round. */
-  #foreignBacklog: string[] = [];
-  #roundPlanning: InterruptibleWork<void> | null = null;
+  #remoteDomainBacklog: string[] = [];
+  #roundPlanningWork: InterruptibleWork<void> | null = null;
   #xmlParsingWork: InterruptibleWork<void> | null = null;
 
   constructor(dependencies: WatchDependencies, context: Context) {
@@ -95,8 +95,9 @@ class DomainWatcher {
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
     // An aborted migration leaves the log as it was, but may leave a definition here.
-    if (message.foreignStateKey === null) this.#reconciledKeyByVm.delete(message.vm);
-    else if (message.outcome.ok) this.#reconciledKeyByVm.set(message.vm, message.foreignStateKey);
+    if (message.remoteStateFingerprint === null) this.#reconciledFingerprintByVm.delete(message.vm);
+    else if (message.outcome.ok)
+      this.#reconciledFingerprintByVm.set(message.vm, message.remoteStateFingerprint);
     this.#report(message.vm, message.outcome, context);
   }
 
@@ -109,17 +110,17 @@ class DomainWatcher {
     if (!runSlice(context, domains.parseDefinitions()).done) return;
     const uuids = domains.uuids();
     const onHookUpdated = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
-    context.effect(() => domains.hookList.syncWithLog(uuids, onHookUpdated));
+    context.effect(() => domains.hookUuidList.syncWithLog(uuids, onHookUpdated));
     if (this.#vmsLeftInRound.length > 0) return this.#reconcileNext(context);
-    this.#roundPlanning ??= this.#planRound(domains.all().map(([vm]) => vm));
+    this.#roundPlanningWork ??= this.#planRound(domains.all().map(([vm]) => vm));
     this.#continuePlanning(context);
   }
 
   #continuePlanning(context: Context): void {
-    if (this.#roundPlanning === null) return;
-    if (!runSlice(context, this.#roundPlanning).done)
+    if (this.#roundPlanningWork === null) return;
+    if (!runSlice(context, this.#roundPlanningWork).done)
       return context.setTimer('planRound', context.nowUs(), { type: 'planRound' });
-    this.#roundPlanning = null;
+    this.#roundPlanningWork = null;
     this.#reconcileNext(context);
   }
 
@@ -130,9 +131,9 @@ class DomainWatcher {
       0,
       CONCURRENT_CHECKS_MAX - this.#reconcilingVms.size,
     )) {
-      const foreignStateKey = this.#foreignStateKeyOf(vm);
+      const remoteStateFingerprint = this.#remoteStateFingerprintOf(vm);
       const done = context.completion<void>((outcome) => {
-        return { type: 'reconciled', vm, foreignStateKey, outcome };
+        return { type: 'reconciled', vm, remoteStateFingerprint, outcome };
       });
       this.#reconcilingVms.add(vm);
       context.effect(() => run(new ReconcileDomain(vm, knowledge), done));
@@ -147,29 +148,30 @@ class DomainWatcher {
 
   *#planRound(vms: readonly string[]): InterruptibleWork<void> {
     const defined = new Set(['', ...vms]);
-    for (const table of [this.#reconciledKeyByVm, this.#lastProblemByVm]) {
+    for (const table of [this.#reconciledFingerprintByVm, this.#lastProblemByVm]) {
       for (const vm of table.keys()) if (!defined.has(vm)) table.delete(vm);
     }
-    const foreignVms = new Set<string>();
+    const remoteVms = new Set<string>();
     const dueVms: string[] = [];
     for (const vm of vms) {
       yield;
-      const state = this.#foreignStateKeyOf(vm);
-      if (this.#reconcilingVms.has(vm) || this.#reconciledKeyByVm.get(vm) === state) continue;
-      if (state !== null) foreignVms.add(vm);
+      const state = this.#remoteStateFingerprintOf(vm);
+      if (this.#reconcilingVms.has(vm) || this.#reconciledFingerprintByVm.get(vm) === state)
+        continue;
+      if (state !== null) remoteVms.add(vm);
       dueVms.push(vm);
     }
-    const waiting = this.#foreignBacklog.filter((vm) => foreignVms.has(vm));
-    this.#foreignBacklog = [...new Set([...waiting, ...foreignVms])];
-    const batch = new Set(this.#foreignBacklog.splice(0, FOREIGN_DOMAINS_PER_ROUND_MAX));
-    this.#vmsLeftInRound = dueVms.filter((vm) => !foreignVms.has(vm) || batch.has(vm));
+    const waiting = this.#remoteDomainBacklog.filter((vm) => remoteVms.has(vm));
+    this.#remoteDomainBacklog = [...new Set([...waiting, ...remoteVms])];
+    const batch = new Set(this.#remoteDomainBacklog.splice(0, REMOTE_DOMAINS_PER_ROUND_MAX));
+    this.#vmsLeftInRound = dueVms.filter((vm) => !remoteVms.has(vm) || batch.has(vm));
   }
 
   /** Null while this host has a part in the domain. */
-  #foreignStateKeyOf(vm: string): string | null {
+  #remoteStateFingerprintOf(vm: string): string | null {
     const { ownership, domains, knowledge } = this.#dependencies;
     const spec = domains.domainKnowledge.get(vm)?.spec;
-    const home = spec && domains.homeOf(vm, spec);
+    const home = spec && domains.homeHostOf(vm, spec);
     const entry = ownership.get(vm);
     const isHere = [home, entry?.owner].includes(knowledge.self) || knowledge.hasProcess(vm);
     if (isHere || entry?.migration || knowledge.isMigrating(vm)) return null;

@@ -30,7 +30,7 @@ export function addForecastCommand(program: Command): void {
 }
 
 function forecastRow({ peer, forecast, samples }: PeerForecast): readonly string[] {
-  const formatInterval = (
+  const formatPredictionInterval = (
     bounds: { readonly low: number; readonly high: number } | null,
   ): string =>
     bounds === null ? 'unknown' : `${formatRate(bounds.low)} to ${formatRate(bounds.high)}`;
@@ -39,8 +39,8 @@ function forecastRow({ peer, forecast, samples }: PeerForecast): readonly string
   return [
     peer,
     formatRate(bytesPerSec),
-    formatInterval(within80),
-    formatInterval(within90),
+    formatPredictionInterval(within80),
+    formatPredictionInterval(within90),
     by,
     String(samples),
   ];

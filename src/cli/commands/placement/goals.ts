@@ -6,13 +6,13 @@ import { DRY_RUN_RULE_NAME } from '../../../protocols/placement/host-rules.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { parseBytes } from '../../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
-import { msUntil, parseCutoverTime } from '../../deadline.ts';
+import { parseCutoverEpochMs, parseMsUntilDeadline } from '../../deadline.ts';
 import { diskPolicyOption } from '../../disk-options.ts';
 import { runAndFollowPlan } from '../../follow-plan.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMigrations } from '../../plan-display.ts';
 
-export interface GoalOptions extends ConnectionOptions {
+export interface PlanGoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
   readonly by?: string;
   readonly hold?: true;
@@ -22,8 +22,8 @@ export interface GoalOptions extends ConnectionOptions {
   readonly disks: DiskPolicy;
 }
 
-export function addGoalCommands(program: Command): void {
-  const evacuate = addGoalCommand(
+export function addPlanGoalCommands(program: Command): void {
+  const evacuate = addPlanGoalCommand(
     program,
     'evacuate <host>',
     'migrate all VMs off a host; the plan continues if the command is interrupted',
@@ -35,30 +35,30 @@ export function addGoalCommands(program: Command): void {
   evacuate
     .option('--hold', 'copy the VMs and return; the copies are kept current until "dwcp cutover"')
     .option('--cutover-at <time>', 'hold until then; waits unless --hold is given');
-  evacuate.action((subject: string, options: GoalOptions) =>
+  evacuate.action((subject: string, options: PlanGoalOptions) =>
     showAndRunPlan({ type: 'evacuate', subject }, options),
   );
-  const place = addGoalCommand(
+  const place = addPlanGoalCommand(
     program,
     'place <vm>',
     'migrate a VM to the most suitable host, unless it is already there',
     'dwcp place vm1 --dry-run --config agent.yaml',
   );
-  place.action((subject: string, options: GoalOptions) =>
+  place.action((subject: string, options: PlanGoalOptions) =>
     showAndRunPlan({ type: 'place', subject }, options),
   );
-  const rebalance = addGoalCommand(
+  const rebalance = addPlanGoalCommand(
     program,
     'rebalance',
     'even out memory use by migrating VMs off the fullest hosts',
     'dwcp rebalance --dry-run --config agent.yaml',
   );
-  rebalance.action((options: GoalOptions) =>
+  rebalance.action((options: PlanGoalOptions) =>
     showAndRunPlan({ type: 'rebalance', subject: '' }, options),
   );
 }
 
-export function addGoalCommand(
+export function addPlanGoalCommand(
   program: Command,
   usage: string,
   description: string,
@@ -73,24 +73,24 @@ export function addGoalCommand(
   return addConnectionOptions(command);
 }
 
-export function showAndRunPlan(baseGoal: PlanGoal, options: GoalOptions): Promise<void> {
+export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Promise<void> {
   const { by, assumeRate, useReserve, hold, cutoverAt, disks } = options;
   const now = new Date();
   const goal: PlanGoal = {
     ...baseGoal,
-    withinMs: by === undefined ? undefined : msUntil(by, now),
+    withinMs: by === undefined ? undefined : parseMsUntilDeadline(by, now),
     assumedBytesPerSec: assumeRate === undefined ? undefined : parseBytes(assumeRate),
     usesReserve: useReserve,
     hold,
     disks: disks === 'shared' ? undefined : disks,
-    cutoverAt: cutoverAt === undefined ? undefined : parseCutoverTime(cutoverAt, now),
+    cutoverAt: cutoverAt === undefined ? undefined : parseCutoverEpochMs(cutoverAt, now),
   };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
     if (plan.goal.disks !== goal.disks) throw diskCopyUnsupportedError();
     printResult(options, { plan }, describePlan(plan, now));
     checkPlanMeetsDeadline(plan);
-    if (options.dryRun === true) throwIfVmsRefused(plan);
+    if (options.dryRun === true) throwIfMigrationsRefused(plan);
     else await runAndFollowPlan(client, options, plan.id);
   });
 }
@@ -102,7 +102,7 @@ function diskCopyUnsupportedError(): DwcpError {
 }
 
 /** A dry run fails, as `migrate --check` does, if a VM stays because its migration was refused. */
-function throwIfVmsRefused({ id, goal, stays }: Plan): void {
+function throwIfMigrationsRefused({ id, goal, stays }: Plan): void {
   // A rebalance is free to choose other VMs.
   if (goal.type === 'rebalance') return;
   const refused = stays.filter(({ refusals }) =>
@@ -116,13 +116,15 @@ function throwIfVmsRefused({ id, goal, stays }: Plan): void {
 }
 
 function checkPlanMeetsDeadline(plan: Plan): void {
-  const late = lateMigrations(plan);
-  if (late.length === 0) return;
-  const isUnmeasured = late.some(({ estimate }) => estimate?.basis === 'none');
-  const remedy = isUnmeasured
+  const migrationsPastDeadline = lateMigrations(plan);
+  if (migrationsPastDeadline.length === 0) return;
+  const hasUnmeasuredLink = migrationsPastDeadline.some(
+    ({ estimate }) => estimate?.basis === 'none',
+  );
+  const remedy = hasUnmeasuredLink
     ? 'Give the throughput of the links with --assume-rate'
     : 'Allow more time';
-  const what = `${late.length} of ${plan.moves.length} migrations may miss the deadline (${late.map(({ vm }) => vm).join(', ')}); nothing was migrated`;
+  const what = `${migrationsPastDeadline.length} of ${plan.moves.length} migrations may miss the deadline (${migrationsPastDeadline.map(({ vm }) => vm).join(', ')}); nothing was migrated`;
   throw new DwcpError('ERR_DWCP_PLACEMENT', what, {
     hint: `${remedy}, or run the plan anyway: dwcp plan run ${plan.id}`,
   });

@@ -7,25 +7,25 @@ import { DwcpError } from '../../../util/errors.ts';
 import { addConnectionOptions, withAgent } from '../../agent-connection.ts';
 import type { PrepareShutdownOptions } from '../../host-shutdown.ts';
 import { addCommand, printResult } from '../../output.ts';
-import { addGoalCommand, type GoalOptions, showAndRunPlan } from './goals.ts';
+import { addPlanGoalCommand, type PlanGoalOptions, showAndRunPlan } from './goals.ts';
 
-interface RestoreOptions extends GoalOptions {
+interface HostRestoreOptions extends PlanGoalOptions {
   readonly return: boolean;
   readonly endWitness?: true;
 }
 
 export function addMaintenanceCommands(parent: Command): void {
-  const drain = addGoalCommand(
+  const drain = addPlanGoalCommand(
     parent,
     'drain <host>',
     'close a host for maintenance and evacuate it; it gets no VM until "host restore"',
     'dwcp host drain host-b',
   );
-  drain.action((host: string, options: GoalOptions) =>
+  drain.action((host: string, options: PlanGoalOptions) =>
     withAgent(options, async (client) => {
       if (!options.dryRun) await client.setDrained(host, true);
       // An empty host needs no plan, and may be off already.
-      if (options.dryRun || (await vmsOf(client, host)).length > 0) {
+      if (options.dryRun || (await fetchVmNamesOfHost(client, host)).length > 0) {
         await showAndRunPlan({ type: 'evacuate', subject: host }, options);
       }
       if (options.dryRun) return;
@@ -34,7 +34,7 @@ export function addMaintenanceCommands(parent: Command): void {
       printResult(options, { host, isDrained: true }, text);
     }),
   );
-  const restore = addGoalCommand(
+  const restore = addPlanGoalCommand(
     parent,
     'restore <host>',
     'open a drained host, and migrate its VMs back',
@@ -42,9 +42,9 @@ export function addMaintenanceCommands(parent: Command): void {
   )
     .option('--no-return', 'only open the host, and leave the VMs where they are')
     .option('--end-witness', 'make a witness an ordinary host; otherwise it stays closed');
-  restore.action(async (host: string, options: RestoreOptions) => {
+  restore.action(async (host: string, options: HostRestoreOptions) => {
     // Draining and restoring every host in turn must not put VMs on a witness.
-    const member = await withAgent(options, (client) => memberOf(client, host));
+    const member = await withAgent(options, (client) => fetchClusterMember(client, host));
     if (member?.isWitness && !options.endWitness) {
       const text = `${host} stays a witness; to let it take VMs, add --end-witness`;
       return printResult(options, { host, isDrained: true, isWitness: true }, text);
@@ -68,19 +68,22 @@ export function addMaintenanceCommands(parent: Command): void {
   });
 }
 
-async function memberOf(client: AdminClient, host: string): Promise<GroupMember | undefined> {
+async function fetchClusterMember(
+  client: AdminClient,
+  host: string,
+): Promise<GroupMember | undefined> {
   return (await client.groupMembers()).find((each) => each.host === host);
 }
 
-async function vmsOf(client: AdminClient, host: string): Promise<readonly string[]> {
-  return (await memberOf(client, host))?.vms ?? [];
+async function fetchVmNamesOfHost(client: AdminClient, host: string): Promise<readonly string[]> {
+  return (await fetchClusterMember(client, host))?.vms ?? [];
 }
 
 /** A plan moves only running VMs, and a start or migration may have been under way. */
 async function requireNoVmsLeft(client: AdminClient, host: string): Promise<void> {
   // Draining again waits until this agent has applied the plan's last migration.
   await client.setDrained(host, true);
-  const remainingVms = await vmsOf(client, host);
+  const remainingVms = await fetchVmNamesOfHost(client, host);
   if (remainingVms.length === 0) return;
   throw new DwcpError(
     'ERR_DWCP_PLACEMENT',

@@ -4,7 +4,7 @@
  */
 import type { Command } from 'commander';
 import type { GroupMove, Plan } from '../../../ports/placement.ts';
-import { isHoldPlan } from '../../../protocols/placement/plans/plan-holds.ts';
+import { usesHeldMigrations } from '../../../protocols/placement/plans/plan-holds.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { formatDuration } from '../../deadline.ts';
 import { runAndFollowPlan } from '../../follow-plan.ts';
@@ -96,7 +96,7 @@ function addStopCommand(parent: Command): void {
     const plan = await withAgent(options, (client) => client.stopPlan(id));
     const runningCount = plan.moves.filter(({ state }) => state === 'moving').length;
     const outcomeText =
-      isHoldPlan(plan) && !plan.isCutOver
+      usesHeldMigrations(plan) && !plan.isCutOver
         ? 'held migrations are cancelled'
         : 'running migrations continue';
     const text = `plan ${id} is stopped; ${runningCount} ${outcomeText}`;

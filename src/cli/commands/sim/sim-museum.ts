@@ -10,7 +10,7 @@ import type { Command } from 'commander';
 import type { Bug } from '../../../../sim/museum/bug.ts';
 import type { BugReport } from '../../../../sim/museum/museum.ts';
 import type { Replay } from '../../../../sim/replay.ts';
-import { currentCommit } from '../../../system/commit.ts';
+import { currentGitCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { addCommand, type JsonOption, printResult } from '../../output.ts';
 import { parseCount, selectShard } from '../../sim/seeds.ts';
@@ -66,7 +66,7 @@ export function addMuseumCommand(sim: Command): void {
       const summary = await runMuseum({
         bugs: shardBugs,
         seedsMax,
-        commit: currentCommit(),
+        commit: currentGitCommit(),
         ranges: parseSeedRanges(options),
         workers: parseCount(options.workers, availableParallelism(), '--workers'),
         budgetMs:
@@ -135,10 +135,10 @@ function describeBugReport(report: BugReport): string {
   const checkerCountTexts = Object.entries(caughtBy).map(
     ([checker, count]) => `${checker} ${count}`,
   );
-  const seedCountsText = seeds.map((each, at) => each ?? `missed in ${tried[at]}`).join(', ');
+  const seedsToFindBugText = seeds.map((each, at) => each ?? `missed in ${tried[at]}`).join(', ');
   const median = seedsToFind === null ? 'MISSED' : `${seedsToFind} seeds`;
   return [
-    `${id}: ${median} (${seedCountsText}) at depth ${scenario}, by ${checkerCountTexts.join(', ') || 'nobody'}`,
+    `${id}: ${median} (${seedsToFindBugText}) at depth ${scenario}, by ${checkerCountTexts.join(', ') || 'nobody'}`,
     `  ${story}`,
     `  ${source}`,
     ...(cleanFails.length === 0 ? [] : [`  clean code fails too: seeds ${cleanFails.join(', ')}`]),

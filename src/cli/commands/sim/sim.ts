@@ -13,7 +13,7 @@ import type { Replay } from '../../../../sim/replay.ts';
 import type { ReplayFit } from '../../../../sim/world/decisions.ts';
 import type { SimEvent } from '../../../../sim/world/event-queue.ts';
 import type { SimulateOptions } from '../../../../sim/world/simulate.ts';
-import { currentCommit } from '../../../system/commit.ts';
+import { currentGitCommit } from '../../../system/commit.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readText, writeText } from '../../files.ts';
 import { addCommand, formatTable, type JsonOption, printResult } from '../../output.ts';
@@ -84,8 +84,8 @@ function addRunCommand(sim: Command): void {
       const summary = await runCampaign({
         scenario: name,
         seeds,
-        simulate: parseSimulationSize(options),
-        commit: currentCommit(),
+        simulate: parseSimulateOptions(options),
+        commit: currentGitCommit(),
         checkDeterminism: options.checkDeterminism === true,
         workers: parseCount(options.workers, availableParallelism(), '--workers'),
         onSeed: (report, replay) => {
@@ -132,9 +132,12 @@ function addReplayCommand(sim: Command): void {
         sameTrace,
         fit: result.fit,
       };
-      const traceText = sameTrace ? 'the same events' : 'other events';
+      const traceComparisonText = sameTrace ? 'the same events' : 'other events';
       const outcome = reproduced ? 'the same outcome' : 'another outcome';
-      const summary = [describeSeed({ ...document, replay: null }), `${traceText}, ${outcome}`];
+      const summary = [
+        describeSeed({ ...document, replay: null }),
+        `${traceComparisonText}, ${outcome}`,
+      ];
       printResult(
         options,
         document,
@@ -162,10 +165,10 @@ function addShrinkCommand(sim: Command): void {
       const onProgress = (faultCount: number, runs: number): void => {
         process.stderr.write(`${faultCount} faults after ${runs} runs\n`);
       };
-      const shrunk = await inOwnTask(() =>
+      const shrinkResult = await inOwnTask(() =>
         shrink(scenario, replay, { maxMs, maxRuns: 10_000, onProgress }),
       );
-      if (shrunk === null) {
+      if (shrinkResult === null) {
         throw new DwcpError(
           'ERR_DWCP_USAGE',
           `there is no failure to minimize: the simulation recorded in ${file} does not fail on this commit`,
@@ -176,12 +179,12 @@ function addShrinkCommand(sim: Command): void {
       }
       const { scenario: name, bug } = replay;
       const bugField = bug === undefined ? {} : { bug };
-      const origin = { scenario: name, commit: currentCommit(), ...bugField };
-      const run = { ...shrunk, seed: replay.seed };
+      const origin = { scenario: name, commit: currentGitCommit(), ...bugField };
+      const run = { ...shrinkResult, seed: replay.seed };
       const shrunkReplay = await inOwnTask(() => recordReplay(scenario, run, origin));
       const out = options.out ?? `${file.replace(/\.json$/, '')}.small.json`;
       writeText(out, `${JSON.stringify(shrunkReplay)}\n`);
-      const { runs, faultsBefore, faultsAfter, result, configuration } = shrunk;
+      const { runs, faultsBefore, faultsAfter, result, configuration } = shrinkResult;
       const { violation, events } = result;
       const counts = { runs, faultsBefore, faultsAfter, events };
       const { plan, workload } = configuration;
@@ -233,7 +236,7 @@ function selectedSeeds({ seed, seeds, shard }: RunOptions): readonly number[] {
   return selectShard(shard, parseSeeds(seed ?? seeds ?? ''));
 }
 
-function parseSimulationSize({ chaosMs, operations }: RunOptions): Omit<SimulateOptions, 'seed'> {
+function parseSimulateOptions({ chaosMs, operations }: RunOptions): Omit<SimulateOptions, 'seed'> {
   const ms = parseCount(chaosMs, 0, '--chaos-ms');
   const count = parseCount(operations, 0, '--operations');
   return {

@@ -3,7 +3,7 @@
 import type { GuestDescription, IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports/libvirt/daemon.ts';
 import type { DomainHost } from '../../../ports/libvirt/host.ts';
-import type { DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
+import type { DestinationRamOffer, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import {
@@ -25,7 +25,7 @@ import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
 type AdmittedXml = Pick<ArrivalRamFacts, 'liveDomain' | 'definition'>;
 
-export interface ChosenRam extends ArrivalRamChoice {
+export interface RamChoiceWithWarnings extends ArrivalRamChoice {
   readonly remarks: MigrationWarnings;
 }
 
@@ -40,7 +40,7 @@ export class IncomingRamAllocator {
   }
 
   /** Throws if the domain needs RAM that this host lacks. */
-  choose(admittedXml: AdmittedXml, { launch }: GuestDescription): ChosenRam {
+  choose(admittedXml: AdmittedXml, { launch }: GuestDescription): RamChoiceWithWarnings {
     const source = readRamParameters(launch);
     const chosen = chooseArrivalRam({
       ...admittedXml,
@@ -62,7 +62,7 @@ export class IncomingRamAllocator {
   *withReservedRam<T>(
     admittedXml: AdmittedXml,
     description: GuestDescription,
-    start: (ram: ChosenRam) => Steps<T>,
+    start: (ram: RamChoiceWithWarnings) => Steps<T>,
   ): Steps<T> {
     const chosen = this.choose(admittedXml, description);
     const claim = { name: description.name, sizeBytes: totalMemoryBytes(chosen.liveDomain) };
@@ -74,7 +74,7 @@ export class IncomingRamAllocator {
     }
   }
 
-  #unreservedRamOffer(): RamOffer {
+  #unreservedRamOffer(): DestinationRamOffer {
     const host = this.#host;
     // In this order, a file that QEMU creates meanwhile counts twice rather than not at all.
     let reservedBytes = 0;
@@ -95,7 +95,7 @@ export class IncomingRamAllocator {
 }
 
 /** A domain that is restored from saved memory has the shared RAM that it had gained, in new files. */
-export function* restrictRestoredRam(
+export function* restrictRestoredRamFileAccess(
   ram: DomainRam,
   libvirt: LibvirtConnection,
   { id, pid, live }: { readonly id: DomainId; readonly pid: number; readonly live: XmlElement },

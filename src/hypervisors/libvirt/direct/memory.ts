@@ -12,29 +12,29 @@ import {
   memoryDeviceObstacle,
 } from '../../../protocols/libvirt/direct/backing.ts';
 import type { RamParameters } from '../../../protocols/libvirt/direct/parameters.ts';
-import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
+import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { dialogueSteps } from '../../vmm/run-dialogue.ts';
 import {
-  type DirectDependencies,
+  type DeviceStateMigrationOpener,
   DirectDomainOutgoing,
-  type OpenDeviceMigration,
+  type DirectPathDependencies,
 } from './outgoing.ts';
 
-export interface DescribedRam {
+export interface SourceRamDescription {
   readonly launch: RamParameters;
   /** The size of the shared RAM with its memory modules, if it is offered for the direct path. */
   readonly memoryBytes: number | null;
 }
 
 export class DomainMemory {
-  readonly #dependencies: DirectDependencies;
+  readonly #dependencies: DirectPathDependencies;
   #memoryPath: MemoryPath | null;
 
   /** A domain that is arriving on the direct path needs no probe, which would delay its verification. */
-  constructor(dependencies: DirectDependencies, arrivesOnDirectPath: boolean) {
+  constructor(dependencies: DirectPathDependencies, arrivesOnDirectPath: boolean) {
     this.#memoryPath = arrivesOnDirectPath ? { dataPath: 'direct', reason: null } : null;
     this.#dependencies = dependencies;
   }
@@ -44,17 +44,17 @@ export class DomainMemory {
     return this.#memoryPath;
   }
 
-  *describe(domain: XmlElement, options: MigrationRequestOptions): Steps<DescribedRam> {
+  *describe(domain: XmlElement, options: MigrationRequestOptions): Steps<SourceRamDescription> {
     const { ram, process } = this.#dependencies;
     const { hold = false, sharedRam, mayGoDirect: mayUseDirectPath = () => true } = options;
     if (sharedRam) checkMayAddSharedRam(domain);
     const shared = ram.find(process.reference.pid);
-    const nestingProblem = yield* dialogueSteps(process, nestingObstacle());
+    const nestedVirtProblem = yield* dialogueSteps(process, nestingObstacle());
     const obstacle =
       shared === null
         ? 'its RAM is not shared'
         : (memoryDeviceObstacle(domain) ??
-          nestingProblem ??
+          nestedVirtProblem ??
           (yield* call<string | null>((done) => ram.findDirectPathObstacle(process, done))));
     const facts = {
       directPathObstacle: obstacle,
@@ -64,7 +64,7 @@ export class DomainMemory {
     };
     this.#memoryPath = chooseDataPath(facts).memory;
     const { reason } = this.#memoryPath;
-    if (hold && reason !== null) throw cannotHoldError(process.reference.name, reason);
+    if (hold && reason !== null) throw cannotHoldMigrationError(process.reference.name, reason);
     const offeredRam = reason === null ? shared : null;
     return {
       launch: {
@@ -72,7 +72,7 @@ export class DomainMemory {
         gainsSharedRam: sharedRam === true,
         declinesSharedRam: sharedRam === false,
         isMerged: ram.hasKsmMergedPages(process.reference.pid),
-        isNesting: nestingProblem !== null,
+        isNesting: nestedVirtProblem !== null,
       },
       memoryBytes: offeredRam?.sizeBytes ?? null,
     };
@@ -80,14 +80,14 @@ export class DomainMemory {
 
   *openDirect(
     options: OutgoingOptions,
-    openDeviceMigration: OpenDeviceMigration,
+    openDeviceMigration: DeviceStateMigrationOpener,
   ): Steps<OutgoingMigration> {
     const { process } = this.#dependencies;
-    const mustRecheckNesting = yield* dialogueSteps(
+    const mustRecheckNestedVirt = yield* dialogueSteps(
       process,
       checkNestingAtStart(process.reference.name),
     );
-    const outgoing = new DirectDomainOutgoing(this.#dependencies, options, mustRecheckNesting);
+    const outgoing = new DirectDomainOutgoing(this.#dependencies, options, mustRecheckNestedVirt);
     return yield* call<OutgoingMigration>((done) => outgoing.open(openDeviceMigration, done));
   }
 }

@@ -29,38 +29,38 @@ import { assert } from '../../../util/assert.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
 import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
-import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';
 
-export interface DirectDependencies {
+export interface DirectPathDependencies {
   readonly ram: DomainRam;
   readonly clock: Clock;
   readonly process: DomainQemu;
 }
 
 /** Opens the migration that drives libvirt, with its stream on the carrier from `openCarrier`. */
-export type OpenDeviceMigration = (
+export type DeviceStateMigrationOpener = (
   openCarrier: (options: CarrierOptions) => Carrier,
   done: Completion<OutgoingMigration>,
 ) => void;
 
 export class DirectDomainOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath = { dataPath: 'direct', reason: null };
-  readonly #dependencies: DirectDependencies;
+  readonly #dependencies: DirectPathDependencies;
   readonly #options: OutgoingOptions;
   readonly #region: RamRegion;
   readonly #pageRounds: PageRounds;
-  readonly #runner: MachineRunner<DirectRequestTag, DirectInput, DirectEffect>;
+  readonly #runner: StateMachineRunner<DirectRequestTag, DirectInput, DirectEffect>;
   readonly #pendingRequests = new PendingRequests();
-  #deviceMigration: OutgoingMigration | null = null;
-  #carrier: DeviceStateCarrier | null = null;
+  #deviceStateMigration: OutgoingMigration | null = null;
+  #deviceStateCarrier: DeviceStateCarrier | null = null;
   #onDisksDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
   constructor(
-    dependencies: DirectDependencies,
+    dependencies: DirectPathDependencies,
     options: OutgoingOptions,
-    mustRecheckNesting: boolean,
+    mustRecheckNestedVirt: boolean,
   ) {
     const { ram, clock, process } = dependencies;
     const { name, pid } = process.reference;
@@ -74,7 +74,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         ...trackedRam,
         guestName: name,
         host: ram.host,
-        isPeerEmpty: offer.path === 'direct' && offer.isEmpty,
+        isDestinationRamZeroed: offer.path === 'direct' && offer.isEmpty,
         settle: (done) => this.#drainDisks(done),
       },
       {
@@ -83,29 +83,29 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         onFailure: (error) => this.#runner.send({ type: 'pagesFailed', error }),
       },
     );
-    const machine = new DirectDomainSource(name, mustRecheckNesting);
+    const machine = new DirectDomainSource(name, mustRecheckNestedVirt);
     const perform = (effect: DirectEffect): void => this.#perform(effect);
-    this.#runner = new MachineRunner({ machine, process, clock, perform });
+    this.#runner = new StateMachineRunner({ machine, process, clock, perform });
   }
 
-  open(openDeviceMigration: OpenDeviceMigration, done: Completion<OutgoingMigration>): void {
+  open(openDeviceMigration: DeviceStateMigrationOpener, done: Completion<OutgoingMigration>): void {
     const openCarrier = (options: CarrierOptions): Carrier => {
-      this.#carrier = this.#dependencies.ram.openDeviceStateCarrier(options, () => {
+      this.#deviceStateCarrier = this.#dependencies.ram.openDeviceStateCarrier(options, () => {
         this.#runner.send({ type: 'paused' });
         this.#onDisksDrained?.();
       });
-      return this.#carrier;
+      return this.#deviceStateCarrier;
     };
     openDeviceMigration(openCarrier, (outcome) => {
-      if (outcome.ok) this.#deviceMigration = outcome.value;
+      if (outcome.ok) this.#deviceStateMigration = outcome.value;
       else this.#close();
       done(outcome.ok ? succeeded(this) : outcome);
     });
   }
 
-  get #openedDeviceMigration(): OutgoingMigration {
-    assert(this.#deviceMigration !== null, 'the migration is open');
-    return this.#deviceMigration;
+  get #openedDeviceStateMigration(): OutgoingMigration {
+    assert(this.#deviceStateMigration !== null, 'the migration is open');
+    return this.#deviceStateMigration;
   }
 
   round(done: Completion<RoundReport>): void {
@@ -118,7 +118,10 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   progress(): TransferProgress {
     const pages = this.#pageRounds.progress();
-    return { ...pages, wireBytes: pages.wireBytes + (this.#carrier?.counters().wireBytes ?? 0) };
+    return {
+      ...pages,
+      wireBytes: pages.wireBytes + (this.#deviceStateCarrier?.counters().wireBytes ?? 0),
+    };
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
@@ -126,7 +129,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   fence(done: Completion<void>): void {
-    this.#openedDeviceMigration.fence(done);
+    this.#openedDeviceStateMigration.fence(done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -134,18 +137,18 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    this.#openedDeviceMigration.writeReturn?.(bytes);
+    this.#openedDeviceStateMigration.writeReturn?.(bytes);
   }
 
   abort(done: Completion<void>): void {
     this.#close();
-    this.#openedDeviceMigration.abort(done);
+    this.#openedDeviceStateMigration.abort(done);
   }
 
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
     this.#pageRounds.closeAndKill(
-      (killed) => this.#openedDeviceMigration.destroySource(killed),
+      (killed) => this.#openedDeviceStateMigration.destroySource(killed),
       (outcome) => {
         this.#close();
         done(outcome);
@@ -155,7 +158,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   detach(): void {
     this.#close();
-    this.#openedDeviceMigration.detach?.();
+    this.#openedDeviceStateMigration.detach?.();
   }
 
   #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {
@@ -179,13 +182,13 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     };
     switch (effect.type) {
       case 'perform':
-        return this.#openedDeviceMigration.stopAndCopy(answer('perform'));
+        return this.#openedDeviceStateMigration.stopAndCopy(answer('perform'));
       case 'round':
         return this.round(answer('round'));
       case 'lastRound':
         return this.#pageRounds.sendLastRound(this.#failIfRamTruncated(answer('lastRound')));
       case 'releaseDevices':
-        return this.#carrier?.release();
+        return this.#deviceStateCarrier?.release();
       case 'throttle':
         return this.#dependencies.process.throttle(effect, answer(effect.tag));
       case 'liftThrottle':

@@ -30,7 +30,7 @@ export interface ArrivingDisksDependencies {
   /** The running domain, as the source described it. It must have passed the allow list. */
   readonly domain: XmlElement;
   /** Throws if the allow list refuses this XML. It judges the paths that an operator chose. */
-  readonly checkAllowed: (domain: XmlElement) => void;
+  readonly checkXmlAllowed: (domain: XmlElement) => void;
 }
 
 /** Makes a domain's XML, running or as defined, name this host's images. */
@@ -70,14 +70,14 @@ export function* receiveDisks(
 }
 
 /** The dry run. Returns what the disks would take of the data directory. */
-export function* checkDisks(
+export function* dryRunReceiveDisks(
   dependencies: ArrivingDisksDependencies,
   description: GuestDescription,
 ): Steps<DiskSpace | null> {
-  const { checkTargets } = dependencies.host;
+  const { checkTargetImages } = dependencies.host;
   checkDiskParameters(dependencies, readDiskParameters(description));
-  return checkTargets
-    ? yield* call<DiskSpace | null>((done) => checkTargets(description, done))
+  return checkTargetImages
+    ? yield* call<DiskSpace | null>((done) => checkTargetImages(description, done))
     : null;
 }
 
@@ -87,7 +87,7 @@ export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): v
 }
 
 function checkDiskParameters(
-  { host, domain, checkAllowed }: ArrivingDisksDependencies,
+  { host, domain, checkXmlAllowed }: ArrivingDisksDependencies,
   diskParameters: DiskParameters,
 ): void {
   checkDisksBelongToDomain(domain, diskParameters);
@@ -100,7 +100,7 @@ function checkDiskParameters(
     return { sourceFile, file, format, isDevice, limitBytes, backingFiles: [] };
   });
   const rewrittenDomain = withPlacedImages(domain, images);
-  if (diskParameters.copied.some(({ target }) => target !== null)) checkAllowed(rewrittenDomain);
+  if (diskParameters.copied.some(({ target }) => target !== null)) checkXmlAllowed(rewrittenDomain);
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);
   checkImagesCurrent(host.records, diskFilesOf(domain, copied));

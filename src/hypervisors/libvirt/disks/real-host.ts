@@ -36,15 +36,15 @@ export function realDomainDiskHost(host: ImageHost): DomainDiskHost {
         done(opened);
       }),
     reserved,
-    disksOf: (pid) => realProcessDisks(pid, privateDirectoryOf(pid)),
+    disksOf: (pid) => realProcessDisks(pid, qemuPrivateDirectoryOf(pid)),
     contents: REAL_READ_ONLY_FILE_COMPARER,
-    checkTargets: (description, done) =>
+    checkTargetImages: (description, done) =>
       completeFromPromise(() => checkTargets(host.dataDir, description, [...reserved], true), done),
   };
 }
 
 /** The one directory in which a confined QEMU may create sockets. libvirt removes it with the domain. */
-function privateDirectoryOf(pid: number): string {
+function qemuPrivateDirectoryOf(pid: number): string {
   const args = attempt(() => commandLine(pid).join(' '));
   const masterKeyPath = /(\/[^\s"=,]*\/master-key\.aes)/.exec(args.ok ? args.value : '')?.[1];
   return masterKeyPath === undefined ? QEMU_HOME : dirname(masterKeyPath);

@@ -29,7 +29,7 @@ import {
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
@@ -73,8 +73,8 @@ export class DomainDisks extends GuestDisks {
   ): Steps<DescribedLaunch> {
     const { host, monitor, pid } = this.#dependencies;
     const disks = disksOf(domain);
-    const hasChoices = Object.keys(options.diskChoices ?? {}).length > 0;
-    if (disks.length === 0 && !hasChoices) return { launch: { disks: NO_DISKS }, disks: [] };
+    const hasPerDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;
+    if (disks.length === 0 && !hasPerDiskChoices) return { launch: { disks: NO_DISKS }, disks: [] };
     const declared = declaredSharedFiles(domain, sharedPaths);
     const blocks = yield* dialogueSteps(monitor, runCommand('query-block'));
     const source = { process: monitor, files: host.files, declaredSharedFiles: new Set(declared) };
@@ -82,7 +82,7 @@ export class DomainDisks extends GuestDisks {
       { ...source, drives: drivesWithLibvirtNames(blocks, disks) },
       options,
     );
-    const diskParameters = restrictFilesToXml(found, domain, declared);
+    const diskParameters = alignDiskFilesWithXml(found, domain, declared);
     refuseLeftBehind(domain, diskParameters);
     if (diskParameters.copied.length > 0)
       checkNoCheckpointLost(
@@ -147,7 +147,7 @@ function drivesWithLibvirtNames(
   const unmatchedDrives = new Set(parseDrives(blocks, '/'));
   return disks.flatMap(({ name, file }) => {
     const drive = [...unmatchedDrives].find(
-      ({ medium }) => medium !== null && imageFile(medium.file) === file,
+      ({ medium }) => medium !== null && filePathOfImageName(medium.file) === file,
     );
     if (drive === undefined) return [];
     unmatchedDrives.delete(drive);
@@ -156,7 +156,7 @@ function drivesWithLibvirtNames(
 }
 
 /** Tells the destination of the declared files too, and of no backing file that the XML lacks. */
-function restrictFilesToXml(
+function alignDiskFilesWithXml(
   { copied, shared }: DiskParameters,
   domain: XmlElement,
   declared: readonly string[],

@@ -1,7 +1,7 @@
 /** The directory in which libvirt creates RAM files. `bin/mount-ram.sh` makes it a tmpfs. */
 import { existsSync, lstatSync, readdirSync, statfsSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
+import type { RamBackingDirectory } from '../../../ports/libvirt/memory.ts';
 import { attempt } from '../../../util/steps.ts';
 
 export const TMPFS_MAGIC = 0x01021994;
@@ -16,7 +16,7 @@ export function ramBackingPath(read: (path: string) => string | null): string {
     : resolve('/', configured, 'libvirt/qemu');
 }
 
-export function inspectBackingDirectory(path: string): BackingDirectory {
+export function inspectBackingDirectory(path: string): RamBackingDirectory {
   let existingAncestor = path;
   while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);
   const { type, bavail, bsize } = statfsSync(existingAncestor);
@@ -27,7 +27,7 @@ export function inspectBackingDirectory(path: string): BackingDirectory {
 /** The RAM that other domains have not touched yet, and may at any time. */
 function unallocatedBytesUnder(path: string): number {
   // Each entry is tried alone, because a domain that stops meanwhile must not hide the others.
-  const byteCount = attempt(() => {
+  const unallocatedBytesOutcome = attempt(() => {
     const entry = lstatSync(path);
     if (!entry.isDirectory()) return Math.max(0, entry.size - entry.blocks * STAT_BLOCK_BYTES);
     return readdirSync(path).reduce(
@@ -35,5 +35,5 @@ function unallocatedBytesUnder(path: string): number {
       0,
     );
   });
-  return byteCount.ok ? byteCount.value : 0;
+  return unallocatedBytesOutcome.ok ? unallocatedBytesOutcome.value : 0;
 }

@@ -148,7 +148,7 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
     channel.call(buildRpcCall(...call), done);
   let hasKeeper = false;
   const listeners: ((event: LifecycleEvent) => void)[] = [];
-  channel.readEvent = (program, procedure, body) => {
+  channel.decodeEventToCallback = (program, procedure, body) => {
     if (program !== REMOTE_RPC_PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
     const callbackId = body.int();
     const event = { domain: body.domain(), event: body.int(), detail: body.int() };

@@ -7,10 +7,10 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { IMAGE_OWNER_SHELL_FUNCTIONS } from './hook-owners.ts';
 
 export const UUID_PATTERN: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
-export const QUESTIONS_PIPE_NAME = 'questions';
-export const ALLOW_ANSWER = 'allow';
+export const START_QUERY_PIPE_NAME = 'questions';
+export const ALLOW_START_ANSWER = 'allow';
 /** Longer than the agent needs to find that it has no quorum. */
-const ANSWER_TIMEOUT_S = 30;
+const START_QUERY_TIMEOUT_SECONDS = 30;
 
 /** `directory` holds the pipes. Each question is one line: `PID UUID MIGRATION NAME`. */
 export function renderHookScript(directory: string, uuids: readonly string[]): string {
@@ -53,11 +53,11 @@ if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then
   exec 3<>"$pipes/$$"
   # Without a reader, a write that may not block fails at once.
   printf '%s %s %s %s\\n' $$ "$uuid" "$migration" "$1" |
-    dd of="$pipes/${QUESTIONS_PIPE_NAME}" bs=4096 oflag=nonblock conv=nocreat 2>/dev/null &&
-    answer=$(timeout ${ANSWER_TIMEOUT_S} head -n 1 <&3)
+    dd of="$pipes/${START_QUERY_PIPE_NAME}" bs=4096 oflag=nonblock conv=nocreat 2>/dev/null &&
+    answer=$(timeout ${START_QUERY_TIMEOUT_SECONDS} head -n 1 <&3)
   rm -f "$pipes/$$"
 fi
-[ "$answer" = ${ALLOW_ANSWER} ] && exit 0
+[ "$answer" = ${ALLOW_START_ANSWER} ] && exit 0
 printf 'dwcp: %s\\n' "\${answer:-the agent does not answer, so \\"$1\\" may be running on another host. Start the agent. If dwcp was removed and the domain runs nowhere else, delete $0.}" >&2
 exit 1
 `;

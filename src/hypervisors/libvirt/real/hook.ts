@@ -13,17 +13,17 @@ import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { readTextIfPresent } from '../../vmm/find-process.ts';
 import { SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
 import {
-  ALLOW_ANSWER,
+  ALLOW_START_ANSWER,
   parseGuardedUuids,
-  QUESTIONS_PIPE_NAME,
   renderHookScript,
+  START_QUERY_PIPE_NAME,
 } from './hook-program.ts';
 import { daemonPids, isLibvirtInstalled, libvirtRootOf } from './installation.ts';
 
-type HookQuestionHandler = (question: DomainStartQuery, done: Completion<void>) => void;
+type DomainStartQueryHandler = (question: DomainStartQuery, done: Completion<void>) => void;
 
 const { O_RDWR, O_WRONLY, O_NONBLOCK, S_IXUSR } = fs.constants;
-const DAEMON_TIMEOUT_MS = 10_000;
+const LIBVIRTD_REPLY_TIMEOUT_MS = 10_000;
 
 export function hookFileOf(socket: string): string {
   return `${libvirtRootOf(socket)}/etc/libvirt/hooks/qemu.d/dwcp`;
@@ -41,8 +41,8 @@ export class RealHook implements DomainHook, HookState {
   readonly #hookFile: string;
   readonly #pipeDirectory: string;
   readonly #guardedUuidsFile: string;
-  #questionHandler: HookQuestionHandler | null = null;
-  #questionPipe: Socket | null = null;
+  #startQueryHandler: DomainStartQueryHandler | null = null;
+  #startQueryPipe: Socket | null = null;
   #pendingReload: Promise<void> | null = null;
 
   constructor(socket: string, dataDir: string, daemon: LibvirtDaemon) {
@@ -83,13 +83,13 @@ export class RealHook implements DomainHook, HookState {
     fs.renameSync(`${file}.new`, file);
   }
 
-  serve(answer: HookQuestionHandler): () => void {
-    this.#questionHandler = answer;
+  serve(answer: DomainStartQueryHandler): () => void {
+    this.#startQueryHandler = answer;
     const uuids = this.guardedUuids();
     if (uuids.length > 0 || this.#isInstalledByThisAgent()) this.guard(uuids, () => {});
     return () => {
-      this.#questionHandler = null;
-      this.#questionPipe?.destroy();
+      this.#startQueryHandler = null;
+      this.#startQueryPipe?.destroy();
     };
   }
 
@@ -101,7 +101,7 @@ export class RealHook implements DomainHook, HookState {
 
   async #install(uuids: readonly string[]): Promise<void> {
     fs.mkdirSync(this.#pipeDirectory, { recursive: true, mode: 0o700 });
-    this.#listenForQuestions();
+    this.#listenForStartQueries();
     // libvirt ignores a hook that is not executable.
     const mode = fs.statSync(this.#hookFile, { throwIfNoEntry: false })?.mode ?? 0;
     const installedProgram = mode & S_IXUSR ? readTextIfPresent(this.#hookFile) : '';
@@ -155,17 +155,19 @@ export class RealHook implements DomainHook, HookState {
     return this.#pendingReload;
   }
 
-  #listenForQuestions(): void {
-    if (this.#questionPipe !== null || this.#questionHandler === null) return;
-    const path = join(this.#pipeDirectory, QUESTIONS_PIPE_NAME);
+  #listenForStartQueries(): void {
+    if (this.#startQueryPipe !== null || this.#startQueryHandler === null) return;
+    const path = join(this.#pipeDirectory, START_QUERY_PIPE_NAME);
     if (!fs.existsSync(path)) execFileSync('mkfifo', ['-m', '600', path]);
     // Opened for writing too, so that the pipe does not end with each hook.
     const fd = fs.openSync(path, O_RDWR | O_NONBLOCK);
-    this.#questionPipe = new Socket({ fd, writable: false }).unref();
-    createInterface({ input: this.#questionPipe }).on('line', (line) => this.#onQuestionLine(line));
+    this.#startQueryPipe = new Socket({ fd, writable: false }).unref();
+    createInterface({ input: this.#startQueryPipe }).on('line', (line) =>
+      this.#onStartQueryLine(line),
+    );
   }
 
-  #onQuestionLine(line: string): void {
+  #onStartQueryLine(line: string): void {
     const [, pid, uuid = '', migration, name = ''] = /^(\d+) (\S+) (\S+) (.*)$/s.exec(line) ?? [];
     if (pid === undefined) return;
     let fd: number;
@@ -176,19 +178,19 @@ export class RealHook implements DomainHook, HookState {
       return; // The hook has given up.
     }
     const migrationId = migration === '-' ? null : (migration ?? null);
-    this.#questionHandler?.({ name, uuid, migrationId }, (outcome) => {
+    this.#startQueryHandler?.({ name, uuid, migrationId }, (outcome) => {
       fs.write(fd, `${formatAnswerLine(outcome)}\n`, () => fs.close(fd, () => {}));
     });
   }
 }
 
 async function rejectAfterDaemonTimeout(): Promise<never> {
-  await sleep(DAEMON_TIMEOUT_MS, undefined, { ref: false });
+  await sleep(LIBVIRTD_REPLY_TIMEOUT_MS, undefined, { ref: false });
   throw new Error('libvirt does not answer, so it cannot be told to load the hook');
 }
 
 function formatAnswerLine(outcome: Outcome<void>): string {
-  if (outcome.ok) return ALLOW_ANSWER;
+  if (outcome.ok) return ALLOW_START_ANSWER;
   const { message, hint } = outcome.error;
   return `${message}. ${hint ?? ''}`.replaceAll('\n', ' ');
 }

@@ -10,7 +10,7 @@ import type { DomainHost, HostProcess } from '../../../ports/libvirt/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { attempt } from '../../../util/steps.ts';
-import { HOST_RECORDS } from '../../host-records.ts';
+import { REAL_RECORD_FILES } from '../../host-records.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-control.ts';
 import { watchProgress } from '../../process-progress.ts';
 import { DEFAULT_QEMU } from '../../qemu-guest.ts';
@@ -28,7 +28,7 @@ import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu } from './running-domains.ts';
 import { openSnapshotStore } from './snapshots.ts';
-import { realStreams } from './streams.ts';
+import { realDomainStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
 
 const SIGTERM_BIT = 1n << 14n;
@@ -52,10 +52,10 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     clock: systemClock(),
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
-    notes: openDomainRecords(HOST_RECORDS, join(dataDir, 'domains')),
+    notes: openDomainRecords(REAL_RECORD_FILES, join(dataDir, 'domains')),
     snapshots: openSnapshotStore(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
-    streams: realStreams(runDirectory),
+    streams: realDomainStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
     findUnmetNeeds: realFindUnmetNeeds(socket),

@@ -10,7 +10,7 @@ import { parseStat } from '../../process-stat.ts';
 import { allPids, readTextIfPresent } from '../../vmm/find-process.ts';
 
 /** The environment variable that holds a keeper's label. */
-const LABEL_ENV_VARIABLE = 'DWCP_KEEPER_OF';
+const KEEPER_LABEL_ENV_VARIABLE = 'DWCP_KEEPER_OF';
 
 /** Agents in several mount namespaces may use one path, so the directory's inode tells them apart. */
 export function keeperLabel(dataDir: string, domain: string): string {
@@ -24,7 +24,7 @@ export function findKeepers(label: string): readonly ProcessId[] {
     readTextIfPresent(`/proc/${pid}/comm`) === 'sleep\n' &&
     readTextIfPresent(`/proc/${pid}/environ`)
       .split('\0')
-      .includes(`${LABEL_ENV_VARIABLE}=${label}`);
+      .includes(`${KEEPER_LABEL_ENV_VARIABLE}=${label}`);
   return allPids()
     .filter(isKeeper)
     .flatMap((pid) => identifyProcess(pid) ?? []);
@@ -42,7 +42,7 @@ export function startKeeper(socket: Socket, label: string, done: Completion<Proc
       // Names it in `ps`. A program that serves several commands goes by the last part.
       argv0: 'dwcp-keeper/sleep',
       stdio: ['ignore', 'ignore', 'ignore', fd],
-      env: { ...process.env, [LABEL_ENV_VARIABLE]: label },
+      env: { ...process.env, [KEEPER_LABEL_ENV_VARIABLE]: label },
       cwd: '/',
       detached: true,
     });

@@ -24,7 +24,7 @@ export function realLocalLibvirt(
   }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
   driver: Omit<
     LocalLibvirtDependencies,
-    'isPresent' | 'isSaved' | 'wasActiveAtDaemonStop' | 'checkFiles' | 'activeDomains'
+    'isPresent' | 'isSaved' | 'wasActiveAtDaemonStop' | 'checkFilesAllowed' | 'activeDomains'
   >,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
@@ -37,7 +37,7 @@ export function realLocalLibvirt(
       pathExists(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`),
     activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),
     overlays: new RealOverlaySearch(),
-    checkFiles: (name, spec, done) =>
+    checkFilesAllowed: (name, spec, done) =>
       completeFromPromise(async () => {
         refuseStaleDisks(
           ImageRecords.forStaleImageChecks(dataDir).checked(name),

@@ -37,7 +37,7 @@ async function findAllUnmetNeeds(
   // A libvirt in a container has other files and interfaces than the agent.
   if (libvirtRootOf(socket) !== '') return unmetLibvirtNeeds;
   const unmetHostNeeds = await findUnmetHostNeeds([
-    ...(await resolveQemuWriterIds(needs.filter(isHostNeed), libvirt)),
+    ...(await resolveQemuUserPlaceholders(needs.filter(isHostNeed), libvirt)),
     ...libvirt.bridgeNeeds,
   ]);
   const mayHookMeetNeeds = unmetHostNeeds.length > 0 && (await hasOtherQemuHook(socket));
@@ -47,7 +47,7 @@ async function findAllUnmetNeeds(
   ];
 }
 
-async function resolveQemuWriterIds(
+async function resolveQemuUserPlaceholders(
   needs: readonly HostNeed[],
   libvirt: LibvirtResources,
 ): Promise<readonly HostNeed[]> {

@@ -6,7 +6,7 @@
 import { stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
-import { staleDomainError } from '../../../protocols/vms/domains/boot.ts';
+import { outdatedDomainFilesError } from '../../../protocols/vms/domains/boot.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
 import {
   type BackingFileByOverlay,
@@ -22,7 +22,7 @@ const OVERLAY_MTIME_SLACK_MS = 60_000;
 const OVERLAYS_MAX = 64;
 /** A directory's time does not change when a header in it is written. */
 const LISTING_CACHE_TTL_MS = 60_000;
-const IMAGE_CREATION_GRACE_MS = 3_000;
+const CACHEABLE_DIRECTORY_AGE_MIN_MS = 3_000;
 
 export async function refuseUnknownOverlays(
   vm: string,
@@ -34,7 +34,7 @@ export async function refuseUnknownOverlays(
   for (const disk of disks) {
     const refuse = (file: string): never => {
       const what = `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`;
-      throw staleDomainError(vm, what);
+      throw outdatedDomainFilesError(vm, what);
     };
     for (const { file, modifiedMs } of await findOverlaysOf(disk, listOverlays)) {
       // A backup tool may use one name every night, so the name alone proves nothing.
@@ -73,14 +73,14 @@ export class RealOverlaySearch implements OverlaySearch {
     this.#isSearching = true;
     for (const [name, disks] of this.#pendingSearches) {
       this.#pendingSearches.delete(name);
-      const found = disks.length > 0 && (await this.#overlaysOn(disks).catch(() => null));
+      const found = disks.length > 0 && (await this.#findOverlaysOfDisks(disks).catch(() => null));
       if (found) this.#overlaysByVm.set(name, found);
       else this.#overlaysByVm.delete(name);
     }
     this.#isSearching = false;
   }
 
-  async #overlaysOn(disks: readonly string[]): Promise<readonly DomainOverlay[]> {
+  async #findOverlaysOfDisks(disks: readonly string[]): Promise<readonly DomainOverlay[]> {
     const found: DomainOverlay[] = [];
     for (const disk of disks)
       found.push(...(await findOverlaysOf(disk, (path) => this.#listOverlaysCached(path))));
@@ -96,7 +96,7 @@ export class RealOverlaySearch implements OverlaySearch {
     const known = this.#listingsByDirectory.get(directory);
     if (known?.modifiedMs === modifiedMs) return known.images;
     // An image that was just created may have no header yet.
-    const isListingCacheable = Math.abs(Date.now() - modifiedMs) > IMAGE_CREATION_GRACE_MS;
+    const isListingCacheable = Math.abs(Date.now() - modifiedMs) > CACHEABLE_DIRECTORY_AGE_MIN_MS;
     const images = await listOverlays(directory);
     if (isListingCacheable) this.#listingsByDirectory.set(directory, { modifiedMs, images });
     return images;

@@ -25,8 +25,8 @@ import { HOST_FILES } from '../../../system/host-files.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readPools } from '../../libvirt-pools.ts';
 import {
-  checkImageLinks,
   checkPathAllowed,
+  checkQcow2References,
   type PathPolicy,
   runFileChecks,
 } from '../../vmm/allowed-paths.ts';
@@ -68,7 +68,7 @@ export function peerXmlCheck({
     return null;
   };
 
-  const checkLayer = (vm: string, layer: XmlElement): void => {
+  const checkBackingChainLayer = (vm: string, layer: XmlElement): void => {
     const volume = poolVolumeOf(layer);
     const path = volume === null ? sourceFileOf(layer) : checkVolume(vm, volume);
     if (path === null) return;
@@ -80,7 +80,7 @@ export function peerXmlCheck({
         : attributeAt(layer, 'format', 'type');
     // libvirt reads the rest of a chain from the headers, unless the XML goes on or ends it.
     if (format !== 'raw')
-      checkImageLinks(path, pathPolicyFor(vm), find(layer, 'backingStore') === undefined);
+      checkQcow2References(path, pathPolicyFor(vm), find(layer, 'backingStore') === undefined);
   };
 
   return (domain, id = idOf(domain)) => {
@@ -94,9 +94,9 @@ export function peerXmlCheck({
       // NVRAM and firmware can be qcow2 too.
       for (const { path, use } of paths) {
         if (use === 'nvram' || use === 'firmware' || path === textAt(domain, 'os/loader'))
-          checkImageLinks(path, pathPolicyFor(id.name), true);
+          checkQcow2References(path, pathPolicyFor(id.name), true);
       }
-      for (const layer of layers) checkLayer(id.name, layer);
+      for (const layer of layers) checkBackingChainLayer(id.name, layer);
     });
   };
 }

@@ -3,7 +3,11 @@
 import { chmodSync, chownSync, statfsSync } from 'node:fs';
 import { basename } from 'node:path';
 import { openDeviceGate } from '../../../native.ts';
-import type { DeviceStateCarrier, DomainRam, RamOffer } from '../../../ports/libvirt/memory.ts';
+import type {
+  DestinationRamOffer,
+  DeviceStateCarrier,
+  DomainRam,
+} from '../../../ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
@@ -11,7 +15,10 @@ import { attempt } from '../../../util/steps.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageHost } from '../../memory/page-host.ts';
 import { passThroughCarrier } from '../../vmm/carrier.ts';
-import { thisTrackingHost, trackingProblem } from '../../vmm/direct/host-tracking.ts';
+import {
+  localWriteTrackingHost,
+  probeWriteTrackingProblem,
+} from '../../vmm/direct/host-tracking.ts';
 import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
 import {
   alwaysStreamsMemfd,
@@ -35,7 +42,9 @@ const RAM_FILE_NAME_PATTERN = new RegExp(
   `^(?:qemu_back_mem\\.|memfd:)?(?:_objects_)?([\\w-]+\\.ram|ram-node\\d+|(?:mem)?dimm\\d+|${MEMFD_BACKEND})(?:\\.\\w{6})?(?: \\(deleted\\))?$`,
 );
 
-export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnderKvm'>): DomainRam {
+export function realDomainRam(
+  settings: Pick<DestinationRamOffer, 'isEnabled' | 'directUnderKvm'>,
+): DomainRam {
   const { directUnderKvm } = settings;
   return {
     host: nativePageHost,
@@ -76,7 +85,7 @@ export function realDomainRam(settings: Pick<RamOffer, 'isEnabled' | 'directUnde
     },
     offer: () => ({
       ...settings,
-      canTrackWrites: trackingProblem(thisTrackingHost) === null,
+      canTrackWrites: probeWriteTrackingProblem(localWriteTrackingHost) === null,
       freeMemoryBytes: freeMemoryBytes(),
       directory: inspectBackingDirectory(ramBackingPath(readTextOrEmpty)),
     }),
@@ -116,29 +125,32 @@ async function unsuitableRamReason(
 
 function openDeviceStateCarrier(options: CarrierOptions, onPaused: () => void): DeviceStateCarrier {
   const { listenPath } = options;
-  const onwardPath = `${listenPath}.c`;
-  const onwardCarrier = passThroughCarrier({ ...options, listenPath: onwardPath }, setImmediate);
-  let isGateOpen = false;
+  const downstreamSocketPath = `${listenPath}.c`;
+  const downstreamCarrier = passThroughCarrier(
+    { ...options, listenPath: downstreamSocketPath },
+    setImmediate,
+  );
+  let isDeviceGateOpen = false;
   const gate = attempt(() =>
-    openDeviceGate({ listenPath, onwardPath }, ({ type, message }) => {
+    openDeviceGate({ listenPath, forwardSocketPath: downstreamSocketPath }, ({ type, message }) => {
       if (type === 'paused') return onPaused();
       // Once the device state is on its way, libvirt reports how the migration ended.
-      if (!isGateOpen) options.onFailure(streamRelayError(message));
+      if (!isDeviceGateOpen) options.onFailure(streamRelayError(message));
     }),
   );
   if (!gate.ok) {
-    onwardCarrier.close();
+    downstreamCarrier.close();
     throw gate.error;
   }
   return {
-    ...onwardCarrier,
+    ...downstreamCarrier,
     release() {
-      isGateOpen = true;
+      isDeviceGateOpen = true;
       gate.value.open();
     },
     close() {
       gate.value.close();
-      onwardCarrier.close();
+      downstreamCarrier.close();
     },
   };
 }

@@ -27,14 +27,17 @@ interface PendingCall {
 
 export class RpcChannel {
   /** Returns what to do about an event. It only reads, and may throw for a malformed one. */
-  readEvent: (program: number, procedure: number, body: XdrReader) => (() => void) | null = () =>
-    null;
+  decodeEventToCallback: (
+    program: number,
+    procedure: number,
+    body: XdrReader,
+  ) => (() => void) | null = () => null;
   readonly #socket: Duplex;
   readonly #pendingCallsBySerial = new Map<number, PendingCall>();
   readonly #closeListeners: ((error: DwcpError) => void)[] = [];
   #bufferedChunks: Buffer[] = [];
   #bufferedBytes = 0;
-  #neededBytes = 4;
+  #bytesNeededToParse = 4;
   #lastCallSerial = 0;
   #closeReason: { readonly error: DwcpError; readonly isLost: boolean } | null = null;
 
@@ -109,23 +112,23 @@ export class RpcChannel {
   #receive(part: Buffer): void {
     this.#bufferedChunks.push(part);
     this.#bufferedBytes += part.length;
-    if (this.#bufferedBytes < this.#neededBytes) return;
+    if (this.#bufferedBytes < this.#bytesNeededToParse) return;
     let rest = Buffer.concat(this.#bufferedChunks);
     while (this.#closeReason === null) {
-      this.#neededBytes = rest.length < 4 ? HEADER_BYTES : rest.readUInt32BE();
-      if (this.#neededBytes < HEADER_BYTES || this.#neededBytes > MESSAGE_BYTES_MAX) {
+      this.#bytesNeededToParse = rest.length < 4 ? HEADER_BYTES : rest.readUInt32BE();
+      if (this.#bytesNeededToParse < HEADER_BYTES || this.#bytesNeededToParse > MESSAGE_BYTES_MAX) {
         this.#closeOnProtocolError(
-          malformedMessageError(`a message of ${this.#neededBytes} bytes`),
+          malformedMessageError(`a message of ${this.#bytesNeededToParse} bytes`),
         );
-      } else if (rest.length >= this.#neededBytes) {
-        const message = new XdrReader(rest.subarray(4, this.#neededBytes));
-        rest = rest.subarray(this.#neededBytes);
+      } else if (rest.length >= this.#bytesNeededToParse) {
+        const message = new XdrReader(rest.subarray(4, this.#bytesNeededToParse));
+        rest = rest.subarray(this.#bytesNeededToParse);
         const deferredCallback = outcomeOf(() => this.#read(message));
         if (deferredCallback.ok) deferredCallback.value?.();
         else this.#closeOnProtocolError(deferredCallback.error);
       } else break;
     }
-    if (rest.length < 4) this.#neededBytes = 4;
+    if (rest.length < 4) this.#bytesNeededToParse = 4;
     this.#bufferedChunks = [rest];
     this.#bufferedBytes = rest.length;
   }
@@ -139,7 +142,7 @@ export class RpcChannel {
   #read(message: XdrReader): (() => void) | null {
     const [program, _version, procedure] = [message.int(), message.int(), message.int()];
     const [kind, serial, status] = [message.int(), message.int(), message.int()];
-    if (kind === MESSAGE_KIND.event) return this.readEvent(program, procedure, message);
+    if (kind === MESSAGE_KIND.event) return this.decodeEventToCallback(program, procedure, message);
     const pending = this.#pendingCallsBySerial.get(serial);
     if (kind !== MESSAGE_KIND.reply || pending?.call.procedure !== procedure) {
       throw malformedMessageError('a reply to no call');

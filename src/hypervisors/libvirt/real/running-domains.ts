@@ -20,7 +20,7 @@ import { readTextIfPresent } from '../../vmm/find-process.ts';
 import { libvirtRootOf } from './installation.ts';
 
 /** If some storage hangs, disks are compared by their paths alone. */
-const DISK_ALIAS_TIMEOUT_MS = 2_000;
+const DISK_INODE_SCAN_TIMEOUT_MS = 2_000;
 
 /** One look at the disks at a time, so that storage that hangs blocks only one of Node's threads. */
 let pendingDiskScan: Promise<unknown> | null = null;
@@ -47,15 +47,15 @@ export async function activeDomains(
 ): Promise<readonly ActiveDomain[]> {
   const domains = await readActiveDomains(socket);
   if (domains.length === 0) return domains;
-  const timeoutFallback = delay(DISK_ALIAS_TIMEOUT_MS, domains, { ref: false });
+  const timeoutFallback = delay(DISK_INODE_SCAN_TIMEOUT_MS, domains, { ref: false });
   while (pendingDiskScan !== null) {
     if ((await Promise.race([pendingDiskScan, timeoutFallback])) === domains) return domains;
   }
-  const aliasedDomains = withDisksAliasedTo(paths, domains).finally(() => {
+  const inodeMatchedDomains = withDiskPathsMatchedByInode(paths, domains).finally(() => {
     pendingDiskScan = null;
   });
-  pendingDiskScan = aliasedDomains;
-  return await Promise.race([aliasedDomains, timeoutFallback]);
+  pendingDiskScan = inodeMatchedDomains;
+  return await Promise.race([inodeMatchedDomains, timeoutFallback]);
 }
 
 async function readActiveDomains(socket: string): Promise<readonly ActiveDomain[]> {
@@ -83,13 +83,13 @@ async function readActiveDomains(socket: string): Promise<readonly ActiveDomain[
   return domains;
 }
 
-async function withDisksAliasedTo(
+async function withDiskPathsMatchedByInode(
   paths: readonly string[],
   domains: readonly ActiveDomain[],
 ): Promise<readonly ActiveDomain[]> {
   const pathsByInodeKey = new Map<string, string>();
   for (const path of paths) pathsByInodeKey.set(await inodeKeyOf(path), path);
-  const aliasedDomains: ActiveDomain[] = [];
+  const inodeMatchedDomains: ActiveDomain[] = [];
   for (const domain of domains) {
     const disks: WritableDisk[] = [];
     for (const disk of domain.disks)
@@ -97,9 +97,9 @@ async function withDisksAliasedTo(
         ...disk,
         location: pathsByInodeKey.get(await inodeKeyOf(disk.location)) ?? disk.location,
       });
-    aliasedDomains.push({ ...domain, disks });
+    inodeMatchedDomains.push({ ...domain, disks });
   }
-  return aliasedDomains;
+  return inodeMatchedDomains;
 }
 
 /** The same for every name of a file or device. */

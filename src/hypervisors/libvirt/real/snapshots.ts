@@ -16,7 +16,7 @@ const PROCEDURES_BY_KIND = {
   checkpoint: { list: 413, xml: 412, create: 411, remove: 417, topological: 1 << 1 },
 } as const;
 const SNAPSHOT_IS_CURRENT_PROCEDURE = 271;
-const FLAGS = { secrets: 1, redefine: 1, current: 2, metadataOnly: 2 } as const;
+const SNAPSHOT_FLAGS = { secrets: 1, redefine: 1, current: 2, metadataOnly: 2 } as const;
 
 type SnapshotCalls = Pick<
   LibvirtConnection,
@@ -39,7 +39,9 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
         readNames,
       )) {
         const handle = [text(name), domain(id)];
-        const xml = await ask(calls.xml, [...handle, int(FLAGS.secrets)], (reply) => reply.text());
+        const xml = await ask(calls.xml, [...handle, int(SNAPSHOT_FLAGS.secrets)], (reply) =>
+          reply.text(),
+        );
         const isCurrent =
           kind === 'snapshot' &&
           (await ask(
@@ -55,11 +57,15 @@ export function snapshotCalls(channel: RpcChannel, program: number): SnapshotCal
   return {
     snapshots: (id, done) => completeFromPromise(() => readAll(id), done),
     defineSnapshot(id, { kind, xml, isCurrent }, done) {
-      const args = [domain(id), text(xml), int(FLAGS.redefine | (isCurrent ? FLAGS.current : 0))];
+      const args = [
+        domain(id),
+        text(xml),
+        int(SNAPSHOT_FLAGS.redefine | (isCurrent ? SNAPSHOT_FLAGS.current : 0)),
+      ];
       completeFromPromise(() => ask(PROCEDURES_BY_KIND[kind].create, args, () => {}), done);
     },
     deleteSnapshotMetadata(id, { kind, name }, done) {
-      const args = [text(name), domain(id), int(FLAGS.metadataOnly)];
+      const args = [text(name), domain(id), int(SNAPSHOT_FLAGS.metadataOnly)];
       completeFromPromise(() => ask(PROCEDURES_BY_KIND[kind].remove, args, () => {}), done);
     },
   };

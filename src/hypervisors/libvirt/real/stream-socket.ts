@@ -32,7 +32,7 @@ const PID_DIGITS = 5;
 export function newStreamSocket(runDirectory: string, domain: string): StreamSocket {
   const parent = socketParentDirectory(runDirectory);
   const directory = uniqueDirectoryPath(parent);
-  withOwnDirectory(parent, (descriptorPath) => {
+  withAgentOwnedDirectory(parent, (descriptorPath) => {
     chmodSync(descriptorPath, 0o711);
     for (const name of readdirSync(descriptorPath).filter(isDeadAgentDirectory))
       rmSync(join(descriptorPath, name), { recursive: true, force: true });
@@ -56,7 +56,7 @@ export function missingAppArmorRule(runDirectory: string, domain: string): strin
 }
 
 /** QEMU's user owns the directory above, and could put a link or a directory of its own here. */
-function withOwnDirectory(path: string, use: (descriptorPath: string) => void): void {
+function withAgentOwnedDirectory(path: string, use: (descriptorPath: string) => void): void {
   mkdirSync(path, { recursive: true });
   const descriptor = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
   try {

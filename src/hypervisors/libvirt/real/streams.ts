@@ -9,7 +9,7 @@ import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { newStreamSocket } from './stream-socket.ts';
 
-export function realStreams(runDirectory: string): DomainStreams {
+export function realDomainStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),

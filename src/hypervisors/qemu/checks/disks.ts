@@ -1,5 +1,5 @@
 /** The check that the destination will have every disk that a VM writes to. */
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type DriveDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import {
@@ -21,7 +21,7 @@ export function checkDisks(
 ): void {
   const workingDirectory = workingDirectoryOf(pid);
   const currentLostFiles = findLostFiles(drives, pid, workingDirectory);
-  const sharedFiles = new Set([...shared].map(imageFile));
+  const sharedFiles = new Set([...shared].map(filePathOfImageName));
   for (const drive of drives) {
     const { name, medium } = drive;
     if (medium === null) continue;

@@ -4,7 +4,7 @@
  * would notice a mismatch only after all memory was copied.
  */
 import { z } from 'zod';
-import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
@@ -20,7 +20,7 @@ const schema = z.record(z.string(), z.number());
 export async function readRamBlocks(qmp: QmpClient): Promise<RamBlockSizes> {
   const command = { 'command-line': 'info ramblock' };
   const table =
-    (await qmp.ask<string>('human-monitor-command', command).catch(nullIfRefused)) ?? '';
+    (await qmp.ask<string>('human-monitor-command', command).catch(nullIfQemuRefused)) ?? '';
   // The columns are name, page size, offset and used bytes.
   const rows = [...table.matchAll(/^ *(\S+) +\d+ \w+ +0x\w+ +(0x\w+)/gm)];
   const sizes = rows.map(([, name = '', used]) => [name, Number(used)] as const);

@@ -6,7 +6,7 @@ import type {
   GuestReference,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
-import { refuseOtherMigration } from '../../../protocols/vmm/source/prepare.ts';
+import { throwIfAlreadyMigrating } from '../../../protocols/vmm/source/prepare.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { checkRamIsReadable } from '../../vmm/digests/ram-digests.ts';
@@ -79,7 +79,7 @@ function checkMigratable(vm: string, info: MigrationInfo): void {
       hint: 'Unplug the device that QEMU names, or restart the VM without that device or feature. The VM stays where it is.',
     });
   }
-  refuseOtherMigration(vm, info);
+  throwIfAlreadyMigrating(vm, info);
 }
 
 /** Refuses a QEMU that another program has isolated, because it would arrive without that isolation. */

@@ -22,19 +22,19 @@ export async function admitAccount(
   { account, isAgentsAccount }: Confinement,
   allowed: QemuAllowed = {},
 ): Promise<Account | null> {
-  const ownId = process.geteuid?.() ?? 0;
+  const agentUid = process.geteuid?.() ?? 0;
   if (account === null && !allowed.users) return null;
-  const [ownAccount = { id: ownId, name: null }] = await lookUpEntries('passwd', [ownId]);
-  const isAgentUserOnBoth =
-    isAgentsAccount && ownAccount.name !== null && ownAccount.name === account?.user.name;
-  if (account === null || isAgentUserOnBoth || isSameIdAndName(ownAccount, account.user)) {
-    checkUser(vm, ownAccount, allowed);
+  const [agentAccount = { id: agentUid, name: null }] = await lookUpEntries('passwd', [agentUid]);
+  const isAgentUserOnBothHosts =
+    isAgentsAccount && agentAccount.name !== null && agentAccount.name === account?.user.name;
+  if (account === null || isAgentUserOnBothHosts || isSameIdAndName(agentAccount, account.user)) {
+    checkUser(vm, agentAccount, allowed);
     return null;
   }
   const { user, group, groups } = account;
   checkUser(vm, user, allowed);
-  if (ownId !== 0) {
-    const what = `"${vm}" runs as user ${formatNamedId(user)}, but this host's agent runs as ${formatNamedId(ownAccount)} and cannot start QEMU as another user`;
+  if (agentUid !== 0) {
+    const what = `"${vm}" runs as user ${formatNamedId(user)}, but this host's agent runs as ${formatNamedId(agentAccount)} and cannot start QEMU as another user`;
     throw incompatibleAccountError(what, "Run the agent as root, or as the VM's user.");
   }
   const localAccount = await resolveAccountNames({

@@ -21,7 +21,7 @@ export interface ConsoleOption {
   /** VNC's websocket, or SPICE's second port for TLS. */
   readonly secondaryEndpoint: Endpoint | null;
   /** It names further addresses, which `at` drops. */
-  readonly hasMoreAddresses: boolean;
+  readonly hasExtraListenAddresses: boolean;
   /** The same option, listening elsewhere. */
   at(main: Endpoint | null, extra: Endpoint | null): CommandOption;
 }
@@ -51,7 +51,7 @@ function parseVncOption(value: string): ConsoleOption {
     passwordSource: passwordSourceOf(settings.has('password-secret'), settings.isOn('password')),
     mainEndpoint: main,
     secondaryEndpoint: extra,
-    hasMoreAddresses: ['vnc', 'websocket'].some(
+    hasExtraListenAddresses: ['vnc', 'websocket'].some(
       (key) => settings.entries().filter(([name]) => name === key).length > 1,
     ),
     at: (to, websocket) => {
@@ -87,15 +87,15 @@ function parseSpiceOption(value: string): ConsoleOption {
     host,
     port: Number(settings.get(key)),
   }));
-  const hasOtherLogin = settings.isOn('disable-ticketing') || settings.isOn('sasl');
+  const isTicketingOffOrSasl = settings.isOn('disable-ticketing') || settings.isOn('sasl');
   const hasPassword = ['password', 'password-secret'].some((key) => settings.get(key) !== null);
   return {
     protocol: 'SPICE',
     id: null,
-    passwordSource: hasOtherLogin ? null : passwordSourceOf(hasPassword, true),
+    passwordSource: isTicketingOffOrSasl ? null : passwordSourceOf(hasPassword, true),
     mainEndpoint: main,
     secondaryEndpoint: extra,
-    hasMoreAddresses: false,
+    hasExtraListenAddresses: false,
     at: (...to) => {
       const ports = portKeys.map((key, index) => [key, to[index]?.port ?? null]);
       const changes = {

@@ -52,7 +52,7 @@ export async function readConsoleUrls(
 }
 
 /** Rewrites each VNC display to where it listens now. */
-export async function withCurrentDisplays(
+export async function withCurrentVncEndpoints(
   qmp: QmpClient,
   args: readonly string[],
 ): Promise<readonly string[]> {

@@ -11,7 +11,7 @@ const PORT_MAX = 65_535;
 /** The ports of QEMUs that are still starting, such as those of one evacuation. */
 const reservedPorts = new Set<number>();
 
-interface ConsoleRequest {
+interface ConsolePortRequest {
   readonly vm: string;
   readonly args: readonly string[];
   /** Learns where the consoles listen. */
@@ -20,10 +20,10 @@ interface ConsoleRequest {
 
 /** Calls `launch` with the rewritten arguments, and keeps their ports from other VMs until it ends. */
 export async function withConsolePortsReserved<T>(
-  { vm, args, warnings }: ConsoleRequest,
+  { vm, args, warnings }: ConsolePortRequest,
   launch: (args: readonly string[]) => Promise<T>,
 ): Promise<T> {
-  const placement = new ConsolePlacement(vm, warnings ?? null);
+  const placement = new ConsolePortAllocator(vm, warnings ?? null);
   try {
     return await launch(await placement.place(args));
   } finally {
@@ -31,7 +31,7 @@ export async function withConsolePortsReserved<T>(
   }
 }
 
-class ConsolePlacement {
+class ConsolePortAllocator {
   readonly #vm: string;
   readonly #warnings: WarningCollector | null;
   readonly #ownReservedPorts: number[] = [];
@@ -44,7 +44,7 @@ class ConsolePlacement {
   async place(args: readonly string[]): Promise<readonly string[]> {
     const options = readCommandLine(args);
     const placedOptions: CommandOption[] = [];
-    for (const option of options) placedOptions.push(await this.#placeOption(option));
+    for (const option of options) placedOptions.push(await this.#assignConsoleEndpoints(option));
     return placedOptions.every((option, at) => option === options[at])
       ? args
       : writeCommandLine(placedOptions);
@@ -54,28 +54,28 @@ class ConsolePlacement {
     for (const port of this.#ownReservedPorts.splice(0)) reservedPorts.delete(port);
   }
 
-  async #placeOption(option: CommandOption): Promise<CommandOption> {
+  async #assignConsoleEndpoints(option: CommandOption): Promise<CommandOption> {
     const configuredConsole = parseConsoleOption(option);
     if (configuredConsole === null) return option;
     const secondaryLabel =
       configuredConsole.protocol === 'VNC' ? 'VNC websocket' : 'SPICE TLS port';
     const main =
       configuredConsole.mainEndpoint &&
-      (await this.#placeEndpoint(
+      (await this.#reserveFreeEndpoint(
         `${configuredConsole.protocol} console`,
         configuredConsole.mainEndpoint,
       ));
     const extra =
       configuredConsole.secondaryEndpoint &&
-      (await this.#placeEndpoint(secondaryLabel, configuredConsole.secondaryEndpoint));
+      (await this.#reserveFreeEndpoint(secondaryLabel, configuredConsole.secondaryEndpoint));
     if (main === configuredConsole.mainEndpoint && extra === configuredConsole.secondaryEndpoint)
       return option;
-    if (configuredConsole.hasMoreAddresses)
+    if (configuredConsole.hasExtraListenAddresses)
       this.#warnings?.warn('of the addresses of the VNC console, only the last one is kept');
     return configuredConsole.at(main, extra);
   }
 
-  async #placeEndpoint(what: string, requestedEndpoint: Endpoint): Promise<Endpoint> {
+  async #reserveFreeEndpoint(what: string, requestedEndpoint: Endpoint): Promise<Endpoint> {
     const host = await localListenAddressFor(requestedEndpoint.host);
     const freeEndpoint = {
       host,
@@ -94,7 +94,7 @@ class ConsolePlacement {
         : []),
     ];
     if (reasons.length === 0)
-      this.#warnings?.setNote(`console ${this.#ownReservedPorts.length}`, listeningNote);
+      this.#warnings?.setResultNote(`console ${this.#ownReservedPorts.length}`, listeningNote);
     else this.#warnings?.warn(`${listeningNote}, because ${reasons.join(' and ')}`);
     return host === requestedEndpoint.host && freeEndpoint.port === requestedEndpoint.port
       ? requestedEndpoint

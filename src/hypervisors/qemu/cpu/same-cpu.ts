@@ -9,7 +9,11 @@ import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/com
 import type { GuestCpu } from './guest-cpu.ts';
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `destinationCpu`, lacks anything of the source's. */
-export function refuseLesserCpu(vm: string, sourceCpu: GuestCpu, destinationCpu: GuestCpu): void {
+export function refuseMissingCpuFeatures(
+  vm: string,
+  sourceCpu: GuestCpu,
+  destinationCpu: GuestCpu,
+): void {
   const hint = `Choose a host that has them (see: dwcp explain ${shellQuote(vm)}), or restart the VM with a -cpu model that both hosts provide.`;
   const missing = subtractFeatures(sourceCpu.features, destinationCpu.features);
   if (missing.length > 0) {
@@ -29,7 +33,7 @@ export function refuseDifferentCpuFeatures(
   sourceCpu: GuestCpu,
   destinationCpu: GuestCpu,
 ): void {
-  refuseLesserCpu(vm, sourceCpu, destinationCpu);
+  refuseMissingCpuFeatures(vm, sourceCpu, destinationCpu);
   const added = subtractFeatures(destinationCpu.features, sourceCpu.features);
   if (added.length === 0) return;
   const what = `the CPU of "${vm}" must not change in a migration, but QEMU on the destination would add CPU features that it cannot hide: ${added.join(', ')}`;
@@ -52,11 +56,11 @@ export function cpuMaskingArguments(
     readCommandLine(args).findLast(({ name }) => name === 'cpu')?.value ?? destinationCpu.model;
   // Turn features off with the spelling `-feature`. Only that spelling overrides a `+feature` in
   // the VM's arguments, which the source's host may have been unable to provide.
-  const masks = subtractFeatures(destinationCpu.features, sourceCpu.features).map(
+  const cpuMaskingFlags = subtractFeatures(destinationCpu.features, sourceCpu.features).map(
     (feature) => `-${feature}`,
   );
   if (extraDestinationAddressBits(sourceCpu, destinationCpu) > 0) {
-    masks.push(`host-phys-bits-limit=${sourceCpu.hostAddressBits}`);
+    cpuMaskingFlags.push(`host-phys-bits-limit=${sourceCpu.hostAddressBits}`);
   }
   // QEMU derives the family, model and stepping of `max` together, so set either all identity
   // properties or none.
@@ -69,7 +73,9 @@ export function cpuMaskingArguments(
     return { name: 'global', value: String(OptionSettings.of(settings, false)) };
   });
   const cpu =
-    masks.length === 0 ? [] : [{ name: 'cpu', value: [configuredCpu, ...masks].join(',') }];
+    cpuMaskingFlags.length === 0
+      ? []
+      : [{ name: 'cpu', value: [configuredCpu, ...cpuMaskingFlags].join(',') }];
   return writeCommandLine([...identityGlobalOptions, ...cpu]);
 }
 

@@ -17,15 +17,15 @@ const RAM_WRITING_ARG_PATTERN = /\bloader\b/;
 /** Set once a QEMU has touched its RAM against expectation. */
 let hasQemuTouchedRam = false;
 
-function leavesRamZeroed({ vm, args }: DestinationParameters): boolean {
+function qemuStartLeavesRamZeroed({ vm, args }: DestinationParameters): boolean {
   const isPc = vm?.machine.startsWith('pc-') === true;
   return isPc && !hasQemuTouchedRam && !args.some((arg) => RAM_WRITING_ARG_PATTERN.test(arg));
 }
 
 /** Whether this QEMU allocates new RAM as it starts, and writes nothing else to it. */
-export function onlyPreallocatesRam(parameters: DestinationParameters): boolean {
+export function qemuStartOnlyPreallocatesRam(parameters: DestinationParameters): boolean {
   return (
-    leavesRamZeroed(parameters) &&
+    qemuStartLeavesRamZeroed(parameters) &&
     parameters.args.some((arg) => PREALLOCATING_ARG_PATTERN.test(arg))
   );
 }
@@ -34,7 +34,8 @@ export function mayFillRamBeforeStart(
   parameters: DestinationParameters,
   files: readonly RamPath[],
 ): boolean {
-  const isRamUntouchedAtStart = leavesRamZeroed(parameters) && !onlyPreallocatesRam(parameters);
+  const isRamUntouchedAtStart =
+    qemuStartLeavesRamZeroed(parameters) && !qemuStartOnlyPreallocatesRam(parameters);
   // Whether this host has the VM's user shows only at the start, and must be known before any page.
   const needsNoAccountCheck = parameters.confinement.account === null;
   return (

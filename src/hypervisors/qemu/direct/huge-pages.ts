@@ -49,9 +49,9 @@ export function parseSysfsChoice(setting: string): string | null {
  */
 export function hostPageBytes(pid: number): number {
   const args = commandLine(pid).slice(1);
-  const part = largest(ramParts(args, pid));
+  const part = largestBySize(ramParts(args, pid));
   if (part !== undefined && part.hugePageBytes > 0) return part.hugePageBytes;
-  const file = largest(sharedFiles(pid));
+  const file = largestBySize(sharedFiles(pid));
   if (file !== undefined && file.sizeBytes >= (part?.sizeBytes ?? 0)) return pageBytesOf(file);
   const isRamFileBacked = args.some((arg) => arg.includes('mem-path'));
   const isThpOff =
@@ -70,6 +70,6 @@ function pageBytesOf({ path, address }: MappedFile): number {
   return hasMadvisedHugePages ? HUGE_PAGE_BYTES : statSync(path).blksize;
 }
 
-function largest<T extends { readonly sizeBytes: number }>(all: readonly T[]): T | undefined {
+function largestBySize<T extends { readonly sizeBytes: number }>(all: readonly T[]): T | undefined {
   return all.toSorted((one, other) => other.sizeBytes - one.sizeBytes)[0];
 }

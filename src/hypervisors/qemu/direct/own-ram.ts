@@ -28,7 +28,7 @@ import { createRamFile, HUGE_PAGE_BYTES, suitsTransparentHugePages } from './hug
 const FIRST_INHERITED_FD = 3;
 const MIB = 2 ** 20;
 
-export interface OwnRamOptions {
+export interface AgentOwnedRamOptions {
   /**
    * True for the destination of a migration. RAM files that the arguments name by path are then
    * replaced by anonymous files too, because those paths belong to the VM's first host.
@@ -40,7 +40,7 @@ export interface OwnRamOptions {
   readonly former?: ProcessIdentity | null;
 }
 
-export class OwnRam {
+export class AgentOwnedRam {
   /** QEMU's arguments, rewritten to use this RAM. Other hosts are sent the original arguments. */
   readonly args: readonly string[];
   /** True if the previous QEMU's RAM was reused, including the pages already received. */
@@ -48,7 +48,7 @@ export class OwnRam {
   readonly #regions: readonly NativeRegion[];
   readonly #backendIds: readonly string[];
 
-  constructor(args: readonly string[], use: OwnRamOptions = {}) {
+  constructor(args: readonly string[], use: AgentOwnedRamOptions = {}) {
     const {
       isDestination = false,
       directUnderKvm = DEFAULT_DIRECT_UNDER_KVM,
@@ -59,7 +59,7 @@ export class OwnRam {
       rewriteMemoryBackends(options, isDestination) ?? addDefaultSharedRam(options, directUnderKvm);
     this.args = plan === null ? args : writeCommandLine(plan.options);
     const files = plan?.files ?? [];
-    const reusedRegions = previousQemu === null ? null : mapFormerRam(previousQemu, files);
+    const reusedRegions = previousQemu === null ? null : mapPreviousQemuRam(previousQemu, files);
     this.#backendIds = files.map(({ id }) => id);
     this.reusesPreviousRam = reusedRegions !== null;
     this.#regions = reusedRegions ?? files.map(createRamFile);
@@ -90,7 +90,7 @@ export class OwnRam {
 }
 
 /** Maps the previous QEMU's RAM files. Null if that process has ended, which frees its RAM. */
-function mapFormerRam(
+function mapPreviousQemuRam(
   previousQemu: ProcessIdentity,
   files: readonly RamPart[],
 ): NativeRegion[] | null {
@@ -131,14 +131,14 @@ function rewriteMemoryBackends(
   isDestination: boolean,
 ): SharedRamPlan | null {
   const files: RamBackend[] = [];
-  const { machine, modules } = ramBackendIds(options);
-  const ram = new Set([...machine, ...modules]);
+  const { machine, dimms } = ramBackendIds(options);
+  const ram = new Set([...machine, ...dimms]);
   const rewrittenOptions = options.map((option) => {
     if (!isMemoryBackend(option)) return option;
     const settings = OptionSettings.read(option.value ?? '', 'qom-type');
     const id = settings.get('id') ?? '';
-    const isReplaceable = ram.has(id) && mayReplaceBackend(settings, isDestination);
-    const file = isReplaceable ? ramPartOf(settings) : null;
+    const isReplaceableRamBackend = ram.has(id) && mayReplaceBackend(settings, isDestination);
+    const file = isReplaceableRamBackend ? ramPartOf(settings) : null;
     if (file === null) return option;
     files.push({ ...file, id });
     const alignSetting = settings.get('align') === null ? { align: alignmentOf(file) } : {};
@@ -146,7 +146,11 @@ function rewriteMemoryBackends(
     return {
       ...option,
       value: String(
-        settings.with({ ...inheritedFileSettings(files.length - 1), ...alignSetting, ...shared }),
+        settings.with({
+          ...inheritedRamFileSettings(files.length - 1),
+          ...alignSetting,
+          ...shared,
+        }),
       ),
     };
   });
@@ -156,15 +160,16 @@ function rewriteMemoryBackends(
 
 function mayReplaceBackend(settings: OptionSettings, isDestination: boolean): boolean {
   const type = settings.get('qom-type');
-  const isInherited = settings.get('mem-path')?.startsWith(FD_PATH_PREFIX) === true;
-  const isFile = type === 'memory-backend-file' && (isDestination || isInherited);
+  const isInheritedFdPath = settings.get('mem-path')?.startsWith(FD_PATH_PREFIX) === true;
+  const isReplaceableFileBackend =
+    type === 'memory-backend-file' && (isDestination || isInheritedFdPath);
   // Unlike a file, a memfd is shared by default.
   if (type === 'memory-backend-memfd') return settings.isOn('share') || !settings.has('share');
-  return isFile && settings.isOn('share');
+  return isReplaceableFileBackend && settings.isOn('share');
 }
 
 /** The settings that turn a backend into the inherited file at `index`. */
-function inheritedFileSettings(index: number): Readonly<Record<string, string | null>> {
+function inheritedRamFileSettings(index: number): Readonly<Record<string, string | null>> {
   return {
     'qom-type': 'memory-backend-file',
     'mem-path': `${FD_PATH_PREFIX}${FIRST_INHERITED_FD + index}`,
@@ -202,7 +207,7 @@ function addDefaultSharedRam(
   const file = { id: 'pc.ram', sizeBytes, hugePageBytes: 0 };
   const backendOptions = { id: file.id, size: String(sizeBytes), share: 'on' };
   const backend = OptionSettings.of(backendOptions, false).with({
-    ...inheritedFileSettings(0),
+    ...inheritedRamFileSettings(0),
     align: alignmentOf(file),
     'x-use-canonical-path-for-ramblock-id': 'off',
   });

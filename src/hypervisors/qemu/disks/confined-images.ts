@@ -4,7 +4,7 @@
  */
 import { lstatSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { chownImage, openFdPathsOf } from '../../image-files.ts';
@@ -33,7 +33,7 @@ const AUTO_READ_ONLY_KEY = 'auto-read-only';
 
 export function writableImageFiles(drives: readonly DriveDefinition[]): readonly string[] {
   return drives.flatMap(({ medium }) =>
-    medium === null || medium.isReadOnly ? [] : imageFile(medium.file),
+    medium === null || medium.isReadOnly ? [] : filePathOfImageName(medium.file),
   );
 }
 
@@ -137,7 +137,7 @@ export function chownImagesToVmUser(dataDir: string, vm: string, pid: number): v
 
 function blockSettings(option: CommandOption): OptionSettings | null {
   if (option.name !== 'blockdev') return driveSettings(option);
-  return OptionSettings.read(option.value ?? '', 'driver').flat();
+  return OptionSettings.read(option.value ?? '', 'driver').withDottedKeys();
 }
 
 function reopensImage({ name }: CommandOption, settings: OptionSettings): boolean {

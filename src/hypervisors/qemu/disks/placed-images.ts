@@ -8,7 +8,7 @@ import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   FILE_DRIVERS,
-  imageFile,
+  filePathOfImageName,
   withImageFile,
 } from '../../../protocols/vmm/disks/image-names.ts';
 import {
@@ -24,7 +24,7 @@ import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE_KEY } from '../launch/page-cache.ts';
 import { checkArguments } from '../launch-arguments.ts';
 
-type Launch = GuestDescription['launch'];
+type LaunchData = GuestDescription['launch'];
 
 const BACKING_KEY_PATTERN = /(?:^|\.)backing(?:\.|$)/;
 /** The keys that name a node's file, or the node below it. */
@@ -35,13 +35,17 @@ const FILE_KEY_PATTERN = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
  * arguments and the expected VM definition are rewritten, so that comparing the started QEMU with
  * the definition catches any path missed in the arguments.
  */
-export function withLocalImagePaths(launch: Launch, images: readonly PlacedImage[]): Launch {
+export function withLocalImagePaths(
+  launch: LaunchData,
+  images: readonly PlacedImage[],
+): LaunchData {
   const vm = asDefinition(launch['vm']);
   if (vm === null)
     throw protocolViolation('the source sent disks without the definition of their VM');
   const originalOptions = readCommandLine(checkArguments(launch['args']));
   const workingDirectory = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
-  const pathOf = (name: string): string => resolveImagePath(imageFile(name), workingDirectory);
+  const pathOf = (name: string): string =>
+    resolveImagePath(filePathOfImageName(name), workingDirectory);
   const isBelowBlockFilter = ({ sourceFile }: PlacedImage): boolean =>
     vm.drives.some(({ medium }) => {
       if (medium === null || pathOf(medium.file) !== sourceFile) return false;
@@ -83,7 +87,7 @@ function replaceImageBelowFilters(
   const nodes = configuredNodes(options);
   const fileReferences = (settings: OptionSettings): readonly (readonly [string, string])[] =>
     settings
-      .flat()
+      .withDottedKeys()
       .entries()
       .filter(([key]) => FILE_KEY_PATTERN.test(key));
   const leadsToImage = (settings: OptionSettings, depth = 0): boolean =>
@@ -94,7 +98,7 @@ function replaceImageBelowFilters(
     });
   return options.map((option) => {
     const drive = driveSettings(option);
-    const settings = drive ?? nodeSettings(option)?.flat();
+    const settings = drive ?? nodeSettings(option)?.withDottedKeys();
     if (settings === undefined || !leadsToImage(settings)) return option;
     const changes = fileReferences(settings).flatMap(([key, value]) => {
       if (nodes.has(value) || pathOf(value) !== sourceFile) return [];
@@ -116,27 +120,29 @@ function optionWithLocalImage(
   images: readonly PlacedImage[],
 ): CommandOption {
   const drive = driveSettings(option);
-  const settings = drive ?? nodeSettings(option)?.flat();
+  const settings = drive ?? nodeSettings(option)?.withDottedKeys();
   if (settings === undefined) return option;
   // A format node may refer to its file through another block node.
   const fileNode = all
     .map(nodeSettings)
     .find((node) => node?.get('node-name') === settings.get('file'));
-  const file = fileOf(fileNode?.flat() ?? settings);
+  const file = imageFileSettingOf(fileNode?.withDottedKeys() ?? settings);
   const image = images.find(({ sourceFile }) => sourceFile === file);
   if (image === undefined) return option;
   const size = drive !== null || settings.get('driver') === 'raw' ? image.limitBytes : null;
   const settingsWithoutBacking = settings
     .without((key) => BACKING_KEY_PATTERN.test(key))
     .with({ size });
-  const relocated = fileNode ? settingsWithoutBacking : withFile(settingsWithoutBacking, image);
-  if (drive === null) return { name: 'blockdev', value: String(relocated) };
+  const settingsWithLocalImage = fileNode
+    ? settingsWithoutBacking
+    : withPlacedImageFile(settingsWithoutBacking, image);
+  if (drive === null) return { name: 'blockdev', value: String(settingsWithLocalImage) };
   // State the format explicitly. Otherwise QEMU would guess it from an image that is still empty.
-  const format = relocated.get('driver') === null ? { format: image.format } : {};
-  return { name: 'drive', value: String(relocated.with(format)) };
+  const format = settingsWithLocalImage.get('driver') === null ? { format: image.format } : {};
+  return { name: 'drive', value: String(settingsWithLocalImage.with(format)) };
 }
 
-function fileOf(settings: OptionSettings): string | null {
+function imageFileSettingOf(settings: OptionSettings): string | null {
   return settings.get(fileKeyOf(settings));
 }
 
@@ -144,7 +150,10 @@ function fileKeyOf(settings: OptionSettings): string {
   return ['file.filename', 'filename'].find((key) => settings.get(key) !== null) ?? 'file';
 }
 
-function withFile(settings: OptionSettings, { file, isDevice }: PlacedImage): OptionSettings {
+function withPlacedImageFile(
+  settings: OptionSettings,
+  { file, isDevice }: PlacedImage,
+): OptionSettings {
   const key = fileKeyOf(settings);
   const keyPrefix = key === 'filename' ? '' : 'file.';
   const driverKey = `${keyPrefix}driver`;

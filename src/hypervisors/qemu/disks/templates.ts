@@ -5,7 +5,7 @@
 import { open } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import type { BackingFileFingerprint } from '../../../ports/vms.ts';
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
@@ -20,8 +20,14 @@ import { findBackingFiles } from '../launch/replace-image.ts';
 export const TEMPLATES_MAX = 16;
 /** A definition waits this long for hashes. A larger template is known by its samples. */
 const TEMPLATE_HASH_TIMEOUT_MS = 15_000;
-const COMPARE_TIMEOUT_MS = 120_000;
-const QCOW2 = { magic: 0x514649fb, nameAt: 8, lengthAt: 16, headerBytes: 20, nameBytesMax: 1023 };
+const TEMPLATE_COMPARE_TIMEOUT_MS = 120_000;
+const QCOW2_HEADER_LAYOUT = {
+  magic: 0x514649fb,
+  nameAt: 8,
+  lengthAt: 16,
+  headerBytes: 20,
+  nameBytesMax: 1023,
+};
 
 /** Leaves out the files that are declared shared, which a block job may legitimately change. */
 export async function readTemplateFingerprints(
@@ -45,7 +51,7 @@ export async function refuseChangedTemplates(
   templates: readonly BackingFileFingerprint[],
 ): Promise<void> {
   if (templates.length === 0) return;
-  const deadlineMs = performance.now() + COMPARE_TIMEOUT_MS;
+  const deadlineMs = performance.now() + TEMPLATE_COMPARE_TIMEOUT_MS;
   const usedBackingFiles = await backingFilesOf(args);
   for (const { file, content } of templates.filter((each) =>
     usedBackingFiles.includes(each.file),
@@ -68,7 +74,7 @@ async function backingFilesOf(args: readonly string[]): Promise<readonly string[
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
     // The first bytes of a raw disk are the guest's, whatever they look like.
     .filter((settings) => (settings.get('format') ?? settings.get('driver')) !== 'raw')
-    .flatMap((settings) => settings.texts().map(imageFile));
+    .flatMap((settings) => settings.texts().map(filePathOfImageName));
   const backingFiles = new Set(findBackingFiles(options).filter(isImage));
   const queue = new Set(images.filter(isImage));
   for (const image of queue) {
@@ -84,13 +90,19 @@ async function backingFileOf(image: string): Promise<string | null> {
   const handle = await open(image, 'r').catch(nullIfAbsentOrDenied);
   if (handle === null) return null;
   try {
-    const { buffer: header } = await handle.read(Buffer.alloc(QCOW2.headerBytes), 0, undefined, 0);
-    const at = Number(header.readBigUInt64BE(QCOW2.nameAt));
-    const length = header.readUInt32BE(QCOW2.lengthAt);
-    const hasBackingName = at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2.nameBytesMax;
-    if (header.readUInt32BE(0) !== QCOW2.magic || !hasBackingName) return null;
+    const { buffer: header } = await handle.read(
+      Buffer.alloc(QCOW2_HEADER_LAYOUT.headerBytes),
+      0,
+      undefined,
+      0,
+    );
+    const at = Number(header.readBigUInt64BE(QCOW2_HEADER_LAYOUT.nameAt));
+    const length = header.readUInt32BE(QCOW2_HEADER_LAYOUT.lengthAt);
+    const hasBackingName =
+      at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2_HEADER_LAYOUT.nameBytesMax;
+    if (header.readUInt32BE(0) !== QCOW2_HEADER_LAYOUT.magic || !hasBackingName) return null;
     const { buffer: name } = await handle.read(Buffer.alloc(length), 0, length, at);
-    return resolveImagePath(imageFile(String(name)), dirname(image));
+    return resolveImagePath(filePathOfImageName(String(name)), dirname(image));
   } finally {
     await handle.close();
   }

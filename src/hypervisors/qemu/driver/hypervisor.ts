@@ -78,7 +78,7 @@ export class QemuHypervisor implements Hypervisor {
     const diskParameters = attempt(() => readDiskParameters(options.description));
     if (!diskParameters.ok) return launcher.defer(() => done(diskParameters));
     if (!needsDestinationCheck(diskParameters.value))
-      return this.#prepareMemory(false, options, done);
+      return this.#prepareIncomingMemory(false, options, done);
     const prepareMemory = (
       images: readonly PlacedImage[],
       ready: Completion<IncomingQemu>,
@@ -86,7 +86,7 @@ export class QemuHypervisor implements Hypervisor {
       const launch = attempt(() => withLocalImagePaths(options.description.launch, images));
       if (!launch.ok) return ready(launch);
       const description = { ...options.description, launch: launch.value };
-      this.#prepareMemory(images.length > 0, { ...options, description }, ready);
+      this.#prepareIncomingMemory(images.length > 0, { ...options, description }, ready);
     };
     prepareWithDisks(
       {
@@ -101,7 +101,7 @@ export class QemuHypervisor implements Hypervisor {
     );
   }
 
-  #prepareMemory(
+  #prepareIncomingMemory(
     hasDisks: boolean,
     options: IncomingOptions,
     done: Completion<IncomingQemu>,

@@ -11,7 +11,7 @@ import type {
 import type { RamProbeResult } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
-import { cannotHoldError } from '../../../protocols/migration/unholdable.ts';
+import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
 import { dataPathLaunchField } from '../../../protocols/qemu/launch-memory.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
@@ -85,12 +85,13 @@ export class GuestDescriber {
     // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
     // stream. Read the flag at most once and keep the value, so that the migration uses the same
     // method that is announced to the destination here.
-    let cachedDirectFlag: boolean | undefined;
-    const isDirectFlagOn = (): boolean => (cachedDirectFlag ??= mayUseDirectPath?.() ?? true);
-    const found = { directPathObstacle: obstacle, isDirectMemoryFlagOn: isDirectFlagOn };
+    let cachedDirectPathFlag: boolean | undefined;
+    const isDirectPathFlagOn = (): boolean =>
+      (cachedDirectPathFlag ??= mayUseDirectPath?.() ?? true);
+    const found = { directPathObstacle: obstacle, isDirectMemoryFlagOn: isDirectPathFlagOn };
     const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
-    this.#dataPathFacts = { ...found, isDirectMemoryFlagOn: () => cachedDirectFlag ?? true };
-    if (options.hold && reason !== null) throw cannotHoldError(description.name, reason);
+    this.#dataPathFacts = { ...found, isDirectMemoryFlagOn: () => cachedDirectPathFlag ?? true };
+    if (options.hold && reason !== null) throw cannotHoldMigrationError(description.name, reason);
     return {
       ...description,
       // When dwcp copies the RAM itself (`direct`), it copies all shared RAM, so the size must

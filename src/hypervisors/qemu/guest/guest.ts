@@ -34,7 +34,7 @@ import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuHandover } from '../../vmm/handover/handover.ts';
-import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
@@ -53,14 +53,14 @@ export class QemuGuest implements Guest {
   readonly #describer: GuestDescriber;
   readonly #shutdownWatch: ShutdownWatch;
   readonly #runState: RunStateTracker;
-  readonly #runner: MachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
+  readonly #runner: StateMachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
   readonly #rollbackWaiters: Completion<void>[] = [];
   /** Counts what may have changed the VM: QEMU's events, and this agent's own operations. */
-  #changeCount = 0;
+  #possibleVmChangeCount = 0;
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
-  #changeCountAtLastPoll: number | null = null;
+  #vmChangeCountAtLastPoll: number | null = null;
   #onExit: (error: DwcpError | null) => void = () => {};
-  #exit: { readonly error: DwcpError | null } | null = null;
+  #exitResult: { readonly error: DwcpError | null } | null = null;
 
   constructor(dependencies: QemuGuestDependencies) {
     const { process, clock } = dependencies;
@@ -75,13 +75,13 @@ export class QemuGuest implements Guest {
     this.#shutdownWatch = new ShutdownWatch(process);
     this.#runState = new RunStateTracker(this.reference.name, process.pauseCause());
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
-    this.#runner = new MachineRunner({ machine: this.#runState, process, clock, perform });
+    this.#runner = new StateMachineRunner({ machine: this.#runState, process, clock, perform });
     this.#runner.listen();
-    process.onEvent(() => this.#countChange());
+    process.onEvent(() => this.#countPossibleVmChange());
   }
 
   get isUnchanged(): boolean {
-    return this.#changeCountAtLastPoll === this.#changeCount;
+    return this.#vmChangeCountAtLastPoll === this.#possibleVmChangeCount;
   }
 
   get memory(): MemoryPath | null {
@@ -107,7 +107,7 @@ export class QemuGuest implements Guest {
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#onExit = listener;
     // An incoming VM's QEMU may exit before this listener is registered.
-    if (this.#exit !== null) listener(this.#exit.error);
+    if (this.#exitResult !== null) listener(this.#exitResult.error);
   }
 
   hasCrashed(done: Completion<boolean | null>): void {
@@ -116,11 +116,11 @@ export class QemuGuest implements Guest {
 
   state(done: Completion<GuestState>): void {
     // Read before asking, so that an event that overtakes the answer is not forgotten.
-    const changes = this.#changeCount;
+    const changes = this.#possibleVmChangeCount;
     runSteps(this.#dependencies.clock, this.#state(), (state) => {
       // No event tells that a process was frozen or thawed.
       const isCacheable = state.ok && state.value !== 'fenced';
-      this.#changeCountAtLastPoll = isCacheable && this.memory !== null ? changes : null;
+      this.#vmChangeCountAtLastPoll = isCacheable && this.memory !== null ? changes : null;
       done(state);
     });
   }
@@ -155,24 +155,24 @@ export class QemuGuest implements Guest {
   }
 
   arrivePaused(done: Completion<Guest>): void {
-    this.#run(this.#arrivePaused(), done);
+    this.#run(this.#finishIncomingPaused(), done);
   }
 
   /**
    * Records that no migration is in progress, so that dwcp will not undo a later pause or shutdown.
    * Throws if the record cannot be written.
    */
-  recordImagesHere(): void {
+  recordImagesAsCurrent(): void {
     this.settings.end();
     this.#restoreSettingsIfDue();
     this.#recordOwnPauseCause(() => {
-      this.#dependencies.disks.recordImagesHere();
+      this.#dependencies.disks.recordImagesAsCurrent();
       this.#dependencies.files.adoptTpmState?.();
-      this.#dependencies.files.placeFiles();
+      this.#dependencies.files.placeFilesAndChownImages();
     });
   }
 
-  /** A failure must not keep the VM paused, and `recordImagesHere` tries again. */
+  /** A failure must not keep the VM paused, and `recordImagesAsCurrent` tries again. */
   beforeResume(): void {
     attempt(() => this.#dependencies.files.adoptTpmState?.());
   }
@@ -262,7 +262,9 @@ export class QemuGuest implements Guest {
     yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
     yield* runStateCheck;
     if (isRepeat)
-      yield* call<void>((done) => inspector.checkUnchanged(JSON.parse(launchJson ?? '{}'), done));
+      yield* call<void>((done) =>
+        inspector.checkLaunchUnchanged(JSON.parse(launchJson ?? '{}'), done),
+      );
     else if (options.disks?.length)
       yield* call<void>((done) =>
         this.settings.runUnlessMigrating((onProbed) => disks.probeNbdServer(onProbed), done),
@@ -271,7 +273,7 @@ export class QemuGuest implements Guest {
 
   *#unfreeze(): Steps<void> {
     this.beforeResume();
-    yield* this.#rollBackMigration(() => this.recordImagesHere());
+    yield* this.#rollBackMigration(() => this.recordImagesAsCurrent());
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.
     yield* tryCall<void>((done) => this.#dependencies.disks.stopNbdServer(done));
@@ -295,18 +297,18 @@ export class QemuGuest implements Guest {
     if (!recorded.ok) throw recorded.error;
   }
 
-  *#arrivePaused(): Steps<Guest> {
+  *#finishIncomingPaused(): Steps<Guest> {
     // Removable media can be changed only while the block nodes are active. QEMU before 10 lacks
     // this command, and activates them on resume.
-    const activationOutcome = yield* tryCall((done) =>
+    const blockActivationOutcome = yield* tryCall((done) =>
       this.process.execute('blockdev-set-active', { active: true }, done),
     );
     // Fail if QEMU has died. Reporting success would make the source destroy its copy of the VM,
     // which is then the only one.
-    if (!activationOutcome.ok && isDisconnection(activationOutcome.error)) {
-      throw this.process.exitError() ?? activationOutcome.error;
+    if (!blockActivationOutcome.ok && isDisconnection(blockActivationOutcome.error)) {
+      throw this.process.exitError() ?? blockActivationOutcome.error;
     }
-    this.recordImagesHere();
+    this.recordImagesAsCurrent();
     yield* this.settings.restore();
     return this;
   }
@@ -328,7 +330,7 @@ export class QemuGuest implements Guest {
       reclaim: (done: Completion<void>) =>
         this.#run(
           this.#rollBackMigration(() =>
-            this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesHere()),
+            this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesAsCurrent()),
           ),
           done,
         ),
@@ -358,13 +360,13 @@ export class QemuGuest implements Guest {
     return (readOfferedDataPath(launch) ?? this.memory?.dataPath) === 'direct';
   }
 
-  #recordOwnPauseCause(recordMore: () => void = () => {}): void {
+  #recordOwnPauseCause(writeExtraRecord: () => void = () => {}): void {
     const recorded = attempt(() => {
       this.process.recordPauseCause('own');
-      recordMore();
+      writeExtraRecord();
     });
     this.#runner.send({ type: 'settleAttempted', isDone: recorded.ok });
-    this.#countChange();
+    this.#countPossibleVmChange();
     if (!recorded.ok) throw recorded.error;
   }
 
@@ -374,19 +376,19 @@ export class QemuGuest implements Guest {
         for (const done of this.#rollbackWaiters.splice(0)) done(effect.outcome);
         return;
       case 'settle':
-        return void attempt(() => this.recordImagesHere());
+        return void attempt(() => this.recordImagesAsCurrent());
       case 'restoreSettings':
         return this.#restoreSettingsIfDue();
       case 'checkExit':
         return void this.process.exitError();
       case 'reportExit':
-        this.#exit = effect;
+        this.#exitResult = effect;
         return this.#onExit(effect.error);
     }
   }
 
-  #countChange(): void {
-    this.#changeCount += 1;
+  #countPossibleVmChange(): void {
+    this.#possibleVmChangeCount += 1;
   }
 
   #restoreSettingsIfDue(): void {
@@ -395,7 +397,7 @@ export class QemuGuest implements Guest {
 
   #run<T>(steps: Steps<T>, done: Completion<T>): void {
     runSteps(this.#dependencies.clock, steps, (outcome) => {
-      this.#countChange();
+      this.#countPossibleVmChange();
       done(outcome);
     });
   }

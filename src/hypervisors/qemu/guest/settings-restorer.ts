@@ -4,7 +4,7 @@
  */
 
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
-import { Phases, type Transitions } from '../../../protocols/phases.ts';
+import { PhaseMachine, type Transitions } from '../../../protocols/phases.ts';
 import {
   originalSettings,
   restoreSettings,
@@ -29,7 +29,7 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export class SettingsRestorer {
   readonly #dependencies: QemuGuestDependencies;
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
   /**
    * True if a previous agent process died during a migration, and so may have left an NBD server
    * and dirty bitmaps in QEMU.
@@ -38,12 +38,12 @@ export class SettingsRestorer {
   /**
    * Serialises saving and restoring, so that dwcp's own values are never saved as the operator's.
    */
-  readonly #serializedWork: (() => void)[] = [];
+  readonly #serialTaskQueue: (() => void)[] = [];
 
   constructor(dependencies: QemuGuestDependencies) {
     this.#dependencies = dependencies;
     this.#mayHaveCrashLeftovers = dependencies.files.savedMigrationSettings() !== null;
-    this.#phases = new Phases(
+    this.#phases = new PhaseMachine(
       "QEMU's settings",
       TRANSITIONS,
       this.#mayHaveCrashLeftovers ? 'due' : 'idle',
@@ -59,7 +59,7 @@ export class SettingsRestorer {
   }
 
   get isRestoring(): boolean {
-    return this.isDue && this.#serializedWork.length > 0;
+    return this.isDue && this.#serialTaskQueue.length > 0;
   }
 
   /**
@@ -94,11 +94,14 @@ export class SettingsRestorer {
   }
 
   /**
-   * Runs `trial`, a check that temporarily changes QEMU's state. During a migration the check is
-   * skipped and counts as passed.
+   * Runs `stateChangingCheck`, a check that temporarily changes QEMU's state. During a migration
+   * the check is skipped and counts as passed.
    */
-  runUnlessMigrating(trial: (done: Completion<void>) => void, done: Completion<void>): void {
-    this.#runSerialized(this.#runUnlessMigrating(trial), done);
+  runUnlessMigrating(
+    stateChangingCheck: (done: Completion<void>) => void,
+    done: Completion<void>,
+  ): void {
+    this.#runSerialized(this.#runUnlessMigrating(stateChangingCheck), done);
   }
 
   *#readOriginalSettings(): Steps<MigrationSettings> {
@@ -132,17 +135,17 @@ export class SettingsRestorer {
     if (this.isDue) this.#phases.enter('idle');
   }
 
-  *#runUnlessMigrating(trial: (done: Completion<void>) => void): Steps<void> {
-    if (!this.isMigrating) yield* call(trial);
+  *#runUnlessMigrating(stateChangingCheck: (done: Completion<void>) => void): Steps<void> {
+    if (!this.isMigrating) yield* call(stateChangingCheck);
   }
 
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {
     const runQueuedSteps = (): void =>
       runSteps(this.#dependencies.clock, steps, (outcome) => {
-        this.#serializedWork.shift();
-        this.#serializedWork[0]?.();
+        this.#serialTaskQueue.shift();
+        this.#serialTaskQueue[0]?.();
         done(outcome);
       });
-    if (this.#serializedWork.push(runQueuedSteps) === 1) runQueuedSteps();
+    if (this.#serialTaskQueue.push(runQueuedSteps) === 1) runQueuedSteps();
   }
 }

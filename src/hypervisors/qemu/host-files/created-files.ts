@@ -53,7 +53,7 @@ export function withAppendingOutputs(
 
 export function recordingFileOf(option: CommandOption): RecordingFile | null {
   const { name, value } = option;
-  const recordingInSetting = (
+  const recordingFileFromSetting = (
     settings: OptionSettings,
     key: string,
     defaultPath: string | null,
@@ -63,12 +63,12 @@ export function recordingFileOf(option: CommandOption): RecordingFile | null {
     return { path, withPath: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };
   };
   const settings = OptionSettings.read(value ?? '', name === 'object' ? 'qom-type' : 'driver');
-  if (name === 'device') return recordingInSetting(settings, 'pcap', null);
+  if (name === 'device') return recordingFileFromSetting(settings, 'pcap', null);
   if (name === 'object' && settings.get('qom-type') === 'filter-dump') {
-    return recordingInSetting(settings, 'file', null);
+    return recordingFileFromSetting(settings, 'file', null);
   }
   const isWav = /^audio(?:dev)?$/.test(name) && settings.get('driver') === 'wav';
-  return isWav ? recordingInSetting(settings, 'path', 'qemu.wav') : null;
+  return isWav ? recordingFileFromSetting(settings, 'path', 'qemu.wav') : null;
 }
 
 /** A recording cannot be appended to, so it continues in the first unused one of PATH.1, PATH.2 and so on. */
@@ -88,7 +88,7 @@ function hasContent(path: string): boolean {
 
 /** The Unix sockets that consoles and networks bind. */
 function boundSocketPathsOf({ name, value }: CommandOption): readonly (string | null)[] {
-  const settings = OptionSettings.read(value ?? '', 'type').flat();
+  const settings = OptionSettings.read(value ?? '', 'type').withDottedKeys();
   if (name === 'spice') return [settings.isOn('unix') ? settings.get('addr') : null];
   if (name === 'netdev' || name === 'nic') {
     return [settings.isOn('server') ? settings.get('addr.path') : null, settings.get('local.path')];

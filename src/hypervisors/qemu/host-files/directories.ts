@@ -31,7 +31,7 @@ export interface Permissions {
 /** The permissions that a VM's files, and the directories above them, have at the source. */
 export type SourcePermissions = Readonly<Record<string, Permissions>>;
 
-export interface OwnershipPolicy {
+export interface FileOwnershipPolicy {
   readonly permissions: SourcePermissions;
   /** The only account, besides the agent's, that may be given anything. */
   readonly account: Account | null;
@@ -81,7 +81,11 @@ export function existsOrMayBeCreated(directory: string, allowed: QemuAllowed | u
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for a directory that is missing and may not be created. */
-export function checkDirectory(vm: string, path: string, allowed: QemuAllowed | undefined): void {
+export function requireDirectoryAvailable(
+  vm: string,
+  path: string,
+  allowed: QemuAllowed | undefined,
+): void {
   if (existsOrMayBeCreated(path, allowed)) return;
   const what = `"${vm}" needs the directory ${path}, which this host lacks and may not create`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
@@ -89,8 +93,11 @@ export function checkDirectory(vm: string, path: string, allowed: QemuAllowed | 
   });
 }
 
-/** Creates what is missing of a directory that passed `checkDirectory`. What exists is never changed. */
-export function createMissingDirectories(directory: string, owners: OwnershipPolicy): void {
+/**
+ * Creates what is missing of a directory that passed `requireDirectoryAvailable`. What exists is
+ * never changed.
+ */
+export function createMissingDirectories(directory: string, owners: FileOwnershipPolicy): void {
   for (const path of withAncestors(directory).reverse()) {
     if (existsSync(path)) continue;
     mkdirSync(path, { mode: 0o700 });
@@ -114,7 +121,7 @@ export function createMissingDirectories(directory: string, owners: OwnershipPol
  */
 export function chownToVmUser(
   path: string,
-  owners: OwnershipPolicy,
+  owners: FileOwnershipPolicy,
   sourcePath: string = path,
 ): void {
   const stat = lstatSync(path, { throwIfNoEntry: false });
@@ -139,7 +146,7 @@ export function makeSearchable(directory: string): void {
 /** The arguments of `chown`, in which -1 changes nothing. */
 function chownIdsFor(
   path: string,
-  { permissions, account }: OwnershipPolicy,
+  { permissions, account }: FileOwnershipPolicy,
 ): [uid: number, gid: number] {
   const { uid = -1, gid = -1 } = permissions[path] ?? {};
   const groups = account === null ? [] : [account.group, ...account.groups];

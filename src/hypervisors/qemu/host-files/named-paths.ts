@@ -12,7 +12,7 @@ export interface NamedPath {
   readonly use: 'image' | 'ram' | 'other';
   readonly isReadOnly: boolean;
   /** The formats and block drivers that the option names. */
-  readonly drivers: readonly string[];
+  readonly blockDrivers: readonly string[];
 }
 
 /** The whole value of these options is a file name, commas included. */
@@ -21,7 +21,7 @@ const FIRMWARE_OPTION_PATTERN = /^(?:bios|kernel|initrd|dtb|shim)$/;
 const BLOCK_OPTION_PATTERN = /^(?:drive|blockdev|set)$/;
 
 /** These match `OPTION KEY`. */
-const TEXT_SETTING_PATTERN =
+const NON_PATH_SETTING_PATTERN =
   /^(?:(?:append|name) .*|smbios (?!file$|path$).*|fw_cfg (?:name|string)|object data|\S+ (?:.*\.)?(?:id|serial|net|ipv6-net|bootfile|export|url))$/s;
 const READ_ONLY_SETTING_PATTERN =
   /^(?:(?:option-rom|acpitable|smbios|fw_cfg) .*|\S+ (?:.*\.)?(?:romfile|conf))$/;
@@ -33,17 +33,17 @@ const BACKEND_PREFIX_PATTERN = /^(?:mon:)?(?:file|pipe|unix|pty):/;
 export function pathsInArguments(args: readonly string[], directory: string): readonly NamedPath[] {
   return [
     ...readCommandLine(args).flatMap((option) => pathsOf(option, directory)),
-    ...filesCreatedByQemu(args).map(plainPath),
+    ...filesCreatedByQemu(args).map(defaultNamedPath),
   ];
 }
 
-export function plainPath(name: string): NamedPath {
-  return { name, use: 'other', isReadOnly: false, drivers: [] };
+export function defaultNamedPath(name: string): NamedPath {
+  return { name, use: 'other', isReadOnly: false, blockDrivers: [] };
 }
 
 function pathsOf({ name: option, value }: CommandOption, directory: string): readonly NamedPath[] {
   if (value === null) return [];
-  const wholeValuePath = plainPath(value);
+  const wholeValuePath = defaultNamedPath(value);
   if (IMAGE_OPTION_PATTERN.test(option))
     return [{ ...wholeValuePath, use: 'image', isReadOnly: option === 'cdrom' }];
   if (option === 'mem-path') return [{ ...wholeValuePath, use: 'ram' }];
@@ -52,29 +52,29 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
     const names = option === 'initrd' ? [value, ...value.split(',')] : [value];
     return names
       .filter((name) => couldBePath(name, directory))
-      .map((name) => ({ ...plainPath(name), isReadOnly: true }));
+      .map((name) => ({ ...defaultNamedPath(name), isReadOnly: true }));
   }
-  const settings = OptionSettings.read(value, '').flat();
+  const settings = OptionSettings.read(value, '').withDottedKeys();
   const pairs = settings.entries();
-  const isBlock = BLOCK_OPTION_PATTERN.test(option);
-  const drivers = pairs.flatMap(([key, text]) =>
+  const isBlockOption = BLOCK_OPTION_PATTERN.test(option);
+  const blockDrivers = pairs.flatMap(([key, text]) =>
     /(?:^|\.)(?:driver|format)$/.test(key) ? text : [],
   );
   const isReadOnlyDrive =
-    isBlock &&
+    isBlockOption &&
     (settings.isOn('readonly') || settings.isOn('read-only') || settings.get('media') === 'cdrom');
   return pairs.flatMap(([key, text]): NamedPath[] => {
     const optionAndKey = `${option} ${key}`;
-    if (text === '' || TEXT_SETTING_PATTERN.test(optionAndKey)) return [];
+    if (text === '' || NON_PATH_SETTING_PATTERN.test(optionAndKey)) return [];
     const name = text.replace(BACKEND_PREFIX_PATTERN, '');
     if (name === text && !PATH_SETTING_PATTERN.test(optionAndKey) && !couldBePath(name, directory))
       return [];
-    const use = key === 'mem-path' ? 'ram' : isBlock ? 'image' : 'other';
+    const use = key === 'mem-path' ? 'ram' : isBlockOption ? 'image' : 'other';
     return [
       {
         name,
         use,
-        drivers,
+        blockDrivers,
         isReadOnly: isReadOnlyDrive || READ_ONLY_SETTING_PATTERN.test(optionAndKey),
       },
     ];

@@ -29,23 +29,26 @@ interface DryRunContext {
 /** What a dry run makes of an option's value, by the option's name. Character devices are below. */
 const DRY_RUN_REWRITES: ReadonlyMap<string, (value: string, dryRun: DryRunContext) => string> =
   new Map([
-    ['netdev', dryRunNetwork],
-    ['nic', dryRunNetwork],
-    ['net', dryRunNetwork],
-    ['object', (value, dryRun) => dryRunMemoryFile(withSettingOff(value, 'prealloc'), dryRun)],
+    ['netdev', rewriteNetworkForDryRun],
+    ['nic', rewriteNetworkForDryRun],
+    ['net', rewriteNetworkForDryRun],
+    [
+      'object',
+      (value, dryRun) => rewriteMemoryFileForDryRun(withSettingOff(value, 'prealloc'), dryRun),
+    ],
     ['overcommit', (value) => withSettingOff(value, 'mem-lock')],
     ['vnc', withScratchSockets],
     ['display', withScratchSockets],
-    ['spice', dryRunSpice],
-    ['audiodev', dryRunAudio],
-    ['audio', dryRunAudio],
+    ['spice', rewriteSpiceForDryRun],
+    ['audiodev', rewriteAudioForDryRun],
+    ['audio', rewriteAudioForDryRun],
   ]);
 
 /**
  * These take a device of the host, or talk to their server as QEMU starts. Such a server may end
  * with its first client, as virtiofsd does.
  */
-const SERVER_BACKED_TYPE_PATTERN =
+const DEVICE_OR_SERVER_TYPE_PATTERN =
   /vhost-user|vfio-user|^(?:ivshmem-doorbell|vde|pr-manager-helper|usb-host|input-(?:linux|barrier))$/;
 
 /** False if no QEMU with these arguments can start without an effect. */
@@ -60,7 +63,9 @@ export function dryRunArguments(
   workingDirectory: string,
 ): readonly string[] {
   const dryRun = createDryRunContext(vm, workingDirectory);
-  const options = mapChardevs(readCommandLine(args), (chardev) => dryRunChardev(chardev, dryRun));
+  const options = mapChardevs(readCommandLine(args), (chardev) =>
+    rewriteChardevForDryRun(chardev, dryRun),
+  );
   const dryRunOptions = options.map((option) => {
     const { name, value } = option;
     const recording = recordingFileOf(option);
@@ -84,7 +89,7 @@ function needsHostDeviceOrServer({ name, value }: CommandOption): boolean {
   if (!['device', 'netdev', 'nic', 'object'].includes(name)) return false;
   const settings = OptionSettings.read(value ?? '', 'type');
   return ['type', 'driver', 'qom-type'].some((key) =>
-    SERVER_BACKED_TYPE_PATTERN.test(settings.get(key) ?? ''),
+    DEVICE_OR_SERVER_TYPE_PATTERN.test(settings.get(key) ?? ''),
   );
 }
 
@@ -109,7 +114,10 @@ function createDryRunContext(vm: string, workingDirectory: string): DryRunContex
   };
 }
 
-function dryRunChardev(originalSettings: OptionSettings, dryRun: DryRunContext): OptionSettings {
+function rewriteChardevForDryRun(
+  originalSettings: OptionSettings,
+  dryRun: DryRunContext,
+): OptionSettings {
   const chardev = originalSettings.has('logfile')
     ? originalSettings.with({ logfile: dryRun.newScratchPath() })
     : originalSettings;
@@ -126,7 +134,7 @@ function dryRunChardev(originalSettings: OptionSettings, dryRun: DryRunContext):
     case 'socket':
       // A descriptor of the source does not exist here, and QEMU says so.
       if (chardev.has('fd')) return chardev;
-      checkSocket(chardev, dryRun);
+      requireSocketAvailable(chardev, dryRun);
       return withBackend({ backend, path: dryRun.newScratchPath(), server: 'on', wait: 'off' });
     case 'pipe':
       dryRun.requireFile(existsSync(`${path}.in`) ? `${path}.out` : (path ?? ''));
@@ -142,7 +150,7 @@ function dryRunChardev(originalSettings: OptionSettings, dryRun: DryRunContext):
   }
 }
 
-function checkSocket(socket: OptionSettings, dryRun: DryRunContext): void {
+function requireSocketAvailable(socket: OptionSettings, dryRun: DryRunContext): void {
   const [path, port] = [socket.get('path'), socket.get('port')];
   if (socket.isOn('server')) {
     if (port !== null && !socket.has('to')) dryRun.requireFreePort(socket.get('host') ?? '', port);
@@ -152,7 +160,7 @@ function checkSocket(socket: OptionSettings, dryRun: DryRunContext): void {
   if (path !== null && !willReconnect && !socket.isOn('abstract')) dryRun.requireFile(path);
 }
 
-function dryRunNetwork(value: string, dryRun: DryRunContext): string {
+function rewriteNetworkForDryRun(value: string, dryRun: DryRunContext): string {
   const settings = OptionSettings.read(value, 'type');
   const type = settings.get('type') ?? (settings.has('hostfwd') ? 'user' : null);
   if (type === 'user') {
@@ -164,9 +172,12 @@ function dryRunNetwork(value: string, dryRun: DryRunContext): string {
   if (!/^(?:socket|stream|dgram|l2tpv3)$/.test(type ?? '')) return value;
   const [, host = '', port] = /^(.*):(\d+)$/.exec(settings.get('listen') ?? '') ?? [];
   if (port !== undefined) dryRun.requireFreePort(host, port);
-  const flat = settings.flat();
-  if (type === 'stream' && flat.isOn('server') && flat.has('addr.port')) {
-    dryRun.requireFreePort(flat.get('addr.host') ?? '', flat.get('addr.port') ?? '');
+  const flatSettings = settings.withDottedKeys();
+  if (type === 'stream' && flatSettings.isOn('server') && flatSettings.has('addr.port')) {
+    dryRun.requireFreePort(
+      flatSettings.get('addr.host') ?? '',
+      flatSettings.get('addr.port') ?? '',
+    );
   }
   // A backend that is connected to nothing, on a port that the kernel picks.
   const nicSettings = settings.without((key) => !/^(?:id|model|mac|name)$/.test(key));
@@ -174,7 +185,7 @@ function dryRunNetwork(value: string, dryRun: DryRunContext): string {
 }
 
 /** QEMU creates a memory backend's file, or sets the size of an empty one. */
-function dryRunMemoryFile(value: string, dryRun: DryRunContext): string {
+function rewriteMemoryFileForDryRun(value: string, dryRun: DryRunContext): string {
   const settings = OptionSettings.read(value, 'qom-type');
   const path = settings.get('mem-path');
   if (path === null || path.startsWith('/proc/') || existsSync(path)) return value;
@@ -184,7 +195,7 @@ function dryRunMemoryFile(value: string, dryRun: DryRunContext): string {
 }
 
 /** The other drivers open a sound card, or connect to a sound server. */
-function dryRunAudio(value: string): string {
+function rewriteAudioForDryRun(value: string): string {
   const settings = OptionSettings.read(value, 'driver');
   if (/^(?:none|spice|dbus)$/.test(settings.get('driver') ?? '')) return value;
   return String(
@@ -192,7 +203,7 @@ function dryRunAudio(value: string): string {
   );
 }
 
-function dryRunSpice(value: string, dryRun: DryRunContext): string {
+function rewriteSpiceForDryRun(value: string, dryRun: DryRunContext): string {
   const settings = OptionSettings.read(value, 'port');
   return settings.isOn('unix') ? String(settings.with({ addr: dryRun.newScratchPath() })) : value;
 }

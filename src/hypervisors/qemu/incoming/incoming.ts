@@ -25,7 +25,7 @@ import type {
 } from '../../../protocols/qemu/destination/arrival-types.ts';
 import type {
   DataPathOptions,
-  DestinationPath,
+  DestinationDataPath,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import { assert } from '../../../util/assert.ts';
 import {
@@ -36,7 +36,7 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
-import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { startDestination, type WaitingQemu } from './start.ts';
 import { IncomingTransfers } from './transfers.ts';
 
@@ -51,18 +51,18 @@ export interface IncomingDependencies {
   readonly options: IncomingOptions;
 }
 
-const DIRECT_DATA_PATH: DestinationPath = { kind: 'direct', reason: null };
+const DIRECT_DATA_PATH: DestinationDataPath = { kind: 'direct', reason: null };
 
 export class QemuIncoming implements IncomingQemu {
   readonly endpoint: IncomingEndpoint;
   readonly keepsPages: boolean;
   readonly #dependencies: IncomingDependencies;
   readonly #transfers: IncomingTransfers;
-  readonly #runner: MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
+  readonly #runner: StateMachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
   #currentQemu: WaitingQemu | null;
   #onLoaded: Completion<void> = () => {};
   /** The answer to a load that has succeeded, while the network hook still runs. */
-  #deferredLoadAnswer: (() => void) | null = null;
+  #deferredLoadCompletion: (() => void) | null = null;
   #onResumed: Completion<Guest> = () => {};
   readonly #callbacksByEnding: Record<ArrivalEnding, (() => void)[]> = {
     arrivePaused: [],
@@ -86,10 +86,10 @@ export class QemuIncoming implements IncomingQemu {
       ramOutlivesQemu: this.keepsPages,
       isStarting: qemu === null,
     });
-    this.#runner = new MachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
+    this.#runner = new StateMachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>({
       machine: {
         step: (input) =>
-          arrival.step(input.type === 'exited' ? this.#qemuLostInput('exited') : input),
+          arrival.step(input.type === 'exited' ? this.#inputForLostQemu('exited') : input),
       },
       process: qemu?.guest.process ?? null,
       clock,
@@ -102,7 +102,7 @@ export class QemuIncoming implements IncomingQemu {
       incoming: options,
       qemuSocketPath: qemu?.streamPath ?? null,
       onEvent: (event) => this.#onReceiveEvent(event),
-      onLost: () => this.#runner.send(this.#qemuLostInput('droppedStream')),
+      onLost: () => this.#runner.send(this.#inputForLostQemu('droppedStream')),
     });
     this.endpoint = this.#transfers.endpoint;
     if (qemu !== null) this.#runner.listen();
@@ -183,16 +183,16 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   #end(ending: ArrivalEnding, finish: () => void): void {
-    this.#sendDeferredLoadAnswer();
+    this.#runDeferredLoadCompletion();
     this.#callbacksByEnding[ending].push(finish);
     this.#runner.send({ type: 'end', how: ending });
   }
 
-  get #canFeedReplacement(): boolean {
+  get #canFeedReplacementQemu(): boolean {
     return this.#transfers.feeder.canFeedReplacement;
   }
 
-  #qemuLostInput(type: 'exited' | 'droppedStream'): ArrivalInput {
+  #inputForLostQemu(type: 'exited' | 'droppedStream'): ArrivalInput {
     const { canFeedReplacement, hasBegun = false } = this.#transfers.feeder;
     return { type, canFeedReplacement: canFeedReplacement, hasStreamBegun: hasBegun };
   }
@@ -204,7 +204,7 @@ export class QemuIncoming implements IncomingQemu {
       this.#runner.send({
         type: 'streamEnded',
         event,
-        canFeedReplacement: this.#canFeedReplacement,
+        canFeedReplacement: this.#canFeedReplacementQemu,
       });
   }
 
@@ -214,13 +214,13 @@ export class QemuIncoming implements IncomingQemu {
       case 'sendReturn':
         return this.#transfers.feeder.sendToSource(effect.bytes);
       case 'revoke':
-        return this.#runAndReport('revoked', () => this.#transfers.revokeWriteAccess());
+        return this.#runAndSendOutcome('revoked', () => this.#transfers.revokeWriteAccess());
       case 'settle':
-        return this.#runAndReport('settled', () => this.#qemu.guest.recordImagesHere());
+        return this.#runAndSendOutcome('settled', () => this.#qemu.guest.recordImagesAsCurrent());
       case 'relaunch':
         return this.#relaunch();
       case 'reconnect':
-        return this.#runAndReport('reconnected', () => {
+        return this.#runAndSendOutcome('reconnected', () => {
           this.#transfers.feeder.replace(this.#qemu.streamPath);
           this.#runner.listen(this.process);
         });
@@ -242,7 +242,7 @@ export class QemuIncoming implements IncomingQemu {
       case 'reportFailure':
         return options.onFailure(this.#errorOf(effect.failure));
       case 'answerLoad':
-        return this.#answerLoad(effect.failure);
+        return this.#completeLoadRequest(effect.failure);
       case 'answerResume':
         return this.#answer(this.#onResumed, this.#outcomeOf(effect.failure, this.#qemu.guest));
       case 'finish':
@@ -251,16 +251,16 @@ export class QemuIncoming implements IncomingQemu {
   }
 
   /** Waits for the network hook, because the source hears no remark after the VM has resumed. */
-  #answerLoad(failure: ArrivalFailure | null): void {
+  #completeLoadRequest(failure: ArrivalFailure | null): void {
     const [done, outcome] = [this.#onLoaded, this.#outcomeOf(failure, undefined)];
     if (!outcome.ok || !this.#currentQemu?.awaitNetworkHook) return this.#answer(done, outcome);
-    this.#deferredLoadAnswer = () => this.#answer(done, outcome);
-    this.#currentQemu.awaitNetworkHook(() => this.#sendDeferredLoadAnswer());
+    this.#deferredLoadCompletion = () => this.#answer(done, outcome);
+    this.#currentQemu.awaitNetworkHook(() => this.#runDeferredLoadCompletion());
   }
 
-  #sendDeferredLoadAnswer(): void {
-    this.#deferredLoadAnswer?.();
-    this.#deferredLoadAnswer = null;
+  #runDeferredLoadCompletion(): void {
+    this.#deferredLoadCompletion?.();
+    this.#deferredLoadCompletion = null;
   }
 
   #relaunch(): void {
@@ -271,7 +271,7 @@ export class QemuIncoming implements IncomingQemu {
     this.#launch(this.#qemu.path);
   }
 
-  #launch(agreedPath: DestinationPath): void {
+  #launch(agreedPath: DestinationDataPath): void {
     const { slot, dataPathOptions } = this.#dependencies;
     const isFirst = this.#currentQemu === null;
     startDestination({ slot, dataPathOptions, agreedPath, isFirst }, (outcome) => {
@@ -279,12 +279,12 @@ export class QemuIncoming implements IncomingQemu {
       this.#runner.send({
         type: 'relaunched',
         outcome,
-        canFeedReplacement: this.#canFeedReplacement,
+        canFeedReplacement: this.#canFeedReplacementQemu,
       });
     });
   }
 
-  #runAndReport(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
+  #runAndSendOutcome(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
     this.#runner.send({ type, outcome: attempt(work) });
   }
 

@@ -3,7 +3,7 @@ import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, LaunchedQemu } from '../../../ports/qemu/launch.ts';
 import type {
   DataPathOptions,
-  DestinationPath,
+  DestinationDataPath,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import {
   DestinationQemuStartup,
@@ -15,26 +15,29 @@ import { assert } from '../../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../../util/errors.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
 
-export interface StartRequest {
+export interface DestinationStartRequest {
   readonly slot: DestinationSlot;
   readonly dataPathOptions: DataPathOptions;
   /** The destination QEMU of an interrupted attempt at this migration. It is killed first. */
   readonly former?: Guest | undefined;
   /** The data path, if it was already agreed with the source. */
-  readonly agreedPath?: DestinationPath;
+  readonly agreedPath?: DestinationDataPath;
   /** False if this QEMU replaces one that died. Default true. */
   readonly isFirst?: boolean;
 }
 
 export interface WaitingQemu extends LaunchedQemu {
-  readonly path: DestinationPath;
+  readonly path: DestinationDataPath;
 }
 
 /**
  * Starts a destination QEMU, and completes once it listens for the migration stream. After a
  * failure, no QEMU process is left running.
  */
-export function startDestination(request: StartRequest, done: Completion<WaitingQemu>): void {
+export function startDestination(
+  request: DestinationStartRequest,
+  done: Completion<WaitingQemu>,
+): void {
   const { slot, dataPathOptions, former, agreedPath = null, isFirst = true } = request;
   const machine = new DestinationQemuStartup({
     dataPathOptions,
@@ -42,10 +45,10 @@ export function startDestination(request: StartRequest, done: Completion<Waiting
     agreedPath,
     isFirstQemu: isFirst,
   });
-  let launched: LaunchedQemu | null = null;
+  let launchedQemu: LaunchedQemu | null = null;
   const qemu = (): LaunchedQemu => {
-    assert(launched !== null, 'the destination QEMU was launched');
-    return launched;
+    assert(launchedQemu !== null, 'the destination QEMU was launched');
+    return launchedQemu;
   };
   const step = (input: StartupInput): void => machine.step(input).forEach(perform);
   const answer: Completion<unknown> = (outcome) => step({ type: 'answer', outcome });
@@ -55,11 +58,11 @@ export function startDestination(request: StartRequest, done: Completion<Waiting
       case 'killFormer':
         return former?.kill(answer);
       case 'killAll':
-        launched?.guest.detach();
+        launchedQemu?.guest.detach();
         return slot.killAll(answer);
       case 'launch':
         return slot.launch((outcome) => {
-          if (outcome.ok) launched = outcome.value;
+          if (outcome.ok) launchedQemu = outcome.value;
           step({ type: 'launched', outcome });
         });
       case 'configure': {

@@ -13,19 +13,19 @@ import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   acceptsDedicatedConnection,
   type DataPathOptions,
-  type DestinationPath,
+  type DestinationDataPath,
 } from '../../../protocols/qemu/destination/data-path.ts';
 import { encodeQemuEndpoint, type QemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
-import { DevicePipe } from '../../vmm/direct/device-pipe.ts';
+import { DeviceStatePipe } from '../../vmm/direct/device-pipe.ts';
 
 export interface TransferDependencies extends Omit<FeederOptions, 'qemuSocketPath'> {
   /** Null while QEMU is starting, which only the direct path allows. */
   readonly qemuSocketPath: string | null;
   readonly slot: DestinationSlot;
-  readonly path: DestinationPath;
+  readonly path: DestinationDataPath;
   readonly dataPathOptions: DataPathOptions;
 }
 
@@ -61,7 +61,7 @@ export class IncomingTransfers {
       sharedDisksOffer = slot.offerSharedDisks(incoming);
       this.feeder =
         this.#arrivingMemory !== null || qemuSocketPath === null
-          ? new DevicePipe(dependencies, qemuSocketPath)
+          ? new DeviceStatePipe(dependencies, qemuSocketPath)
           : slot.openFeeder({ ...dependencies, qemuSocketPath });
     } catch (error) {
       sharedDisksOffer?.close();
@@ -70,7 +70,7 @@ export class IncomingTransfers {
     }
     this.#sharedDisksOffer = sharedDisksOffer;
     this.#dedicatedConnection = acceptsDedicatedConnection(path, dependencies.dataPathOptions)
-      ? this.#expectConnection()
+      ? this.#expectDedicatedConnection()
       : null;
     this.endpoint = encodeQemuEndpoint({
       memory: this.#buildMemoryOffer(dependencies),
@@ -78,7 +78,7 @@ export class IncomingTransfers {
     });
   }
 
-  #expectConnection(): ExpectedConnection | null {
+  #expectDedicatedConnection(): ExpectedConnection | null {
     const { dedicated = null } = this.#options.link;
     const acceptConnection = dedicated && this.feeder.allowDedicatedConnection?.();
     return acceptConnection ? dedicated.expect(acceptConnection) : null;
@@ -90,8 +90,13 @@ export class IncomingTransfers {
   }: TransferDependencies): QemuEndpoint['memory'] {
     if (this.#arrivingMemory !== null) {
       const isEmpty = this.#arrivingMemory.wasRamAllZeros;
-      const holdsPages = this.#slot.hasRamFromEarlierAttempt && !isEmpty;
-      return { path: 'direct', isEmpty, holdsPages, isStarting: qemuSocketPath === null };
+      const hasEarlierAttemptPages = this.#slot.hasRamFromEarlierAttempt && !isEmpty;
+      return {
+        path: 'direct',
+        isEmpty,
+        holdsPages: hasEarlierAttemptPages,
+        isStarting: qemuSocketPath === null,
+      };
     }
     const ticket =
       this.#dedicatedConnection === null ? {} : { ticket: this.#dedicatedConnection.ticket };
@@ -122,8 +127,9 @@ export class IncomingTransfers {
       return done(attempt(() => this.#readSavedDigests(firstPage, pageCount)));
     if (this.#arrivingMemory !== null)
       return this.#arrivingMemory.digests(firstPage, pageCount, done);
-    const fedTable = this.feeder.fedDigests();
-    if (fedTable !== null) return done(attempt(() => fedTable(firstPage, pageCount)));
+    const streamedPageDigests = this.feeder.fedDigests();
+    if (streamedPageDigests !== null)
+      return done(attempt(() => streamedPageDigests(firstPage, pageCount)));
     // No digests were taken as the pages arrived, because the migration stream could not be parsed.
     // Compute them from QEMU's memory instead.
     this.#ramDigests ??= this.#slot.openDigests(this.#options.digestKey);

@@ -1,6 +1,6 @@
 /** The `-blockdev` options for the nodes that a VM uses now. Nodes orphaned by a snapshot or an unplug are dropped. */
 
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isDevice } from '../../image-files.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
@@ -20,8 +20,8 @@ export function withCurrentBlockNodes(
   for (const [node, medium] of media) {
     const chain = reachableNodes(node, configured);
     const settingValues = [...chain].flatMap((each) => configured.get(each)?.texts() ?? []);
-    const isConfigured = configured.has(node) && stillOpensMedium(settingValues, medium);
-    if (isConfigured) for (const each of chain) keptNodes.add(each);
+    const isConfiguredNodeCurrent = configured.has(node) && stillOpensMedium(settingValues, medium);
+    if (isConfiguredNodeCurrent) for (const each of chain) keptNodes.add(each);
     else addedOptions.push({ name: 'blockdev', value: blockdevValueFor(node, medium) });
   }
   return [...addedOptions, ...keepOnlyNodes(options, keptNodes)];
@@ -33,9 +33,11 @@ export function stillOpensMedium(
   medium: MediumDefinition,
 ): boolean {
   if (settingValues.includes(medium.file)) return true;
-  const files = [medium.file, ...medium.backingFiles].map(imageFile);
+  const files = [medium.file, ...medium.backingFiles].map(filePathOfImageName);
   const paths = settingValues.filter((text) => text.startsWith('/'));
-  return paths.includes(imageFile(medium.file)) && paths.every((path) => files.includes(path));
+  return (
+    paths.includes(filePathOfImageName(medium.file)) && paths.every((path) => files.includes(path))
+  );
 }
 
 /** Drops the nodes that no other option reaches, such as the backing files of a flattened disk. */
@@ -88,7 +90,7 @@ function blockdevValueFor(node: string, medium: MediumDefinition): string {
   const nodeOptions = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) {
     // QEMU writes such names with dotted keys and numbers as text, which only `key=value` accepts.
-    const pairs = OptionSettings.read(file.slice(5), 'driver').with(nodeOptions).flat();
+    const pairs = OptionSettings.read(file.slice(5), 'driver').with(nodeOptions).withDottedKeys();
     // The name leaves out the kind of encryption. LUKS is the only one that a VM can use.
     const encryptKeyPrefixes = pairs
       .entries()

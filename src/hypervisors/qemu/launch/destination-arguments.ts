@@ -17,7 +17,7 @@ import { isNamedInOptions, runningVm } from '../runtime/running-vm.ts';
 import { withCurrentBlockNodes } from './block-nodes.ts';
 import { withDefaultDevices } from './default-devices.ts';
 import { withDeviceAddresses, withUsbPorts } from './device-addresses.ts';
-import { devicePaths } from './device-paths.ts';
+import { qomPathsByDeviceOption } from './device-paths.ts';
 import { withCurrentDriveMedia } from './drives.ts';
 import { withGenerationId } from './generation-id.ts';
 import { hotPluggedNetdevOption, type NetworkBackend } from './networks.ts';
@@ -51,7 +51,7 @@ export async function destinationArguments(inputs: DestinationArgumentInputs): P
     if (await isHotPlugged(qmp, device)) hotPluggedDefinitions.push(device);
   const configured = readCommandLine(args).map(withoutDropCacheSetting);
   const stillPluggedOptions = withoutUnpluggedDevices(configured, vm, hotPluggedDefinitions);
-  const initialOptions =
+  const coldPluggedOptions =
     stillPluggedOptions.length < configured.length
       ? await withDeviceAddresses(qmp, stillPluggedOptions, vm)
       : stillPluggedOptions;
@@ -59,25 +59,25 @@ export async function destinationArguments(inputs: DestinationArgumentInputs): P
   for (const device of hotPluggedDefinitions)
     hotPluggedDevices.push(await readDeviceSettings(qmp, device));
   hotPluggedDevices.forEach(refuseBuslessDevice);
-  const networks = withCurrentNetdevs(initialOptions, hotPluggedDevices, inputs);
+  const networks = withCurrentNetdevs(coldPluggedOptions, hotPluggedDevices, inputs);
   const objects = await memoryModuleBackendOptions(
     qmp,
     hotPluggedDevices,
-    optionIdsOf(initialOptions, 'object', 'qom-type'),
+    optionIdsOf(coldPluggedOptions, 'object', 'qom-type'),
   );
-  const withPluggedDevices = [
+  const optionsWithPluggedDevices = [
     ...networks,
     ...objects,
     ...sortParentsFirst(hotPluggedDevices).map(deviceOption),
   ];
-  const withPinnedUsbPorts = await withUsbPorts(qmp, withPluggedDevices, vm);
-  const devices = withNodesOfDevices(await withGenerationId(qmp, withPinnedUsbPorts, vm), vm);
+  const optionsWithUsbPorts = await withUsbPorts(qmp, optionsWithPluggedDevices, vm);
+  const devices = withNodesOfDevices(await withGenerationId(qmp, optionsWithUsbPorts, vm), vm);
   const all = withDefaultDevices(
     withCurrentDriveMedia(devices, vm, workingDirectory),
     configured,
     vm,
   );
-  warnOfUnusedNetworks(all, inputs);
+  warnOfNetdevsLeftBehind(all, inputs);
   const current = await withRunTimeOptions(
     all,
     configured,
@@ -87,7 +87,7 @@ export async function destinationArguments(inputs: DestinationArgumentInputs): P
 }
 
 /** A backend that was added at run time is recreated only for its NIC. */
-function warnOfUnusedNetworks(
+function warnOfNetdevsLeftBehind(
   options: readonly CommandOption[],
   inputs: DestinationArgumentInputs,
 ): void {
@@ -112,12 +112,12 @@ function withoutUnpluggedDevices(
   vm: VmDefinition,
   hotPluggedDefinitions: readonly DeviceDefinition[],
 ): readonly CommandOption[] {
-  const paths = devicePaths(options, vm);
+  const paths = qomPathsByDeviceOption(options, vm);
   const coldPluggedDevices = vm.devices.filter((device) => !hotPluggedDefinitions.includes(device));
-  const initialPaths = new Set(coldPluggedDevices.map(({ path }) => path));
+  const coldPluggedQomPaths = new Set(coldPluggedDevices.map(({ path }) => path));
   return options.filter((option) => {
     const path = paths.get(option);
-    return path === undefined || initialPaths.has(path);
+    return path === undefined || coldPluggedQomPaths.has(path);
   });
 }
 
@@ -147,7 +147,7 @@ function withNodesOfDevices(
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): readonly CommandOption[] {
-  const paths = devicePaths(options, vm);
+  const paths = qomPathsByDeviceOption(options, vm);
   const drives = vm.drives.filter(({ name }) => name.startsWith('/'));
   const nodes = new Map<string, MediumDefinition>();
   for (const { medium } of drives) {

@@ -13,15 +13,15 @@ import { asPermissions, type SourcePermissions } from '../host-files/directories
 import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
 import { asMonitors, type Monitor } from '../monitors.ts';
 import { parseAttachments, type TapAttachment } from '../network/attachment.ts';
-import { ATTACHMENTS_EXPECTATION } from '../network/source-warnings.ts';
-import { withPlainTaps } from '../network/tap-options.ts';
+import { ATTACHMENTS_SUPPORT_KEY } from '../network/source-warnings.ts';
+import { withPortableTaps } from '../network/tap-options.ts';
 import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTpmParameters, type TpmParameters } from '../tpm/parameters.ts';
 
 /** The terms that a source may expect (`WarningCollector.expect`), and that this release acts on. */
-export const HONOURED_EXPECTATIONS: readonly string[] = [
+export const SUPPORTED_SOURCE_EXPECTATIONS: readonly string[] = [
   // One on each line.
-  ATTACHMENTS_EXPECTATION,
+  ATTACHMENTS_SUPPORT_KEY,
   'confinement',
   NAMED_FILES_KEY,
   'settings',
@@ -66,7 +66,7 @@ export function readDestinationParameters(
   // If the source described its tap interfaces, drop its network scripts, because this host sets
   // the taps up itself. Otherwise the scripts stay in the arguments, and `checkPeerArguments`
   // refuses them.
-  const args = taps === null ? argv : writeCommandLine(withPlainTaps(readCommandLine(argv)));
+  const args = taps === null ? argv : writeCommandLine(withPortableTaps(readCommandLine(argv)));
   const { folder, sharedDisks, pidFile } = launch;
   return {
     args: checkPeerArguments(args),
@@ -92,7 +92,11 @@ function isString(value: unknown): value is string {
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination QEMU differs from the source's VM. */
-export function checkDefinition(name: string, expected: VmDefinition, actual: VmDefinition): void {
+export function requireSameDefinition(
+  name: string,
+  expected: VmDefinition,
+  actual: VmDefinition,
+): void {
   const difference = differenceBetween(expected, actual);
   if (difference === null) return;
   const what = `the destination QEMU of "${name}" would differ from the source: ${difference}`;
@@ -106,7 +110,7 @@ export function checkDefinition(name: string, expected: VmDefinition, actual: Vm
  * This coarse check is used when the source runs an older release, which sends no full VM
  * definition.
  */
-export function checkMachine(expected: GuestDescription, actual: GuestDescription): void {
+export function requireSameMachine(expected: GuestDescription, actual: GuestDescription): void {
   const keys = new Set([...Object.keys(expected.machine), ...Object.keys(actual.machine)]);
   const pairs = [...keys].map((key) => [key, expected.machine[key], actual.machine[key]] as const);
   for (const [key, sourceValue, destinationValue] of [

@@ -6,7 +6,7 @@
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { deviceIdOf, type VmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { devicePaths } from './device-paths.ts';
+import { qomPathsByDeviceOption } from './device-paths.ts';
 import { readDeviceSettings } from './plugged-devices.ts';
 
 /** The address properties of PCI, SCSI, virtio-serial and memory devices. */
@@ -18,7 +18,7 @@ export function withDeviceAddresses(
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): Promise<readonly CommandOption[]> {
-  return withExtraDeviceSettings(options, vm, async (path) => {
+  return withAddressSettings(options, vm, async (path) => {
     const device = vm.devices.find((each) => each.path === path);
     const settings = device === undefined ? {} : (await readDeviceSettings(qmp, device)).settings;
     return Object.fromEntries(
@@ -39,24 +39,24 @@ export async function withUsbPorts(
   if (!vm.devices.some(({ type }) => type.startsWith('usb-'))) return options;
   const usbListing = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usb' });
   const rows = [...usbListing.matchAll(/, Port (\d+), .*, ID: (\S+)/g)];
-  return withExtraDeviceSettings(options, vm, async (path) => {
+  return withAddressSettings(options, vm, async (path) => {
     const port = rows.find(([, , id]) => id === deviceIdOf(path))?.[1];
     return port === undefined ? {} : { port };
   });
 }
 
-async function withExtraDeviceSettings(
+async function withAddressSettings(
   options: readonly CommandOption[],
   vm: VmDefinition,
-  settingsAt: (path: string) => Promise<Readonly<Record<string, unknown>>>,
+  readAddressSettings: (path: string) => Promise<Readonly<Record<string, unknown>>>,
 ): Promise<readonly CommandOption[]> {
-  const paths = devicePaths(options, vm);
+  const paths = qomPathsByDeviceOption(options, vm);
   const changed: CommandOption[] = [];
   for (const option of options) {
     const path = paths.get(option);
-    const extraSettings = path === undefined ? {} : await settingsAt(path);
-    const value = String(OptionSettings.read(option.value ?? '', 'driver').with(extraSettings));
-    changed.push(Object.keys(extraSettings).length === 0 ? option : { ...option, value });
+    const addressSettings = path === undefined ? {} : await readAddressSettings(path);
+    const value = String(OptionSettings.read(option.value ?? '', 'driver').with(addressSettings));
+    changed.push(Object.keys(addressSettings).length === 0 ? option : { ...option, value });
   }
   return changed;
 }

@@ -7,7 +7,7 @@ import { driveSettings } from './drive-names.ts';
  * Maps each `-device` option to the device's path in QEMU's object tree. A device without an id is
  * found by its creation order, and is omitted if the device at that position has another type.
  */
-export function devicePaths(
+export function qomPathsByDeviceOption(
   options: readonly CommandOption[],
   vm: VmDefinition,
 ): ReadonlyMap<CommandOption, string> {

@@ -1,5 +1,5 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { DriveDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
@@ -50,7 +50,8 @@ function holdsMedium(
   if (medium === null) return file === null || file === '';
   // Also require an absolute path, because a relative one would name a different file on another
   // host.
-  const matchesMediumFile = file === null || [medium.file, imageFile(medium.file)].includes(file);
+  const matchesMediumFile =
+    file === null || [medium.file, filePathOfImageName(medium.file)].includes(file);
   return (
     matchesMediumFile &&
     (file === null || resolveImagePath(file, workingDirectory) === file) &&

@@ -11,7 +11,7 @@ import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { confinementOf, expectConfinementSupport } from '../confinement/confinement.ts';
-import { withCurrentDisplays } from '../consoles/listening.ts';
+import { withCurrentVncEndpoints } from '../consoles/listening.ts';
 import { passwordWarnings } from '../consoles/passwords.ts';
 import { filesCreatedByQemu } from '../host-files/created-files.ts';
 import { permissionsOf } from '../host-files/directories.ts';
@@ -33,18 +33,18 @@ export interface LaunchParameters extends Readonly<Record<string, unknown>> {
 }
 
 /** The VM's record, with its configuration files expanded into `args`. */
-export interface LaunchSource extends QemuRecord {
+export interface RecordWithNetworks extends QemuRecord {
   readonly networks: Promise<readonly NetworkBackend[]>;
 }
 
 export async function describeLaunch(
   qmp: QmpClient,
   pid: number,
-  source: LaunchSource,
+  source: RecordWithNetworks,
   warnings: WarningCollector,
 ): Promise<LaunchParameters> {
   const workingDirectory = workingDirectoryOf(pid);
-  const { args: argv, sharedDisks, monitors = [], pidFile: placedPidFile } = source;
+  const { args: argv, sharedDisks, monitors = [], pidFile: recordedPidFile } = source;
   const [vm, networks, ramBlocks] = await Promise.all([
     readDefinition(qmp, workingDirectory),
     source.networks,
@@ -61,7 +61,7 @@ export async function describeLaunch(
   });
   const confinement = await confinementOf(pid);
   expectConfinementSupport(confinement, warnings);
-  const pidFile = pidFileOf(pid) ?? placedPidFile;
+  const pidFile = pidFileOf(pid) ?? recordedPidFile;
   const files = [
     ...filesCreatedByQemu(args),
     ...monitorLinkPaths(monitors),
@@ -71,7 +71,7 @@ export async function describeLaunch(
   for (const warning of passwordWarnings(args)) warnings.warn(warning);
   const shared = sharedDisks.map((disk) => resolveImagePath(disk, workingDirectory));
   return {
-    args: requireArgumentLimits(portableArguments(await withCurrentDisplays(qmp, args), null)),
+    args: requireArgumentLimits(portableArguments(await withCurrentVncEndpoints(qmp, args), null)),
     sharedDisks: shared,
     folder: workingDirectory,
     vm,

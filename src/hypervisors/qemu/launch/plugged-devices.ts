@@ -1,6 +1,6 @@
 /** Command-line options for hot-plugged devices, rebuilt from their properties in QEMU. */
 
-import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
@@ -22,7 +22,7 @@ export interface PluggedDevice {
 }
 
 /** Properties that QEMU derives from the disk, the memory or the guest, and that must not be set. */
-const DERIVED_PROPERTIES: ReadonlySet<string> = new Set([
+const QEMU_DERIVED_PROPERTIES: ReadonlySet<string> = new Set([
   ...['cyls', 'heads', 'secs', 'size'],
   ...['attached', 'guest-stats'],
 ]);
@@ -53,7 +53,7 @@ export async function readDeviceSettings(
   const objects: string[] = [];
   // An unreadable property is left unset.
   const values = await Promise.all(
-    properties.map(({ name }) => getProperty(name).catch(nullIfRefused)),
+    properties.map(({ name }) => getProperty(name).catch(nullIfQemuRefused)),
   );
   properties.forEach((property, index) => {
     const value = deviceOptionValueOf(property, values[index]);
@@ -68,7 +68,7 @@ export async function readDeviceSettings(
 /** A property's value in `-device` syntax. Undefined when the property should be omitted. */
 function deviceOptionValueOf(property: DeviceProperty, value: unknown): unknown {
   const { name, type } = property;
-  if (value === null || value === property['default-value'] || DERIVED_PROPERTIES.has(name))
+  if (value === null || value === property['default-value'] || QEMU_DERIVED_PROPERTIES.has(name))
     return undefined;
   if (type.startsWith('child<') || type === 'busnr') return undefined;
   // An empty `romfile` is kept, because omitting the property would load the default ROM.

@@ -1,6 +1,6 @@
 /** Command-line options for memory that was hot-plugged into a VM. */
 
-import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
@@ -23,7 +23,7 @@ export async function memoryBackendOption(
   const path = `/objects/${id}`;
   // Each backend type has only some of these properties.
   const propertyQueries = COPIED_BACKEND_PROPERTIES.map((property) =>
-    qmp.ask('qom-get', { path, property }).catch(nullIfRefused),
+    qmp.ask('qom-get', { path, property }).catch(nullIfQemuRefused),
   );
   const values = await Promise.all(propertyQueries);
   const propertyEntries = COPIED_BACKEND_PROPERTIES.map(

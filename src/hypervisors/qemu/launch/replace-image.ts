@@ -24,7 +24,7 @@ export function findBackingFiles(options: readonly CommandOption[]): readonly st
     .flatMap((settings) => [settings, ...settings.texts().flatMap(parseJsonFilename)])
     .flatMap((settings) =>
       settings
-        .flat()
+        .withDottedKeys()
         .without((key) => !BACKING_KEY_PATTERN.test(key))
         .texts(),
     )
@@ -73,14 +73,14 @@ function replaceImageInNodes(
   { file, format }: Image,
 ): readonly CommandOption[] {
   const nodes = configuredNodes(options);
-  const chains = [...nodes.keys()]
+  const nodeChainsWithOldFile = [...nodes.keys()]
     .map((name) => [...reachableNodes(name, nodes)])
     .filter((chain) => chain.some((name) => nodes.get(name)?.texts().includes(oldFile)));
-  const longestChain = chains.sort((a, b) => b.length - a.length)[0] ?? [];
+  const longestChain = nodeChainsWithOldFile.sort((a, b) => b.length - a.length)[0] ?? [];
   const [topNodeName] = longestChain;
   if (topNodeName === undefined) return options;
   const cache = {
-    direct: longestChain.some((name) => nodes.get(name)?.flat().isOn('cache.direct')),
+    direct: longestChain.some((name) => nodes.get(name)?.withDottedKeys().isOn('cache.direct')),
   };
   const driver = /^\/dev\/(?!shm\/)/.test(file) ? 'host_device' : 'file';
   const protocol = { driver, filename: file, cache };

@@ -27,8 +27,8 @@ const CANONICAL_PATH_PROPERTY = 'x-use-canonical-path-for-ramblock-id';
  */
 export function withSharedRam(args: readonly string[], pid: number | null): readonly string[] {
   const options = readCommandLine(args);
-  const { machine, modules } = ramBackendIds(options);
-  const ram = new Set([...machine, ...modules]);
+  const { machine, dimms } = ramBackendIds(options);
+  const ram = new Set([...machine, ...dimms]);
   const shared = options.map((option) =>
     isMemoryBackend(option) ? withSharedBackend(option, ram, pid) : option,
   );

@@ -88,15 +88,15 @@ export const INTERFACE_NAME_PATTERN: RegExp = /^\w[\w.@+-]{0,14}$/;
 
 /** A tap that is down and connected to nothing. */
 export function unconnectedAttachment(id: string): TapAttachment {
-  const unset = { name: null, queues: null, mtu: null, address: null, txQueueLength: null };
-  const unconnected = { isPersistent: false, isUp: false, bridge: null, macvtap: null };
-  return { id, ...unset, ...unconnected, flags: [], alias: null, extras: [] };
+  const nullFields = { name: null, queues: null, mtu: null, address: null, txQueueLength: null };
+  const unconnectedFields = { isPersistent: false, isUp: false, bridge: null, macvtap: null };
+  return { id, ...nullFields, ...unconnectedFields, flags: [], alias: null, extras: [] };
 }
 
 /** A port with the defaults of the bridge that it joins. */
 export function defaultBridgePort(name: string): BridgePort {
-  const unset = { mtu: null, filtering: null, vlans: null };
-  return { name, isUp: false, ...unset, settings: {}, staticEntries: [] };
+  const nullFields = { mtu: null, filtering: null, vlans: null };
+  return { name, isUp: false, ...nullFields, settings: {}, staticEntries: [] };
 }
 
 const interfaceNameSchema = z.string().regex(INTERFACE_NAME_PATTERN);
@@ -110,7 +110,7 @@ const vlanIdSchema = z.int().min(1).max(4094);
 const isPortSetting = ([key, value]: readonly [string, boolean | number]): boolean =>
   (typeof value === 'boolean' ? BRIDGE_PORT_FLAGS : NUMERIC_PORT_SETTINGS).includes(key);
 
-const portSchema: z.ZodType<BridgePort> = z.object({
+const bridgePortSchema: z.ZodType<BridgePort> = z.object({
   name: interfaceNameSchema,
   isUp: z.boolean(),
   mtu: mtuSchema,
@@ -147,7 +147,7 @@ export const attachmentSchema: z.ZodType<TapAttachment> = z.object({
   txQueueLength: z.int().min(0).max(1_000_000).nullable(),
   flags: z.array(z.enum(LINK_FLAGS)).max(LINK_FLAGS.length),
   alias: text.nullable(),
-  bridge: portSchema.nullable(),
+  bridge: bridgePortSchema.nullable(),
   macvtap: z.object({ parent: interfaceNameSchema, mode: z.enum(MACVTAP_MODES) }).nullable(),
   extras: z.array(z.object({ kind: text, value: text })).max(TAP_EXTRAS_MAX),
 });

@@ -7,11 +7,15 @@ import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { parseAttachments, type TapAttachment } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
 
-type Launch = Readonly<Record<string, unknown>>;
+type LaunchData = Readonly<Record<string, unknown>>;
 
 /** Compares everything. It runs programs, so it suits a held migration's cutover, before the VM is paused. */
-export async function checkTapsUnchanged(vm: string, launch: Launch, pid: number): Promise<void> {
-  const described = namedAttachments(launch);
+export async function checkTapsUnchanged(
+  vm: string,
+  launch: LaunchData,
+  pid: number,
+): Promise<void> {
+  const described = attachmentsWithTapName(launch);
   const backends = described.map(({ id, name, queues }) => {
     return { id, settings: OptionSettings.of({ ifname: name }), queues: queues ?? 1 };
   });
@@ -23,8 +27,8 @@ export async function checkTapsUnchanged(vm: string, launch: Launch, pid: number
 }
 
 /** Compares the bridge, MTU and isolation in sysfs, which is quick enough while the VM is paused. */
-export function checkTapsInSysfs(vm: string, launch: Launch): void {
-  for (const attachment of namedAttachments(launch)) {
+export function checkTapsInSysfs(vm: string, launch: LaunchData): void {
+  for (const attachment of attachmentsWithTapName(launch)) {
     const { name, address, mtu, bridge } = attachment;
     const directory = `/sys/class/net/${name}`;
     const read = (file: string): string => readTextOrEmpty(`${directory}/${file}`).trim();
@@ -38,7 +42,7 @@ export function checkTapsInSysfs(vm: string, launch: Launch): void {
   }
 }
 
-function namedAttachments(launch: Launch): readonly TapAttachment[] {
+function attachmentsWithTapName(launch: LaunchData): readonly TapAttachment[] {
   const { attachments } = launch;
   if (!Array.isArray(attachments) || attachments.length === 0) return [];
   return (parseAttachments(launch) ?? []).filter(({ name }) => name !== null);

@@ -14,7 +14,7 @@ import type { BridgePort, LinkFlag, TapAttachment } from './attachment.ts';
 import { incompatibleNetworkError } from './plan.ts';
 import { portSettingsOf } from './read-attachments.ts';
 
-const FLAG_ARGS: Readonly<Record<LinkFlag, readonly string[]>> = {
+const IP_ARGS_BY_LINK_FLAG: Readonly<Record<LinkFlag, readonly string[]>> = {
   PROMISC: ['promisc', 'on'],
   ALLMULTI: ['allmulticast', 'on'],
   NOARP: ['arp', 'off'],
@@ -37,7 +37,7 @@ export async function configureInterface(name: string, wanted: TapAttachment): P
   if (!wanted.isUp || wasUp) return;
   if (macvtap !== null) disableHostIpv6(name);
   await ipLinkSet(name, ['up']);
-  // A macvtap stays down until `arrivalCommands`. This only proved that it can.
+  // A macvtap stays down until `commandsOnVmArrival`. This only proved that it can.
   if (macvtap !== null) await ipLinkSet(name, ['down']);
 }
 
@@ -45,7 +45,7 @@ export async function configureInterface(name: string, wanted: TapAttachment): P
  * The changes that draw the VM's traffic to this host. Made any earlier than the VM's arrival, they
  * would cut its neighbours here off from it while it still runs at the source.
  */
-export function arrivalCommands(name: string, wanted: TapAttachment): readonly Command[] {
+export function commandsOnVmArrival(name: string, wanted: TapAttachment): readonly Command[] {
   const entries = (wanted.bridge?.staticEntries ?? []).map(({ mac, vlan, isSticky }) => [
     ...['bridge', 'fdb', 'replace', mac, 'dev', name, 'master', 'static'],
     ...(vlan === null ? [] : ['vlan', String(vlan)]),
@@ -67,7 +67,9 @@ function linkChangeArgs(wanted: TapAttachment, link: IpLink): readonly string[] 
     ...argsIfChanged('address', wanted.address, link.address),
     ...argsIfChanged('txqueuelen', wanted.txQueueLength, link.txqlen),
     ...argsIfChanged('alias', wanted.alias, link.ifalias),
-    ...wanted.flags.flatMap((flag) => (link.flags.includes(flag) ? [] : FLAG_ARGS[flag])),
+    ...wanted.flags.flatMap((flag) =>
+      link.flags.includes(flag) ? [] : IP_ARGS_BY_LINK_FLAG[flag],
+    ),
   ];
 }
 

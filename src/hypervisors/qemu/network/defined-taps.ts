@@ -20,9 +20,9 @@ import {
   type TapAttachment,
   unconnectedAttachment,
 } from './attachment.ts';
-import { rewriteTaps, type TapOption, tapOptions, withPlainTaps } from './tap-options.ts';
+import { rewriteTaps, type TapOption, tapOptions, withPortableTaps } from './tap-options.ts';
 
-export interface DefinedTaps {
+export interface ArgsAndTapAttachments {
   /** The arguments in QEMU's own terms, with plain taps. */
   readonly args: readonly string[];
   readonly attachments: readonly TapAttachment[];
@@ -34,19 +34,19 @@ const DWCP_ONLY_KEYS = ['mtu', 'macvtap', 'mode', 'hook', ...PORT_KEYS];
 const DEFAULT_BRIDGE = 'br0';
 
 /** Throws `ERR_DWCP_USAGE` for a backend that could not be connected on any host. */
-export function parseDefinedTaps(args: readonly string[]): DefinedTaps {
+export function parseDefinedTaps(args: readonly string[]): ArgsAndTapAttachments {
   const options = readCommandLine(args);
   const attachments = tapOptions(options).map((tap) => attachmentOf(tap, options));
   if (attachments.length === 0) return { args, attachments };
   const qemuOptions = rewriteTaps(options, ({ settings }) =>
     settings.without((key) => DWCP_ONLY_KEYS.includes(key)),
   );
-  return { args: writeCommandLine(withPlainTaps(qemuOptions)), attachments };
+  return { args: writeCommandLine(withPortableTaps(qemuOptions)), attachments };
 }
 
 function attachmentOf(tap: TapOption, options: readonly CommandOption[]): TapAttachment {
   const { id } = tap;
-  const settings = tap.settings.flat();
+  const settings = tap.settings.withDottedKeys();
   const [parent, hookLabel, mtu] = [
     settings.get('macvtap'),
     settings.get('hook'),
@@ -86,7 +86,7 @@ function attachmentOf(tap: TapOption, options: readonly CommandOption[]): TapAtt
 }
 
 function bridgePortOf(tap: TapOption, bridge: string): BridgePort {
-  const settings = tap.settings.flat();
+  const settings = tap.settings.withDottedKeys();
   const flags = BRIDGE_PORT_FLAGS.filter((key) => hasSetting(settings, key)).map((key) => {
     if (settings.isOn(key)) return [key, true] as const;
     if (/^(?:off|no|n|false)$/.test(settings.get(key) ?? '')) return [key, false] as const;

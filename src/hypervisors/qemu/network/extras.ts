@@ -32,7 +32,7 @@ export async function readUnsupportedTapState(
   links: readonly IpLink[],
 ): Promise<readonly UnsupportedTapState[]> {
   const link = findLinkByName(links, name);
-  const readers =
+  const tapStateReaders =
     link === undefined
       ? []
       : [
@@ -42,7 +42,9 @@ export async function readUnsupportedTapState(
           readCustomQdiscs,
           readMulticastGroups,
         ];
-  const read = await Promise.all([...readers, findFirewallRules].map((reader) => reader(name)));
+  const read = await Promise.all(
+    [...tapStateReaders, findFirewallRules].map((reader) => reader(name)),
+  );
   const all = [...(link === undefined ? [] : unsupportedStateOfLink(link, links)), ...read.flat()];
   return all
     .slice(0, TAP_EXTRAS_MAX)
@@ -74,8 +76,10 @@ function unsupportedStateOfLink(
   }
   if (linkinfo?.info_slave_kind === 'bridge') {
     for (const [key, value] of Object.entries(linkinfo.info_slave_data ?? {})) {
-      const isSet = UNMIGRATED_PORT_SETTINGS.includes(key) ? Boolean(value) : value === true;
-      if (isSet && !BRIDGE_PORT_FLAGS.includes(key))
+      const isPortSettingInUse = UNMIGRATED_PORT_SETTINGS.includes(key)
+        ? Boolean(value)
+        : value === true;
+      if (isPortSettingInUse && !BRIDGE_PORT_FLAGS.includes(key))
         extras.push(unsupportedTapState('port setting', key));
     }
   } else if (master !== undefined) {

@@ -8,7 +8,7 @@ import { rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
-import { HOST_RECORDS } from '../../host-records.ts';
+import { REAL_RECORD_FILES } from '../../host-records.ts';
 import { isAlive, type ProcessIdentity } from '../../process-control.ts';
 import { listRecordFiles, readRecordFile } from '../../record-file.ts';
 import { type Command, runProgram } from '../../vmm/host/iproute.ts';
@@ -86,7 +86,7 @@ export class PendingCommands {
   }
 
   /** Ends the list, if there is one, when this process ends. */
-  endOnProcessExit(key: string, { pid, startTicks }: ProcessIdentity): void {
+  cleanUpOnProcessExit(key: string, { pid, startTicks }: ProcessIdentity): void {
     const list = this.#commandListsByKey.get(key);
     if (list === undefined) return;
     this.#store(key, { ...list, process: { pid, startTicks } });
@@ -140,16 +140,18 @@ export class PendingCommands {
   #store(key: string, list: PendingCommandList): void {
     this.#commandListsByKey.set(key, list);
     const path = join(this.#directory, `${key}.json`);
-    HOST_RECORDS.makeDirectory(this.#directory);
-    HOST_RECORDS.write(path, JSON.stringify(list));
+    REAL_RECORD_FILES.makeDirectory(this.#directory);
+    REAL_RECORD_FILES.write(path, JSON.stringify(list));
   }
 
   #readStoredLists(): ReadonlyMap<string, PendingCommandList> {
     const lists = new Map<string, PendingCommandList>();
-    const listing = attempt(() => listRecordFiles(HOST_RECORDS, this.#directory));
+    const listing = attempt(() => listRecordFiles(REAL_RECORD_FILES, this.#directory));
     for (const file of listing.ok ? listing.value.filter((name) => name.endsWith('.json')) : []) {
       const path = join(this.#directory, file);
-      const read = readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
+      const read = readRecordFile(REAL_RECORD_FILES, path, (text) =>
+        schema.parse(JSON.parse(text)),
+      );
       if (read.type === 'present') lists.set(file.slice(0, -'.json'.length), read.value);
     }
     return lists;

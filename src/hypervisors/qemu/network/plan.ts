@@ -84,7 +84,7 @@ function isFreeTap(link: IpLink): boolean {
 function planBridgePort(plan: TapPlan, port: BridgePort, host: HostNetwork): TapPlan {
   const { attachment, existing } = plan;
   const { id } = attachment;
-  const bridge = checkedBridge(id, port, host);
+  const bridge = requireCompatibleBridge(id, port, host);
   const ports = host.links.filter(({ master }) => master === port.name);
   const otherPorts = ports.filter((each) => each !== existing);
   const isAlreadyPort = otherPorts.length < ports.length;
@@ -116,7 +116,7 @@ function planBridgePort(plan: TapPlan, port: BridgePort, host: HostNetwork): Tap
   return { attachment: { ...attachment, mtu, address }, existing, warnings };
 }
 
-function checkedBridge(id: string, port: BridgePort, host: HostNetwork): IpLink {
+function requireCompatibleBridge(id: string, port: BridgePort, host: HostNetwork): IpLink {
   const { name } = port;
   const refuse = (problem: string, hint: string): DwcpError =>
     incompatibleNetworkError(id, `is on bridge ${name}, ${problem}`, hint);
@@ -202,8 +202,8 @@ function planMacvtap(wanted: TapAttachment, { parent }: Macvtap, host: HostNetwo
     throw refuse(`with MTU ${mtu}, and the destination's has ${link.mtu}`, 'Raise the MTU there.');
   }
   // A VM that returns finds the macvtap that its operator once created for it.
-  const siblings = host.links.filter((each) => each === link || each.link === parent);
-  const existingLink = siblings.find((each) => each.address === address) ?? null;
+  const parentAndStackedLinks = host.links.filter((each) => each === link || each.link === parent);
+  const existingLink = parentAndStackedLinks.find((each) => each.address === address) ?? null;
   if (
     existingLink !== null &&
     (linkKindOf(existingLink) !== 'macvtap' || host.isMacvtapOpen(existingLink))

@@ -6,7 +6,7 @@ import {
   type TapAttachment,
 } from './attachment.ts';
 
-export const ATTACHMENTS_EXPECTATION = 'attachments';
+export const ATTACHMENTS_SUPPORT_KEY = 'attachments';
 
 const DEFAULT_MTU = 1500;
 const PORT_FLAGS_ON_BY_DEFAULT = ['learning', 'flood', 'mcast_flood', 'bcast_flood'];
@@ -26,11 +26,11 @@ export function warnAboutTaps(
     if (advancedSettingsText === '') continue;
     const what = `the settings of network ${id} (${advancedSettingsText})`;
     if (!attachment.isPersistent)
-      warnings.expectDestinationSupport(ATTACHMENTS_EXPECTATION, what, 'refuse');
+      warnings.expectDestinationSupport(ATTACHMENTS_SUPPORT_KEY, what, 'refuse');
     else {
       // Its operator creates this tap on every host, and an older destination uses it as it is.
       warnings.expectDestinationSupport(
-        ATTACHMENTS_EXPECTATION,
+        ATTACHMENTS_SUPPORT_KEY,
         `${what} unless ${name} has them there`,
         'warn',
       );

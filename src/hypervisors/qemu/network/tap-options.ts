@@ -53,7 +53,7 @@ export function rewriteTaps(
 }
 
 /** Rewrites tap and bridge backends to taps that name no script, helper or descriptor. */
-export function withPlainTaps(options: readonly CommandOption[]): readonly CommandOption[] {
+export function withPortableTaps(options: readonly CommandOption[]): readonly CommandOption[] {
   return rewriteTaps(options, ({ option, settings }) => {
     const queues = settings.get('fds')?.split(':').length;
     const hasVhostFd = (settings.get('vhostfd') ?? settings.get('vhostfds')) !== null;

@@ -17,7 +17,7 @@ import {
   type TapAttachment,
   unconnectedAttachment,
 } from './attachment.ts';
-import { arrivalCommands, configureInterface } from './configure.ts';
+import { commandsOnVmArrival, configureInterface } from './configure.ts';
 import { type OpenInterface, TapDeviceOpener } from './devices.ts';
 import { NetworkHook } from './hook.ts';
 import { onceIncomingVmLoaded } from './inherited-arrival.ts';
@@ -63,7 +63,7 @@ export class VmNetworks {
   readonly #pendingCommandsKey = PendingCommands.newKey();
   /** The taps of the latest `launch`, which may be tried again. */
   #taps: OpenTap[] = [];
-  #arrivalCompletion: Promise<void> | null = null;
+  #arrivalCommandsPromise: Promise<void> | null = null;
 
   constructor(dependencies: NetworkDependencies) {
     const { allow = DEFAULT_NETWORK.allow, hook = DEFAULT_NETWORK.hook } =
@@ -87,7 +87,7 @@ export class VmNetworks {
     this.#taps = [];
     try {
       const started = await start(await this.#open(planned, argsAndFds, devices));
-      this.#pendingCommands.endOnProcessExit(this.#pendingCommandsKey, started.process);
+      this.#pendingCommands.cleanUpOnProcessExit(this.#pendingCommandsKey, started.process);
       return started;
     } catch (error) {
       await this.#pendingCommands.end(this.#pendingCommandsKey);
@@ -148,14 +148,14 @@ export class VmNetworks {
    * Call it once QEMU has loaded the incoming VM. Calls `done` when the operator's hook has ended,
    * so that the migration's result can tell of its failure. Without a hook, it does so at once.
    */
-  awaitHook(qemu: QemuProcess, done: () => void): void {
+  awaitArrivalHook(qemu: QemuProcess, done: () => void): void {
     if (this.#taps.every(({ hook }) => hook === null)) done();
     else void this.#runArrivalCommands(qemu).then(done);
   }
 
   /** Never rejects: in post-copy the VM already runs here, and failing its migration would end it. */
   #runArrivalCommands(qemu: QemuProcess): Promise<void> {
-    this.#arrivalCompletion ??= this.#pendingCommands
+    this.#arrivalCommandsPromise ??= this.#pendingCommands
       .runArrivalCommands(this.#pendingCommandsKey)
       .then(
         (hasRunCommands) => {
@@ -167,7 +167,7 @@ export class VmNetworks {
           this.#dependencies.warnings?.warn(message);
         },
       );
-    return this.#arrivalCompletion;
+    return this.#arrivalCommandsPromise;
   }
 
   async #planTaps(args: readonly string[]): Promise<readonly PlannedTap[]> {
@@ -239,7 +239,7 @@ export class VmNetworks {
       this.#taps.push({ ...tap, name });
       if (this.#dependencies.isDryRun) continue;
       this.#pendingCommands.add(this.#pendingCommandsKey, {
-        onArrival: arrivalCommands(name, attachment),
+        onArrival: commandsOnVmArrival(name, attachment),
       });
       if (hook === null) continue;
       const [onArrival, onEnd] = [[hook.command('arrived', name)], [hook.command('down', name)]];
@@ -260,12 +260,13 @@ export class VmNetworks {
       queues,
       isMultiqueue:
         queues > 1 || (existing !== null && linkInfoDataOf(existing, 'multi_queue') === true),
-      hasVnetHeader: settings.flat().get('vnet_hdr') === null || settings.isOn('vnet_hdr'),
+      hasVnetHeader:
+        settings.withDottedKeys().get('vnet_hdr') === null || settings.isOn('vnet_hdr'),
     };
     if (this.#dependencies.isDryRun) {
       // An agent that is not root can open only the taps that were prepared for it.
-      const mayCreate = existing === null || macvtap !== null || process.getuid?.() === 0;
-      return devices.tap(mayCreate ? { ...request, name: 'dwcp-trial%d' } : request);
+      const mayCreateTap = existing === null || macvtap !== null || process.getuid?.() === 0;
+      return devices.tap(mayCreateTap ? { ...request, name: 'dwcp-trial%d' } : request);
     }
     if (macvtap === null) return devices.tap(request);
     if (existing !== null) return devices.openMacvtap(existing.ifname, queues);

@@ -12,7 +12,7 @@ import { chownImagesToVmUser } from '../disks/confined-images.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
 import { symlinkMonitorSockets } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
-import { RunRecords } from '../run-directory.ts';
+import { RunDirectoryRecords } from '../run-directory.ts';
 import { makeTpmStateCurrent } from '../tpm/record.ts';
 
 export function guestFiles(
@@ -20,7 +20,7 @@ export function guestFiles(
   record: QemuRecord,
   { name, pid }: GuestReference,
 ): GuestFiles {
-  const run = new RunRecords(runDirectory);
+  const run = new RunDirectoryRecords(runDirectory);
   return {
     newStreamSocketPath: (transferId) => {
       const path = join(runDirectory, `out-${transferId.toString(36)}`);
@@ -28,10 +28,10 @@ export function guestFiles(
       rmSync(path, { force: true });
       return path;
     },
-    savedMigrationSettings: () => run.savedSettings(),
-    saveMigrationSettings: (settings) => run.saveSettings(settings),
-    forgetMigrationSettings: () => run.forgetSettings(),
-    placeFiles: () => {
+    savedMigrationSettings: () => run.savedMigrationSettings(),
+    saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
+    forgetMigrationSettings: () => run.forgetMigrationSettings(),
+    placeFilesAndChownImages: () => {
       const { monitors = [], pidFile } = record;
       symlinkMonitorSockets(monitors, runDirectory);
       // The VM runs without these, so a failure must not fail its arrival.

@@ -25,13 +25,13 @@ import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
 import { findRam, totalSizeBytes } from '../../vmm/direct/ram-files.ts';
 import { NO_DISKS, pickDiskDescription } from '../../vmm/disk-parameters.ts';
 import {
+  type FdPathByLostFile,
   findLostFiles,
-  type LostFiles,
   withLostFileCaution,
 } from '../../vmm/disks/contents/lost-files.ts';
 import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
-import { IMAGE_FILES } from '../../vmm/disks/images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from '../../vmm/disks/images/files.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
@@ -45,7 +45,7 @@ import { refuseCopyOfShareableDisks } from '../disks/shareable.ts';
 import {
   describeLaunch,
   type LaunchParameters,
-  type LaunchSource,
+  type RecordWithNetworks,
 } from '../launch/launch-parameters.ts';
 import { readNetworkBackends, tapsInCreationOrder } from '../launch/networks.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
@@ -55,11 +55,11 @@ import { readAttachments } from '../network/read-attachments.ts';
 import { warnAboutTaps } from '../network/source-warnings.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
-import { RunRecords } from '../run-directory.ts';
+import { RunDirectoryRecords } from '../run-directory.ts';
 import { queryBlockDevices } from '../runtime/blocks.ts';
 import { describeRunTimeState } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
-import { describeChangeSince, type WatchedState } from '../runtime/watch.ts';
+import { describeChangeSince, type WatchedVmConfig } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
 import { readTpmRecord, tpmRecordVersion, tpmStateOf } from '../tpm/record.ts';
 
@@ -130,13 +130,13 @@ export class RealInspector implements QemuInspector {
       ]);
       warnAboutTaps(attachments, warnings);
       const taps = attachments.map(legacyTapDescriptionOf);
-      return { launch: { ...launch, attachments, taps, ...warnings.launchFields }, disks };
+      return { launch: { ...launch, attachments, taps, ...warnings.fieldsForLaunchData }, disks };
     }, done);
   }
 
   async #describe(
     qmp: QmpClient,
-    source: LaunchSource,
+    source: RecordWithNetworks,
     options: MigrationRequestOptions,
     warnings: WarningCollector,
   ): Promise<DescribedLaunch> {
@@ -189,7 +189,10 @@ export class RealInspector implements QemuInspector {
    * Fails if drives, devices or settings changed since the VM was described. Media can be changed and
    * snapshots taken at any time, and QEMU forbids hot-plugging only while its own migration runs.
    */
-  checkUnchanged(launch: GuestDescription['launch'] | undefined, done: Completion<void>): void {
+  checkLaunchUnchanged(
+    launch: GuestDescription['launch'] | undefined,
+    done: Completion<void>,
+  ): void {
     completeFromPromise(async () => {
       const vm = asDefinition(launch?.['vm']);
       if (vm === null) return;
@@ -200,7 +203,7 @@ export class RealInspector implements QemuInspector {
       const [drives, devices, change] = await Promise.all([
         blocks.then((answer) => parseDrives(answer, workingDirectory)),
         readDevices(qmp),
-        describeChangeSince(launch?.['watched'] as WatchedState | undefined, qmp, blocks),
+        describeChangeSince(launch?.['watched'] as WatchedVmConfig | undefined, qmp, blocks),
       ]);
       const difference = differenceBetween({ ...vm, drives, devices }, vm) ?? change;
       if (difference === null) return;
@@ -218,7 +221,7 @@ export class RealInspector implements QemuInspector {
   /** Asked for every second, so it is read again only after a record has been written. */
   imagePathContext(): ImagePathContext {
     const { runDirectory } = this.#process;
-    const run = new RunRecords(runDirectory);
+    const run = new RunDirectoryRecords(runDirectory);
     const version = `${run.guestRecordVersion()} ${tpmRecordVersion(runDirectory)}`;
     if (this.#cachedImagePathContext?.version === version) return this.#cachedImagePathContext;
     const record = valueIfPresent(run.guest());
@@ -260,16 +263,16 @@ export class RealInspector implements QemuInspector {
 
   async #findDisks(
     { vm: { drives }, sharedDisks }: LaunchParameters,
-    lostFiles: LostFiles,
+    lostFiles: FdPathByLostFile,
     options: MigrationRequestOptions,
   ): Promise<DiskParameters> {
     // Skip the search for a VM without disks, unless the operator named a disk with `--disk`:
     // `findDisks` must then report that no such disk exists.
-    const hasChoices = Object.keys(options.diskChoices ?? {}).length > 0;
-    if (!hasChoices && drives.every(({ medium }) => medium === null)) return NO_DISKS;
+    const hasDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;
+    if (!hasDiskChoices && drives.every(({ medium }) => medium === null)) return NO_DISKS;
     const source = {
       process: this.#process,
-      files: IMAGE_FILES,
+      files: REAL_IMAGE_FILE_OPERATIONS,
       drives,
       declaredSharedFiles: new Set(sharedDisks),
       workingDirectory: workingDirectoryOf(this.#pid),
@@ -283,6 +286,8 @@ export class RealInspector implements QemuInspector {
    * of shared disks since it was loaded.
    */
   #rereadRecord(): QemuRecord {
-    return valueIfPresent(new RunRecords(this.#process.runDirectory).guest()) ?? this.#record;
+    return (
+      valueIfPresent(new RunDirectoryRecords(this.#process.runDirectory).guest()) ?? this.#record
+    );
   }
 }

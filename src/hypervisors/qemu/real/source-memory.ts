@@ -32,7 +32,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
         done,
       ),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
-    referenceSharedDisks: (options, done) =>
+    enableSharedDiskReferences: (options, done) =>
       completeFromPromise(async () => {
         readDiskOffers(options.endpoint, readDiskParameters(options));
         return deduplicateWithOfferedDisks(options, uncopiedFiles(options), memoryBytes);
@@ -51,24 +51,24 @@ async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<Track
       },
     );
   const { region, tracker } = trackRam(pid, ram.files);
-  const sharedBytes = region.sizeBytes;
+  const sharedRamBytes = region.sizeBytes;
   return {
     region,
     tracker,
     checkSharedRamExcluded: (done) =>
-      completeFromPromise(() => checkSharedRamExcluded(qmp, sharedBytes), done),
+      completeFromPromise(() => checkSharedRamExcluded(qmp, sharedRamBytes), done),
   };
 }
 
-async function checkSharedRamExcluded(qmp: Qmp, sharedBytes: number): Promise<void> {
+async function checkSharedRamExcluded(qmp: Qmp, sharedRamBytes: number): Promise<void> {
   const { totalBytes } = parseMigrationInfo(await qmp.ask('query-migrate'));
-  if (totalBytes < sharedBytes) return;
+  if (totalBytes < sharedRamBytes) return;
   // A large total does not yet prove that QEMU will send the shared RAM, because video memory may
   // be larger than that RAM. So compare with the size of all other RAM blocks, plus a margin for
   // the ACPI tables, which `readRamBlocks` omits.
   const sizes = Object.values(await readRamBlocks(qmp));
-  const otherBytes = sizes.reduce((sum, bytes) => sum + bytes, -sharedBytes);
-  if (totalBytes < otherBytes + sharedBytes / 2) return;
+  const unsharedRamBytes = sizes.reduce((sum, bytes) => sum + bytes, -sharedRamBytes);
+  if (totalBytes < unsharedRamBytes + sharedRamBytes / 2) return;
   throw new DwcpError(
     'ERR_DWCP_UNSUPPORTED',
     'dwcp cannot copy the RAM directly from shared memory: this QEMU ignores x-ignore-shared and sends shared RAM in its migration stream',

@@ -16,7 +16,7 @@ import { isNamedInOptions } from './running-vm.ts';
 const BITMAP_NAME_BYTES_MAX = 255;
 const NODE_ALIAS_PATTERN = /^[A-Za-z][\w.-]{0,254}$/;
 
-export interface BitmapSource {
+export interface BitmapSelectionInputs {
   readonly qmp: QmpClient;
   /** The destination's command line. */
   readonly options: readonly CommandOption[];
@@ -27,7 +27,7 @@ export interface BitmapSource {
 }
 
 export async function chooseBitmapsToMigrate(
-  source: BitmapSource,
+  source: BitmapSelectionInputs,
 ): Promise<readonly CarriedBitmaps[]> {
   const { qmp, options, copied, mergedBackingFiles, warnings } = source;
   const [blocks, nodes] = await Promise.all([queryBlockDevices(qmp), queryBlockNodes(qmp)]);

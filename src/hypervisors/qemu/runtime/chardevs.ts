@@ -1,6 +1,6 @@
 /** The character devices of a command line, updated for `chardev-add`, `-change` and `-remove`. */
 import { realpathSync } from 'node:fs';
-import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
@@ -23,11 +23,16 @@ interface Chardev extends ChardevBackend {
 }
 
 /** `-serial` and `-parallel` name their chardevs `serial0`, `serial1` and so on. */
-const PORT_CHARDEV_ID_PATTERN = /^(serial|parallel)\d+$/;
+const SERIAL_PARALLEL_ID_PATTERN = /^(serial|parallel)\d+$/;
 /** The chardevs that QEMU creates for other options, and the lower half of a multiplexer. */
 const IMPLICIT_CHARDEV_ID_PATTERN =
   /^(?:#|compat_monitor|debugcon$|gdb$|guestfwd\.|usbserial|braille|qtest$)|-base$/;
-const DEFAULT_PORT_BACKENDS: ReadonlySet<string> = new Set(['vc', 'null', 'mux', 'stdio']);
+const DEFAULT_SERIAL_PARALLEL_BACKENDS: ReadonlySet<string> = new Set([
+  'vc',
+  'null',
+  'mux',
+  'stdio',
+]);
 
 export async function withCurrentChardevs(
   options: readonly CommandOption[],
@@ -47,10 +52,12 @@ export async function withCurrentChardevs(
   for (const chardev of chardevs) {
     const { id, kind } = chardev;
     const [option, originalOption] = [configured.get(id), started.get(id) ?? configured.get(id)];
-    const port = PORT_CHARDEV_ID_PATTERN.exec(id)?.[1];
+    const port = SERIAL_PARALLEL_ID_PATTERN.exec(id)?.[1];
     if (originalOption === undefined) {
       if (
-        port === undefined ? IMPLICIT_CHARDEV_ID_PATTERN.test(id) : DEFAULT_PORT_BACKENDS.has(kind)
+        port === undefined
+          ? IMPLICIT_CHARDEV_ID_PATTERN.test(id)
+          : DEFAULT_SERIAL_PARALLEL_BACKENDS.has(kind)
       )
         continue;
       if (options.some(({ name }) => name === port)) continue;
@@ -74,7 +81,7 @@ async function readChardevs(qmp: QmpClient): Promise<readonly Chardev[]> {
     const kind = type.replace(/^chardev-/, '');
     const addressQuery =
       kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
-    const address = await addressQuery?.catch(nullIfRefused);
+    const address = await addressQuery?.catch(nullIfQemuRefused);
     chardevs.push({ ...address, id: path.slice('/chardevs/'.length), kind });
   }
   return chardevs;

@@ -14,7 +14,7 @@ import {
   mediumSettings,
   objectSettings,
   pciSlotSettings,
-  type Setting,
+  type RunTimeSetting,
   writeThresholdSettings,
 } from './settings.ts';
 
@@ -38,7 +38,7 @@ export function asSourceSettings(value: unknown): SourceSettings | null {
   });
 }
 
-async function readSettings(qmp: QmpClient): Promise<readonly Setting[]> {
+async function readSettings(qmp: QmpClient): Promise<readonly RunTimeSetting[]> {
   const [blocks, nodes, objects, devices, slotSettings] = await Promise.all([
     queryBlockDevices(qmp),
     queryBlockNodes(qmp),
@@ -110,17 +110,17 @@ export async function applySourceSettings(
   }
 }
 
-interface Difference {
+interface SettingDifference {
   readonly name: string;
   readonly sourceValue: unknown;
-  readonly localSetting: Setting | undefined;
+  readonly localSetting: RunTimeSetting | undefined;
   readonly isVital: boolean;
 }
 
 function differencesBetween(
   sourceSettings: SourceSettings,
-  actualSettings: readonly Setting[],
-): readonly Difference[] {
+  actualSettings: readonly RunTimeSetting[],
+): readonly SettingDifference[] {
   const localSettings = new Map(actualSettings.map((setting) => [setting.name, setting]));
   const names = new Set(sourceSettings.map(({ name }) => name));
   const localOnlySettings = actualSettings.filter(
@@ -138,7 +138,7 @@ function differencesBetween(
     );
 }
 
-export function differsFromDefault({ value, unset }: Setting): boolean {
+export function differsFromDefault({ value, unset }: RunTimeSetting): boolean {
   return !isDeepStrictEqual(value, unset);
 }
 

@@ -12,7 +12,7 @@ export interface QemuObject {
 
 const FILTER_PROPERTIES = ['netdev', 'queue', 'status'];
 /** The objects that can be created again, with the properties that define them. */
-const DEFINING_PROPERTIES: ReadonlyMap<string, readonly string[]> = new Map([
+const CREATION_PROPERTIES_BY_TYPE: ReadonlyMap<string, readonly string[]> = new Map([
   ['iothread', []],
   ['rng-builtin', []],
   ['rng-random', ['filename']],
@@ -25,7 +25,8 @@ const DEFINING_PROPERTIES: ReadonlyMap<string, readonly string[]> = new Map([
   ['filter-rewriter', [...FILTER_PROPERTIES, 'vnet_hdr_support']],
 ]);
 /** Objects that do nothing unless something else names them. */
-const PASSIVE_OBJECT_TYPES = /^(?:secret|tls-|authz-|memory-backend-|pr-manager-|thread-context$)/;
+const INERT_UNLESS_REFERENCED_TYPES =
+  /^(?:secret|tls-|authz-|memory-backend-|pr-manager-|thread-context$)/;
 
 export async function readObjects(qmp: QmpClient): Promise<readonly QemuObject[]> {
   const all = await qomChildrenOf(qmp, '/objects');
@@ -40,9 +41,10 @@ export async function withCurrentObjects(
   const remainingOptions = options.filter(
     (option) => option.name !== 'object' || objects.some((object) => createsObject(option, object)),
   );
-  const knownOptions = [...remainingOptions, ...vm.startupOptions];
+  const remainingAndStartupOptions = [...remainingOptions, ...vm.startupOptions];
   const added = objects.filter(
-    (one) => !isCreatedByQemu(one) && !knownOptions.some((o) => createsObject(o, one)),
+    (one) =>
+      !isCreatedByQemu(one) && !remainingAndStartupOptions.some((o) => createsObject(o, one)),
   );
   const filterPositions = added.some(isFilter)
     ? await readFilterPositions(vm.qmp)
@@ -54,12 +56,12 @@ export async function withCurrentObjects(
   )) {
     const { id, type } = object;
     const isUsed = isNamedInOptions(id, remainingOptions);
-    if (PASSIVE_OBJECT_TYPES.test(type) && !isUsed) {
+    if (INERT_UNLESS_REFERENCED_TYPES.test(type) && !isUsed) {
       vm.warnings.warn(`object ${id} (${type}) was added while the VM ran, and is left behind`);
       continue;
     }
     const settings = {
-      ...(await readDefiningProperties(vm.qmp, object)),
+      ...(await readCreationProperties(vm.qmp, object)),
       ...filterPositions.get(id),
     };
     addedOptions.push({
@@ -99,12 +101,14 @@ async function readFilterPositions(qmp: QmpClient): Promise<Map<string, object>>
   return positions;
 }
 
-async function readDefiningProperties(qmp: QmpClient, object: QemuObject): Promise<object> {
+async function readCreationProperties(qmp: QmpClient, object: QemuObject): Promise<object> {
   const get = (property: string): Promise<unknown> =>
     qmp.ask('qom-get', { path: `/objects/${object.id}`, property });
   // A secret's data never goes onto a command line, which every user of a host can read.
   const isFileSecret = object.type === 'secret' && (await get('file')) && !(await get('keyid'));
-  const properties = isFileSecret ? ['file', 'format'] : DEFINING_PROPERTIES.get(object.type);
+  const properties = isFileSecret
+    ? ['file', 'format']
+    : CREATION_PROPERTIES_BY_TYPE.get(object.type);
   if (properties === undefined) {
     const what = `object ${object.id} (${object.type}) was added while the VM ran, and cannot be recreated at the destination`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {

@@ -16,7 +16,7 @@ import { withCurrentObjects } from './objects.ts';
 import { readUserNetworks, withCurrentForwards } from './port-forwards.ts';
 import type { RunningVm } from './running-vm.ts';
 import { reportUnmigratedFeatures } from './unmigrated-features.ts';
-import { readWatchedState } from './watch.ts';
+import { readWatchedVmConfig } from './watch.ts';
 import { withWriteCache } from './write-cache.ts';
 
 type LaunchData = Readonly<Record<string, unknown>>;
@@ -47,26 +47,27 @@ export async function describeRunTimeState(
   const mergedBackingFiles = vm.drives.flatMap(({ medium }) =>
     copied.some(({ file }) => file === medium?.file) ? (medium?.backingFiles ?? []) : [],
   );
-  const [watchedState, runTimeSettings, bitmaps] = await Promise.all([
-    readWatchedState(qmp),
+  const [watchedVmConfig, runTimeSettings, bitmaps] = await Promise.all([
+    readWatchedVmConfig(qmp),
     describeSettings(qmp, args, warnings),
     chooseBitmapsToMigrate({ qmp, options, copied, mergedBackingFiles, warnings }),
     reportUnmigratedFeatures(source, vm.devices, options),
   ]);
-  return { watched: watchedState, runTime: runTimeSettings, bitmaps };
+  return { watched: watchedVmConfig, runTime: runTimeSettings, bitmaps };
 }
 
 /**
- * Gives a destination QEMU what `describeRunTimeState` found. Throws if it cannot take it. `initialQmp` may
- * be a snapshot, and is asked only for the state before any change.
+ * Gives a destination QEMU what `describeRunTimeState` found. Throws if it cannot take it.
+ * `qmpSnapshot` may be a snapshot, and is asked only for the state before any change.
  */
 export async function applyRunTimeState(
   qmp: QmpClient,
   launch: LaunchData,
   warnings: WarningCollector,
-  initialQmp: QmpClient = qmp,
+  qmpSnapshot: QmpClient = qmp,
 ): Promise<void> {
   const sourceSettings = asSourceSettings(launch['runTime']);
-  if (sourceSettings !== null) await applySourceSettings(qmp, sourceSettings, warnings, initialQmp);
+  if (sourceSettings !== null)
+    await applySourceSettings(qmp, sourceSettings, warnings, qmpSnapshot);
   await checkBitmapDisks(qmp, parseCarriedBitmaps(launch));
 }

@@ -3,13 +3,13 @@
  * in the same way. A source sends only names and values, and the destination chooses the commands.
  */
 import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
-import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { driveName, type QmpBlockInfo, type QmpBlockNode } from './blocks.ts';
 import type { QemuObject } from './objects.ts';
 
-export interface Setting {
+export interface RunTimeSetting {
   /** Unique within a VM, and in the operator's terms. */
   readonly name: string;
   readonly value: unknown;
@@ -50,7 +50,7 @@ export function isIoLimiterOrFilter({ type }: QemuObject): boolean {
   return /^(?:throttle|filter)-/.test(type);
 }
 
-export function mediumSettings(blocks: readonly QmpBlockInfo[]): readonly Setting[] {
+export function mediumSettings(blocks: readonly QmpBlockInfo[]): readonly RunTimeSetting[] {
   return blocks.flatMap((block) => {
     const { device, qdev, inserted } = block;
     if (inserted === undefined || qdev === undefined) return [];
@@ -84,7 +84,7 @@ function pickIoLimits(values: unknown): object {
 export function writeThresholdSettings(
   nodes: readonly QmpBlockNode[],
   blocks: readonly QmpBlockInfo[],
-): readonly Setting[] {
+): readonly RunTimeSetting[] {
   return nodes.map(({ 'node-name': node, drv, file, write_threshold: value }) => {
     const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
     const nodeLabel = `node ${node.startsWith('#') ? `${file} (${drv})` : node}`;
@@ -98,15 +98,20 @@ export function writeThresholdSettings(
 export function objectSettings(
   qmp: QmpClient,
   objects: readonly QemuObject[],
-): Promise<readonly Setting[]> {
+): Promise<readonly RunTimeSetting[]> {
   const propertyQueries = objects.flatMap((object) => {
     const { id, type } = object;
     const all = PROPERTY_DEFAULTS_BY_TYPE.flatMap(([types, defaultValues]) =>
       types.test(type) ? Object.entries(defaultValues) : [],
     );
-    return all.map(([property, unset]) => {
-      const traits = { unset, isVital: isIoLimiterOrFilter(object) };
-      return { path: `/objects/${id}`, ownerLabel: `object ${id}`, property, traits };
+    return all.map(([property, defaultValue]) => {
+      const settingFields = { unset: defaultValue, isVital: isIoLimiterOrFilter(object) };
+      return {
+        path: `/objects/${id}`,
+        ownerLabel: `object ${id}`,
+        property,
+        traits: settingFields,
+      };
     });
   });
   return readProperties(qmp, propertyQueries);
@@ -116,7 +121,7 @@ export function objectSettings(
 export function deviceSettings(
   qmp: QmpClient,
   devices: readonly DeviceDefinition[],
-): Promise<readonly Setting[]> {
+): Promise<readonly RunTimeSetting[]> {
   const propertyQueries = devices.map(({ path, type }) => {
     const isBalloon = type.startsWith('virtio-balloon');
     const property = isBalloon ? 'guest-stats-polling-interval' : 'bootindex';
@@ -134,24 +139,24 @@ interface QomPropertyQuery {
   readonly path: string;
   readonly ownerLabel: string;
   readonly property: string;
-  readonly traits: Partial<Setting>;
+  readonly traits: Partial<RunTimeSetting>;
 }
 
 /** Skips the properties that an object does not have. */
 async function readProperties(
   qmp: QmpClient,
   propertyQueries: readonly QomPropertyQuery[],
-): Promise<readonly Setting[]> {
+): Promise<readonly RunTimeSetting[]> {
   const read = async ({
     path,
     ownerLabel,
     property,
     traits,
-  }: QomPropertyQuery): Promise<Setting> => ({
+  }: QomPropertyQuery): Promise<RunTimeSetting> => ({
     name: `${property} of ${ownerLabel}`,
     value: await qmp
       .ask('qom-get', { path, property })
-      .catch((error) => nullIfRefused(error) ?? undefined),
+      .catch((error) => nullIfQemuRefused(error) ?? undefined),
     set: (value) => command('qom-set', { path, property, value }),
     ...traits,
   });
@@ -172,8 +177,8 @@ interface PciBus {
  * The root PCI bus, where QEMU's default devices are. What lies behind a bridge shows only once a
  * guest has numbered the buses.
  */
-export async function pciSlotSettings(qmp: QmpClient): Promise<readonly Setting[]> {
-  const buses = (await qmp.ask<readonly PciBus[]>('query-pci').catch(nullIfRefused)) ?? [];
+export async function pciSlotSettings(qmp: QmpClient): Promise<readonly RunTimeSetting[]> {
+  const buses = (await qmp.ask<readonly PciBus[]>('query-pci').catch(nullIfQemuRefused)) ?? [];
   return (buses.find(({ bus }) => bus === 0)?.devices ?? []).map(({ slot, function: fn, id }) => ({
     name: `the device in PCI slot ${slot.toString(16)}.${fn}`,
     value: [id.vendor, id.device].map((part) => part.toString(16).padStart(4, '0')).join(':'),

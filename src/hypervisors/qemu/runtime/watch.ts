@@ -13,12 +13,12 @@ import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
 import { isIoLimiterOrFilter, mediumSettings, objectSettings } from './settings.ts';
 
-export type WatchedState = Readonly<Record<string, unknown>>;
+export type WatchedVmConfig = Readonly<Record<string, unknown>>;
 
 const USER_NETWORK_KEY = 'the user network';
 
-export function readWatchedState(qmp: QmpClient): Promise<WatchedState> {
-  return buildWatchedState(qmp, queryBlockDevices(qmp), readUserNetworks(qmp));
+export function readWatchedVmConfig(qmp: QmpClient): Promise<WatchedVmConfig> {
+  return buildWatchedVmConfig(qmp, queryBlockDevices(qmp), readUserNetworks(qmp));
 }
 
 /**
@@ -26,21 +26,21 @@ export function readWatchedState(qmp: QmpClient): Promise<WatchedState> {
  * `blocks` is a query that the caller has sent for its own needs.
  */
 export async function describeChangeSince(
-  before: WatchedState | undefined,
+  before: WatchedVmConfig | undefined,
   qmp: QmpClient,
   blocks: Promise<readonly QmpBlockInfo[]>,
 ): Promise<string | null> {
   if (before === undefined) return null;
   // A new user network reaches the guest only through a new NIC, which counts as a change itself.
   const networks = USER_NETWORK_KEY in before ? readUserNetworks(qmp) : Promise.resolve([]);
-  return describeFirstChange(before, await buildWatchedState(qmp, blocks, networks));
+  return describeFirstChange(before, await buildWatchedVmConfig(qmp, blocks, networks));
 }
 
-async function buildWatchedState(
+async function buildWatchedVmConfig(
   qmp: QmpClient,
   blocksQuery: Promise<readonly QmpBlockInfo[]>,
   networksQuery: Promise<readonly UserNetwork[]>,
-): Promise<WatchedState> {
+): Promise<WatchedVmConfig> {
   const [blocks, networks, objects, chardevs] = await Promise.all([
     blocksQuery,
     networksQuery,
@@ -64,7 +64,7 @@ async function buildWatchedState(
   ]);
 }
 
-function describeFirstChange(before: WatchedState, now: WatchedState): string | null {
+function describeFirstChange(before: WatchedVmConfig, now: WatchedVmConfig): string | null {
   // QEMU drops a persistent bitmap at the switchover, once it has stored it in its image.
   const names = Object.keys({ ...before, ...now }).filter(
     (each) => each in now || !each.startsWith('bitmap '),

@@ -2,16 +2,16 @@
 import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { DedicatedConnection, DedicatedConnections } from '../../../ports/transport.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import { type LinkState, STREAM_FD_NAME } from '../../../protocols/vmm/source/dedicated.ts';
+import { type LinkEncodingState, STREAM_FD_NAME } from '../../../protocols/vmm/source/dedicated.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 
-export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkState {
+export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkEncodingState {
   const policy = link.codecPolicy();
   return {
     sendsUnencodedPages: policy.kind === 'raw',
     hasBandwidthLimit: (maxBandwidth?.() ?? 0) > 0,
-    encodesForLimit: policy.kind === 'adaptive' && policy.reason === 'limit',
+    encodesDueToBandwidthLimit: policy.kind === 'adaptive' && policy.reason === 'limit',
   };
 }
 
@@ -25,7 +25,7 @@ export function* openDedicatedConnection(
   try {
     const connection = yield* call<DedicatedConnection>((done) => connections.open(ticket, done));
     opened = connection;
-    yield* call((done) => process.giveConnection(STREAM_FD_NAME, connection, done));
+    yield* call((done) => process.passConnectionFd(STREAM_FD_NAME, connection, done));
     return succeeded(connection);
   } catch (error) {
     opened?.close();

@@ -33,13 +33,14 @@ export class DirectOutgoing implements OutgoingMigration {
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
 
   /**
-   * Takes ownership of `ram`, and closes it even if the constructor throws. `isPeerEmpty` says that
-   * the destination's memory is all zeros, so pages that the VM never touched are not sent.
+   * Takes ownership of `ram`, and closes it even if the constructor throws.
+   * `isDestinationRamZeroed` says that the destination's memory is all zeros, so pages that the VM
+   * never touched are not sent.
    */
   constructor(
     dependencies: SourceDependencies & Pick<DirectOptions, 'mayRunNestedGuest'>,
     ram: TrackedRam,
-    isPeerEmpty: boolean,
+    isDestinationRamZeroed: boolean,
   ) {
     const { vm, options, socketPath, isPausedByOperator, hasDisks, mayRunNestedGuest } =
       dependencies;
@@ -52,7 +53,7 @@ export class DirectOutgoing implements OutgoingMigration {
       this.#runner.send({ type: 'carrierFailed', error });
     const transfer = { link, epoch, profile, onFailure };
     this.#rounds = new PageRounds(
-      { ...ram, guestName, host, isPeerEmpty, settle: (done) => this.#drainDisks(done) },
+      { ...ram, guestName, host, isDestinationRamZeroed, settle: (done) => this.#drainDisks(done) },
       { ...transfer, digestKey, transferId: pagesTransferId(transferId) },
     );
     try {

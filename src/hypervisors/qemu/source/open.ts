@@ -6,7 +6,7 @@
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
-import type { MemoryDigests, TrackedRam } from '../../../ports/vmm/ram.ts';
+import type { RamDigestsWithCoverage, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   type CarriedBitmaps,
   enableBitmapMigration,
@@ -25,8 +25,8 @@ import {
 import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
 import {
   checkNoMigration,
-  prepareDirect,
-  prepareStream,
+  prepareDirectPathMigration,
+  prepareStreamMigration,
 } from '../../../protocols/vmm/source/prepare.ts';
 import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests.ts';
 import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
@@ -53,7 +53,7 @@ export interface InspectedSource extends InspectedDataPathFacts {
   readonly settings: MigrationSettings;
 }
 
-interface OpenContext
+interface OpenOutgoingContext
   extends Pick<SourceDependencies, 'vm' | 'options' | 'hasDisks' | 'stopDeduplication'> {
   readonly settings: MigrationSettings;
   /** QEMU can be asked to leave the time of the switchover to dwcp. */
@@ -69,7 +69,7 @@ export function* openOutgoing(
   if (!hasDisks(options)) return yield* memory;
   // Check now that the VM's devices and drives are still as described to the destination. Otherwise
   // a change would be noticed only after the disk copy, which may take hours.
-  yield* call<void>((done) => vm.inspector.checkUnchanged(options.launch, done));
+  yield* call<void>((done) => vm.inspector.checkLaunchUnchanged(options.launch, done));
   const open = (done: Completion<OutgoingMigration>): void => runSteps(vm.clock, memory, done);
   return yield* call<OutgoingMigration>((done) => vm.disks.openOutgoing(options, open, done));
 }
@@ -93,7 +93,7 @@ function* openMemoryTransfer(
   const offer = decodeQemuEndpoint(options.endpoint).memory;
   const noMigrationCheck = startDialogueSteps(vm.process, checkNoMigration(name));
   const stopDeduplication = yield* call<() => void>((done) =>
-    vm.memory.referenceSharedDisks(options, done),
+    vm.memory.enableSharedDiskReferences(options, done),
   );
   try {
     yield* noMigrationCheck;
@@ -143,7 +143,7 @@ function* openMemoryTransfer(
 }
 
 function* openStream(
-  context: OpenContext,
+  context: OpenOutgoingContext,
   path: DataPath,
   connection: DedicatedConnection | null,
 ): Steps<StreamOutgoing> {
@@ -153,12 +153,14 @@ function* openStream(
   try {
     const controlsSwitchover = path.route !== 'whole';
     const features = { controlsSwitchover: controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
-    yield* dialogueSteps(process, prepareStream(context.settings, features));
+    yield* dialogueSteps(process, prepareStreamMigration(context.settings, features));
     yield* dialogueSteps(
       process,
       enableBitmapMigration(confirmedBitmapsOf(context.options), false),
     );
-    const digests = yield* call<MemoryDigests>((done) => memory.openDigests(digestKey, done));
+    const digests = yield* call<RamDigestsWithCoverage>((done) =>
+      memory.openDigests(digestKey, done),
+    );
     if (context.options.verifies) requireVerifiableRam(digests, path);
     const dependencies = yield* checkAndRecordRunState(
       context,
@@ -171,36 +173,39 @@ function* openStream(
   }
 }
 
-function requireVerifiableRam({ blocks = [] }: MemoryDigests, { route, memory }: DataPath): void {
+function requireVerifiableRam(
+  { blocks = [] }: RamDigestsWithCoverage,
+  { route, memory }: DataPath,
+): void {
   if (blocks.length === 0 || route === 'pages') return;
   const what = `the RAM of several NUMA nodes cannot be verified in an unparsed stream (${memory.reason})`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate with --verify off.' });
 }
 
-function* openDirect(context: OpenContext, isPeerEmpty: boolean): Steps<DirectOutgoing> {
+function* openDirect(context: OpenOutgoingContext, isPeerEmpty: boolean): Steps<DirectOutgoing> {
   const { process, memory, description } = context.vm;
   // No page is tracked before the first round, so the tracker can be set up meanwhile.
-  const tracking = startCall<TrackedRam>((done) => memory.trackRam(done));
+  const pendingTrackedRam = startCall<TrackedRam>((done) => memory.trackRam(done));
   let dependencies: SourceDependencies & { readonly mayRunNestedGuest: boolean };
   try {
-    const nestingCheck = startDialogueSteps(process, checkNestingAtStart(description.name));
-    yield* dialogueSteps(process, prepareDirect(context.settings, context.hasDisks));
-    const mayRunNestedGuest = yield* nestingCheck;
+    const nestedGuestCheck = startDialogueSteps(process, checkNestingAtStart(description.name));
+    yield* dialogueSteps(process, prepareDirectPathMigration(context.settings, context.hasDisks));
+    const mayRunNestedGuest = yield* nestedGuestCheck;
     yield* dialogueSteps(process, enableBitmapMigration(confirmedBitmapsOf(context.options), true));
     dependencies = {
       ...(yield* checkAndRecordRunState(context, false)),
       mayRunNestedGuest: mayRunNestedGuest,
     };
   } catch (error) {
-    yield* closeUnusedTracking(tracking);
+    yield* closeUnusedTracking(pendingTrackedRam);
     throw error;
   }
-  return new DirectOutgoing(dependencies, yield* tracking, isPeerEmpty);
+  return new DirectOutgoing(dependencies, yield* pendingTrackedRam, isPeerEmpty);
 }
 
-function* closeUnusedTracking(tracking: Steps<TrackedRam>): Steps<void> {
+function* closeUnusedTracking(pendingTrackedRam: Steps<TrackedRam>): Steps<void> {
   try {
-    const { tracker, region } = yield* tracking;
+    const { tracker, region } = yield* pendingTrackedRam;
     tracker.close();
     region.close();
   } catch (error) {
@@ -214,7 +219,7 @@ function* closeUnusedTracking(tracking: Steps<TrackedRam>): Steps<void> {
  * VM that the migration paused.
  */
 function* checkAndRecordRunState(
-  context: OpenContext,
+  context: OpenOutgoingContext,
   defersSwitchover: boolean,
 ): Steps<SourceDependencies> {
   const { process, files } = context.vm;

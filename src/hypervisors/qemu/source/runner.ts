@@ -12,7 +12,7 @@ import type { Machine, ProcessEffect, ProcessInput } from '../../../protocols/vm
 import type { Request, SourceEffect } from '../../../protocols/vmm/source/requests.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
-import { MachineRunner } from '../../vmm/machine-runner.ts';
+import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';
 
 /** The information about a VM, and the operations on it, that an outgoing migration needs. */
@@ -53,7 +53,7 @@ const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>
 
 export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
   readonly #dependencies: SourceDependencies;
-  readonly #runner: MachineRunner<Tag, Input | CloseInput, Effect | SourceEffect<Tag>>;
+  readonly #runner: StateMachineRunner<Tag, Input | CloseInput, Effect | SourceEffect<Tag>>;
   readonly #pendingRequests = new PendingRequests();
   #isClosed = false;
 
@@ -69,7 +69,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     const perform = (effect: Effect | SourceEffect<Tag>): void =>
       isCommonEffect<Tag>(effect) ? this.#perform(effect) : performPathEffect(effect);
     this.#dependencies = dependencies;
-    this.#runner = new MachineRunner({ machine, process, clock, perform });
+    this.#runner = new StateMachineRunner({ machine, process, clock, perform });
     this.#runner.listen();
   }
 
@@ -122,7 +122,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
       case 'recordPauseCause':
         return this.answer(effect.tag)(attempt(() => vm.process.recordPauseCause(effect.cause)));
       case 'checkUnchanged':
-        return vm.inspector.checkUnchanged(options.launch, this.answer(effect.tag));
+        return vm.inspector.checkLaunchUnchanged(options.launch, this.answer(effect.tag));
     }
   }
 }

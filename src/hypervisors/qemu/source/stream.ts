@@ -12,7 +12,7 @@ import type {
 import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { Carrier } from '../../../ports/vmm/carrier.ts';
-import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
+import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
 import { StartOverError } from '../../../protocols/migration/errors.ts';
 import {
   type StreamInput,
@@ -24,7 +24,11 @@ import { isStartOver } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
-import { dedicatedCarrier, POSTCOPY_WINDOW_BYTES, passThroughCarrier } from '../../vmm/carrier.ts';
+import {
+  dedicatedCarrier,
+  POSTCOPY_UNACKED_WINDOW_BYTES,
+  passThroughCarrier,
+} from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
 import { linkState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
@@ -34,7 +38,7 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
   readonly #dependencies: SourceDependencies;
-  readonly #digests: MemoryDigests;
+  readonly #digests: RamDigestsWithCoverage;
   readonly #connection: DedicatedConnection | null;
   readonly #carrier: Carrier;
   readonly #machine: StreamSource;
@@ -43,7 +47,7 @@ export class StreamOutgoing implements OutgoingMigration {
   constructor(
     dependencies: SourceDependencies,
     { memory, route, stagingBytes = 0 }: DataPath,
-    digests: MemoryDigests,
+    digests: RamDigestsWithCoverage,
     connection: DedicatedConnection | null,
   ) {
     const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
@@ -54,8 +58,8 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#digests = digests;
     this.#connection = connection;
     this.#carrier = this.#openCarrier(route, stagingBytes);
-    const machineOptions = { socketPath, route, waitsForPause };
-    this.#machine = new StreamSource(vm.description.name, isPausedByOperator, machineOptions);
+    const stateMachineOptions = { socketPath, route, waitsForPause };
+    this.#machine = new StreamSource(vm.description.name, isPausedByOperator, stateMachineOptions);
     this.#runner = new SourceRunner(dependencies, this.#machine, (effect) => this.#perform(effect));
     this.#runner.send({ type: 'opened' });
   }
@@ -161,7 +165,7 @@ export class StreamOutgoing implements OutgoingMigration {
       const ramBlocks = this.#digests.blocks;
       return vm.memory.openPageCarrier({ ...carrierOptions, ramBlocks, stagingBytes }, digestKey);
     }
-    const window = options.mayPostcopy ? { windowBytes: POSTCOPY_WINDOW_BYTES } : {};
+    const window = options.mayPostcopy ? { windowBytes: POSTCOPY_UNACKED_WINDOW_BYTES } : {};
     return passThroughCarrier({ ...carrierOptions, ...window }, defer);
   }
 

@@ -3,8 +3,8 @@ import { existsSync } from 'node:fs';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { refusal } from '../../../protocols/vmm/allow-list.ts';
 import {
-  checkImageLinks,
   checkPathAllowed,
+  checkQcow2References,
   type PathPolicy,
   readFileHead,
   runFileChecks,
@@ -15,7 +15,7 @@ import { parseNamedFiles } from '../../vmm/disks/contents/named-files.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
-import { type NamedPath, pathsInArguments, plainPath } from '../host-files/named-paths.ts';
+import { defaultNamedPath, type NamedPath, pathsInArguments } from '../host-files/named-paths.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths } from '../monitors.ts';
 import type { QemuHost } from './destination.ts';
@@ -38,13 +38,13 @@ const NETWORK_IMAGE_URL = /^(?:(?:nbd|iscsi|nfs|gluster|https?):\/\/|nbd:(?!unix
 const FILE_REFERENCING_FORMATS = /^(?:vmdk|qed|qcow)$/;
 const FILE_REFERENCING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
 
-export function checkDefinedFiles(host: Host, vm: string, args: readonly string[]): void {
+export function checkDefinedVmFilesAllowed(host: Host, vm: string, args: readonly string[]): void {
   if (!host.qemu.allow?.paths) return;
   const directory = process.cwd();
   runFileChecks(vm, () => checkNamedPaths(host, vm, directory, pathsInArguments(args, directory)));
 }
 
-export function checkArrivingFiles(host: Host, description: GuestDescription): void {
+export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescription): void {
   if (!host.qemu.allow?.paths) return;
   const { name: vm, launch } = description;
   const { copied, shared } = readDiskParameters(description);
@@ -79,8 +79,8 @@ export function checkArrivingFiles(host: Host, description: GuestDescription): v
   runFileChecks(vm, () =>
     checkNamedPaths(host, vm, directory, [
       ...pathsInArguments(parameters.args, directory),
-      ...writtenPaths.map(plainPath),
-      ...readOnlyFiles.map(({ file }) => ({ ...plainPath(file), isReadOnly: true })),
+      ...writtenPaths.map(defaultNamedPath),
+      ...readOnlyFiles.map(({ file }) => ({ ...defaultNamedPath(file), isReadOnly: true })),
     ]),
   );
 }
@@ -116,7 +116,7 @@ function checkNamedPaths(
 }
 
 function checkNamedPath(
-  { name, use, drivers }: NamedPath,
+  { name, use, blockDrivers }: NamedPath,
   directory: string,
   policy: PathPolicy,
 ): void {
@@ -137,13 +137,13 @@ function checkNamedPath(
     for (const [, file = ''] of files) checkPathAllowed(toAbsolute(file), policy);
     return;
   }
-  if (/^[^/]*:/.test(name) || drivers.some((each) => FILE_REFERENCING_FORMATS.test(each)))
+  if (/^[^/]*:/.test(name) || blockDrivers.some((each) => FILE_REFERENCING_FORMATS.test(each)))
     throw uncheckableImageError();
   const path = toAbsolute(name);
   checkPathAllowed(path, policy);
   // A raw image starts with whatever its guest wrote there.
-  if (drivers.includes('raw') && !drivers.includes('qcow2')) return;
+  if (blockDrivers.includes('raw') && !blockDrivers.includes('qcow2')) return;
   if (FILE_REFERENCING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1')))
     throw uncheckableImageError();
-  checkImageLinks(path, policy, true);
+  checkQcow2References(path, policy, true);
 }

@@ -11,16 +11,16 @@ import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import { resolveConfinement } from '../confinement/confinement.ts';
 import { checkImageOwners } from '../disks/confined-images.ts';
-import { refuseStaleArguments } from '../disks/images/stale.ts';
+import { refuseStaleImagesInArgs } from '../disks/images/stale.ts';
 import { dryRunArguments } from '../host-files/trial-options.ts';
 import { parseDefinedTaps } from '../network/defined-taps.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
-import { checkDefinedFiles } from './allowed-files.ts';
+import { checkDefinedVmFilesAllowed } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
-import { checkDirectories } from './host-needs.ts';
+import { requireDirectoriesAvailable } from './host-needs.ts';
 import { filesToBoot } from './needed-files.ts';
 
-const TRIAL_TIMEOUT_MS = 10_000;
+const CPU_CHECK_TIMEOUT_MS = 10_000;
 const ERROR_TEXT_LENGTH_MAX = 500;
 const QMP_QUIT_SCRIPT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
 
@@ -32,13 +32,13 @@ export async function checkBoot(
 ): Promise<void> {
   const { dataDir, qemu } = host;
   const { args, attachments } = parseDefinedTaps(definedArgs);
-  checkDefinedFiles(host, vm, args);
+  checkDefinedVmFilesAllowed(host, vm, args);
   await requireHostNeedsMet(filesToBoot(args), 'start');
-  refuseStaleArguments(dataDir, vm, args);
+  refuseStaleImagesInArgs(dataDir, vm, args);
   const confinement = await resolveConfinement(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
   if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);
-  checkDirectories(vm, { args, confinement }, qemu.allow);
+  requireDirectoriesAvailable(vm, { args, confinement }, qemu.allow);
   await new VmNetworks({ ...host, vm, attachments }).check(args);
   checkPortsAndSockets(vm, args);
   await checkCpuAvailable(qemu, args);
@@ -65,7 +65,7 @@ async function checkCpuAvailable(qemu: QemuBinary, args: readonly string[]): Pro
   ];
   const cpu = writeCommandLine(options.filter(({ name }) => name === 'cpu'));
   if (cpu.length === 0 && accelerators.every((name) => name === 'tcg')) return;
-  const trialArgs = [
+  const cpuCheckArgs = [
     ...qemu.args,
     ...cpu,
     ...settingValuesOf(args, ['machine', 'M'], 'type').flatMap((type) => [
@@ -75,9 +75,9 @@ async function checkCpuAvailable(qemu: QemuBinary, args: readonly string[]): Pro
     ...accelerators.flatMap((name) => ['-accel', name.replaceAll(',', ',,')]),
     ...['-S', '-nodefaults', '-display', 'none', '-qmp', 'stdio'],
   ];
-  const execOptions = { env: { ...process.env, ...qemu.env }, timeout: TRIAL_TIMEOUT_MS };
+  const execOptions = { env: { ...process.env, ...qemu.env }, timeout: CPU_CHECK_TIMEOUT_MS };
   const errorText = await new Promise<string>((resolve) => {
-    const child = execFile(qemu.binary, trialArgs, execOptions, (error, _, stderr) =>
+    const child = execFile(qemu.binary, cpuCheckArgs, execOptions, (error, _, stderr) =>
       resolve(error?.code === 1 ? stderr.trim() : ''),
     );
     child.stdin?.on('error', () => {}).write(QMP_QUIT_SCRIPT);

@@ -9,7 +9,7 @@ import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
 import {
-  ACCOUNT_PROGRAM,
+  ACCOUNT_HELPER_PATH,
   type Account,
   effectiveIdsOf,
   formatNamedId,
@@ -42,11 +42,11 @@ export async function launchConfined(start: ConfinedStartOptions): Promise<Runni
   const { qemu, args, runDirectory, workingDirectory, descriptors, confinement, onProgress } =
     start;
   const { account, root } = confinement;
-  const sandbox = sandboxArguments(confinement);
+  const sandboxArgs = sandboxArguments(confinement);
   if (account === null && root === null) {
     return launchQemu(
       qemu,
-      [...args, ...sandbox],
+      [...args, ...sandboxArgs],
       runDirectory,
       workingDirectory,
       descriptors,
@@ -56,7 +56,7 @@ export async function launchConfined(start: ConfinedStartOptions): Promise<Runni
   const confinedArgs = [
     ...withoutImageReopening(args, start.writtenImages),
     ...(start.mayPostcopy ? EARLY_USERFAULTFD_ARGS : []),
-    ...sandbox,
+    ...sandboxArgs,
     ...privilegeDropArguments(confinement, await readQemuHelp(qemu)),
   ];
   const program = account === null ? qemu : withSupplementaryGroups(qemu, account);
@@ -123,7 +123,7 @@ async function readQemuHelp({ binary, env }: QemuBinary): Promise<string> {
 
 function withSupplementaryGroups(qemu: QemuBinary, { groups }: Account): QemuBinary {
   const args = ['exec', groups.map(({ id }) => id).join(), qemu.binary, ...qemu.args];
-  return { ...qemu, binary: ACCOUNT_PROGRAM, args };
+  return { ...qemu, binary: ACCOUNT_HELPER_PATH, args };
 }
 
 function checkPrivilegesDropped(pid: number, { user, group }: Account): void {

@@ -7,7 +7,7 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import type { MemoryHost } from '../../free-memory.ts';
+import type { HostMemorySettings } from '../../free-memory.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnIfFirmwareDiffers } from '../../vmm/disks/contents/same-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
@@ -20,16 +20,16 @@ import { withConsolePortsReserved } from '../consoles/placement.ts';
 import {
   cpuMaskingArguments,
   refuseDifferentCpuFeatures,
-  refuseLesserCpu,
+  refuseMissingCpuFeatures,
 } from '../cpu/same-cpu.ts';
-import type { OwnRam } from '../direct/own-ram.ts';
+import type { AgentOwnedRam } from '../direct/own-ram.ts';
 import { writableImageFiles } from '../disks/confined-images.ts';
-import { refuseStaleDestination } from '../disks/images/stale.ts';
+import { refuseStaleDestinationImages } from '../disks/images/stale.ts';
 import { withAppendingOutputs } from '../host-files/created-files.ts';
 import {
-  checkDefinition,
-  checkMachine,
   type DestinationParameters,
+  requireSameDefinition,
+  requireSameMachine,
 } from '../launch/destination-parameters.ts';
 import { monitorArguments } from '../monitors.ts';
 import type { ArgsAndDescriptors } from '../network/vm-networks.ts';
@@ -40,13 +40,13 @@ import { withArrivingTpm } from '../tpm/arrival.ts';
 import {
   asDryRunStart,
   chownMonitorSockets,
-  type PlaceableFiles,
+  type PidAndMonitorFiles,
   provisionAndLaunch,
 } from './host-needs.ts';
 import { killRunProcesses, type ManagedQemu, manageQemu } from './managed.ts';
-import { filesAtCutover } from './needed-files.ts';
+import { filesNeededAtSwitchover } from './needed-files.ts';
 
-export interface QemuHost extends MemoryHost {
+export interface QemuHost extends HostMemorySettings {
   readonly dataDir: string;
   readonly qemu: QemuBinary;
   readonly directUnderKvm: boolean;
@@ -57,9 +57,9 @@ export interface DestinationDependencies extends QemuHost {
   readonly runDirectory: string;
   readonly description: GuestDescription;
   readonly parameters: DestinationParameters;
-  readonly ram: OwnRam;
+  readonly ram: AgentOwnedRam;
   readonly warnings: WarningCollector;
-  readonly files: PlaceableFiles;
+  readonly files: PidAndMonitorFiles;
   readonly mayPostcopy: boolean;
   /** A dry run, which changes nothing on this host. */
   readonly isDryRun?: boolean;
@@ -96,7 +96,7 @@ export class DestinationQemu {
     const managed = await this.#launch();
     const { guest, snapshot } = managed;
     const { pid } = guest.reference;
-    refuseStaleDestination(dataDir, pid);
+    refuseStaleDestinationImages(dataDir, pid);
     const [actualDefinition, blocks, cpu] = await Promise.all([
       parameters.vm === null ? null : readDefinition(snapshot, workingDirectoryOf(pid)),
       readRamBlocks(snapshot),
@@ -104,12 +104,13 @@ export class DestinationQemu {
       warnIfFirmwareDiffers(description.launch, this.#dependencies.warnings),
     ]);
     if (parameters.vm === null || actualDefinition === null)
-      checkMachine(description, guest.description);
+      requireSameMachine(description, guest.description);
     else {
-      checkDefinition(name, parameters.vm, actualDefinition);
+      requireSameDefinition(name, parameters.vm, actualDefinition);
       this.#drives = actualDefinition.drives;
     }
-    if (parameters.cpu !== null && cpu !== null) refuseLesserCpu(name, parameters.cpu, cpu);
+    if (parameters.cpu !== null && cpu !== null)
+      refuseMissingCpuFeatures(name, parameters.cpu, cpu);
     checkRamBlocks(name, parameters.ramBlocks, blocks);
     await applyRunTimeState(
       await guest.qmp(),
@@ -141,14 +142,14 @@ export class DestinationQemu {
     const { pid } = guest.reference;
     const drives = await readDrives(await guest.qmp(), workingDirectoryOf(pid));
     await requireHostNeedsMet(
-      [...filesAtCutover(drives, pid), ...(this.#networks?.needs ?? [])],
+      [...filesNeededAtSwitchover(drives, pid), ...(this.#networks?.needs ?? [])],
       'cutover',
     );
   }
 
   awaitNetworkHook(guest: RealQemuGuest, done: () => void): void {
     if (this.#networks === null) done();
-    else this.#networks.awaitHook(guest.process, done);
+    else this.#networks.awaitArrivalHook(guest.process, done);
   }
 
   /** A dry run's check of the TPM and the consoles. Returns the arguments that QEMU would get. */
@@ -220,9 +221,9 @@ export class DestinationQemu {
       networks.launch({ args: argsWithConsoles, descriptors: ram.descriptors }, launch),
     );
     if (!this.#dependencies.isDryRun) chownMonitorSockets(parameters, runDirectory);
-    const declaredFields = { name: description.name, sharedDisks, runDirectory, args, monitors };
+    const recordFields = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const managed = await manageQemu({
-      ...declaredFields,
+      ...recordFields,
       pidFile: files.pidFile,
       directUnderKvm,
       qemu,

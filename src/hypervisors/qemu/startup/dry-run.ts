@@ -7,7 +7,7 @@ import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { sanitizeWarnings } from '../../../protocols/migration/warnings.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { memoryShortageError } from '../../free-memory.ts';
-import { awaitOwnLoopTurn } from '../../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../own-turn.ts';
 import { isAlive, pollUntil } from '../../process-control.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
@@ -16,12 +16,12 @@ import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts
 import { supportsDryRun } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
-import { checkArrivingFiles } from './allowed-files.ts';
+import { checkIncomingVmFilesAllowed } from './allowed-files.ts';
 import type { QemuHost } from './destination.ts';
 import { killRunProcesses } from './managed.ts';
 import { filesNeededOnArrival } from './needed-files.ts';
 import { RealSlot } from './slot.ts';
-import { withTrialImages } from './trial-images.ts';
+import { withDryRunImages } from './trial-images.ts';
 
 const QUIT_TIMEOUT_MS = 3_000;
 
@@ -35,8 +35,8 @@ export async function checkDestination(
   mayPostcopy: boolean,
   reservedTargets: readonly TargetImage[] = [],
 ): Promise<MigrationWarnings | null> {
-  await awaitOwnLoopTurn();
-  checkArrivingFiles(host, description);
+  await awaitOwnEventLoopTurn();
+  checkIncomingVmFilesAllowed(host, description);
   const { args } = readDestinationParameters(description.launch);
   const refusal = memoryShortageError(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
@@ -46,7 +46,7 @@ export async function checkDestination(
   let openedSlot: RealSlot | null = null;
   try {
     const parameters = readDestinationParameters(
-      await withTrialImages(host, description, runDirectory),
+      await withDryRunImages(host, description, runDirectory),
     );
     const slot = new RealSlot({
       host,

@@ -13,12 +13,12 @@ import { admitAccount } from '../confinement/admission.ts';
 import type { Confinement } from '../confinement/confinement.ts';
 import { filesCreatedByQemu } from '../host-files/created-files.ts';
 import {
-  checkDirectory,
   chownToVmUser,
   createMissingDirectories,
   existsOrMayBeCreated,
   isInAllowedDirectory,
   makeSearchable,
+  requireDirectoryAvailable,
   type SourcePermissions,
 } from '../host-files/directories.ts';
 import { dryRunArguments } from '../host-files/trial-options.ts';
@@ -26,7 +26,7 @@ import type { DestinationParameters } from '../launch/destination-parameters.ts'
 import { monitorLinkPaths, monitorSocketsByLinkPath } from '../monitors.ts';
 import { type ConfinedStartOptions, launchConfined } from './confined-start.ts';
 
-export interface StartWithHostNeeds extends ConfinedStartOptions {
+export interface ProvisionedStartOptions extends ConfinedStartOptions {
   readonly vm: string;
   readonly permissions: SourcePermissions;
   /** The files that the agent creates once the VM has arrived. */
@@ -34,7 +34,7 @@ export interface StartWithHostNeeds extends ConfinedStartOptions {
   readonly warnings?: WarningCollector;
 }
 
-export interface PlaceableFiles {
+export interface PidAndMonitorFiles {
   readonly pidFile: string | undefined;
   /** The pid file and the monitors. */
   readonly filesCreatedAfterArrival: readonly string[];
@@ -44,16 +44,17 @@ export interface PlaceableFiles {
  * Decides which files of an incoming VM this host provides, and changes nothing. Warns about those
  * that the VM can do without, and throws `ERR_DWCP_INCOMPATIBLE` for the others.
  */
-export function placeableFiles(
+export function allowedPidAndMonitorFiles(
   vm: string,
   parameters: DestinationParameters,
   allowed: QemuAllowed | undefined,
   warnings: WarningCollector,
-): PlaceableFiles {
-  checkDirectories(vm, parameters, allowed);
-  const keepOrWarn = (file: string, isPlaceable: boolean): boolean => {
-    if (!isPlaceable) warnings.warn(`${file} is not created: it is outside qemu.allow.directories`);
-    return isPlaceable;
+): PidAndMonitorFiles {
+  requireDirectoriesAvailable(vm, parameters, allowed);
+  const keepOrWarn = (file: string, mayCreateFile: boolean): boolean => {
+    if (!mayCreateFile)
+      warnings.warn(`${file} is not created: it is outside qemu.allow.directories`);
+    return mayCreateFile;
   };
   const monitors = monitorLinkPaths(parameters.monitors).filter((file) =>
     keepOrWarn(file, existsOrMayBeCreated(dirname(file), allowed)),
@@ -82,11 +83,11 @@ export async function admitAccountAndWarn(
 }
 
 /** As `launchConfined`, once this host has admitted the VM and created its directories. */
-export async function provisionAndLaunch(start: StartWithHostNeeds): Promise<RunningQemu> {
+export async function provisionAndLaunch(start: ProvisionedStartOptions): Promise<RunningQemu> {
   const { vm, qemu, args, workingDirectory, confinement, permissions, filesCreatedAfterArrival } =
     start;
   const account = await admitAccountAndWarn(vm, confinement, qemu.allow, start.warnings);
-  checkDirectories(vm, start, qemu.allow);
+  requireDirectoriesAvailable(vm, start, qemu.allow);
   const owners = { permissions, account };
   const files = filesCreatedByQemu(args).map((file) => resolve(workingDirectory, file));
   const directories = [...files, ...filesCreatedAfterArrival].map((file) => dirname(resolve(file)));
@@ -125,7 +126,7 @@ export function chownMonitorSockets(parameters: DestinationParameters, runDirect
 }
 
 /** The same start for a dry run, which creates nothing outside its run directory. */
-export function asDryRunStart(start: StartWithHostNeeds): StartWithHostNeeds {
+export function asDryRunStart(start: ProvisionedStartOptions): ProvisionedStartOptions {
   const { vm, args, workingDirectory, confinement, runDirectory } = start;
   const root = confinement.root === null ? null : runDirectory;
   return {
@@ -136,14 +137,14 @@ export function asDryRunStart(start: StartWithHostNeeds): StartWithHostNeeds {
   };
 }
 
-export function checkDirectories(
+export function requireDirectoriesAvailable(
   vm: string,
   { args, confinement }: Pick<ConfinedStartOptions, 'args' | 'confinement'>,
   allowed: QemuAllowed | undefined,
 ): void {
   // A relative path needs none: without its directory, QEMU starts in the agent's.
   for (const file of filesCreatedByQemu(args).filter(isAbsolute)) {
-    checkDirectory(vm, dirname(resolve(file)), allowed);
+    requireDirectoryAvailable(vm, dirname(resolve(file)), allowed);
   }
-  if (confinement.root !== null) checkDirectory(vm, resolve(confinement.root), allowed);
+  if (confinement.root !== null) requireDirectoryAvailable(vm, resolve(confinement.root), allowed);
 }

@@ -39,7 +39,7 @@ export class RealLauncher implements QemuLauncher {
         // Errors are ignored, because a full disk must not keep a VM from being managed. The next
         // agent start tries again.
         attempt(() => {
-          if (run.savedSettings() === null) run.saveSettings('unknown');
+          if (run.savedMigrationSettings() === null) run.saveMigrationSettings('unknown');
           run.writeGuestRecord({ ...record, restoresSettings: true });
         });
       }

@@ -9,7 +9,7 @@ import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { identifyProcess, kill, type ProcessIdentity } from '../../process-control.ts';
-import { longPath } from '../../short-path.ts';
+import { expandShortSymlink } from '../../short-path.ts';
 import { pidsWithArgument } from '../../vmm/find-process.ts';
 import { earlyExitError, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
@@ -17,8 +17,8 @@ import { memoizingQmpClient } from '../../vmm/qmp-snapshot.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { RealQemuGuest } from '../real/guest.ts';
-import { RunRecords } from '../run-directory.ts';
-import { endOwnSwtpm, recordSwtpm } from '../tpm/record.ts';
+import { RunDirectoryRecords } from '../run-directory.ts';
+import { killAgentStartedSwtpm, recordSwtpm } from '../tpm/record.ts';
 
 export interface ManageOptions {
   readonly qemu: QemuBinary;
@@ -62,7 +62,7 @@ export async function manageQemu(options: ManageOptions): Promise<ManagedQemu> {
     pidFile: options.pidFile,
   };
   recordSwtpm(runDirectory, process.pid, args);
-  const run = new RunRecords(runDirectory);
+  const run = new RunDirectoryRecords(runDirectory);
   run.writeGuestRecord(record);
   run.recordPauseCause('own');
   const reference: GuestReference = { kind: 'qemu', name, ...process, socketPath: qmpPath };
@@ -89,7 +89,7 @@ function qemuPidsOf(runDirectory: string): readonly number[] {
 
 /** A long path is normally used through a short symlink, but an older release used it as it is. */
 function pathAliasesOf(runDirectory: string): readonly string[] {
-  return [...new Set([runDirectory, longPath(runDirectory)])];
+  return [...new Set([runDirectory, expandShortSymlink(runDirectory)])];
 }
 
 /** Kills every process started for this run directory, and returns their number. */
@@ -101,6 +101,6 @@ export async function killRunProcesses(
   await Promise.all(
     processIdentities.map((each) => toPromise<void>((done) => kill(each, done, onProgress))),
   );
-  await endOwnSwtpm(runDirectory);
+  await killAgentStartedSwtpm(runDirectory);
   return processIdentities.length;
 }

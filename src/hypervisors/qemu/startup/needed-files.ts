@@ -1,7 +1,7 @@
 /** The files that a plain QEMU VM needs of the host that runs it. */
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { FileNeed } from '../../../ports/vmm/needs.ts';
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
@@ -19,18 +19,20 @@ export function filesToBoot(args: readonly string[]): readonly FileNeed[] {
 /** Leaves out what is copied, and what the source has lost, for which there is better advice. */
 export function filesNeededOnArrival(description: GuestDescription): readonly FileNeed[] {
   const { launch } = description;
-  const copied = readDiskParameters(description).copied.map(({ file }) => imageFile(file));
+  const copied = readDiskParameters(description).copied.map(({ file }) =>
+    filePathOfImageName(file),
+  );
   const excludedPaths = [...copied, ...parseLostFiles(launch)];
   const drives = asDefinition(launch['vm'])?.drives ?? [];
   return drives
     .flatMap((drive) =>
-      fileNeedIfLocal(fileUseOf(drive), drive.medium && imageFile(drive.medium.file)),
+      fileNeedIfLocal(fileUseOf(drive), drive.medium && filePathOfImageName(drive.medium.file)),
     )
     .filter(({ path }) => !excludedPaths.includes(path));
 }
 
 /** `drives` are those of the destination QEMU, which opens them again by name at the switchover. */
-export function filesAtCutover(
+export function filesNeededAtSwitchover(
   drives: readonly DriveDefinition[],
   pid: number,
 ): readonly FileNeed[] {
@@ -60,10 +62,10 @@ function fileNeedsOf(option: CommandOption): readonly FileNeed[] {
       ? fileNeedIfLocal('file', object.get('file'))
       : fileNeedIfLocal('directory', object.get('dir'));
   }
-  const drive = (driveSettings(option) ?? nodeSettings(option))?.flat();
+  const drive = (driveSettings(option) ?? nodeSettings(option))?.withDottedKeys();
   const use = drive?.get('media') === 'cdrom' ? 'disc' : 'disk';
   return (drive?.entries() ?? []).flatMap(([key, file]) =>
-    /^file$|(?:^|\.)filename$/.test(key) ? fileNeedIfLocal(use, imageFile(file)) : [],
+    /^file$|(?:^|\.)filename$/.test(key) ? fileNeedIfLocal(use, filePathOfImageName(file)) : [],
   );
 }
 

@@ -35,17 +35,17 @@ import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import {
   checkRamUntouched,
   mayFillRamBeforeStart,
-  onlyPreallocatesRam,
+  qemuStartOnlyPreallocatesRam,
 } from '../direct/early-ram.ts';
-import { OwnRam } from '../direct/own-ram.ts';
+import { AgentOwnedRam } from '../direct/own-ram.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
 import { dryRunArguments } from '../host-files/trial-options.ts';
 import {
   type DestinationParameters,
-  HONOURED_EXPECTATIONS,
+  SUPPORTED_SOURCE_EXPECTATIONS,
 } from '../launch/destination-parameters.ts';
 import { DestinationQemu, type QemuHost } from './destination.ts';
-import { admitAccountAndWarn, placeableFiles } from './host-needs.ts';
+import { admitAccountAndWarn, allowedPidAndMonitorFiles } from './host-needs.ts';
 import { killRunProcesses } from './managed.ts';
 
 export interface SlotDependencies {
@@ -65,7 +65,7 @@ export class RealSlot implements DestinationSlot {
   readonly mayFillRamBeforeLaunch: boolean;
   readonly hasRamFromEarlierAttempt: boolean;
   readonly #dependencies: SlotDependencies;
-  readonly #ram: OwnRam;
+  readonly #ram: AgentOwnedRam;
   readonly #warnings = new WarningCollector();
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
@@ -76,13 +76,13 @@ export class RealSlot implements DestinationSlot {
   constructor(dependencies: SlotDependencies) {
     const { host, parameters, former } = dependencies;
     const { directUnderKvm } = host;
-    const files = placeableFiles(
+    const files = allowedPidAndMonitorFiles(
       dependencies.description.name,
       parameters,
       host.qemu.allow,
       this.#warnings,
     );
-    const ram = new OwnRam(parameters.args, { isDestination: true, directUnderKvm, former });
+    const ram = new AgentOwnedRam(parameters.args, { isDestination: true, directUnderKvm, former });
     this.#dependencies = dependencies;
     this.#ram = ram;
     this.#destination = new DestinationQemu({
@@ -92,7 +92,10 @@ export class RealSlot implements DestinationSlot {
       files,
       warnings: this.#warnings,
     });
-    this.#warnings.confirmKnownExpectations(dependencies.description.launch, HONOURED_EXPECTATIONS);
+    this.#warnings.confirmSupportedRequirements(
+      dependencies.description.launch,
+      SUPPORTED_SOURCE_EXPECTATIONS,
+    );
     this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRamOnQemuExit = ram.outlivesQemu;
     this.mayFillRamBeforeLaunch = mayFillRamBeforeStart(parameters, ram.files);
@@ -100,7 +103,7 @@ export class RealSlot implements DestinationSlot {
   }
 
   get warnings(): MigrationWarnings | null {
-    return this.#warnings.replyFields;
+    return this.#warnings.warningsForSource;
   }
 
   launch(done: Completion<LaunchedQemu>): void {
@@ -171,7 +174,7 @@ export class RealSlot implements DestinationSlot {
     return {
       ...destinationRam(this.#currentQemu?.files ?? this.#ram.files),
       isTouchedByQemu: (page) => isPageTouchedBy(this.#qemu().pid, this.#qemu().files, page),
-      isUnwritten: isFreshRam && onlyPreallocatesRam(this.#dependencies.parameters),
+      isUnwritten: isFreshRam && qemuStartOnlyPreallocatesRam(this.#dependencies.parameters),
     };
   }
 

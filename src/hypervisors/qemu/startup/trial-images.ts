@@ -16,7 +16,7 @@ import { withLocalImagePaths } from '../disks/placed-images.ts';
  * description rewritten to use them. The caller removes `directory`. The images that a real migration
  * would write to are not touched.
  */
-export async function withTrialImages(
+export async function withDryRunImages(
   host: ImageHost,
   description: GuestDescription,
   directory: string,
@@ -39,9 +39,9 @@ export async function withTrialImages(
   );
   // Throw a failure only now that every image creation has finished, so that no helper QEMU is left
   // running.
-  const trialImages = imageResults.map((image) => {
+  const dryRunImages = imageResults.map((image) => {
     if (image.status === 'rejected') throw image.reason;
     return image.value;
   });
-  return withLocalImagePaths(description.launch, trialImages);
+  return withLocalImagePaths(description.launch, dryRunImages);
 }

@@ -6,7 +6,7 @@ import type { WarningCollector } from '../../../protocols/migration/warnings.ts'
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { isListening } from '../../vmm/find-process.ts';
-import { checkDirectory, createMissingDirectories } from '../host-files/directories.ts';
+import { createMissingDirectories, requireDirectoryAvailable } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
 import { allSwtpms, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
 import type { TpmParameters } from './parameters.ts';
@@ -52,7 +52,7 @@ export async function withArrivingTpm(arrival: TpmArrivalOptions): Promise<reado
   }
   const binary = swtpmBinary(vm);
   const { directory, version } = sourceState;
-  checkDirectory(vm, directory, arrival.allowed);
+  requireDirectoryAvailable(vm, directory, arrival.allowed);
   checkStateDirectoryWritable(vm, directory);
   if (!sharesStateDirectory) checkTpmDirectoryUnused(vm, directory, arrival.warnings);
   if (isDryRun) return withBlankTpm(arrival, null);

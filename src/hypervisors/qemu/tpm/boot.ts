@@ -19,12 +19,12 @@ interface TpmBootPlan {
 
 /**
  * Throws if the VM would get no TPM, or a blank or outdated one. Returns null if dwcp need not
- * start a swtpm. `mayCreate` allows a new TPM where there is no state.
+ * start a swtpm. `mayCreateState` allows a new TPM where there is no state.
  */
 export function checkTpmBoot(
   vm: string,
   args: readonly string[],
-  mayCreate: boolean,
+  mayCreateState: boolean,
 ): TpmBootPlan | null {
   const tpmSocket = tpmSocketOf(args);
   if (tpmSocket === null) return null;
@@ -39,7 +39,7 @@ export function checkTpmBoot(
   if (listeners.length === 0 && isListening(socket)) return null;
   const directory = dirname(socket);
   const current = TpmState.current(directory, TPM_VERSIONS);
-  if (current === null && !(mayCreate && pathExists(directory))) {
+  if (current === null && !(mayCreateState && pathExists(directory))) {
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${directory} has no TPM state for "${vm}"`, {
       hint: "Mount its storage, or start the VM on the host that has it. For a new, blank TPM, create that directory and define the VM with it as a --shared-disk or --local-disk; add --disks-are-current if it replaces the VM's TPM.",
     });
@@ -52,19 +52,22 @@ export function checkTpmBoot(
 /** Returns the arguments with which QEMU reaches its TPM. */
 export async function withBootTpm(
   client: QemuNeedingTpm,
-  mayCreate: boolean,
+  mayCreateState: boolean,
 ): Promise<readonly string[]> {
-  const boot = checkTpmBoot(client.vm, client.args, mayCreate);
+  const boot = checkTpmBoot(client.vm, client.args, mayCreateState);
   if (boot === null) return client.args;
   const account = await client.account();
   // A generation is used in place, so that swtpm's lock keeps a second copy of the VM from starting.
-  const state = boot.currentState?.isGeneration
+  const state = boot.currentState?.isInGenerationDirectory
     ? boot.currentState
-    : createFirstGeneration(client.vm, boot);
+    : createFirstStateGeneration(client.vm, boot);
   return startSwtpm({ ...client, account, binary: boot.binary, state });
 }
 
-function createFirstGeneration(vm: string, { directory, currentState }: TpmBootPlan): TpmState {
+function createFirstStateGeneration(
+  vm: string,
+  { directory, currentState }: TpmBootPlan,
+): TpmState {
   const state = TpmState.create(directory, currentState?.version ?? '2.0');
   if (currentState !== null) copyFileSync(currentState.file, state.file, constants.COPYFILE_EXCL);
   state.makeCurrent(vm, true);

@@ -50,9 +50,9 @@ export function allSwtpms(): readonly Swtpm[] {
   return pids.flatMap((pid) => {
     const links = descriptorLinks(pid);
     // A swtpm in another network namespace has none, and counts as another host's.
-    const ownSockets = hostSockets.filter(({ link }) => links.includes(link));
+    const processSockets = hostSockets.filter(({ link }) => links.includes(link));
     const startTicks = readStartTicks(pid);
-    if (ownSockets.length === 0 || startTicks === null) return [];
+    if (processSockets.length === 0 || startTicks === null) return [];
     const workingDirectory = linkTargetOf(`/proc/${pid}/cwd`);
     const environmentVariable = (name: string): string | null =>
       new RegExp(`(?:^|\0)${name}=([^\0]+)`).exec(readTextIfPresent(`/proc/${pid}/environ`))?.[1] ??
@@ -68,12 +68,12 @@ export function allSwtpms(): readonly Swtpm[] {
       statePath: isStateDirectoryInherited ? linkTargetOf(`/proc/${pid}/fd/3`) : settings.statePath,
       process: { pid, startTicks },
       // A daemon has left the directory in which it bound its socket.
-      sockets: ownSockets.flatMap(({ name }) =>
+      sockets: processSockets.flatMap(({ name }) =>
         [workingDirectory, environmentVariable('PWD') ?? workingDirectory].map((from) =>
           realSocketPath(resolve(from, name)),
         ),
       ),
-      hasClient: ownSockets.some(({ state }) => state === SOCKET_STATE_CONNECTED),
+      hasClient: processSockets.some(({ state }) => state === SOCKET_STATE_CONNECTED),
     };
   });
 }

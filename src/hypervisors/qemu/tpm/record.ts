@@ -5,7 +5,7 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
 import { pathExists } from '../../failed-reads.ts';
-import { fileChangeStampOf, HOST_RECORDS } from '../../host-records.ts';
+import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-control.ts';
 import { type RecordRead, readRecordFile } from '../../record-file.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
@@ -22,10 +22,10 @@ import { TPM_VERSIONS, TpmState } from './state.ts';
 export interface TpmRecord extends SwtpmSettings {
   readonly process: ProcessIdentity;
   /** Present if dwcp started the swtpm for this run directory. */
-  readonly own?: OwnSwtpm | undefined;
+  readonly own?: AgentStartedSwtpm | undefined;
 }
 
-export interface OwnSwtpm {
+export interface AgentStartedSwtpm {
   /** The source of the migration uses the same state directory. */
   readonly isShared: boolean;
   readonly hasMadeDirectory: boolean;
@@ -47,7 +47,7 @@ const TPM_RECORD_FILE = 'tpm.json';
  * Throws if that fails too.
  */
 export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | null {
-  const read = readRecordOutcome(runDirectory);
+  const read = readTpmRecordFile(runDirectory);
   if (read.type !== 'unreadable') return read.type === 'present' ? read.value : null;
   const socket = tpmSocketOf(commandLine(pid).slice(1));
   const swtpm = socket === null ? null : findServingSwtpm(socket, pid);
@@ -59,9 +59,9 @@ export function tpmRecordVersion(runDirectory: string): string {
   return fileChangeStampOf(join(runDirectory, TPM_RECORD_FILE));
 }
 
-function readRecordOutcome(runDirectory: string): RecordRead<TpmRecord> {
+function readTpmRecordFile(runDirectory: string): RecordRead<TpmRecord> {
   const path = join(runDirectory, TPM_RECORD_FILE);
-  return readRecordFile(HOST_RECORDS, path, (text) => schema.parse(JSON.parse(text)));
+  return readRecordFile(REAL_RECORD_FILES, path, (text) => schema.parse(JSON.parse(text)));
 }
 
 function findServingSwtpm(socket: string, pid: number): Swtpm | null {
@@ -72,7 +72,10 @@ function findServingSwtpm(socket: string, pid: number): Swtpm | null {
 }
 
 export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
-  HOST_RECORDS.write(join(runDirectory, TPM_RECORD_FILE), JSON.stringify(schema.parse(record)));
+  REAL_RECORD_FILES.write(
+    join(runDirectory, TPM_RECORD_FILE),
+    JSON.stringify(schema.parse(record)),
+  );
 }
 
 /** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */
@@ -103,7 +106,7 @@ export function tpmStateOf(
 export function makeTpmStateCurrent(runDirectory: string, pid: number, vm: string): void {
   const record = readTpmRecord(runDirectory, pid);
   const state = tpmStateOf(record);
-  if (state?.isGeneration && pathExists(state.file)) {
+  if (state?.isInGenerationDirectory && pathExists(state.file)) {
     state.makeCurrent(vm, record?.own?.isShared ?? false);
   }
 }
@@ -112,7 +115,7 @@ export function makeTpmStateCurrent(runDirectory: string, pid: number, vm: strin
  * Sends a QEMU's swtpm SIGKILL at once. Do so before QEMU is killed: a swtpm of 0.8 or later that
  * loses its client saves its state once more, possibly over that of the VM's new owner.
  */
-export async function endSwtpm(
+export async function killSwtpmOfQemu(
   runDirectory: string,
   pid: number,
   hasVmLeft: boolean,
@@ -138,8 +141,8 @@ async function killSwtpmAndCleanUp(
 }
 
 /** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */
-export async function endOwnSwtpm(runDirectory: string): Promise<void> {
-  const read = readRecordOutcome(runDirectory);
+export async function killAgentStartedSwtpm(runDirectory: string): Promise<void> {
+  const read = readTpmRecordFile(runDirectory);
   if (read.type === 'present' && read.value.own)
     await killSwtpmAndCleanUp(runDirectory, read.value, false);
   if (read.type !== 'unreadable') return;

@@ -20,7 +20,7 @@ import type { Account } from '../../vmm/host/account.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { withTpmSocket } from './arguments.ts';
 import { INHERITED_STATE_DIRECTORY } from './find-swtpm.ts';
-import { type OwnSwtpm, writeTpmRecord } from './record.ts';
+import { type AgentStartedSwtpm, writeTpmRecord } from './record.ts';
 import type { TpmState } from './state.ts';
 
 const SOCKET_DIRECTORY_NAME = 'tpm';
@@ -56,7 +56,10 @@ export function swtpmBinary(vm: string): string {
   });
 }
 
-/** Resolves with the arguments that connect QEMU to it. After a failure, the caller must call `endOwnSwtpm`. */
+/**
+ * Resolves with the arguments that connect QEMU to it. After a failure, the caller must call
+ * `killAgentStartedSwtpm`.
+ */
 export async function startSwtpm(start: SwtpmStartOptions): Promise<readonly string[]> {
   const { vm, runDirectory, account, state, isShared = false, hasMadeDirectory = false } = start;
   const socketDirectory = join(runDirectory, SOCKET_DIRECTORY_NAME);
@@ -85,11 +88,16 @@ export async function startSwtpm(start: SwtpmStartOptions): Promise<readonly str
   let spawnErrorMessage = '';
   child.on('error', ({ message }) => (spawnErrorMessage = message)).unref();
   const { pid = 0 } = child;
-  const ownSwtpm: OwnSwtpm = { isShared, hasMadeDirectory };
+  const agentStartedSwtpm: AgentStartedSwtpm = { isShared, hasMadeDirectory };
   const settings = { version: state.version, statePath: state.path, keys: [] };
   try {
     const process = { pid, startTicks: readStartTicks(pid) ?? 0 };
-    writeTpmRecord(runDirectory, { ...settings, handsOverLock: false, process, own: ownSwtpm });
+    writeTpmRecord(runDirectory, {
+      ...settings,
+      handsOverLock: false,
+      process,
+      own: agentStartedSwtpm,
+    });
     if (pid !== 0) await new Promise<void>((done) => moveOutOfAgentCgroup(pid, done));
     const condition = {
       isSatisfied: () => isListening(socket),

@@ -65,12 +65,12 @@ export class TpmState {
     return new TpmState(path, version);
   }
 
-  get isGeneration(): boolean {
+  get isInGenerationDirectory(): boolean {
     return GENERATION_NAME_PATTERN.test(basename(this.path));
   }
 
   get directory(): string {
-    return this.isGeneration ? dirname(this.path) : this.path;
+    return this.isInGenerationDirectory ? dirname(this.path) : this.path;
   }
 
   get file(): string {
@@ -78,7 +78,7 @@ export class TpmState {
   }
 
   get isCurrent(): boolean {
-    return this.#current()?.path === this.path;
+    return this.#readCurrentState()?.path === this.path;
   }
 
   get isEncrypted(): boolean {
@@ -87,7 +87,7 @@ export class TpmState {
 
   /** The VM that the state belongs to. Null if dwcp never ran it. */
   get vm(): string | null {
-    return (this.isGeneration && readTextIfPresent(join(this.path, 'vm'))) || null;
+    return (this.isInGenerationDirectory && readTextIfPresent(join(this.path, 'vm'))) || null;
   }
 
   /** The mark ends when the state changes, as when an operator copies the current one here. */
@@ -107,14 +107,19 @@ export class TpmState {
    * Makes this generation the current one. Only the VM's owner may. A former state that could be
    * the only copy of some TPM stays in the directory.
    */
-  makeCurrent(vm: string, formerIsCopy: boolean): void {
-    const former = this.#current();
+  makeCurrent(vm: string, isPreviousStateRedundant: boolean): void {
+    const former = this.#readCurrentState();
     if (former?.path === this.path) return;
     const name = basename(this.path);
     const link = join(this.directory, basename(this.file));
     const isOutdated = former?.isMarkedOutdated ?? false;
     const backupPath = `${link}.before-${name}`;
-    if (former?.isGeneration === false && !isOutdated && !formerIsCopy && !pathExists(backupPath)) {
+    if (
+      former?.isInGenerationDirectory === false &&
+      !isOutdated &&
+      !isPreviousStateRedundant &&
+      !pathExists(backupPath)
+    ) {
       linkSync(link, backupPath);
     }
     recreateFile(join(this.path, 'vm'), vm);
@@ -124,7 +129,8 @@ export class TpmState {
     if (pathExists(this.file)) fsyncPath(this.file);
     renameSync(temporaryLink, link);
     fsyncPath(this.directory);
-    if (isOutdated && former?.isGeneration) rmSync(former.path, { recursive: true, force: true });
+    if (isOutdated && former?.isInGenerationDirectory)
+      rmSync(former.path, { recursive: true, force: true });
     rmSync(join(this.directory, 'left'), { force: true });
   }
 
@@ -137,8 +143,13 @@ export class TpmState {
 
   /** Removes a generation that never became current, or that another has succeeded. */
   removeIfUnused(): void {
-    if (!this.isGeneration || this.isCurrent) return;
-    if (this.vm !== null && pathExists(this.file) && !this.#current()?.isGeneration) return;
+    if (!this.isInGenerationDirectory || this.isCurrent) return;
+    if (
+      this.vm !== null &&
+      pathExists(this.file) &&
+      !this.#readCurrentState()?.isInGenerationDirectory
+    )
+      return;
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
     const isLinked = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink();
@@ -146,7 +157,7 @@ export class TpmState {
     rmSync(this.path, { recursive: true, force: true });
   }
 
-  #current(): TpmState | null {
+  #readCurrentState(): TpmState | null {
     return TpmState.current(this.directory, [this.version]);
   }
 

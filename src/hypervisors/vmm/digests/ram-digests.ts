@@ -74,11 +74,13 @@ async function openRamParts(ram: QemuRam): Promise<readonly RamPart[]> {
     return partOf(block);
   };
   if (nodes.length > 0) return nodes.map(readablePartOf);
-  const [file, otherFile] = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-  if (file !== undefined && otherFile === undefined)
+  const [file, secondMatchingFile] = sharedFiles(pid).filter(
+    ({ sizeBytes }) => sizeBytes === memoryBytes,
+  );
+  if (file !== undefined && secondMatchingFile === undefined)
     return [{ ...partOf(file), region: mapSharedFile(file) }];
-  const [address, otherAddress] = privateRamAddresses(await readSmaps(pid), memoryBytes);
-  if (address !== undefined && otherAddress === undefined)
+  const [address, secondMatchingAddress] = privateRamAddresses(await readSmaps(pid), memoryBytes);
+  if (address !== undefined && secondMatchingAddress === undefined)
     return [readablePartOf({ address, sizeBytes: memoryBytes })];
   throw ramUnreadableError(pid, 'no single mapping has the size of the RAM');
 }

@@ -8,14 +8,14 @@ import { PAGE_BYTES } from '../memory.ts';
  * replaced by the digest at its place in `fallbackDigests`, or by the only one there.
  */
 export function fillMissingDigests(bytes: Uint8Array, fallbackDigests: Uint8Array): Uint8Array {
-  const [filled, from] = [asInt32Array(bytes).slice(), asInt32Array(fallbackDigests)];
+  const [filledDigests, from] = [asInt32Array(bytes).slice(), asInt32Array(fallbackDigests)];
   const isSingleDigest = fallbackDigests.length === PAGE_DIGEST_BYTES;
-  for (let at = 0; at < filled.length; at += 2) {
-    if (filled[at] !== -1 || filled[at + 1] !== -1) continue;
-    filled[at] = from[isSingleDigest ? 0 : at] ?? -1;
-    filled[at + 1] = from[isSingleDigest ? 1 : at + 1] ?? -1;
+  for (let at = 0; at < filledDigests.length; at += 2) {
+    if (filledDigests[at] !== -1 || filledDigests[at + 1] !== -1) continue;
+    filledDigests[at] = from[isSingleDigest ? 0 : at] ?? -1;
+    filledDigests[at + 1] = from[isSingleDigest ? 1 : at + 1] ?? -1;
   }
-  return new Uint8Array(filled.buffer);
+  return new Uint8Array(filledDigests.buffer);
 }
 
 function asInt32Array(bytes: Uint8Array): Int32Array {

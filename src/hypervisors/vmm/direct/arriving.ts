@@ -34,7 +34,7 @@ export class ArrivingMemory {
    * Digests of the pages that an interrupted attempt of this migration left in the RAM. Computed
    * when the source asks which pages are already here; null until then.
    */
-  #earlierDigests: Uint8Array | null = null;
+  #earlierAttemptDigests: Uint8Array | null = null;
   #zeroPageDigest: Uint8Array | null = null;
   #receivedDigests: DigestTable | null = null;
   #isClosed = false;
@@ -65,9 +65,11 @@ export class ArrivingMemory {
    */
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {
     const { host, region } = this.#ram;
-    this.#earlierDigests ??= new Uint8Array((region.sizeBytes / PAGE_BYTES) * PAGE_DIGEST_BYTES);
+    this.#earlierAttemptDigests ??= new Uint8Array(
+      (region.sizeBytes / PAGE_BYTES) * PAGE_DIGEST_BYTES,
+    );
     const digests = host.digestPages(region, firstPage, pageCount, this.#digestKey);
-    this.#earlierDigests.set(digests, firstPage * PAGE_DIGEST_BYTES);
+    this.#earlierAttemptDigests.set(digests, firstPage * PAGE_DIGEST_BYTES);
     return host.hashPages({ region, firstPage, key }, pageCount);
   }
 
@@ -137,7 +139,7 @@ export class ArrivingMemory {
     const table = attempt(() => (this.#receivedDigests ??= this.#receiver.digestTable()));
     return (firstPage, pageCount) => {
       if (!table.ok) throw table.error;
-      return this.#withEarlierPages(table.value(firstPage, pageCount), firstPage);
+      return this.#withUnreceivedPageDigests(table.value(firstPage, pageCount), firstPage);
     };
   }
 
@@ -145,7 +147,7 @@ export class ArrivingMemory {
    * Fills in the digests of pages that were never received: they are zeros in new RAM, or else
    * unchanged from an earlier attempt.
    */
-  #withEarlierPages(receivedDigests: Digests, firstPage: number): Digests {
+  #withUnreceivedPageDigests(receivedDigests: Digests, firstPage: number): Digests {
     if (this.wasRamAllZeros) {
       this.#zeroPageDigest ??= digestOfZeros(this.#digestKey);
       const zeroPageDigest = this.#zeroPageDigest;
@@ -154,9 +156,13 @@ export class ArrivingMemory {
         bytes: fillMissingDigests(run.bytes, zeroPageDigest),
       }));
     }
-    if (this.#earlierDigests === null) return receivedDigests;
-    const earlierDigests = this.#earlierDigests.subarray(firstPage * PAGE_DIGEST_BYTES);
-    return [perPageDigestRun(fillMissingDigests(expandDigests(receivedDigests), earlierDigests))];
+    if (this.#earlierAttemptDigests === null) return receivedDigests;
+    const earlierAttemptDigests = this.#earlierAttemptDigests.subarray(
+      firstPage * PAGE_DIGEST_BYTES,
+    );
+    return [
+      perPageDigestRun(fillMissingDigests(expandDigests(receivedDigests), earlierAttemptDigests)),
+    ];
   }
 
   close(): void {

@@ -5,9 +5,9 @@
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { ByteReceiver } from '../../../ports/transport.ts';
 import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
-import { WINDOW_BYTES } from '../carrier.ts';
+import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
 
-export class DevicePipe implements Feeder {
+export class DeviceStatePipe implements Feeder {
   readonly #incomingOptions: IncomingOptions;
   readonly #onEvent: FeederOptions['onEvent'];
   #receiver: ByteReceiver | null;
@@ -50,7 +50,7 @@ export class DevicePipe implements Feeder {
   #receive(connectPath: string): ByteReceiver {
     const { link, transferId, epoch } = this.#incomingOptions;
     const receiver: ByteReceiver = link.receiveBytes(
-      { transferId, epoch, connectPath, windowBytes: WINDOW_BYTES },
+      { transferId, epoch, connectPath, windowBytes: UNACKED_WINDOW_BYTES },
       (event) => {
         // Events from the receiver of a replaced QEMU are stale.
         if (this.#receiver === receiver) this.#onEvent(event);

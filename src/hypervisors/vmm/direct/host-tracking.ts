@@ -10,25 +10,25 @@ import { DwcpError } from '../../../util/errors.ts';
 const KERNEL_VERSION_MIN = { major: 6, minor: 7 };
 const KERNEL_VERSION_MIN_TEXT = `${KERNEL_VERSION_MIN.major}.${KERNEL_VERSION_MIN.minor}`;
 
-export interface TrackingHost {
+export interface WriteTrackingHost {
   readonly kernelRelease: string;
   /** Throws the kernel's error when the tracking does not work. */
   tryWriteTracking(backend: 'outside'): void;
 }
 
-export interface TrackingProblem {
+export interface WriteTrackingProblem {
   readonly reason: string;
   readonly fix: string;
 }
 
-let hasProbePassed = false;
+let hasTrackingProbePassed = false;
 
 /** The agent's own host. A probe forks the agent, so it is not repeated once it has passed. */
-export const thisTrackingHost: TrackingHost = {
+export const localWriteTrackingHost: WriteTrackingHost = {
   kernelRelease: release(),
   tryWriteTracking(backend) {
-    if (!hasProbePassed) probeWriteTracking(backend);
-    hasProbePassed = true;
+    if (!hasTrackingProbePassed) probeWriteTracking(backend);
+    hasTrackingProbePassed = true;
   },
 };
 
@@ -36,7 +36,7 @@ export const thisTrackingHost: TrackingHost = {
  * Tests write and hole-punch tracking on a small process. The kernel version is used only to
  * explain a failure, because kernels have backports.
  */
-export function trackingProblem(host: TrackingHost): TrackingProblem | null {
+export function probeWriteTrackingProblem(host: WriteTrackingHost): WriteTrackingProblem | null {
   try {
     host.tryWriteTracking('outside');
     return null;
@@ -45,19 +45,19 @@ export function trackingProblem(host: TrackingHost): TrackingProblem | null {
     const { kernelRelease } = host;
     if (isKernelTooOld(kernelRelease)) {
       const reason = `this host runs Linux ${kernelRelease}, and copying a VM's RAM straight from shared memory (the direct path) needs ${KERNEL_VERSION_MIN_TEXT} or newer (${error.message})`;
-      return { reason, fix: trackingFix(error, kernelRelease) };
+      return { reason, fix: writeTrackingHint(error, kernelRelease) };
     }
     const reason = `this host cannot track what QEMU writes: ${error.message}`;
     return {
       reason,
-      fix: EXTERNAL_TRACKING_FIXES.get(error.errno) ?? trackingFix(error, kernelRelease),
+      fix: TRACKING_HINT_BY_ERRNO.get(error.errno) ?? writeTrackingHint(error, kernelRelease),
     };
   }
 }
 
 const REBUILD_HINT =
   'Build dwcp again: "npm run build" in a checkout, "npm rebuild dwcp" elsewhere.';
-const EXTERNAL_TRACKING_FIXES: ReadonlyMap<string | null, string> = new Map([
+const TRACKING_HINT_BY_ERRNO: ReadonlyMap<string | null, string> = new Map([
   [
     'EPERM',
     'Run the agent as root or with CAP_SYS_PTRACE, and keep kernel.yama.ptrace_scope below 3. A container must allow ptrace and userfaultfd.',
@@ -77,7 +77,7 @@ export function isKernelTooOld(kernelRelease: string): boolean {
  * Advises the operator how to fix `error`, which came from testing the kernel's dirty page
  * tracking.
  */
-export function trackingFix(error: unknown, kernelRelease: string): string {
+export function writeTrackingHint(error: unknown, kernelRelease: string): string {
   if (isKernelTooOld(kernelRelease)) return `Boot Linux ${KERNEL_VERSION_MIN_TEXT} or newer.`;
   const errno = error instanceof DwcpError ? error.errno : null;
   if (errno === 'EPERM' || errno === 'EACCES') return 'sysctl -w vm.unprivileged_userfaultfd=1';

@@ -3,13 +3,13 @@
  * shared files that only QEMU writes, and a kernel that tracks QEMU's writes.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { awaitOwnLoopTurn } from '../../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../own-turn.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import type { QmpClient } from '../qmp.ts';
 import { SHARED_RAM_EXAMPLE_ARGS } from '../ram-arguments.ts';
-import { thisTrackingHost, trackingProblem } from './host-tracking.ts';
+import { localWriteTrackingHost, probeWriteTrackingProblem } from './host-tracking.ts';
 import { findOtherRamWriter } from './other-writers.ts';
-import { type FoundRam, type RamFile, trackRam } from './ram-files.ts';
+import { type RamFile, type RamFilesOrReason, trackRam } from './ram-files.ts';
 
 const KVM_DISABLED_REASON =
   'it runs under KVM, and migrations.directUnderKvm is set to false on this host';
@@ -20,7 +20,7 @@ const KVM_DISABLED_REASON =
 export async function findDirectPathObstacle(
   qmp: QmpClient,
   pid: number,
-  ram: FoundRam,
+  ram: RamFilesOrReason,
   directUnderKvm: boolean,
 ): Promise<string | null> {
   // Check this setting before checking for shared RAM. With it off, dwcp starts KVM guests without
@@ -28,11 +28,11 @@ export async function findDirectPathObstacle(
   if (!directUnderKvm && (await acceleratorOf(qmp)) === 'kvm') return KVM_DISABLED_REASON;
   if ('reason' in ram)
     return `${ram.reason}; for the direct path, start QEMU with: ${SHARED_RAM_EXAMPLE_ARGS}`;
-  const problem = trackingProblem(thisTrackingHost);
+  const problem = probeWriteTrackingProblem(localWriteTrackingHost);
   if (problem !== null) return `${problem.reason}. ${problem.fix}`;
   const writer = await findOtherRamWriter(qmp, pid, ram.files);
   if (writer !== null) return writer;
-  await awaitOwnLoopTurn();
+  await awaitOwnEventLoopTurn();
   return findWriteTrackingProblem(pid, ram.files);
 }
 

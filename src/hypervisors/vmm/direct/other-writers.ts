@@ -6,7 +6,7 @@ import { existsSync, readFileSync, statSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { processAddon } from '../../../native.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { awaitOwnLoopTurn } from '../../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../own-turn.ts';
 import { allPids, descriptorLinks } from '../find-process.ts';
 import { smapsEntriesOf } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
@@ -20,7 +20,7 @@ const RAM_WRITING_DEVICE_PATHS: ReadonlyMap<string, string> = new Map([
 
 /** The types of devices and objects for which QEMU hands the RAM's descriptors to another process. */
 const OUT_OF_PROCESS_TYPE = /^child<(.*(?:vhost-user|vfio-user|x-pci-proxy).*)>$/;
-const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/objects'];
+const QOM_CONTAINER_PATHS = ['/machine/peripheral', '/machine/peripheral-anon', '/objects'];
 /**
  * The delay before rereading a process's memory map, which may be unreadable for a moment while the
  * process starts.
@@ -28,7 +28,7 @@ const OBJECT_PARENTS = ['/machine/peripheral', '/machine/peripheral-anon', '/obj
 const MAPS_REREAD_DELAY_MS = 100;
 const INIT_PID = 1;
 /** How long the search may hold the event loop. Listing a QEMU's mappings takes a millisecond. */
-const TIME_SLICE_MS = 3;
+const EVENT_LOOP_SLICE_MS = 3;
 
 /**
  * Checks whether a device or another process could write to the VM's RAM without going through
@@ -45,8 +45,8 @@ export async function findOtherRamWriter(
   let sliceEndMs = 0;
   for (const otherPid of otherPids(pid)) {
     if (performance.now() > sliceEndMs) {
-      await awaitOwnLoopTurn();
-      sliceEndMs = performance.now() + TIME_SLICE_MS;
+      await awaitOwnEventLoopTurn();
+      sliceEndMs = performance.now() + EVENT_LOOP_SLICE_MS;
     }
     const found = mapsAnyRamFile(otherPid, files);
     if (found === 'yes') return `process ${otherPid} writes to its RAM, bypassing QEMU`;
@@ -81,7 +81,7 @@ function findKernelRamWriter(pid: number): string | null {
  */
 async function findOutOfProcessDevice(qmp: QmpClient): Promise<string | null> {
   const lists = await Promise.all(
-    OBJECT_PARENTS.map((path) =>
+    QOM_CONTAINER_PATHS.map((path) =>
       qmp.ask<readonly { readonly type: string }[]>('qom-list', { path }),
     ),
   );
@@ -129,19 +129,19 @@ async function hiddenWriterReason(
   unreadablePids: readonly number[],
 ): Promise<string | null> {
   // A /proc mounted with hidepid does not even list the processes of other users.
-  const isListPartial = !existsSync(`/proc/${INIT_PID}`);
+  const isPidListPartial = !existsSync(`/proc/${INIT_PID}`);
   // Ignore the init process: some hosts hide it even from root, and it never emulates a VM's
   // device.
   let suspectPids = unreadablePids.filter((each) => each !== INIT_PID);
-  if (suspectPids.length === 0 && !isListPartial) return null;
-  const linkedFile = files.find(({ path }) => statSync(path).nlink > 0);
-  if (linkedFile !== undefined && suspectPids.length > 0) {
+  if (suspectPids.length === 0 && !isPidListPartial) return null;
+  const ramFileReachableByPath = files.find(({ path }) => statSync(path).nlink > 0);
+  if (ramFileReachableByPath !== undefined && suspectPids.length > 0) {
     await delay(MAPS_REREAD_DELAY_MS);
     suspectPids = suspectPids.filter((each) => mapsAnyRamFile(each, files) !== 'no');
   }
-  if (linkedFile !== undefined && (suspectPids.length > 0 || isListPartial)) {
+  if (ramFileReachableByPath !== undefined && (suspectPids.length > 0 || isPidListPartial)) {
     return (
-      `the agent may not inspect every process, and any of them could map the file of its RAM "${linkedFile.id}"; ` +
+      `the agent may not inspect every process, and any of them could map the file of its RAM "${ramFileReachableByPath.id}"; ` +
       'run the agent as root, or give a directory as mem-path so that the file has no name'
     );
   }

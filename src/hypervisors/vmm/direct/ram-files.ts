@@ -21,14 +21,14 @@ export interface RamFile extends MappedFile {
 /** What is needed to open and map a RAM file. */
 export type RamPath = Pick<RamFile, 'id' | 'path' | 'sizeBytes'>;
 
-export type FoundRam =
+export type RamFilesOrReason =
   /** The files are sorted by id, so that source and destination agree on the order. */
   { readonly files: readonly RamFile[] } | { readonly reason: string };
 
 const FILE_BACKEND = 'memory-backend-file';
 export const MEMFD_BACKEND = 'memory-backend-memfd';
 /** From this release on, `x-ignore-shared` covers only `memory-backend-file`. */
-const SENDS_MEMFD_SINCE_VERSION = { major: 8, minor: 1 };
+const QEMU_VERSION_STREAMING_MEMFD = { major: 8, minor: 1 };
 
 /** An entry of `query-memdev`. QEMU before 6.1 omits `share`. */
 interface MemdevInfo {
@@ -41,7 +41,7 @@ interface MemdevInfo {
  * Finds the shared files that hold the VM's RAM, or says why there are none. Only RAM that QEMU can
  * leave out of its migration stream qualifies.
  */
-export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
+export async function findRam(qmp: QmpClient, pid: number): Promise<RamFilesOrReason> {
   const [backends, objects, addresses] = await Promise.all([
     qmp.ask<readonly MemdevInfo[]>('query-memdev'),
     qomChildrenOf(qmp, '/objects'),
@@ -58,7 +58,7 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
     if (!(share ?? (await get<boolean>('share')))) return notSharedResult;
     const type = objects.find((each) => each.path === path)?.type;
     if (type === MEMFD_BACKEND && (await alwaysStreamsMemfd(qmp)))
-      return { reason: memfdReason(id) };
+      return { reason: memfdUnsupportedReason(id) };
     if (type !== MEMFD_BACKEND && type !== FILE_BACKEND)
       return {
         reason: `its RAM "${id}" is a ${type}, and only a file or a memfd can be shared with dwcp`,
@@ -82,14 +82,14 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<FoundRam> {
 
 /** Whether this QEMU sends a shared memfd in its migration stream, whatever it is told. */
 export async function alwaysStreamsMemfd(qmp: QmpClient): Promise<boolean> {
-  const { qemu } = await qmp.ask<{ qemu: typeof SENDS_MEMFD_SINCE_VERSION }>('query-version');
+  const { qemu } = await qmp.ask<{ qemu: typeof QEMU_VERSION_STREAMING_MEMFD }>('query-version');
   return (
-    (qemu.major - SENDS_MEMFD_SINCE_VERSION.major ||
-      qemu.minor - SENDS_MEMFD_SINCE_VERSION.minor) >= 0
+    (qemu.major - QEMU_VERSION_STREAMING_MEMFD.major ||
+      qemu.minor - QEMU_VERSION_STREAMING_MEMFD.minor) >= 0
   );
 }
 
-function memfdReason(id: string): string {
+function memfdUnsupportedReason(id: string): string {
   return `its RAM "${id}" is a memfd, which QEMU always sends itself since 8.1 (a migration replaces it with a shared file)`;
 }
 
@@ -155,7 +155,7 @@ function deviceAndInodeOf(path: string, pid: number): string | null {
 /** Maps all RAM files as one contiguous region. */
 function mapRam(files: readonly RamPath[]): NativeRegion {
   const isOnHugetlbfs = files.some(({ path }) => statfsSync(path).type === HUGETLBFS_MAGIC);
-  return withOpenFiles(files, (parts) => joinRegions(parts, { isCoarse: isOnHugetlbfs }));
+  return withOpenFiles(files, (parts) => joinRegions(parts, { tracksPerHugePage: isOnHugetlbfs }));
 }
 
 export function destinationRam(files: readonly RamPath[]): DestinationRam {

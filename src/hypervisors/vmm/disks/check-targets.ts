@@ -14,9 +14,9 @@ import { runSteps } from '../../../util/steps.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
 import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
-import { IMAGE_FILES as files } from './images/files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS as files } from './images/files.ts';
 import { ImageRecords } from './images/records.ts';
-import { findTargets, toTargetStorageError } from './prepare-incoming.ts';
+import { chooseTargetImages, toTargetStorageError } from './prepare-incoming.ts';
 import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
 /** Returns what the disks would take of the data directory. Null if none is copied. */
@@ -43,7 +43,7 @@ export async function checkTargets(
     keepsSourcePaths: keepsPaths,
   };
   try {
-    const targets = findTargets(diskParameters, targetFindings, view, migration);
+    const targets = chooseTargetImages(diskParameters, targetFindings, view, migration);
     for (const { file, hasMedium } of targets) {
       let existingAncestor = file;
       while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);

@@ -15,7 +15,7 @@ import {
   DiskCopy,
 } from '../../../protocols/vmm/disks/copy.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { MachineRunner } from '../machine-runner.ts';
+import { StateMachineRunner } from '../machine-runner.ts';
 
 export interface DiskSenderDependencies extends OutgoingDisk {
   readonly monitor: Pick<QemuProcess, 'execute'>;
@@ -29,7 +29,7 @@ export class DiskSender {
   readonly offer: DiskOffer;
   readonly reader: DiskReader;
   readonly #machine: DiskCopy;
-  readonly #runner: MachineRunner<CopyTag, CopyInput, CopyEffect>;
+  readonly #runner: StateMachineRunner<CopyTag, CopyInput, CopyEffect>;
   #onTaskDone: Completion<void> = () => {};
 
   constructor({ disk, offer, reader, lane, monitor, clock }: DiskSenderDependencies) {
@@ -44,7 +44,7 @@ export class DiskSender {
       canSendPageReferences: canSendPageReferences,
     });
     const perform = (effect: CopyEffect): void => this.#perform(effect);
-    this.#runner = new MachineRunner({
+    this.#runner = new StateMachineRunner({
       machine: this.#machine,
       process: null,
       monitor,
@@ -55,7 +55,7 @@ export class DiskSender {
 
   /** An estimate of the bytes still to be read or acknowledged. */
   get remainingBytes(): number {
-    const unreadBytes = Math.max(0, this.#machine.unreadBytes - this.reader.scannedBytes);
+    const unreadBytes = Math.max(0, this.#machine.estimatedPassBytes - this.reader.scannedBytes);
     return unreadBytes + this.reader.counters().pendingPages * BLOCK_BYTES;
   }
 

@@ -8,14 +8,17 @@ import type { ImageFiles, ImageFingerprints } from '../../../ports/vmm/disk-imag
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
-import { imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import {
   filesToFingerprint,
   type Medium,
   selectDisks,
   toCopiedDisk,
 } from '../../../protocols/vmm/disks/selection.ts';
-import { resolveStoredImage, type SourceFiles } from '../../../protocols/vmm/disks/stored-image.ts';
+import {
+  resolveStoredImage,
+  type SourcePathResolver,
+} from '../../../protocols/vmm/disks/stored-image.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../definition.ts';
 import { resolveImagePath } from '../inventory.ts';
@@ -28,7 +31,7 @@ export interface SourceDrives {
   readonly declaredSharedFiles: ReadonlySet<string>;
   /** The directory against which relative paths resolve. */
   readonly workingDirectory?: string;
-  readonly lost?: SourceFiles['unlinkedFilePaths'];
+  readonly lost?: SourcePathResolver['unlinkedFilePaths'];
 }
 
 export function* findDisks(
@@ -55,7 +58,7 @@ export function* findDisks(
   const source = {
     media,
     nodes,
-    declaredSharedFiles: new Set([...declaredSharedFiles].map(imageFile)),
+    declaredSharedFiles: new Set([...declaredSharedFiles].map(filePathOfImageName)),
     files,
   };
   const { copied, shared } = selectDisks(source, withAbsoluteDiskPaths(options));

@@ -11,7 +11,7 @@ import type {
 import type { DiskHost, ProcessDisks } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
-import { diskLaneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { transferOptionsForDisk } from '../../../protocols/vmm/disks/copied-disks.ts';
 import { markImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import {
   cleanUpAfterDiskCopy,
@@ -43,7 +43,7 @@ export class GuestDisks implements SourceDisks {
     this.#dependencies = dependencies;
   }
 
-  recordImagesHere(): void {
+  recordImagesAsCurrent(): void {
     const { host, processDisks, description } = this.#dependencies;
     applyImageChanges(host, markImagesCurrent(description.name, processDisks.openFiles(), host));
   }
@@ -52,7 +52,7 @@ export class GuestDisks implements SourceDisks {
    * Starts QEMU's NBD server so that dwcp can read the disks. Fails while another program uses that
    * server.
    */
-  startServer(done: Completion<void>): void {
+  startNbdServer(done: Completion<void>): void {
     const { monitor, processDisks } = this.#dependencies;
     runDialogue(
       monitor,
@@ -62,7 +62,7 @@ export class GuestDisks implements SourceDisks {
   }
 
   probeNbdServer(done: Completion<void>): void {
-    this.startServer((started) => (started.ok ? this.stopNbdServer(done) : done(started)));
+    this.startNbdServer((started) => (started.ok ? this.stopNbdServer(done) : done(started)));
   }
 
   stopNbdServer(done: Completion<void>): void {
@@ -98,15 +98,21 @@ export class GuestDisks implements SourceDisks {
     const stopServer = (done: Completion<void>): void => this.stopNbdServer(done);
     const senders: DiskSender[] = [];
     yield* call<void>((done) => host.records.prepare(this.#dependencies.description.name, done));
-    yield* call<void>((done) => this.startServer(done));
+    yield* call<void>((done) => this.startNbdServer(done));
     try {
       for (const [index, outgoing] of disks.entries()) {
-        const lane = diskLaneOf(options, index);
+        const lane = transferOptionsForDisk(options, index);
         const reader = host.openReader(outgoing, lane, processDisks.socketPath);
         senders.push(new DiskSender({ ...outgoing, lane, reader, monitor, clock }));
       }
       const memory = yield* call(openMemory);
-      return new OutgoingWithDisks({ ...this.#dependencies, memory, senders, options, stopServer });
+      return new OutgoingWithDisks({
+        ...this.#dependencies,
+        memory,
+        senders,
+        options,
+        stopNbdServer: stopServer,
+      });
     } catch (error) {
       for (const sender of senders) sender.close();
       yield* tryCall(stopServer);

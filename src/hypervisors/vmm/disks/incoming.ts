@@ -23,13 +23,13 @@ import {
   pageRegionsOf,
   regionIndexAt,
 } from '../../../protocols/migration/page-space.ts';
-import { diskLaneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { transferOptionsForDisk } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   IncomingDisks,
   type IncomingEffect,
   type IncomingInput,
   type IncomingTask,
-  type Takeover,
+  type TakeoverMode,
 } from '../../../protocols/vmm/disks/incoming.ts';
 import { createTargetIntactCheck } from '../../../protocols/vmm/disks/intact.ts';
 import {
@@ -40,8 +40,8 @@ import {
 } from '../../../protocols/vmm/disks/records.ts';
 import {
   checkAgentSpaceReserve,
+  type DiskSpaceContext,
   isPartialImageTooLarge,
-  type SpaceView,
   usedBytesOf,
 } from '../../../protocols/vmm/disks/space.ts';
 import { assert } from '../../../util/assert.ts';
@@ -53,7 +53,7 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
-import { MachineRunner } from '../machine-runner.ts';
+import { StateMachineRunner } from '../machine-runner.ts';
 import { runDialogue } from '../run-dialogue.ts';
 import { forAllDisks, forAllDisksSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
@@ -63,7 +63,7 @@ import { applyImageChanges, writeRecords } from './image-changes.ts';
  * An image on this host that receives one of the VM's disks. It is reserved for this migration and
  * open.
  */
-export interface OpenTarget {
+export interface OpenTargetImage {
   readonly target: TargetImage;
   readonly writer: DiskWriter;
   readonly offer: DiskOffer;
@@ -77,7 +77,7 @@ export interface IncomingMemory extends IncomingGuest {
 
 export interface IncomingWithDisksDependencies {
   readonly memory: IncomingMemory;
-  readonly disks: readonly OpenTarget[];
+  readonly disks: readonly OpenTargetImage[];
   readonly migration: MigrationIdentity;
   readonly options: IncomingOptions;
   readonly host: DiskHost;
@@ -93,22 +93,22 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly suspend?: NonNullable<IncomingGuest['suspend']>;
   readonly #dependencies: IncomingWithDisksDependencies;
   readonly #regions: readonly PageRegion[];
-  readonly #runner: MachineRunner<never, IncomingInput, IncomingEffect>;
+  readonly #runner: StateMachineRunner<never, IncomingInput, IncomingEffect>;
   readonly #pendingCallbacks = {
     loaded: [] as Completion<void>[],
     discarded: [] as Completion<void>[],
   };
-  readonly #readySignal: Closable | null = null;
-  readonly #spaceView: SpaceView;
+  readonly #readySignalReceiver: Closable | null = null;
+  readonly #diskSpaceView: DiskSpaceContext;
   /** The space that each image took when it was opened. */
   readonly #initialUsedBytes: readonly number[];
-  readonly #targetChecks: readonly (() => void)[];
+  readonly #targetIntactChecks: readonly (() => void)[];
   /** The source has sent everything, so the images could become the only current ones. */
   #mayImagesBeComplete = false;
   #onArrived: Completion<Guest> = () => {};
   #onSuspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
-  #markImagesCurrentWrite: Closable | null = null;
+  #pendingImageRecordWrite: Closable | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -120,20 +120,26 @@ export class IncomingWithDisks implements IncomingGuest {
     this.keepsPages = memory.keepsPages ?? false;
     if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
     if (memory.suspend) this.suspend = (done) => this.#suspend(done);
-    this.#spaceView = { files: host.files, records: host.records, vm: dependencies.migration.vm };
+    this.#diskSpaceView = {
+      files: host.files,
+      records: host.records,
+      vm: dependencies.migration.vm,
+    };
     this.#initialUsedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
-    this.#targetChecks = disks.map(({ target }) => createTargetIntactCheck(target, host.files));
+    this.#targetIntactChecks = disks.map(({ target }) =>
+      createTargetIntactCheck(target, host.files),
+    );
     this.#regions = pageRegionsOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
-    this.#runner = new MachineRunner({ machine, process: null, clock, perform });
+    this.#runner = new StateMachineRunner({ machine, process: null, clock, perform });
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'transferFailed', error });
     for (const [index, { writer }] of disks.entries())
-      writer.receive(diskLaneOf(options, index), onFailure);
+      writer.receive(transferOptionsForDisk(options, index), onFailure);
     if (offers.some(({ isSurveyed }) => isSurveyed)) {
-      this.#readySignal = host.awaitReadySignal(
-        diskLaneOf(options, disks.length),
+      this.#readySignalReceiver = host.awaitReadySignal(
+        transferOptionsForDisk(options, disks.length),
         (readySignal) => {
           return readySignal.ok
             ? this.#runner.send({ type: 'sourceReady' })
@@ -154,14 +160,14 @@ export class IncomingWithDisks implements IncomingGuest {
 
   recheck(done: Completion<void>): void {
     const { memory, clock } = this.#dependencies;
-    const targetCheck = this.#checkTargets();
+    const targetCheck = this.#checkTargetsIntact();
     if (targetCheck.ok && memory.recheck) memory.recheck(done);
     else clock.setTimer(clock.nowUs(), () => done(targetCheck));
   }
 
-  #checkTargets(): Outcome<void> {
+  #checkTargetsIntact(): Outcome<void> {
     return attempt(() => {
-      for (const check of this.#targetChecks) check();
+      for (const check of this.#targetIntactChecks) check();
     });
   }
 
@@ -200,7 +206,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   detach(): void {
-    this.#markImagesCurrentWrite?.close();
+    this.#pendingImageRecordWrite?.close();
     this.#runner.send({ type: 'detach' });
     this.#dependencies.memory.detach?.();
   }
@@ -210,7 +216,7 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#runner.send({ type: 'discard' });
   }
 
-  #arrive(takeover: Takeover, done: Completion<Guest>): void {
+  #arrive(takeover: TakeoverMode, done: Completion<Guest>): void {
     this.#onArrived = done;
     this.#runner.send({ type: 'arrive', takeover });
   }
@@ -253,7 +259,7 @@ export class IncomingWithDisks implements IncomingGuest {
   #keepPartialImage(target: TargetImage): void {
     const { host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
-    if (isPartial && isPartialImageTooLarge(target, this.#spaceView))
+    if (isPartial && isPartialImageTooLarge(target, this.#diskSpaceView))
       applyImageChanges(host, deletePartialImage(target.file));
     else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
   }
@@ -262,7 +268,7 @@ export class IncomingWithDisks implements IncomingGuest {
     const { disks, clock } = this.#dependencies;
     const spaceCheck = attempt(() => {
       for (const [at, { target }] of disks.entries())
-        checkAgentSpaceReserve(target, this.#initialUsedBytes[at] ?? 0, this.#spaceView);
+        checkAgentSpaceReserve(target, this.#initialUsedBytes[at] ?? 0, this.#diskSpaceView);
     });
     if (spaceCheck.ok) forAllDisks(disks, ({ writer }, onFlushed) => writer.flush(onFlushed), done);
     else clock.setTimer(clock.nowUs(), () => done(spaceCheck));
@@ -273,23 +279,23 @@ export class IncomingWithDisks implements IncomingGuest {
     const targets = disks.map(({ target }) => target);
     switch (task) {
       case 'survey':
-        return forAllDisks(disks, surveyIfOffered, done);
+        return forAllDisks(disks, sendBlockHashesIfOffered, done);
       case 'flush':
         return this.#flush(done);
       case 'closeImages':
         this.#flushTimer?.cancel();
-        this.#readySignal?.close();
-        this.#markImagesCurrentWrite?.close();
+        this.#readySignalReceiver?.close();
+        this.#pendingImageRecordWrite?.close();
         for (const target of targets) reservedTargets.delete(target);
         return forAllDisksSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
-        return memory.loaded((loaded) => done(loaded.ok ? this.#checkTargets() : loaded));
+        return memory.loaded((loaded) => done(loaded.ok ? this.#checkTargetsIntact() : loaded));
       case 'addHomeBitmaps':
         if (memory.process === undefined) return done(succeeded(undefined));
         return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
-        this.#markImagesCurrentWrite = writeRecords(
+        this.#pendingImageRecordWrite = writeRecords(
           host,
           () => markImagesCurrent(migration.vm, files, host),
           done,
@@ -312,7 +318,10 @@ export class IncomingWithDisks implements IncomingGuest {
  * blocks. No hashes are sent for the unchanged image that the VM left here earlier, because the
  * source has a dirty bitmap of all writes since then.
  */
-function surveyIfOffered({ writer, offer }: OpenTarget, done: Completion<void>): void {
+function sendBlockHashesIfOffered(
+  { writer, offer }: OpenTargetImage,
+  done: Completion<void>,
+): void {
   if (offer.isSurveyed) writer.sendBlockHashes(offer.holds !== 'departure', done);
   else done(succeeded(undefined));
 }

@@ -20,7 +20,7 @@ import {
   pageRegionsOf,
   regionIndexAt,
 } from '../../../protocols/migration/page-space.ts';
-import { diskLaneOf } from '../../../protocols/vmm/disks/copied-disks.ts';
+import { transferOptionsForDisk } from '../../../protocols/vmm/disks/copied-disks.ts';
 import {
   OutgoingDisks,
   type OutgoingEffect,
@@ -30,7 +30,7 @@ import {
 import { markImagesCurrent, markImagesOutdated } from '../../../protocols/vmm/disks/records.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attempt, runSteps } from '../../../util/steps.ts';
-import { MachineRunner } from '../machine-runner.ts';
+import { StateMachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAllDisks } from './fan-out.ts';
 import { applyImageChanges, writeRecords } from './image-changes.ts';
@@ -45,7 +45,7 @@ export interface OutgoingWithDisksDependencies {
   readonly process: QemuProcess | null;
   readonly clock: Clock;
   readonly host: DiskHost;
-  readonly stopServer: (done: Completion<void>) => void;
+  readonly stopNbdServer: (done: Completion<void>) => void;
 }
 
 export class OutgoingWithDisks implements OutgoingMigration {
@@ -59,13 +59,13 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly #memoryBytes: number;
   readonly #regions: readonly PageRegion[];
   readonly #machine: OutgoingDisks;
-  readonly #runner: MachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
+  readonly #runner: StateMachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
   readonly #sourceImages = new Map<DiskSender, SourceImage>();
   readonly #abortCallbacks: Completion<void>[] = [];
   #onRoundReport: Completion<RoundReport> = () => {};
   #onFrozen: Completion<void> = () => {};
-  #readySignal: Closable | null = null;
-  #markImagesOutdatedWrite: Closable | null = null;
+  #readySignalSender: Closable | null = null;
+  #pendingImageRecordWrite: Closable | null = null;
 
   constructor(dependencies: OutgoingWithDisksDependencies) {
     const { memory, senders, description, options, process, clock } = dependencies;
@@ -81,7 +81,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const isSurveyed = senders.some(({ offer }) => offer.isSurveyed);
     this.#machine = new OutgoingDisks(isSurveyed, process !== null);
     const perform = (effect: OutgoingEffect): void => this.#perform(effect);
-    this.#runner = new MachineRunner({ machine: this.#machine, process, clock, perform });
+    this.#runner = new StateMachineRunner({ machine: this.#machine, process, clock, perform });
     if (process !== null) this.#runner.listen();
   }
 
@@ -100,10 +100,14 @@ export class OutgoingWithDisks implements OutgoingMigration {
       return { file: offer.file, wireBytes: reader.counters().wireBytes };
     });
     // Memory is sent only after the first pass over the disks, so until then all of it remains.
-    const unsentMemory = this.#machine.isFirstPassAcknowledged
+    const unsentMemoryProgress = this.#machine.isFirstPassAcknowledged
       ? {}
       : { remainingBytes: this.#memoryBytes };
-    return senders.reduce(addDiskProgress, { ...memory.progress(), ...unsentMemory, disks });
+    return senders.reduce(addDiskProgress, {
+      ...memory.progress(),
+      ...unsentMemoryProgress,
+      disks,
+    });
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
@@ -153,7 +157,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   }
 
   #perform(effect: OutgoingEffect): void {
-    const { memory, senders, host, options, description, stopServer } = this.#dependencies;
+    const { memory, senders, host, options, description, stopNbdServer } = this.#dependencies;
     const answer = (outcome: Outcome<unknown>): void => {
       if ('tag' in effect) this.#runner.send({ type: 'answer', tag: effect.tag, outcome });
     };
@@ -171,7 +175,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'sendReadySignal':
         return this.#sendReadySignal(answer);
       case 'recordDeparture':
-        this.#markImagesOutdatedWrite = writeRecords(
+        this.#pendingImageRecordWrite = writeRecords(
           host,
           () => markImagesOutdated(disks, migration, host.files),
           answer,
@@ -184,16 +188,16 @@ export class OutgoingWithDisks implements OutgoingMigration {
         );
       }
       case 'cleanUp':
-        return this.#closeImages(() => stopServer(answer));
+        return this.#closeImages(() => stopNbdServer(answer));
       case 'startDeduplication':
       case 'stopDeduplication':
         for (const { reader } of senders) reader[effect.type]();
         return;
       case 'closeTransfers':
         this.#runner.stopListening();
-        this.#readySignal?.close();
+        this.#readySignalSender?.close();
         // A mark must not appear after an abort has looked for marks to revoke.
-        this.#markImagesOutdatedWrite?.close();
+        this.#pendingImageRecordWrite?.close();
         for (const sender of senders) sender.close();
         return;
       case 'report':
@@ -208,9 +212,9 @@ export class OutgoingWithDisks implements OutgoingMigration {
   #sendReadySignal(done: Completion<void>): void {
     const { host, options, senders } = this.#dependencies;
     const readySignal = attempt(() =>
-      host.sendReadySignal(diskLaneOf(options, senders.length), done),
+      host.sendReadySignal(transferOptionsForDisk(options, senders.length), done),
     );
-    if (readySignal.ok) this.#readySignal = readySignal.value;
+    if (readySignal.ok) this.#readySignalSender = readySignal.value;
     else done(readySignal);
   }
 
@@ -219,13 +223,13 @@ export class OutgoingWithDisks implements OutgoingMigration {
     const { senders, clock } = this.#dependencies;
     const sentPages = (): number => senders.reduce((sum, { reader }) => sum + reader.sentPages, 0);
     const startedUs = clock.nowUs();
-    const pagesBefore = sentPages();
+    const sentPagesBeforeRound = sentPages();
     return (outcome) => {
       if (!outcome.ok) return done(outcome);
       const memory = outcome.value;
       const report = {
         ...memory,
-        sentPages: memory.sentPages + sentPages() - pagesBefore,
+        sentPages: memory.sentPages + sentPages() - sentPagesBeforeRound,
         remainingBytes: senders.reduce(
           (sum, disk) => sum + disk.remainingBytes,
           memory.remainingBytes,

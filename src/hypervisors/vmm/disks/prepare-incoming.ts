@@ -8,8 +8,8 @@ import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.t
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type {
   ImageRecord,
-  ImageView,
   PlacedImage,
+  ReadOnlyImageStore,
   TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
@@ -21,8 +21,8 @@ import {
   deletePartialImage,
   type ImageChange,
   type MigrationIdentity,
-  releaseImage,
   reserveImage,
+  undoImageReservation,
 } from '../../../protocols/vmm/disks/records.ts';
 import { selectImagesToReclaim } from '../../../protocols/vmm/disks/space.ts';
 import {
@@ -41,10 +41,16 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 
-import { attempt, call, callCatching, runSteps, type Steps } from '../../../util/steps.ts';
+import {
+  attempt,
+  call,
+  callWithThrowAsFailure,
+  runSteps,
+  type Steps,
+} from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
 import { applyImageChanges } from './image-changes.ts';
-import { type IncomingMemory, IncomingWithDisks, type OpenTarget } from './incoming.ts';
+import { type IncomingMemory, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
 import { examineTargets, type TargetFindings } from './target-evidence.ts';
 
 export interface PreparationDependencies {
@@ -74,11 +80,11 @@ export function prepareWithDisks(
  * Chooses the image on this host that will receive each copied disk, or throws the reason why a
  * disk cannot migrate. Changes nothing.
  */
-export function findTargets(
+export function chooseTargetImages(
   { copied, shared }: DiskParameters,
   { fingerprints, evidence }: TargetFindings,
-  { files, records }: ImageView,
-  migration: Omit<TargetContext, keyof ImageView | 'evidence'>,
+  { files, records }: ReadOnlyImageStore,
+  migration: Omit<TargetContext, keyof ReadOnlyImageStore | 'evidence'>,
 ): readonly TargetImage[] {
   for (const disk of shared) verifySharedDisk(disk, files);
   const incoming = copied.map((disk) => matchLocalFiles(disk, fingerprints, records));
@@ -110,7 +116,7 @@ class IncomingPreparation {
   readonly #migration: MigrationIdentity;
   #targets: readonly TargetImage[] = [];
   readonly #undoByTarget = new Map<TargetImage, readonly ImageChange[]>();
-  readonly #openTargets: OpenTarget[] = [];
+  readonly #openTargets: OpenTargetImage[] = [];
   #targetFindings: TargetFindings = { fingerprints: new Map(), evidence: new Map() };
   #memory: IncomingMemory | null = null;
   #incoming: IncomingGuest | null = null;
@@ -179,7 +185,7 @@ class IncomingPreparation {
       keepsSourcePaths: keepsPaths,
       otherMigrationTargets: [...reservedTargets],
     };
-    const targets = findTargets(parameters, this.#targetFindings, host, arrival);
+    const targets = chooseTargetImages(parameters, this.#targetFindings, host, arrival);
     const { files, records } = host;
     for (const { file } of selectImagesToReclaim(targets, { ...arrival, files, records }))
       applyImageChanges(host, deletePartialImage(file));
@@ -191,7 +197,7 @@ class IncomingPreparation {
     if (chosen.length > 0) yield* call<void>((done) => records.prepare(arrival.vm, done));
     for (const { target, found } of chosen) {
       checkTargetUntouched(target, found, files);
-      this.#undoByTarget.set(target, releaseImage(target, files));
+      this.#undoByTarget.set(target, undoImageReservation(target, files));
       for (const change of reserveImage(target, this.#migration, files)) {
         if (change.type === 'writeRecord') yield* this.#writeTargetRecord(target, change.record);
         else applyImageChanges(host, [change]);
@@ -203,13 +209,13 @@ class IncomingPreparation {
   *#writeTargetRecord(target: TargetImage, record: ImageRecord): Steps<void> {
     const { files, records } = this.#dependencies.host;
     const found = files.inspect(target.file);
-    const mayBeNew = target.holds === 'zeros' && !found?.isDevice;
-    if (mayBeNew) yield* call<void>((done) => files.syncName(target.file, done));
+    const mayBeNewFile = target.holds === 'zeros' && !found?.isDevice;
+    if (mayBeNewFile) yield* call<void>((done) => files.syncName(target.file, done));
     yield* call<void>((done) => records.writeAll([record], done));
     const untouchedCheck = attempt(() => checkTargetUntouched(target, found, files));
     if (untouchedCheck.ok) return;
     // The file is somebody else's now, and must stay.
-    this.#undoByTarget.set(target, releaseImage({ ...target, holds: 'unknown' }, files));
+    this.#undoByTarget.set(target, undoImageReservation({ ...target, holds: 'unknown' }, files));
     throw untouchedCheck.error;
   }
 
@@ -234,7 +240,7 @@ class IncomingPreparation {
         this.#openTargets.map((opened) => this.#toPlacedImage(opened)),
         done,
       );
-    callCatching(launch, (memory) => {
+    callWithThrowAsFailure(launch, (memory) => {
       if (memory.ok) this.#memory = memory.value;
       this.step(memory);
     });
@@ -255,7 +261,7 @@ class IncomingPreparation {
           });
   }
 
-  #toPlacedImage({ target: { disk, file, isOversized }, writer }: OpenTarget): PlacedImage {
+  #toPlacedImage({ target: { disk, file, isOversized }, writer }: OpenTargetImage): PlacedImage {
     return {
       sourceFile: disk.file,
       file,

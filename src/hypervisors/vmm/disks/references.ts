@@ -4,7 +4,10 @@
  */
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { StorageOffer, TransferIdentity } from '../../../ports/transport.ts';
-import { formatDriverNodesOf, imageFile } from '../../../protocols/vmm/disks/image-names.ts';
+import {
+  filePathOfImageName,
+  formatDriverNodesOf,
+} from '../../../protocols/vmm/disks/image-names.ts';
 import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import type { DriveDefinition } from '../definition.ts';
@@ -17,7 +20,7 @@ const READ_TIMEOUT_MS = 250;
  * blocks are cached there. The largest index takes 128 MiB.
  */
 const INDEX_READ_BUDGET = { perMemoryByte: 8, max: 32 * 2 ** 30 };
-const NO_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
+const EMPTY_STORAGE_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
 
 /** At the destination. No file is opened until the caller allows it. */
 export function offerDisksForDeduplication(
@@ -27,8 +30,8 @@ export function offerDisksForDeduplication(
   const { storage } = options.link;
   const offered = directlyReadableFiles(files);
   return storage && offered.length > 0
-    ? storage.offer(pagesTransferNameOf(options), offered, READ_TIMEOUT_MS)
-    : NO_OFFER;
+    ? storage.offer(pagesTransferIdentityOf(options), offered, READ_TIMEOUT_MS)
+    : EMPTY_STORAGE_OFFER;
 }
 
 /**
@@ -51,7 +54,7 @@ export function deduplicateWithOfferedDisks(
     INDEX_READ_BUDGET.max,
     INDEX_READ_BUDGET.perMemoryByte * memoryBytes,
   );
-  return storage.use(pagesTransferNameOf(options), Object.fromEntries(secrets), indexBytesMax);
+  return storage.use(pagesTransferIdentityOf(options), Object.fromEntries(secrets), indexBytesMax);
 }
 
 export function filesOfDrives(drives: readonly DriveDefinition[]): readonly string[] {
@@ -66,7 +69,7 @@ function unencryptedFileOf(name: string): readonly string[] {
     (node) =>
       node['driver'] === 'luks' || Object.keys(node).some((key) => key.startsWith('encrypt')),
   );
-  return isEncrypted ? [] : [imageFile(name)];
+  return isEncrypted ? [] : [filePathOfImageName(name)];
 }
 
 /** Leaves out what only QEMU can open, such as a Ceph image. */
@@ -74,6 +77,6 @@ function directlyReadableFiles(files: readonly string[]): readonly string[] {
   return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, OFFERED_FILES_MAX);
 }
 
-function pagesTransferNameOf({ transferId, epoch }: TransferIdentity): TransferIdentity {
+function pagesTransferIdentityOf({ transferId, epoch }: TransferIdentity): TransferIdentity {
   return { transferId: pagesTransferId(transferId), epoch };
 }

@@ -32,8 +32,10 @@ export function* examineTargets(
   const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
   let otherVmVolumes: readonly UsedVolume[] | undefined;
   const sourceVolumes = parseSourceVolumes(description);
-  const filesToFind = copied.flatMap(listReusableFileCandidates);
-  const fingerprints = yield* call<ImageFingerprints>((done) => files.sample(filesToFind, done));
+  const reusableFileCandidates = copied.flatMap(listReusableFileCandidates);
+  const fingerprints = yield* call<ImageFingerprints>((done) =>
+    files.sample(reusableFileCandidates, done),
+  );
   const evidence = new Map<string, TargetEvidence>();
   for (const disk of copied) {
     const incoming = matchLocalFiles(disk, fingerprints, records);

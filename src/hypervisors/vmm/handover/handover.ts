@@ -1,10 +1,10 @@
 /** Hands over the shared storage of a QEMU, whichever driver manages it. */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
-  HandoverParameters,
-  HandoverSteps,
   ProcessStorage,
   StorageHandover,
+  StorageHandoverParameters,
+  StorageHandoverSteps,
 } from '../../../ports/handover.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { NO_STORAGE_HANDOVER } from '../../../protocols/migration/source/types.ts';
@@ -15,9 +15,9 @@ import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
 import { dialogueSteps } from '../run-dialogue.ts';
 
-const POLL_MS = 5;
+const POLL_INTERVAL_MS = 5;
 /** Shorter than the source's wait for word that the VM runs. */
-const ACQUIRE_TIMEOUT_US = 8_000_000;
+const LOCK_ACQUIRE_TIMEOUT_US = 8_000_000;
 
 export interface HandoverDependencies {
   readonly vm: string;
@@ -27,14 +27,14 @@ export interface HandoverDependencies {
 }
 
 export class QemuHandover implements StorageHandover {
-  steps: HandoverSteps = NO_STORAGE_HANDOVER;
+  steps: StorageHandoverSteps = NO_STORAGE_HANDOVER;
   warnings: readonly string[] = [];
   readonly #dependencies: HandoverDependencies;
   #filesToFlush: readonly string[] = [];
   #runningFlushCount = 0;
   /** The kernel reports a failed write only once, so a later flush would seem to succeed. */
   #flushError: DwcpError | null = null;
-  #cephForgetsAtUs = 0;
+  #staleCephClientExpiryUs = 0;
 
   constructor(dependencies: HandoverDependencies) {
     this.#dependencies = dependencies;
@@ -44,11 +44,11 @@ export class QemuHandover implements StorageHandover {
     return this.#dependencies.storage.hasCephClient();
   }
 
-  check(parameters: HandoverParameters, done: Completion<void>): void {
+  check(parameters: StorageHandoverParameters, done: Completion<void>): void {
     runSteps(this.#dependencies.clock, this.#check(parameters), done);
   }
 
-  prepare(parameters: HandoverParameters, done: Completion<void>): void {
+  prepare(parameters: StorageHandoverParameters, done: Completion<void>): void {
     runSteps(this.#dependencies.clock, this.#prepare(parameters), done);
   }
 
@@ -61,7 +61,7 @@ export class QemuHandover implements StorageHandover {
   }
 
   release(): void {
-    this.#dependencies.storage.runCephClient((outcome) => {
+    this.#dependencies.storage.thawCephClientOnly((outcome) => {
       if (outcome.ok) return;
       const warning = `the source could not release its Ceph locks, so the guest's writes may wait for 30 s: ${outcome.error.message}`;
       this.warnings = [...this.warnings, warning];
@@ -73,19 +73,19 @@ export class QemuHandover implements StorageHandover {
   }
 
   acquire(done: Completion<void>): void {
-    runSteps(this.#dependencies.clock, this.#acquire(), done);
+    runSteps(this.#dependencies.clock, this.#acquireRbdLocks(), done);
   }
 
   ended(): void {
     const { clock, storage } = this.#dependencies;
-    this.#cephForgetsAtUs = clock.nowUs() + storage.cephStaleClientMs * 1000;
+    this.#staleCephClientExpiryUs = clock.nowUs() + storage.cephStaleClientMs * 1000;
   }
 
   *#plan({
     launchJson = '{}',
     disks = [],
     allowPostcopy,
-  }: HandoverParameters): Steps<HandoverPlan> {
+  }: StorageHandoverParameters): Steps<HandoverPlan> {
     const { vm, monitor, storage } = this.#dependencies;
     const { copied } = readDiskParameters({ launch: JSON.parse(launchJson), disks });
     const plan = planHandover({
@@ -97,17 +97,17 @@ export class QemuHandover implements StorageHandover {
     return yield* dialogueSteps(monitor, plan);
   }
 
-  *#check(parameters: HandoverParameters): Steps<void> {
+  *#check(parameters: StorageHandoverParameters): Steps<void> {
     this.warnings = (yield* this.#plan(parameters)).warnings;
   }
 
-  *#prepare(parameters: HandoverParameters): Steps<void> {
+  *#prepare(parameters: StorageHandoverParameters): Steps<void> {
     const { files, warnings, ...steps } = yield* this.#plan(parameters);
     // A duration, because the migration's clock has another origin.
-    const slowForUs = steps.releases
-      ? Math.max(0, this.#cephForgetsAtUs - this.#dependencies.clock.nowUs())
+    const staleClientRemainingUs = steps.releases
+      ? Math.max(0, this.#staleCephClientExpiryUs - this.#dependencies.clock.nowUs())
       : 0;
-    this.steps = { ...steps, slowForUs };
+    this.steps = { ...steps, slowForUs: staleClientRemainingUs };
     this.warnings = warnings;
     this.#filesToFlush = files;
     this.#flushError = null;
@@ -121,16 +121,16 @@ export class QemuHandover implements StorageHandover {
     const flushOutcome = yield* tryCall<void>((done) => storage.flush(this.#filesToFlush, done));
     this.#runningFlushCount -= 1;
     if (!flushOutcome.ok) this.#flushError ??= flushOutcome.error;
-    while (this.#runningFlushCount > 0) yield* sleep(clock, POLL_MS);
+    while (this.#runningFlushCount > 0) yield* sleep(clock, POLL_INTERVAL_MS);
     if (this.#flushError !== null) throw this.#flushError;
   }
 
-  *#acquire(): Steps<void> {
+  *#acquireRbdLocks(): Steps<void> {
     const { vm, monitor, clock } = this.#dependencies;
-    const deadlineUs = clock.nowUs() + ACQUIRE_TIMEOUT_US;
+    const deadlineUs = clock.nowUs() + LOCK_ACQUIRE_TIMEOUT_US;
     let pendingLocks = yield* dialogueSteps(monitor, requestRbdLocks());
     while (pendingLocks.length > 0 && clock.nowUs() < deadlineUs) {
-      yield* sleep(clock, POLL_MS);
+      yield* sleep(clock, POLL_INTERVAL_MS);
       pendingLocks = yield* dialogueSteps(monitor, locksNotYetAcquired(pendingLocks));
     }
     this.ended();

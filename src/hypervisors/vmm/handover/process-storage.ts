@@ -10,7 +10,7 @@ import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';
 import { workingDirectoryOf } from '../find-process.ts';
 import { resolveImagePath } from '../inventory.ts';
 
-const CEPH_RELEASE_PROGRAM_PATH = fileURLToPath(
+const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
 );
 
@@ -22,8 +22,8 @@ export function processStorage(identity: ProcessIdentity): ProcessStorage {
     // Ceph's default of 30 s, and the time for which a source may linger.
     cephStaleClientMs: 38_000,
     hasCephClient: () => cephThreadIds(identity).length > 0,
-    runCephClient: (done) =>
-      completeFromPromise(() => runCephThreads(pid, cephThreadIds(identity)), done),
+    thawCephClientOnly: (done) =>
+      completeFromPromise(() => startCephUnlockProgram(pid, cephThreadIds(identity)), done),
   };
 }
 
@@ -61,8 +61,8 @@ async function descriptorPathsOf(
     await Promise.all(paths.map(async (path) => [await pageCacheKeyOf(path), path] as const)),
   );
   descriptorByCacheKey.delete(null);
-  const wantedCaches = await Promise.all(files.map(pageCacheKeyOf));
-  const found = wantedCaches.flatMap((cache) => descriptorByCacheKey.get(cache) ?? []);
+  const wantedPageCacheKeys = await Promise.all(files.map(pageCacheKeyOf));
+  const found = wantedPageCacheKeys.flatMap((cache) => descriptorByCacheKey.get(cache) ?? []);
   return found.length === files.length ? found : [...descriptorByCacheKey.values()];
 }
 
@@ -77,10 +77,10 @@ async function pageCacheKeyOf(path: string): Promise<string | null> {
 }
 
 /** Starts `dwcp-release` (`native/release/main.cc`), which ends by itself. */
-function runCephThreads(pid: number, threads: readonly string[]): Promise<void> {
+function startCephUnlockProgram(pid: number, threads: readonly string[]): Promise<void> {
   return new Promise((resolve, reject) => {
     if (threads.length === 0) throw new Error('QEMU has no threads of a Ceph client');
-    const child = spawn(CEPH_RELEASE_PROGRAM_PATH, [String(pid), ...threads], {
+    const child = spawn(CEPH_UNLOCK_PROGRAM_PATH, [String(pid), ...threads], {
       detached: true,
       env: {},
     });

@@ -28,7 +28,7 @@ export interface AccountIds {
 export type GetentDatabase = 'passwd' | 'group';
 
 /** The program of `native/account/main.cc`. */
-export const ACCOUNT_PROGRAM: string = fileURLToPath(
+export const ACCOUNT_HELPER_PATH: string = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-account', import.meta.url),
 );
 
@@ -113,7 +113,7 @@ export async function findUnwritableFiles(
 ): Promise<readonly string[]> {
   if (files.length === 0) return [];
   const account = [ids.groups.join(), String(ids.uid), String(ids.gid)];
-  const text = await runForOutput(ACCOUNT_PROGRAM, ['denied', ...account, root, ...files]);
+  const text = await runForOutput(ACCOUNT_HELPER_PATH, ['denied', ...account, root, ...files]);
   return files.filter((file) => `\n${text}`.includes(`\n${file}\n`));
 }
 

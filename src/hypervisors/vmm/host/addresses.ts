@@ -36,8 +36,8 @@ export function localAddressInSubnetOf(
     subnet.addSubnet(host, Number(prefixBits), familyOf(host));
     return subnet.check(address, familyOf(host)) ? [{ host, bits: Number(prefixBits) }] : [];
   });
-  const [nearest] = sameSubnetAddresses.sort((a, b) => b.bits - a.bits);
-  return nearest?.host ?? (isIPv6(address) ? '::1' : '127.0.0.1');
+  const [longestPrefixMatch] = sameSubnetAddresses.sort((a, b) => b.bits - a.bits);
+  return longestPrefixMatch?.host ?? (isIPv6(address) ? '::1' : '127.0.0.1');
 }
 
 export async function isAddressInUse(host: string, port: number): Promise<boolean> {

@@ -5,13 +5,13 @@
  */
 
 import {
-  attachQemu,
   attachStreamSocket,
   digestTableOf,
   type NativeQemuTarget,
   type NativeRegion,
   openQemuTarget,
   type QemuTargetEvent,
+  replaceTargetQemu,
 } from '../../../native.ts';
 import type { DigestTable } from '../../../ports/memory.ts';
 import type {
@@ -24,7 +24,7 @@ import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { POSTCOPY_WINDOW_BYTES, WINDOW_BYTES } from '../carrier.ts';
+import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { canAccessProcessMemory, ramAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
@@ -34,7 +34,7 @@ import { PAGE_BYTES } from '../memory.ts';
  */
 const LAST_PAGES_POLL_MS = 1;
 
-interface SeparatePages {
+interface SeparatePageTransfer {
   readonly receiver: PageReceiver;
   readonly region: NativeRegion;
   /** Where the guest's main RAM begins in the region. Null if that is not clear. */
@@ -48,11 +48,11 @@ export class QemuFeeder implements Feeder {
   readonly #pid: () => number;
   readonly #qemuTarget: NativeQemuTarget;
   readonly #controlStream: ByteReceiver;
-  #separatePages: SeparatePages | null = null;
+  #separatePages: SeparatePageTransfer | null = null;
   #isStreamUnparsed = false;
   #hasRamEnded = false;
   #isQemuLost = false;
-  #connection: DedicatedConnection | null = null;
+  #dedicatedConnection: DedicatedConnection | null = null;
   #fedDigestTable: DigestTable | null = null;
   #isClosed = false;
 
@@ -69,14 +69,14 @@ export class QemuFeeder implements Feeder {
     this.#qemuTarget = openQemuTarget(
       {
         listenPath,
-        qemuPath: qemuSocketPath,
+        qemuSocketPath: qemuSocketPath,
         pid: this.acceptsSeparatePages ? pid() : null,
         ramPages,
         digestKey,
       },
       (event) => this.#runOrFailTransfer(() => this.#onTargetEvent(event)),
     );
-    const windowBytes = mayPostcopy ? POSTCOPY_WINDOW_BYTES : WINDOW_BYTES;
+    const windowBytes = mayPostcopy ? POSTCOPY_UNACKED_WINDOW_BYTES : UNACKED_WINDOW_BYTES;
     try {
       this.#controlStream = link.receiveBytes(
         { transferId, epoch, connectPath: listenPath, windowBytes },
@@ -98,7 +98,7 @@ export class QemuFeeder implements Feeder {
       this.#runOrFailTransfer(() => {
         // The address is of no use in a replacement QEMU. The source then starts over.
         if (this.#isQemuLost) return connection.close();
-        this.#connection = connection;
+        this.#dedicatedConnection = connection;
         attachStreamSocket(this.#qemuTarget, connection.fd(), { pid, address, memoryBytes });
       });
   }
@@ -117,7 +117,9 @@ export class QemuFeeder implements Feeder {
 
   replace(qemuPath: string): void {
     this.#markQemuLost();
-    if (attachQemu(this.#qemuTarget, qemuPath, this.acceptsSeparatePages ? this.#pid() : null))
+    if (
+      replaceTargetQemu(this.#qemuTarget, qemuPath, this.acceptsSeparatePages ? this.#pid() : null)
+    )
       return;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the destination QEMU died as its stream began', {
       hint: 'Start the migration again.',
@@ -217,17 +219,19 @@ export class QemuFeeder implements Feeder {
 
   #markQemuLost(): void {
     this.#isQemuLost = true;
-    this.#connection?.close();
+    this.#dedicatedConnection?.close();
   }
 }
 
 /** The RAM is the first blocks, if a source with NUMA nodes put them there, or the one of its size. */
 function firstRamPageOf(ramBytes: number, blockBytes: readonly number[]): number | null {
-  const bytesBefore = (end: number) =>
+  const bytesBeforeBlock = (end: number) =>
     blockBytes.slice(0, end).reduce((sum, bytes) => sum + bytes, 0);
-  if (blockBytes.some((_, at) => at > 0 && bytesBefore(at + 1) === ramBytes)) return 0;
+  if (blockBytes.some((_, at) => at > 0 && bytesBeforeBlock(at + 1) === ramBytes)) return 0;
   const at = blockBytes.indexOf(ramBytes);
-  return at < 0 || at !== blockBytes.lastIndexOf(ramBytes) ? null : bytesBefore(at) / PAGE_BYTES;
+  return at < 0 || at !== blockBytes.lastIndexOf(ramBytes)
+    ? null
+    : bytesBeforeBlock(at) / PAGE_BYTES;
 }
 
 function pageWriteError(why: string): DwcpError {

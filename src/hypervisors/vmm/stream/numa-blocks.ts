@@ -1,6 +1,6 @@
 /** Finds the RAM blocks of a VM whose memory is split into NUMA nodes. */
-import { fieldsOf, listOf, numberOf } from '../../../protocols/vmm/answers.ts';
-import { nullIfRefused } from '../../../protocols/vmm/machine.ts';
+import { fieldsOf, listOf, numberOrNull } from '../../../protocols/vmm/answers.ts';
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import type { QmpClient } from '../qmp.ts';
 
 export interface NumaBlock {
@@ -28,7 +28,9 @@ export async function findNumaBlocks(
     (memoryDevice) => fieldsOf(memoryDevice['data'])['memdev'],
   );
   const askHumanMonitor = async (line: string): Promise<string> =>
-    String(await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfRefused));
+    String(
+      await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfQemuRefused),
+    );
   const ranges = [...(await askHumanMonitor('info mtree -f')).matchAll(MTREE_RAM_LINE)];
   const blocks: NumaBlock[] = [];
   for (const { id, size } of backends) {
@@ -40,7 +42,7 @@ export async function findNumaBlocks(
       GPA2HVA_REPLY.exec(await askHumanMonitor(`gpa2hva 0x${start}`)) ?? [];
     if (regionName !== name) return [];
     const address = BigInt(hostAddress) - BigInt(`0x${offset}`);
-    blocks.push({ name, address, sizeBytes: numberOf(size) ?? 0 });
+    blocks.push({ name, address, sizeBytes: numberOrNull(size) ?? 0 });
   }
   const totalBytes = blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
   return blocks.length > 1 && totalBytes === memoryBytes ? blocks : [];

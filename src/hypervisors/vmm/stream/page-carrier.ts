@@ -17,7 +17,7 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { WINDOW_BYTES } from '../carrier.ts';
+import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { privateRamAddress } from '../digests/ram-digests.ts';
 import { PAGE_BYTES } from '../memory.ts';
 
@@ -47,7 +47,7 @@ export class PageCarrier implements Carrier {
     this.#digestKey = digestKey;
     const controlPath = `${listenPath}.c`;
     this.#controlStream = link.sendBytes(
-      { transferId, epoch, listenPath: controlPath, windowBytes: WINDOW_BYTES },
+      { transferId, epoch, listenPath: controlPath, windowBytes: UNACKED_WINDOW_BYTES },
       (event) => {
         if (event.type === 'failed') this.#reportFailure(event.error);
       },
@@ -55,7 +55,7 @@ export class PageCarrier implements Carrier {
     const blockBytesMin = Math.min(SPLIT_RAM_BLOCK_BYTES_MIN, qemu.memoryBytes);
     try {
       this.#streamSplitter = openQemuSource(
-        { listenPath, controlPath, blockBytesMin, firstBlocks: ramBlocks, stagingBytes },
+        { listenPath, controlPath, blockBytesMin, leadingRamBlocks: ramBlocks, stagingBytes },
         (event) => this.#onSourceEvent(event),
       );
     } catch (error) {
@@ -78,8 +78,8 @@ export class PageCarrier implements Carrier {
 
   writeReturn(bytes: Uint8Array): void {
     if (this.#isClosed) return;
-    const isFramed = this.#pageSender !== null && this.#options.stagingBytes;
-    for (const reply of isFramed ? extractReplies(bytes) : [bytes])
+    const isReturnPathFramed = this.#pageSender !== null && this.#options.stagingBytes;
+    for (const reply of isReturnPathFramed ? extractQemuReplies(bytes) : [bytes])
       this.#controlStream.writeReturn(reply);
   }
 
@@ -158,7 +158,7 @@ export class PageCarrier implements Carrier {
  * A destination that buffers pages sends whole frames: u8 kind, be16 length, data. Kind 0 holds
  * QEMU's replies, and the others report on the buffer.
  */
-function* extractReplies(frames: Uint8Array): Iterable<Uint8Array> {
+function* extractQemuReplies(frames: Uint8Array): Iterable<Uint8Array> {
   for (let rest = frames; rest.length > 0; ) {
     const [kind, high = 0, low = 0] = rest;
     const end = 3 + high * 256 + low;

@@ -1,6 +1,6 @@
 /** The source's page digests for verifying a VM that migrates through QEMU's migration stream. */
 import type { DigestKey } from '../../../ports/memory.ts';
-import type { MemoryDigests } from '../../../ports/vmm/ram.ts';
+import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
 import { openRamDigests, type QemuRam } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
 import { findNumaBlocks } from './numa-blocks.ts';
@@ -9,7 +9,7 @@ export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRam, 'pid' | 'memoryBytes'>,
   qmp: QmpClient,
   key: DigestKey,
-): Promise<MemoryDigests> {
+): Promise<RamDigestsWithCoverage> {
   const [sizes, hasBalloon, nodes] = await Promise.all([
     qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
     qmp.ask('query-balloon').then(

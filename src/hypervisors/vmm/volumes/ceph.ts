@@ -11,7 +11,7 @@ import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 const RBD_ID_PROGRAM = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-rbd-id', import.meta.url),
 );
-const ANSWER_TIMEOUT_MS = 5_000;
+const RBD_ID_TIMEOUT_MS = 5_000;
 /** The snapshot id with which the kernel's client names the image itself. */
 const NO_SNAPSHOT_ID = 2n ** 64n - 2n;
 
@@ -52,7 +52,7 @@ async function runRbdIdProgram(
 ): Promise<string> {
   const args = [user, conf, monitors, pool, namespace, image];
   // The time in the queue counts, so that a cluster that hangs delays each caller only once.
-  const signal = AbortSignal.timeout(ANSWER_TIMEOUT_MS);
+  const signal = AbortSignal.timeout(RBD_ID_TIMEOUT_MS);
   return await cephClusterQueues.run(`${conf} ${monitors}`, async () => {
     signal.throwIfAborted();
     const env = { ...process.env, ...qemu?.env };

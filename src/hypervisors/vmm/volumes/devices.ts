@@ -52,7 +52,7 @@ export async function deviceLabelOf(sysfsDirectory: string): Promise<string> {
 }
 
 /** See `FoundVolume.writes`. */
-export async function readWriteCounters(sysfsDirectory: string): Promise<string | undefined> {
+export async function writeCounterStampOf(sysfsDirectory: string): Promise<string | undefined> {
   const counters = (await readSysfsAttribute(sysfsDirectory, 'stat')).split(/\s+/);
   const [written, discardedSectors] = [counters[6], counters[13]];
   // A device that a VM has run on counts nothing only if its statistics are turned off.

@@ -12,9 +12,14 @@ import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
 import { type CephAccess, findCephImage } from './ceph.ts';
-import { deviceLabelOf, loopBackingFile, readWriteCounters, uniqueDeviceNames } from './devices.ts';
+import {
+  deviceLabelOf,
+  loopBackingFile,
+  uniqueDeviceNames,
+  writeCounterStampOf,
+} from './devices.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
-import { hasProbeToken, readProbeTokens, stableInodeOf, writeProbe } from './probes.ts';
+import { hasProbeToken, readProbeTokens, stableInodeOf, writeProbeToken } from './probes.ts';
 import { sampleVolume } from './samples.ts';
 
 interface ResolvedVolume {
@@ -49,7 +54,7 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
       runOnVolume(
         file,
         async ({ path, sysfsDirectory }) =>
-          sysfsDirectory ? null : writeProbe(path, purpose).catch(() => null),
+          sysfsDirectory ? null : writeProbeToken(path, purpose).catch(() => null),
         done,
       ),
     sample: (file, depth, done) => runOnVolume(file, ({ path }) => sampleVolume(path, depth), done),
@@ -114,6 +119,6 @@ async function describeVolume({
     localId,
     probes: null,
     label: await deviceLabelOf(sysfsDirectory),
-    writes: await readWriteCounters(sysfsDirectory),
+    writes: await writeCounterStampOf(sysfsDirectory),
   };
 }

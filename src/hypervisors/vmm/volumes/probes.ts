@@ -42,7 +42,7 @@ export async function readProbeTokens(image: string): Promise<readonly string[] 
   if (directory !== null && imageMount !== null && directory !== imageMount) return null;
   return withFile(probePathOf(image), READ_FLAGS, async (probe) => {
     const [recordedInode, ...tokens] = await readProbeLines(probe);
-    const actualInode = await probeInodeLine(probe, image);
+    const actualInode = await probeFileInodeText(probe, image);
     return recordedInode === actualInode || [recordedInode, actualInode].includes(NO_INODE)
       ? tokens
       : [];
@@ -74,7 +74,7 @@ async function readProbeLines(probe: FileHandle): Promise<readonly string[]> {
   return buffer.toString('latin1', 0, bytesRead).split('\n');
 }
 
-export function writeProbe(image: string, purpose: ProbePurpose): Promise<string | null> {
+export function writeProbeToken(image: string, purpose: ProbePurpose): Promise<string | null> {
   return probeWriteQueues.run(image, () => addProbeToken(image, purpose));
 }
 
@@ -89,7 +89,7 @@ async function addProbeToken(image: string, purpose: ProbePurpose): Promise<stri
   const temporaryPath = join(dirname(image), `.dwcp-${token}`);
   try {
     await withFile(temporaryPath, 'wx', async (probe) => {
-      await probe.writeFile([await probeInodeLine(probe, image), ...tokens].join('\n'));
+      await probe.writeFile([await probeFileInodeText(probe, image), ...tokens].join('\n'));
       // Another host's agent may be another user. Some file systems have no modes to change.
       await probe.chmod(0o644).catch(() => {});
       await probe.sync();
@@ -106,7 +106,7 @@ function probePathOf(image: string): string {
   return join(dirname(image), `.${basename(image)}.dwcp`);
 }
 
-async function probeInodeLine(probe: FileHandle, image: string): Promise<string> {
+async function probeFileInodeText(probe: FileHandle, image: string): Promise<string> {
   const { ino } = await probe.stat({ bigint: true });
   return (await hasStableInodes(image)) ? String(ino) : NO_INODE;
 }

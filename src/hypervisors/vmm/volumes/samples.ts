@@ -1,7 +1,7 @@
 /** Samples a volume past the page cache, which knows nothing of what other hosts write. */
 import { createHash, webcrypto } from 'node:crypto';
 import { constants } from 'node:fs';
-import { inspectFile } from '../../../native.ts';
+import { readSizeAndLockState } from '../../../native.ts';
 import type { SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
 import { withFile } from '../../image-files.ts';
 
@@ -15,12 +15,12 @@ const WASM_PAGE_BYTES = 65_536;
 const SAMPLE_BYTES = { quick: 32_768, thorough: MIB };
 const SPREAD_SAMPLE_COUNT = 64;
 /** Partition tables, superblocks and qcow2's tables are here, so it is read in full. */
-const HEAD_BYTES = 2 * MIB;
+const FULLY_READ_HEAD_BYTES = 2 * MIB;
 const CONCURRENT_READERS = 2;
 
 export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSamples> {
   return withFile(file, constants.O_RDONLY | constants.O_DIRECT, async (volume) => {
-    const { sizeBytes } = inspectFile(volume.fd);
+    const { sizeBytes } = readSizeAndLockState(volume.fd);
     const zeros = Buffer.alloc(SAMPLE_BYTES[depth]);
     const unreadOffsets = sampleOffsetsOf(sizeBytes, zeros.length).entries();
     const digests: string[] = [];
@@ -42,7 +42,9 @@ export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSa
 
 function sampleOffsetsOf(sizeBytes: number, sampleBytes: number): readonly number[] {
   const last = Math.max(0, Math.ceil(sizeBytes / sampleBytes) - 1);
-  const head = Array.from({ length: HEAD_BYTES / sampleBytes }, (_, at) => Math.min(at, last));
+  const head = Array.from({ length: FULLY_READ_HEAD_BYTES / sampleBytes }, (_, at) =>
+    Math.min(at, last),
+  );
   const spreadSampleIndexes = Array.from({ length: SPREAD_SAMPLE_COUNT }, (_, at) =>
     Math.floor(((at + 1) * last) / SPREAD_SAMPLE_COUNT),
   );

@@ -25,9 +25,9 @@ export const namedVolumeSchema: z.ZodType<NamedVolume> = z.object({
   }),
 });
 
-const samplesSchema = z.object({ summary: text, isBlank: z.boolean() }).nullable();
+const volumeSamplesSchema = z.object({ summary: text, isBlank: z.boolean() }).nullable();
 const sourceVolumesSchema = z
-  .array(namedVolumeSchema.and(z.object({ samples: samplesSchema })))
+  .array(namedVolumeSchema.and(z.object({ samples: volumeSamplesSchema })))
   .max(VOLUMES_MAX);
 
 /** Empty if the source runs an older release. */

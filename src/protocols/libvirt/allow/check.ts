@@ -169,8 +169,8 @@ function unsafeAttributeReason(part: XmlElement): string | null {
 
 /** A Ceph disk without a server uses those of a configuration file, which then stands for them. */
 function impliedCephServers(layer: XmlElement, refuse: ThrowRefusal): ValueWithRule[] {
-  const isLayer = layer.name === 'disk' || layer.name === 'backingStore';
-  if (!isLayer || layer.attributes['type'] !== 'network') return [];
+  const isDiskOrBackingStore = layer.name === 'disk' || layer.name === 'backingStore';
+  if (!isDiskOrBackingStore || layer.attributes['type'] !== 'network') return [];
   return findAll(layer, 'source').flatMap((source) => {
     if (find(source, 'host') !== undefined) return [];
     if (source.attributes['protocol'] !== 'rbd') refuse('a network disk that names no server');

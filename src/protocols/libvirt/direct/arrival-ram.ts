@@ -2,7 +2,7 @@
  * The rule that decides whether a domain arrives with shared RAM. Only the running domain gains it:
  * its definition stays as it is, and says what to go back to.
  */
-import type { RamOffer } from '../../../ports/libvirt/memory.ts';
+import type { DestinationRamOffer } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { attributeAt } from '../xml.ts';
@@ -24,7 +24,7 @@ export interface ArrivalRamFacts {
   readonly liveDomain: XmlElement;
   readonly definition: XmlElement;
   readonly source: RamParameters;
-  readonly destination: RamOffer;
+  readonly destination: DestinationRamOffer;
 }
 
 export interface ArrivalRamChoice {

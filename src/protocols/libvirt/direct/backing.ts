@@ -1,12 +1,12 @@
 /** What a domain's XML says about its RAM, and how the domain gains shared RAM when it migrates. */
-import type { BackingDirectory } from '../../../ports/libvirt/memory.ts';
+import type { RamBackingDirectory } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { attributeAt, element, find, findAll, textAt, updateElements, withChild } from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
-const NUMA_BACKENDS_MIN_VERSION = 5.2;
+const NUMA_MACHINE_VERSION_MIN = 5.2;
 const EXTERNAL_WRITER_DEVICE_TYPES: Readonly<Record<string, readonly string[]>> = {
   hostdev: ['pci', 'mdev', 'scsi_host'],
   interface: ['hostdev', 'vdpa', 'vhostuser'],
@@ -28,9 +28,10 @@ export function memoryDeviceObstacle(domain: XmlElement): string | null {
 /** Says why the domain cannot gain the direct path by migrating. Null if it can. */
 export function obstacleToAddingSharedRam(domain: XmlElement): string | null {
   const version = /-(\d+\.\d+)$/.exec(attributeAt(domain, 'os/type', 'machine') ?? '')?.[1];
-  const mayRenameBlocks = Number(version ?? NUMA_BACKENDS_MIN_VERSION) < NUMA_BACKENDS_MIN_VERSION;
-  if (mayRenameBlocks && find(domain, 'cpu/numa') !== undefined) {
-    return `it has NUMA nodes and a machine type older than ${NUMA_BACKENDS_MIN_VERSION}`;
+  const mayRamBlockNamesChange =
+    Number(version ?? NUMA_MACHINE_VERSION_MIN) < NUMA_MACHINE_VERSION_MIN;
+  if (mayRamBlockNamesChange && find(domain, 'cpu/numa') !== undefined) {
+    return `it has NUMA nodes and a machine type older than ${NUMA_MACHINE_VERSION_MIN}`;
   }
   const isPrivate = ({ attributes }: XmlElement): boolean => attributes['memAccess'] === 'private';
   if (findAll(domain, 'cpu/numa/cell').some(isPrivate)) {
@@ -77,7 +78,7 @@ export function checkMayAddSharedRam(domain: XmlElement): void {
  * Gives the domain RAM in shared files. The guest cannot tell, and QEMU matches RAM blocks by name
  * and size only. RAM on huge pages stays there.
  */
-export function withSharedRam(domain: XmlElement, directory: BackingDirectory): XmlElement {
+export function withSharedRam(domain: XmlElement, directory: RamBackingDirectory): XmlElement {
   checkMayAddSharedRam(domain);
   const backing = find(domain, 'memoryBacking') ?? element('memoryBacking');
   if (directory.freeBytes === null && find(backing, 'hugepages') === undefined) {
@@ -104,7 +105,10 @@ export function usesBackingDirectory(domain: XmlElement): boolean {
 }
 
 /** Throws if the RAM does not fit. A guest that fills its tmpfs is killed by SIGBUS. */
-export function checkTmpfsSpace({ path, freeBytes }: BackingDirectory, memoryBytes: number): void {
+export function checkTmpfsSpace(
+  { path, freeBytes }: RamBackingDirectory,
+  memoryBytes: number,
+): void {
   if (freeBytes === null || memoryBytes <= freeBytes) return;
   const what = `the VM's RAM takes ${formatBytes(memoryBytes)}, but ${path} at the destination has room for ${formatBytes(freeBytes)}`;
   throw new DwcpError('ERR_DWCP_NO_ROOM', what, {

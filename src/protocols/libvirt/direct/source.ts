@@ -12,10 +12,10 @@
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../vmm/settings.ts';
-import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
+import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 
@@ -84,7 +84,7 @@ const CANCEL_CATCH_UP_TIMER = { type: 'cancelTimer', tag: 'catchUp' } as const;
 export class DirectDomainSource {
   readonly #vm: string;
   readonly #mayRunNestedGuests: boolean;
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
   readonly #throttle = new VcpuThrottle();
   #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
 
@@ -92,7 +92,7 @@ export class DirectDomainSource {
   constructor(vm: string, mayRunNestedGuests: boolean) {
     this.#vm = vm;
     this.#mayRunNestedGuests = mayRunNestedGuests;
-    this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
+    this.#phases = new PhaseMachine(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
 
   step(input: DirectInput | ProcessInput<DirectRequestTag>): Effects {
@@ -148,7 +148,7 @@ export class DirectDomainSource {
         this.#lastRoundReport = outcome.value as RoundReport;
         return this.#enter('sendingDevices', { type: 'releaseDevices' });
       case 'nesting': {
-        const error = nestingError(this.#vm, outcome.value);
+        const error = nestedGuestSwitchoverError(this.#vm, outcome.value);
         return error === null ? this.#onCopied() : this.#fail(error);
       }
       default: {

@@ -16,9 +16,9 @@ import {
   survivesAgentRestart,
 } from '../types.ts';
 import { storeArrivalRecord } from './commit.ts';
-import { discardNow, failBeforeCommit } from './discard.ts';
+import { discardIncomingVmNow, failBeforeCommit } from './discard.ts';
 import { onPostcopyMemoryDone } from './postcopy.ts';
-import { openIncomingAfterEmbedder } from './program.ts';
+import { askEmbedderThenOpenIncoming } from './program.ts';
 import { recordIncomingMigration } from './reattach.ts';
 import { finishMigration } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -28,7 +28,7 @@ export function prepareIncomingVm(state: DestinationState, parameters: Migration
   if (parameters.digestKey === undefined)
     state.logDecision('unkeyed', crcFallbackMessage(state.options.from));
   state.enterPhase('preparing', 'reserving memory for the VM');
-  openIncomingAfterEmbedder(state, {
+  askEmbedderThenOpenIncoming(state, {
     type: 'prepareIncoming',
     terms: parametersForAttempt(parameters, state.startOverCount),
   });
@@ -53,7 +53,9 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   // a failure must also discard it.
   const hasReceivedPages = state.isReattaching && state.keepsPagesOnInterruption;
   if (!outcome.ok && hasReceivedPages) {
-    return state.isDiscardRequested ? discardNow(state) : failBeforeCommit(state, outcome.error);
+    return state.isDiscardRequested
+      ? discardIncomingVmNow(state)
+      : failBeforeCommit(state, outcome.error);
   }
   if (!outcome.ok) {
     if (!state.isDiscardRequested) {
@@ -68,7 +70,7 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   state.hasSentProcessStarted = false;
   if (endpoint['isStarting'] === true) state.guestReference = null;
   else recordIncomingMigration(state, outcome.value.reference);
-  if (state.isDiscardRequested) return discardNow(state);
+  if (state.isDiscardRequested) return discardIncomingVmNow(state);
   state.isReattaching = false;
   state.needsReattach = false;
   state.enterPhase('receiving', 'receiving memory');
@@ -81,19 +83,19 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   const reply = succeeded(
     startOverCount === 0 ? endpoint : { ...endpoint, attempt: startOverCount },
   );
-  const holdFields = parameters?.isHeld && ({ canRecheck: true } as const);
+  const recheckSupportFields = parameters?.isHeld && ({ canRecheck: true } as const);
   const digestRunFields = { takesDigestRuns: true, takesDiskRuns: true } as const;
   state.send({
     type: 'prepareReply',
     outcome: reply,
     ...digestRunFields,
     ...digestKeyFields,
-    ...holdFields,
+    ...recheckSupportFields,
   });
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
-export function onStartProgress(state: DestinationState, slowProcess?: SlowProcess): void {
+export function onVmProcessStartProgress(state: DestinationState, slowProcess?: SlowProcess): void {
   if (state.isDiscardRequested) {
     if (slowProcess && state.pendingOperation === 'prepareIncoming')
       state.emit({ type: 'abandonStart', slowProcess });
@@ -101,7 +103,7 @@ export function onStartProgress(state: DestinationState, slowProcess?: SlowProce
 }
 
 /** The process that was still starting at `prepared` now waits for the VM's state. */
-export function onProcessStarted(state: DestinationState, reference: GuestReference): void {
+export function onVmProcessStarted(state: DestinationState, reference: GuestReference): void {
   if (state.phase !== 'receiving') return;
   recordIncomingMigration(state, reference);
   state.hasSentProcessStarted = true;
@@ -109,7 +111,7 @@ export function onProcessStarted(state: DestinationState, reference: GuestRefere
 }
 
 /** The incoming VM's process died during the transfer, and a new process took its place. */
-export function onProcessReplaced(
+export function onVmProcessReplaced(
   state: DestinationState,
   reference: GuestReference,
   reason: string,
@@ -126,7 +128,7 @@ export function recheckAdmission(state: DestinationState, serial: number): void 
   if (state.phase === 'receiving') state.emit({ type: 'recheck', serial });
 }
 
-export function onRecheckDone(
+export function onAdmissionRecheckDone(
   state: DestinationState,
   serial: number,
   outcome: Outcome<void>,

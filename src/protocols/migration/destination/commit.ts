@@ -14,7 +14,7 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isRefusal } from '../../vmm/machine.ts';
 import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
-import { beginDiscard, failBeforeCommit } from './discard.ts';
+import { beginDiscardingIncomingVm, failBeforeCommit } from './discard.ts';
 import { canSwitchToPostcopy, resumeInPostcopy } from './postcopy.ts';
 import { afterGuestRecordStored, reportRunning } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -23,14 +23,14 @@ import type { DestinationState } from './state.ts';
  * The delay before a command is proposed again after the replicated log refused it for being full.
  */
 const PROPOSE_RETRY_US = 1_000_000;
-const TAKEOVER_RETRY_US = 1_000_000;
-const TAKEOVER_RETRIES_MAX = 10;
+const PAUSED_TAKEOVER_RETRY_US = 1_000_000;
+const PAUSED_TAKEOVER_RETRIES_MAX = 10;
 
 /**
  * Continues a migration whose VM had fully arrived when the agent died. Proposes the commit if the
  * VM's process survived, and otherwise the abort.
  */
-export function restoreArrivedVm(
+export function restoreFromArrivalRecord(
   state: DestinationState,
   record: ArrivalRecord,
   isAlive: boolean,
@@ -138,7 +138,10 @@ export function retryProposal(state: DestinationState): void {
  * log, and may see the commit before a later entry in which an operator gave the VM to another
  * host.
  */
-export function onCommandApplied(state: DestinationState, outcome: Outcome<OwnershipAnswer>): void {
+export function onCommitOrAbortApplied(
+  state: DestinationState,
+  outcome: Outcome<OwnershipAnswer>,
+): void {
   if (state.phase !== 'committing') return;
   if (!outcome.ok) {
     state.logDecision('log', outcome.error.message);
@@ -153,7 +156,7 @@ export function onCommandApplied(state: DestinationState, outcome: Outcome<Owner
   state.failure ??= new DwcpError('ERR_DWCP_CANCELLED', what, {
     hint: 'The migration was abandoned. The owner is the one host allowed to run the VM; the epoch counts changes of owner. See who owns the VM with: dwcp status',
   });
-  beginDiscard(state, what);
+  beginDiscardingIncomingVm(state, what);
 }
 
 function resumeCommittedVm(state: DestinationState, vm: VmOwnership | null): void {
@@ -176,15 +179,15 @@ function resumeCommittedVm(state: DestinationState, vm: VmOwnership | null): voi
 
 export function onResumeDone(state: DestinationState, outcome: Outcome<GuestReference>): void {
   if (state.phase !== 'resuming') return;
-  if (!outcome.ok && hasNeverRun(state, outcome.error))
+  if (!outcome.ok && provesVmNeverRanHere(state, outcome.error))
     return discardAfterFailedResume(state, outcome.error);
-  if (!outcome.ok && scheduleTakeoverRetry(state)) return;
+  if (!outcome.ok && tryScheduleTakeoverRetry(state)) return;
   state.enterPhase('committed', 'the VM runs here');
   if (!outcome.ok) {
     // The VM failed to resume after this host became its owner. The source still has the VM's
     // paused process, so an operator can return the VM there with `dwcp vm claim`.
     state.failure = outcome.error;
-    state.resumeFailed = true;
+    state.hasVmResumeFailed = true;
     reportResumeFailed(state, outcome.error);
     return afterGuestRecordStored(state, outcome);
   }
@@ -199,7 +202,10 @@ export function onResumeDone(state: DestinationState, outcome: Outcome<GuestRefe
 }
 
 /** In post-copy the VM may start at any moment, so only QEMU's refusal proves that it has not. */
-function hasNeverRun({ options, isPostcopy }: DestinationState, error: DwcpError): boolean {
+function provesVmNeverRanHere(
+  { options, isPostcopy }: DestinationState,
+  error: DwcpError,
+): boolean {
   return options.startCause.type !== 'arrived' && (!isPostcopy || isRefusal(error));
 }
 
@@ -208,16 +214,21 @@ function hasNeverRun({ options, isPostcopy }: DestinationState, error: DwcpError
  * it may have run. So a passing fault, such as a full disk, gets more tries. That is safe for a VM
  * that stays paused, since no try lets it run.
  */
-function scheduleTakeoverRetry(state: DestinationState): boolean {
-  const { staysPaused, isVmProcessGone, isPostcopy, takeoverRetries } = state;
-  if (!staysPaused || isVmProcessGone || isPostcopy || takeoverRetries >= TAKEOVER_RETRIES_MAX)
+function tryScheduleTakeoverRetry(state: DestinationState): boolean {
+  const { staysPaused, isVmProcessGone, isPostcopy, pausedTakeoverRetryCount } = state;
+  if (
+    !staysPaused ||
+    isVmProcessGone ||
+    isPostcopy ||
+    pausedTakeoverRetryCount >= PAUSED_TAKEOVER_RETRIES_MAX
+  )
     return false;
-  state.takeoverRetries += 1;
-  state.emit({ type: 'setTimer', id: 'takeover', atUs: state.nowUs + TAKEOVER_RETRY_US });
+  state.pausedTakeoverRetryCount += 1;
+  state.emit({ type: 'setTimer', id: 'takeover', atUs: state.nowUs + PAUSED_TAKEOVER_RETRY_US });
   return true;
 }
 
-export function retryTakeover(state: DestinationState): void {
+export function retryPausedVmTakeover(state: DestinationState): void {
   if (state.phase === 'resuming') state.emit({ type: 'arrivePaused' });
 }
 
@@ -228,9 +239,9 @@ export function retryTakeover(state: DestinationState): void {
  */
 function discardAfterFailedResume(state: DestinationState, error: DwcpError): void {
   state.failure = error;
-  state.resumeFailed = true;
+  state.hasVmResumeFailed = true;
   state.awaitsPostcopyPages = false;
-  beginDiscard(state, error.message);
+  beginDiscardingIncomingVm(state, error.message);
 }
 
 /**
@@ -239,7 +250,7 @@ function discardAfterFailedResume(state: DestinationState, error: DwcpError): vo
  */
 export function reportResumeOutcome(state: DestinationState): void {
   if (state.phase !== 'committed') return;
-  if (!state.resumeFailed) return reportRunning(state);
+  if (!state.hasVmResumeFailed) return reportRunning(state);
   reportResumeFailed(
     state,
     state.failure ??

@@ -7,12 +7,12 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import {
   checkDigestsComplete,
   forEachDifference,
-  takePages,
+  takePageDigests,
   totalPageCount,
 } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { memoryPageCountOf } from '../page-space.ts';
-import { DIGEST_PIECE_PAGES } from '../types.ts';
+import { DIGEST_PIECE_PAGES_MAX } from '../types.ts';
 import { failBeforeCommit } from './discard.ts';
 import { onComparisonEnded, restartComparisonTimeout } from './settlement.ts';
 import type { DestinationState } from './state.ts';
@@ -26,7 +26,7 @@ export function onDigestBlock(state: DestinationState, block: DigestBlock): void
   const isValidBlock =
     Number.isInteger(pages) &&
     pages > 0 &&
-    (pages <= DIGEST_PIECE_PAGES || isDiskBlock(state, block)) &&
+    (pages <= DIGEST_PIECE_PAGES_MAX || isDiskBlock(state, block)) &&
     block.firstPage === state.nextExpectedDigestPage &&
     block.firstPage + pages <= state.pageCount;
   if (!isValidBlock) {
@@ -67,15 +67,15 @@ export function onLocalDigestsRead(
     isDiskBlock(state, block),
   );
   if (!outcome.ok) return onDigestError(state, outcome.error);
-  const isKeyed = state.terms?.digestKey !== undefined;
+  const usesKeyedDigests = state.terms?.digestKey !== undefined;
   const { firstDifferentPages } = state;
   const uncomparedRuns = [...block.digests];
   const pagesRead = totalPageCount(outcome.value);
   forEachDifference(
-    takePages(uncomparedRuns, pagesRead),
+    takePageDigests(uncomparedRuns, pagesRead),
     outcome.value,
     (index, pageCount, sourceDigest) => {
-      if (isKeyed && isBalloonedPageDigest(sourceDigest)) return;
+      if (usesKeyedDigests && isBalloonedPageDigest(sourceDigest)) return;
       state.differentPages += pageCount;
       for (
         let at = 0;

@@ -13,7 +13,7 @@ export function failBeforeCommit(state: DestinationState, error: DwcpError): voi
   if (!state.canAbortUnilaterally) return;
   state.failure = error;
   state.send({ type: 'migrationFailed', error });
-  beginDiscard(state, error.message);
+  beginDiscardingIncomingVm(state, error.message);
 }
 
 /**
@@ -42,14 +42,14 @@ export function onSourceAborted(state: DestinationState, code: string, reason: s
   state.failure = new DwcpError('ERR_DWCP_CANCELLED', `the source aborted (${code}): ${reason}`, {
     hint: 'The log of the source host says why. Fix that cause, then migrate again.',
   });
-  beginDiscard(state, reason);
+  beginDiscardingIncomingVm(state, reason);
 }
 
 /**
  * Aborts the migration by destroying the incoming VM. No commit can follow, because only the
  * destination proposes the commit.
  */
-export function beginDiscard(state: DestinationState, reason: string): void {
+export function beginDiscardingIncomingVm(state: DestinationState, reason: string): void {
   if (state.terms?.isHeld && state.canAbortUnilaterally)
     proposeAbortOfHeldMigration(state, state.terms);
   state.isDiscardRequested = true;
@@ -61,7 +61,7 @@ export function beginDiscard(state: DestinationState, reason: string): void {
   // Do not wait for the VM to finish loading: it may be waiting for bytes that the source, having
   // aborted, never sends.
   const canDiscardNow = state.pendingOperation === null || state.pendingOperation === 'load';
-  if (!state.isDiscarding && canDiscardNow) discardNow(state);
+  if (!state.isDiscarding && canDiscardNow) discardIncomingVmNow(state);
 }
 
 /** The source may be dead, and a failover avoids a host that the log lists as a destination. */
@@ -82,7 +82,7 @@ function proposeAbortOfHeldMigration(
  * Destroys the incoming VM at once. The caller must ensure that no hypervisor operation other than
  * loading is still running on it.
  */
-export function discardNow(state: DestinationState): void {
+export function discardIncomingVmNow(state: DestinationState): void {
   state.isDiscarding = true;
   state.enterPhase('discarding', state.progressText);
   state.emit({ type: 'discard' });
@@ -92,7 +92,7 @@ export function onDiscardDone(state: DestinationState, outcome: Outcome<void>): 
   if (!outcome.ok) state.logDecision('discard failed', outcome.error.message);
   const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
   state.failure = error;
-  if (state.resumeFailed) {
+  if (state.hasVmResumeFailed) {
     // Report the failed resume to the source. If the VM's process could not be destroyed, it might
     // still run later, so report the outcome as unknown.
     const reportedError = outcome.ok

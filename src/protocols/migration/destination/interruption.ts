@@ -7,7 +7,7 @@
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { keepsPagesOnAgentRestart } from '../types.ts';
-import { beginDiscard, failBeforeCommit } from './discard.ts';
+import { beginDiscardingIncomingVm, failBeforeCommit } from './discard.ts';
 import { canReuseReceivedMemory, onTransferLost } from './loss.ts';
 import type { DestinationState } from './state.ts';
 
@@ -28,7 +28,7 @@ export function onLinkDown(state: DestinationState, error: DwcpError, isRefusal:
   // No page has arrived yet, so nothing is worth keeping.
   const hasNoPagesYet = state.phase === 'preparing' && !state.isReattaching;
   if (hasNoPagesYet || isRefusal || state.resumeGraceMs === 0)
-    return beginDiscard(state, error.message);
+    return beginDiscardingIncomingVm(state, error.message);
   state.logDecision('interrupted', error.message);
   awaitSourceReconnect(state);
 }
@@ -52,7 +52,7 @@ function setReconnectGraceTimer(state: DestinationState, afterUs: number): void 
 
 export function onReconnectGraceExpired(state: DestinationState): void {
   if (state.isLinkInterrupted && state.canAbortUnilaterally)
-    beginDiscard(state, `the source ${state.options.from} did not reconnect in time`);
+    beginDiscardingIncomingVm(state, `the source ${state.options.from} did not reconnect in time`);
 }
 
 /**
@@ -89,11 +89,15 @@ export function onReattachRequest(state: DestinationState): void {
  * entry are ignored.
  */
 export function onOwnershipApplied(state: DestinationState, vm: VmOwnership | null): void {
-  const isPrepared = vm?.migration?.migrationId === state.options.migrationId;
-  if (isPrepared) state.hasSeenPrepareEntry = true;
+  const isPreparedInLog = vm?.migration?.migrationId === state.options.migrationId;
+  if (isPreparedInLog) state.hasSeenPrepareEntry = true;
   // The `prepare` entry of a held migration may be compacted away before a restarted host sees it.
   const hasNewerEpoch = state.terms?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
-  if (isPrepared || !(state.hasSeenPrepareEntry || hasNewerEpoch) || !state.canAbortUnilaterally)
+  if (
+    isPreparedInLog ||
+    !(state.hasSeenPrepareEntry || hasNewerEpoch) ||
+    !state.canAbortUnilaterally
+  )
     return;
   // `failBeforeCommit` also notifies the source, whose copy of the replicated log may lag behind ours.
   failBeforeCommit(

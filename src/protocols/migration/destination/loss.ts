@@ -11,7 +11,7 @@ export function onTransferLost(state: DestinationState): void {
   const canKeepReceivedPages =
     (state.terms !== null && keepsPagesOnAgentRestart(state.terms)) ||
     canReuseReceivedMemory(state);
-  if (!canKeepReceivedPages) discardForRestart(state);
+  if (!canKeepReceivedPages) discardVmForStartOver(state);
 }
 
 /** Whether a replacement process can reuse the received memory: no device state is loaded yet. */
@@ -26,7 +26,7 @@ export function canReuseReceivedMemory({
  * Destroys an incoming VM whose migration stream was lost, so that the source can restart the
  * transfer. This must finish first, because the new process needs the same name and as much memory.
  */
-export function discardForRestart(state: DestinationState): void {
+export function discardVmForStartOver(state: DestinationState): void {
   // Nothing to do if the VM is already being destroyed, or is still being prepared and so has not
   // received any of the stream.
   if (state.pendingOperation === 'clearing' || state.pendingOperation === 'prepareIncoming') return;

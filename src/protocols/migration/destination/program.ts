@@ -5,14 +5,14 @@
 import type { DestinationState } from './state.ts';
 import type { OpenIncomingEffect } from './types.ts';
 
-export function openIncomingAfterEmbedder(
+export function askEmbedderThenOpenIncoming(
   state: DestinationState,
   effect: OpenIncomingEffect,
 ): void {
   state.pendingOperation = 'prepareIncoming';
-  if (state.hasAskedEmbedder || state.options.needsEmbedderPreparation?.() !== true)
+  if (state.hasAskedEmbedderToPrepare || state.options.needsEmbedderPreparation?.() !== true)
     return state.emit(effect);
-  state.hasAskedEmbedder = true;
+  state.hasAskedEmbedderToPrepare = true;
   state.effectAwaitingEmbedder = effect;
   state.emit({ type: 'askProgram' });
 }

@@ -11,7 +11,7 @@ import { protocolViolation } from '../errors.ts';
 import { memoryPageCountOf, parametersForAttempt } from '../page-space.ts';
 import {
   HASH_REQUESTS_IN_FLIGHT_MAX,
-  type IncomingRecord,
+  type IncomingMigrationRecord,
   keepsPagesOnAgentRestart,
   type MigrationMessage,
   type MigrationParameters,
@@ -20,11 +20,14 @@ import {
 } from '../types.ts';
 import { failBeforeCommit } from './discard.ts';
 import { awaitSourceReconnect, onReattachRequest } from './interruption.ts';
-import { openIncomingAfterEmbedder } from './program.ts';
+import { askEmbedderThenOpenIncoming } from './program.ts';
 import type { DestinationState } from './state.ts';
 
 /** Continues with a partly received VM that was left by the previous agent process. */
-export function restorePartialVm(state: DestinationState, { reference }: IncomingRecord): void {
+export function restorePartlyReceivedVm(
+  state: DestinationState,
+  { reference }: IncomingMigrationRecord,
+): void {
   state.guestReference = reference;
   state.hasIncomingRecord = true;
   state.keepsPagesOnInterruption = true;
@@ -81,7 +84,7 @@ export function resumeIncoming(state: DestinationState, parameters: MigrationPar
   state.forgetComparison();
   state.enterPhase('preparing', 'checking which pages were already received');
   state.isReattaching = true;
-  openIncomingAfterEmbedder(state, {
+  askEmbedderThenOpenIncoming(state, {
     type: 'resumeIncoming',
     terms: parametersForAttempt(parameters, state.startOverCount),
   });

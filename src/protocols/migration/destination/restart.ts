@@ -7,7 +7,7 @@ import { keepsPagesOnAgentRestart } from '../types.ts';
 import { prepareIncomingVm } from './arrival.ts';
 import { failBeforeCommit, onDiscardDone } from './discard.ts';
 import { onReattachRequest } from './interruption.ts';
-import { canReuseReceivedMemory, discardForRestart } from './loss.ts';
+import { canReuseReceivedMemory, discardVmForStartOver } from './loss.ts';
 import { resumeIncoming } from './reattach.ts';
 import type { DestinationState } from './state.ts';
 
@@ -23,9 +23,9 @@ export function onRepeatedPrepareRequest(state: DestinationState): void {
   // An earlier request is still being prepared, and its reply answers this request too.
   if (state.pendingOperation === 'prepareIncoming') return;
   if (canReuseReceivedMemory(state)) return resumeIncoming(state, parameters);
-  state.isRestartRequested = true;
+  state.isStartOverRequested = true;
   // The destination QEMU may have loaded part of the previous stream, so it is replaced.
-  if (state.phase !== 'preparing') discardForRestart(state);
+  if (state.phase !== 'preparing') discardVmForStartOver(state);
   beginNextAttemptIfReady(state);
 }
 
@@ -38,8 +38,9 @@ export function onPreviousAttemptRemoved(state: DestinationState, outcome: Outco
 }
 
 function beginNextAttemptIfReady(state: DestinationState): void {
-  if (!state.isRestartRequested || state.pendingOperation !== null || state.terms === null) return;
-  state.isRestartRequested = false;
+  if (!state.isStartOverRequested || state.pendingOperation !== null || state.terms === null)
+    return;
+  state.isStartOverRequested = false;
   // A source without a digest key is of an older release, which knows one transfer id only. It
   // starts over only after the link has closed, so nothing of its first copy is left.
   if (state.terms.digestKey !== undefined) state.startOverCount += 1;

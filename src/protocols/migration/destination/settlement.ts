@@ -73,7 +73,7 @@ export function reportRunning(state: DestinationState): void {
 export function finishWhenCompared(state: DestinationState): void {
   if (state.phase !== 'committed' || !state.isRecordCleanupDone || state.awaitsPostcopyPages)
     return;
-  if (state.isComparisonOver || state.resumeFailed) finishMigration(state, resultOf(state));
+  if (state.isComparisonOver || state.hasVmResumeFailed) finishMigration(state, resultOf(state));
 }
 
 export function finishMigration(state: DestinationState, result: DestinationResult): void {
@@ -88,7 +88,7 @@ export function finishMigration(state: DestinationState, result: DestinationResu
 }
 
 function resultOf(state: DestinationState): DestinationResult {
-  if (state.phase !== 'committed' || state.resumeFailed) {
+  if (state.phase !== 'committed' || state.hasVmResumeFailed) {
     const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
     return { type: 'refused', error };
   }

@@ -59,7 +59,7 @@ export class DestinationState {
    * was interrupted.
    */
   pendingOperation: 'prepareIncoming' | 'load' | 'clearing' | null = null;
-  hasAskedEmbedder = false;
+  hasAskedEmbedderToPrepare = false;
   /** The hypervisor operation that begins once the embedder's program has accepted the VM. */
   effectAwaitingEmbedder: OpenIncomingEffect | null = null;
 
@@ -86,7 +86,7 @@ export class DestinationState {
    * The source asked to start the transfer over. That waits until the previous attempt's VM process
    * has been destroyed.
    */
-  isRestartRequested = false;
+  isStartOverRequested = false;
   /** How often the copy has started over. The source learns it from `prepareReply`. */
   startOverCount = 0;
   pendingHashRequests = 0;
@@ -110,8 +110,8 @@ export class DestinationState {
    */
   isVmProcessGone = false;
   /** The migration is committed, so this host owns the VM, but resuming the VM failed. */
-  resumeFailed = false;
-  takeoverRetries = 0;
+  hasVmResumeFailed = false;
+  pausedTakeoverRetryCount = 0;
   isRecordCleanupDone = false;
 
   // Post-copy

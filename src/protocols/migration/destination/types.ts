@@ -8,7 +8,7 @@ import type {
   ArrivalRecord,
   CommonEffect,
   CommonInput,
-  IncomingRecord,
+  IncomingMigrationRecord,
   MigrationParameters,
 } from '../types.ts';
 
@@ -113,7 +113,7 @@ export type DestinationStartCause =
    */
   | { readonly type: 'arrived'; readonly record: ArrivalRecord; readonly isAlive: boolean }
   /** An earlier agent process died during the transfer, and the received pages survived. */
-  | { readonly type: 'partial'; readonly record: IncomingRecord };
+  | { readonly type: 'partial'; readonly record: IncomingMigrationRecord };
 
 export interface DigestBlock {
   readonly firstPage: number;

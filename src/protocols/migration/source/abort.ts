@@ -7,7 +7,7 @@
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
-import { abortCommand } from './log.ts';
+import { buildAbortCommand } from './log.ts';
 import { deleteOutgoingRecord } from './outgoing-record.ts';
 import type { SourceState } from './state.ts';
 
@@ -15,8 +15,8 @@ export function cancelMigration(state: SourceState, reason?: DwcpError): void {
   const what = `the migration of "${state.options.terms.guestName}" was cancelled`;
   abortUnlessIrreversible(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
   // The VM's process has exited, so the error must not say that it keeps running.
-  if (reason?.code === 'ERR_DWCP_GUEST_FAILED' && state.pendingAbort !== null)
-    state.failure = state.pendingAbort;
+  if (reason?.code === 'ERR_DWCP_GUEST_FAILED' && state.pendingAbortError !== null)
+    state.failure = state.pendingAbortError;
 }
 
 /**
@@ -34,7 +34,7 @@ export function abortUnlessIrreversible(state: SourceState, error: DwcpError): v
  * destination reports replaces the protocol error.
  */
 export function onPeerAborted(state: SourceState, error: DwcpError): void {
-  if (state.pendingAbort?.code !== 'ERR_DWCP_PROTOCOL')
+  if (state.pendingAbortError?.code !== 'ERR_DWCP_PROTOCOL')
     return abortUnlessIrreversible(state, error);
   state.failure = withVmLocationHint(error, state.options.terms.guestName);
 }
@@ -46,12 +46,12 @@ export function onPeerAborted(state: SourceState, error: DwcpError): void {
  */
 export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPeer: boolean): void {
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
-  if (state.pendingAbort !== null) return;
-  state.pendingAbort = error;
+  if (state.pendingAbortError !== null) return;
+  state.pendingAbortError = error;
   state.failure = withVmLocationHint(error, state.options.terms.guestName);
   for (const id of ['propose', 'prepare', 'loaded', 'verify', 'grace']) state.cancelTimer(id);
   if (state.isPrepareProposed)
-    state.emit({ type: 'proposeUntilApplied', command: abortCommand(state, error) });
+    state.emit({ type: 'proposeUntilApplied', command: buildAbortCommand(state, error) });
   if (shouldNotifyPeer && state.phase !== 'idle' && state.phase !== 'proposing') {
     state.send({ type: 'abort', errorCode: error.code, reason: error.message });
   }

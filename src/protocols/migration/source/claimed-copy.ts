@@ -13,7 +13,7 @@ import type { SourceState } from './state.ts';
  * that may have run on the destination. A VM without writable disks needs no choice, because no
  * disk can be newer than its memory.
  */
-export function needsOperatorChoice({
+export function needsResumeOrDiscardChoice({
   vmHistory,
   options,
   mayResumeFrozenCopy,
@@ -37,16 +37,16 @@ export function provesNeverRanAtDestination(state: SourceState, { code }: DwcpEr
   return isProcessError && state.isPastNoReturn && !state.isPostcopy;
 }
 
-export function awaitOperatorChoice(state: SourceState): void {
-  const error = undecidedCopyError(state.options.terms.guestName);
-  state.isAwaitingOperatorChoice = true;
+export function awaitResumeOrDiscardChoice(state: SourceState): void {
+  const error = frozenCopyUndecidedError(state.options.terms.guestName);
+  state.awaitsResumeOrDiscardChoice = true;
   state.isCommitted = false;
   state.failure = error;
   state.cancelTimer('outcome');
   state.enterPhase('outcomeUnknown', `${error.message}. ${error.hint}`);
 }
 
-export function undecidedCopyError(vm: string): DwcpError {
+export function frozenCopyUndecidedError(vm: string): DwcpError {
   const claimCommand = `dwcp vm claim ${shellQuote(vm)} --host-is-fenced`;
   const what = `the process of "${vm}" that a migration left on this host stays paused: it is unknown whether the VM ran at its destination and wrote to its disks`;
   return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {

@@ -4,25 +4,25 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
+import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
 /** The retry interval when the cluster's log rejects a proposal or the peer does not answer. */
-export const QUERY_RETRY_US = 1_000_000;
+export const OUTCOME_QUERY_RETRY_US = 1_000_000;
 
 /**
  * Waits for the destination to confirm that the VM runs there. The source keeps its stopped VM
  * process until then.
  */
-export function awaitRunConfirmation(state: SourceState): void {
+export function awaitPeerResumeConfirmation(state: SourceState): void {
   const { to } = state.options;
   state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
-  state.runConfirmationDeadlineUs = state.nowUs + OUTCOME_TIMEOUT_US;
-  state.setTimer('outcome', QUERY_RETRY_US);
-  if (!state.linkIsUp) return enterUnconfirmed(state, `${to} is not connected`);
+  state.resumeConfirmationDeadlineUs = state.nowUs + SWITCHOVER_OUTCOME_TIMEOUT_US;
+  state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
+  if (!state.linkIsUp) return enterResumeUnconfirmed(state, `${to} is not connected`);
   if (state.options.isRestoredFrozen) askWhetherVmResumed(state);
 }
 
-export function enterUnconfirmed(state: SourceState, why: string): void {
+export function enterResumeUnconfirmed(state: SourceState, why: string): void {
   const { terms: parameters, to } = state.options;
   const { guestName, epoch } = parameters;
   const message = `${to} owns "${guestName}" now, but has not confirmed that it runs there: ${why} (epoch ${epoch})`;

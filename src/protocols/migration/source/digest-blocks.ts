@@ -5,12 +5,16 @@ import {
   expandDigests,
   isRepeatedDigestRun,
   perPageDigestRun,
-  takePages,
-  takeRun,
+  takeDigestRun,
+  takePageDigests,
   totalPageCount,
 } from '../digest-runs.ts';
 import { regionIndexAt } from '../page-space.ts';
-import { DIGEST_BLOCK_PAGES, DIGEST_BLOCKS_IN_FLIGHT_MAX, DIGEST_PIECE_PAGES } from '../types.ts';
+import {
+  DIGEST_BLOCK_PAGES,
+  DIGEST_BLOCKS_IN_FLIGHT_MAX,
+  DIGEST_PIECE_PAGES_MAX,
+} from '../types.ts';
 import type { SourceState } from './state.ts';
 
 /** What a run adds to a message besides its digests, at most, counted in digests. */
@@ -29,14 +33,14 @@ export function digestPiecePageCountAt(
   const remainingPages = (regions[regionIndex]?.endPage ?? 0) - firstPage;
   if (regionIndex > 0)
     return sendsDiskDigestRuns ? remainingPages : Math.min(DIGEST_BLOCK_PAGES, remainingPages);
-  return Math.min(Math.max(DIGEST_BLOCK_PAGES, firstPage), DIGEST_PIECE_PAGES, remainingPages);
+  return Math.min(Math.max(DIGEST_BLOCK_PAGES, firstPage), DIGEST_PIECE_PAGES_MAX, remainingPages);
 }
 
 export function sendDigestBlocks(state: SourceState): void {
-  const { unsentDigestPieces, unansweredBlockEndPages, regions } = state;
+  const { unsentDigestPieces, inFlightDigestBlockEndPages, regions } = state;
   while (
     unsentDigestPieces[0] !== undefined &&
-    unansweredBlockEndPages.length < DIGEST_BLOCKS_IN_FLIGHT_MAX
+    inFlightDigestBlockEndPages.length < DIGEST_BLOCKS_IN_FLIGHT_MAX
   ) {
     const [piece, firstPage] = [unsentDigestPieces[0], state.nextPageToSendDigest];
     const isDisk = regionIndexAt(regions, firstPage) > 0;
@@ -44,7 +48,7 @@ export function sendDigestBlocks(state: SourceState): void {
     const digests = peerAcceptsRuns ? takeBlockOfRuns(piece) : takeLegacyBlock(piece, isDisk);
     if (piece.length === 0) unsentDigestPieces.shift();
     state.nextPageToSendDigest += totalPageCount(digests);
-    unansweredBlockEndPages.push(state.nextPageToSendDigest);
+    inFlightDigestBlockEndPages.push(state.nextPageToSendDigest);
     const last = state.nextPageToSendDigest >= state.pageCount;
     state.send({ type: 'digestBlock', firstPage, digests, last });
   }
@@ -53,7 +57,10 @@ export function sendDigestBlocks(state: SourceState): void {
 function takeBlockOfRuns(piece: DigestRun[]): Digests {
   const block: DigestRun[] = [];
   for (let pagesLeft = DIGEST_BLOCK_PAGES; pagesLeft > 0 && piece[0] !== undefined; ) {
-    const run = takeRun(piece, isRepeatedDigestRun(piece[0]) ? piece[0].pageCount : pagesLeft);
+    const run = takeDigestRun(
+      piece,
+      isRepeatedDigestRun(piece[0]) ? piece[0].pageCount : pagesLeft,
+    );
     block.push(run);
     pagesLeft -= run.bytes.length / PAGE_DIGEST_BYTES + RUN_OVERHEAD_IN_DIGESTS;
   }
@@ -62,7 +69,7 @@ function takeBlockOfRuns(piece: DigestRun[]): Digests {
 
 /** For an older destination. Every release that can migrate disks takes a repeat for them. */
 function takeLegacyBlock(piece: DigestRun[], mayUseRepeatedDigest: boolean): Digests {
-  const block = takePages(piece, DIGEST_BLOCK_PAGES);
+  const block = takePageDigests(piece, DIGEST_BLOCK_PAGES);
   if (!mayUseRepeatedDigest) return [perPageDigestRun(expandDigests(block))];
   return block.length === 1 ? block : [compactDigestRun(expandDigests(block))];
 }

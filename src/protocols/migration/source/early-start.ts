@@ -14,7 +14,7 @@ import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState, timeoutError } 
 const WAITING_FOR_START_TEXT = 'waiting for the process of the VM to start at the destination';
 
 export function awaitPeerProcessStart(state: SourceState, round: RoundRateSample): void {
-  state.ladder.recordRate(round);
+  state.convergenceLadder.recordRate(round);
   state.progressText = WAITING_FOR_START_TEXT;
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
 }

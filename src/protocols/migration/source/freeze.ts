@@ -7,7 +7,7 @@ import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { type FreezeRecord, recordKey } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
-import { OUTCOME_TIMEOUT_US, type SourceState } from './state.ts';
+import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
 const STORAGE_FLUSH_TIMEOUT_US = 30_000_000;
 
@@ -33,7 +33,7 @@ function freezeVmProcess(state: SourceState): void {
 }
 
 export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void {
-  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (state.pendingAbortError !== null) return abortAndResumeVm(state);
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
   // In post-copy QEMU is not frozen, and answers for its locks itself.
   if (state.storageHandover.releases && !state.isPostcopy)
@@ -67,7 +67,7 @@ export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>)
   state.pendingOperation = null;
   // The migration was cancelled or failed while the freeze of the VM was being recorded on disk.
   // Aborting is safe, because the destination has not yet been told that the VM is frozen.
-  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (state.pendingAbortError !== null) return abortAndResumeVm(state);
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
   state.isFreezeRecordDurable = true;
   // If the link is down, `onLinkRestored` tells the destination after reconnecting that the VM is
@@ -92,6 +92,8 @@ export function announceVmFrozen(state: SourceState): void {
   state.emit({ type: 'send', after: 'fence', message });
   // Wait for the commit. If the destination is still loading the VM, allow extra time, up to the
   // downtime limit.
-  const loadAllowanceUs = state.hasPeerLoadedVm ? 0 : state.ladder.maxDowntimeMs * 1000;
-  state.setTimer('outcome', OUTCOME_TIMEOUT_US + loadAllowanceUs);
+  const peerLoadExtraTimeoutUs = state.hasPeerLoadedVm
+    ? 0
+    : state.convergenceLadder.maxDowntimeMs * 1000;
+  state.setTimer('outcome', SWITCHOVER_OUTCOME_TIMEOUT_US + peerLoadExtraTimeoutUs);
 }

@@ -1,8 +1,8 @@
 /** The source's state of a held migration. The steps are in hold.ts. */
 import type { DwcpError } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 
-export type HoldPhase =
+export type HeldMigrationPhase =
   /** Rounds keep the copy current, and none of them may lead to the switchover. */
   | 'holding'
   /** A cutover was requested. The VM's preflight check is being repeated. */
@@ -14,7 +14,7 @@ export type HoldPhase =
   /** The migration converges and switches over like any other. */
   | 'cuttingOver';
 
-const TRANSITIONS: Transitions<HoldPhase> = {
+const TRANSITIONS: Transitions<HeldMigrationPhase> = {
   holding: ['preflight', 'cuttingOver'],
   preflight: ['admitting', 'confirming', 'holding'],
   admitting: ['confirming', 'holding'],
@@ -22,12 +22,16 @@ const TRANSITIONS: Transitions<HoldPhase> = {
   cuttingOver: ['holding'],
 };
 
-export class HoldState {
-  readonly phases: Phases<HoldPhase> = new Phases('a held migration', TRANSITIONS, 'holding');
+export class HeldMigrationState {
+  readonly phases: PhaseMachine<HeldMigrationPhase> = new PhaseMachine(
+    'a held migration',
+    TRANSITIONS,
+    'holding',
+  );
   /** The predicted downtime of a cutover. Null until the rounds have caught up with the VM. */
   downtimeMs: number | null = null;
   /** The rounds before the current series. Convergence is judged within one series. */
-  roundsBeforeSeries = 0;
+  roundCountAtSeriesStart = 0;
   roundSeriesBeganUs = 0;
   /** When the current cutover was requested. */
   cutoverRequestedAtUs: number | null = null;
@@ -39,9 +43,9 @@ export class HoldState {
   throttleStepCount = 0;
   /** The replicated log is being asked whether the migration is still valid. */
   isConfirmingInLog = false;
-  canPeerRecheck = false;
+  canPeerRecheckAdmission = false;
   /** How often the destination was asked to repeat its check. */
-  recheckSerial = 0;
+  admissionRecheckSerial = 0;
 
   /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
   get isThrottled(): boolean {

@@ -6,19 +6,19 @@
  * if the link breaks or the rounds do not converge before the VM is paused, the migration is held
  * again, because its copy may have taken hours.
  */
-import { HOLD_INTERVAL_MS } from '../../../ports/migration.ts';
+import { DEFAULT_HOLD_INTERVAL_MS } from '../../../ports/migration.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { RoundMeasurements } from '../ladder.ts';
 import { abortUnlessIrreversible } from './abort.ts';
-import type { HoldState } from './hold-state.ts';
-import { prepareCommand, prepareRefusedError } from './log.ts';
+import type { HeldMigrationState } from './hold-state.ts';
+import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
 import type { SourcePhase } from './types.ts';
 
 const LOG_CONFIRM_TIMEOUT_MS = 5_000;
-const RECHECK_TIMEOUT_US = 15_000_000;
+const ADMISSION_RECHECK_TIMEOUT_US = 15_000_000;
 /** An allowance for what no round measures: pausing the VM, its device state, and the commit. */
 const SWITCHOVER_OVERHEAD_MS = 20;
 const CUTOVER_RETRY_US = 10_000_000;
@@ -33,13 +33,14 @@ const COPYING_PHASES: ReadonlySet<SourcePhase> = new Set([
   'reattaching',
 ]);
 
-export function onHeldRoundDone(
+export function onHeldMigrationRoundDone(
   state: SourceState,
-  hold: HoldState,
+  hold: HeldMigrationState,
   round: RoundMeasurements,
 ): void {
-  const { action, reason, predictedDowntimeMs, scanMs } = state.ladder.evaluateHeldRound(round);
-  const limitMs = state.ladder.maxDowntimeMs;
+  const { action, reason, predictedDowntimeMs, scanMs } =
+    state.convergenceLadder.evaluateHeldMigrationRound(round);
+  const limitMs = state.convergenceLadder.maxDowntimeMs;
   // More rounds would not shorten the scan.
   const fitsDowntimeLimit = predictedDowntimeMs - scanMs <= limitMs;
   if (!fitsDowntimeLimit && action !== 'stalled') {
@@ -51,7 +52,7 @@ export function onHeldRoundDone(
     : `the VM writes too fast for the downtime limit of ${limitMs} ms`;
   if (hold.downtimeMs === null) state.logDecision('holding', state.progressText);
   hold.downtimeMs = predictedDowntimeMs + SWITCHOVER_OVERHEAD_MS;
-  const intervalUs = (state.options.asked?.holdIntervalMs ?? HOLD_INTERVAL_MS) * 1000;
+  const intervalUs = (state.options.asked?.holdIntervalMs ?? DEFAULT_HOLD_INTERVAL_MS) * 1000;
   // A VM that outruns the link would occupy it all the time, so leave it free for as long again.
   const stallBackoffUs = fitsDowntimeLimit
     ? 0
@@ -61,10 +62,10 @@ export function onHeldRoundDone(
   state.setTimer('pace', nextSeriesDelayUs);
 }
 
-function beginRoundSeries(state: SourceState, hold: HoldState, atUs: number): void {
-  hold.roundsBeforeSeries = state.round;
+function beginRoundSeries(state: SourceState, hold: HeldMigrationState, atUs: number): void {
+  hold.roundCountAtSeriesStart = state.round;
   hold.roundSeriesBeganUs = atUs;
-  state.ladder.forgetRounds();
+  state.convergenceLadder.forgetRounds();
 }
 
 /** Ends the pause between two series. */
@@ -90,16 +91,17 @@ export function cutOverIfDue(state: SourceState, wallMs: number): void {
 export function onCutoverRequested(state: SourceState): void {
   const { hold } = state;
   const { migrationId } = state.options.terms;
-  if (hold === null) return answerCutover(state, failed(notHeldError(migrationId)));
-  if (state.pendingAbort !== null) return answerCutover(state, failed(state.pendingAbort));
-  if (!hold.isHeld) return answerCutover(state, succeeded(undefined));
+  if (hold === null) return answerCutoverRequest(state, failed(notHeldError(migrationId)));
+  if (state.pendingAbortError !== null)
+    return answerCutoverRequest(state, failed(state.pendingAbortError));
+  if (!hold.isHeld) return answerCutoverRequest(state, succeeded(undefined));
   if (!hold.phases.is('holding')) return;
   hold.lastCutoverError = null;
   hold.cutoverRequestedAtUs = state.nowUs;
   // The migration's first checks are still to come.
-  const isBeforeFirstChecks =
+  const isBeforeInitialPreflight =
     state.phase === 'idle' || (state.phase === 'proposing' && !state.isReattaching);
-  if (isBeforeFirstChecks) return beginCutover(state, hold);
+  if (isBeforeInitialPreflight) return beginCutover(state, hold);
   hold.phases.enter('preflight');
   if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   state.emit({ type: 'recheck' });
@@ -107,26 +109,31 @@ export function onCutoverRequested(state: SourceState): void {
   resumeHeldRounds(state);
 }
 
-export function onLocalRecheckDone(state: SourceState, outcome: Outcome<void>): void {
+export function onPreflightRecheckDone(state: SourceState, outcome: Outcome<void>): void {
   const { hold } = state;
-  if (hold === null || state.pendingAbort !== null) return;
+  if (hold === null || state.pendingAbortError !== null) return;
   if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
   // A destination that is still preparing is making the same check now.
-  if (!hold.canPeerRecheck || state.phase !== 'precopy') return confirmCutoverInLog(state, hold);
+  if (!hold.canPeerRecheckAdmission || state.phase !== 'precopy')
+    return confirmCutoverInLog(state, hold);
   if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   hold.phases.enter('admitting');
-  hold.recheckSerial += 1;
-  state.send({ type: 'recheck', serial: hold.recheckSerial });
-  state.setTimer('recheck', RECHECK_TIMEOUT_US);
+  hold.admissionRecheckSerial += 1;
+  state.send({ type: 'recheck', serial: hold.admissionRecheckSerial });
+  state.setTimer('recheck', ADMISSION_RECHECK_TIMEOUT_US);
 }
 
-export function onPeerRecheckDone(
+export function onAdmissionRecheckDone(
   state: SourceState,
   serial: number,
   outcome: Outcome<void>,
 ): void {
   const { hold } = state;
-  if (!hold?.phases.is('admitting') || serial !== hold.recheckSerial || state.pendingAbort !== null)
+  if (
+    !hold?.phases.is('admitting') ||
+    serial !== hold.admissionRecheckSerial ||
+    state.pendingAbortError !== null
+  )
     return;
   state.cancelTimer('recheck');
   if (outcome.ok) confirmCutoverInLog(state, hold);
@@ -134,19 +141,19 @@ export function onPeerRecheckDone(
 }
 
 /** Stops waiting for the destination's check, if a cutover does. */
-export function abandonRecheck(state: SourceState, cause: DwcpError): void {
-  onPeerRecheckDone(state, state.hold?.recheckSerial ?? 0, failed(cause));
+export function abandonAdmissionRecheck(state: SourceState, cause: DwcpError): void {
+  onAdmissionRecheckDone(state, state.hold?.admissionRecheckSerial ?? 0, failed(cause));
 }
 
-function confirmCutoverInLog(state: SourceState, hold: HoldState): void {
+function confirmCutoverInLog(state: SourceState, hold: HeldMigrationState): void {
   hold.phases.enter('confirming');
-  const command = prepareCommand(state);
+  const command = buildPrepareCommand(state);
   state.emit({ type: 'propose', token: 'cutover', command, timeoutMs: LOG_CONFIRM_TIMEOUT_MS });
 }
 
-export function onCutoverConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+export function onCutoverLogCheckDone(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
   const { hold } = state;
-  if (hold === null || state.pendingAbort !== null) return;
+  if (hold === null || state.pendingAbortError !== null) return;
   if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
   if (!outcome.value.ok)
     return abortUnlessIrreversible(state, prepareRefusedError(state, outcome.value));
@@ -154,16 +161,16 @@ export function onCutoverConfirmed(state: SourceState, outcome: Outcome<Ownershi
   beginCutover(state, hold);
 }
 
-function beginCutover(state: SourceState, hold: HoldState): void {
+function beginCutover(state: SourceState, hold: HeldMigrationState): void {
   hold.phases.enter('cuttingOver');
   state.logDecision('cutover', 'the checks have passed');
   if (state.phase === 'precopy') state.progressText = 'cutting over';
-  answerCutover(state, succeeded(undefined));
+  answerCutoverRequest(state, succeeded(undefined));
   resumeHeldRounds(state);
 }
 
-function refuseCutover(state: SourceState, hold: HoldState, cause: DwcpError): void {
-  answerCutover(state, failed(recordFailedCutover(state, hold, cause)));
+function refuseCutover(state: SourceState, hold: HeldMigrationState, cause: DwcpError): void {
+  answerCutoverRequest(state, failed(recordFailedCutover(state, hold, cause)));
 }
 
 /** Gives up a cutover that has not paused the VM yet. False if the migration cannot be held again. */
@@ -176,7 +183,11 @@ export function tryReturnToHold(state: SourceState, cause: DwcpError): boolean {
   return true;
 }
 
-function recordFailedCutover(state: SourceState, hold: HoldState, cause: DwcpError): DwcpError {
+function recordFailedCutover(
+  state: SourceState,
+  hold: HeldMigrationState,
+  cause: DwcpError,
+): DwcpError {
   const { guestName, migrationId } = state.options.terms;
   const locationHint = `"${guestName}" stays at the source, and migration ${migrationId} is still held.`;
   const hint = cause.hint === null ? locationHint : `${locationHint} ${cause.hint}`;
@@ -191,7 +202,7 @@ function recordFailedCutover(state: SourceState, hold: HoldState, cause: DwcpErr
   return hold.lastCutoverError;
 }
 
-function answerCutover(state: SourceState, outcome: Outcome<void>): void {
+function answerCutoverRequest(state: SourceState, outcome: Outcome<void>): void {
   state.emit({ type: 'cutoverAnswered', outcome });
 }
 
@@ -204,10 +215,18 @@ export function onOwnershipAppliedWhileHeld(state: SourceState, vm: VmOwnership 
   if (hold === null || hold.isConfirmingInLog || !COPYING_PHASES.has(state.phase)) return;
   if (vm?.migration?.migrationId === state.options.terms.migrationId) return;
   hold.isConfirmingInLog = true;
-  state.emit({ type: 'propose', token: 'held', command: prepareCommand(state), timeoutMs: null });
+  state.emit({
+    type: 'propose',
+    token: 'held',
+    command: buildPrepareCommand(state),
+    timeoutMs: null,
+  });
 }
 
-export function onHoldConfirmed(state: SourceState, outcome: Outcome<OwnershipAnswer>): void {
+export function onHeldMigrationLogCheckDone(
+  state: SourceState,
+  outcome: Outcome<OwnershipAnswer>,
+): void {
   if (state.hold !== null) state.hold.isConfirmingInLog = false;
   if (outcome.ok && !outcome.value.ok)
     abortUnlessIrreversible(state, prepareRefusedError(state, outcome.value));

@@ -21,7 +21,7 @@ import type { SourcePhase } from './types.ts';
 const START_OVERS_MAX = 3;
 
 /** The phases that wait for a broken link to recover. Earlier phases have no progress to lose. */
-const LINK_WAIT_PHASES: ReadonlySet<SourcePhase> = new Set([
+const PHASES_SURVIVING_LINK_OUTAGE: ReadonlySet<SourcePhase> = new Set([
   'opening',
   'precopy',
   'reattaching',
@@ -79,13 +79,13 @@ export function onReconnectGraceExpired(state: SourceState): void {
   if (linkOutage === null || !canWaitForLink(state)) return;
   const { to } = state.options;
   const what = `the link to ${to} was down for ${formatSeconds((state.nowUs - linkOutage.sinceUs) / 1000)} s`;
-  const graceName =
+  const graceLimitText =
     state.hold === null ? 'migrations.resumeGraceMs' : 'what a held migration waits';
-  const limitName = state.vmPausedAtUs === null ? graceName : 'the downtime limit';
+  const exceededLimitText = state.vmPausedAtUs === null ? graceLimitText : 'the downtime limit';
   const awaitsNewCertificate = linkOutage.error.code === 'ERR_DWCP_IDENTITY';
   const code = awaitsNewCertificate ? 'ERR_DWCP_IDENTITY' : 'ERR_DWCP_PEER_UNREACHABLE';
   const error = new DwcpError(code, `${what}: ${linkOutage.error.message}`, {
-    hint: `The outage exceeded ${awaitsNewCertificate ? 'the time allowed for a new certificate' : limitName}. Start the migration again once ${to} is connected.`,
+    hint: `The outage exceeded ${awaitsNewCertificate ? 'the time allowed for a new certificate' : exceededLimitText}. Start the migration again once ${to} is connected.`,
     cause: linkOutage.error,
   });
   abortUnlessIrreversible(state, error);
@@ -105,8 +105,8 @@ export function onLinkRestored(state: SourceState, peerRestarted: boolean): void
       : abortUnlessIrreversible(state, peerUnreachableError(state.options.to));
   }
   if (state.phase === 'reattaching') return repeatHashRequests(state);
-  const downMs = (state.nowUs - linkOutage.sinceUs) / 1000;
-  state.logDecision('resumed', `the link was down for ${formatSeconds(downMs)} s`);
+  const linkOutageMs = (state.nowUs - linkOutage.sinceUs) / 1000;
+  state.logDecision('resumed', `the link was down for ${formatSeconds(linkOutageMs)} s`);
   state.send({ type: 'reattach' });
   if (PHASES_AFTER_FINAL_COPY.has(state.phase)) state.send({ type: 'copied' });
   if (state.phase === 'fencePersisting' && state.isFreezeRecordDurable) announceVmFrozen(state);
@@ -114,7 +114,7 @@ export function onLinkRestored(state: SourceState, peerRestarted: boolean): void
 }
 
 function canWaitForLink({ phase, isReattaching }: SourceState): boolean {
-  return LINK_WAIT_PHASES.has(phase) || (phase === 'proposing' && isReattaching);
+  return PHASES_SURVIVING_LINK_OUTAGE.has(phase) || (phase === 'proposing' && isReattaching);
 }
 
 /**
@@ -132,7 +132,7 @@ function canSurviveAgentRestart({ phase, options }: SourceState): boolean {
  * link is down too.
  */
 export function tryRecoverFromTransferError(state: SourceState, error: DwcpError): boolean {
-  if (error instanceof StartOverError && state.pendingAbort === null) {
+  if (error instanceof StartOverError && state.pendingAbortError === null) {
     const mayStartOver = state.phase === 'precopy' && state.startOverCount < START_OVERS_MAX;
     if (mayStartOver) restartCopyFromScratch(state, error.message);
     if (state.phase === 'reattaching') return true;
@@ -153,11 +153,11 @@ export function describeLinkOutage(state: SourceState, nowUs: number): string | 
 
 function reconnectGraceMs(state: SourceState): number {
   const awaitsNewCertificate = state.linkOutage?.error.code === 'ERR_DWCP_IDENTITY';
-  const { resumeGraceMs: allowedMs } = state.options.terms;
+  const { resumeGraceMs: configuredGraceMs } = state.options.terms;
   const resumeGraceMs = awaitsNewCertificate
-    ? Math.min(allowedMs, CERTIFICATE_RENEWAL_GRACE_MS)
-    : allowedMs;
-  const { maxDowntimeMs } = state.ladder;
+    ? Math.min(configuredGraceMs, CERTIFICATE_RENEWAL_GRACE_MS)
+    : configuredGraceMs;
+  const { maxDowntimeMs } = state.convergenceLadder;
   return state.vmPausedAtUs === null ? resumeGraceMs : Math.min(resumeGraceMs, maxDowntimeMs);
 }
 

@@ -4,7 +4,7 @@ import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership
 import { DwcpError } from '../../../util/errors.ts';
 import type { SourceState } from './state.ts';
 
-export function prepareCommand(state: SourceState): OwnershipCommand {
+export function buildPrepareCommand(state: SourceState): OwnershipCommand {
   const { terms: parameters, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
   const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
@@ -14,7 +14,7 @@ export function prepareCommand(state: SourceState): OwnershipCommand {
   return shouldFlagDiskCopy ? { ...prepare, copiesDisks: true } : prepare;
 }
 
-export function abortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {
+export function buildAbortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {
   const { terms: parameters, self } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
   const reason = message.slice(0, REASON_LENGTH_MAX);

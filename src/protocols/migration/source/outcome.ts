@@ -17,14 +17,14 @@ import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/type
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isEpochFromRecovery } from '../../recovery/record.ts';
 import { isVerifiedAfterResume } from '../page-space.ts';
-import { awaitOperatorChoice, needsOperatorChoice } from './claimed-copy.ts';
+import { awaitResumeOrDiscardChoice, needsResumeOrDiscardChoice } from './claimed-copy.ts';
 import {
   askWhetherVmResumed,
-  awaitRunConfirmation,
-  enterUnconfirmed,
-  QUERY_RETRY_US,
+  awaitPeerResumeConfirmation,
+  enterResumeUnconfirmed,
+  OUTCOME_QUERY_RETRY_US,
 } from './confirmation.ts';
-import { abortCommand } from './log.ts';
+import { buildAbortCommand } from './log.ts';
 import { recordFrozenCopyOutdated } from './outdated.ts';
 import {
   completeIfDestinationHasAllPages,
@@ -48,13 +48,13 @@ export function restoreFrozenMigration(state: SourceState): void {
 /** The VM was resumed here before the agent restarted, so the operator has nothing left to choose. */
 export function onVmFoundRunningHere(state: SourceState): void {
   state.mayResumeFrozenCopy = true;
-  if (state.isAwaitingOperatorChoice) proposeAbortToLearnOwner(state);
+  if (state.awaitsResumeOrDiscardChoice) proposeAbortToLearnOwner(state);
 }
 
 /** The frozen process has exited, so the operator no longer has to resume or discard it. */
 export function onFrozenCopyExited(state: SourceState): void {
   state.isFrozenProcessGone = true;
-  if (state.isAwaitingOperatorChoice) proposeAbortToLearnOwner(state);
+  if (state.awaitsResumeOrDiscardChoice) proposeAbortToLearnOwner(state);
 }
 
 /**
@@ -85,7 +85,7 @@ export function proposeAbortToLearnOwner(state: SourceState): void {
   const cause =
     state.abortCause ??
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the source needs to know the outcome');
-  const command = abortCommand(state, cause);
+  const command = buildAbortCommand(state, cause);
   state.emit({ type: 'propose', token: 'abort', command, timeoutMs: null });
 }
 
@@ -94,12 +94,12 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   if (!isAwaitingOutcome(state)) return;
   if (!outcome.ok) {
     state.logDecision('log', outcome.error.message);
-    return state.setTimer('ask', QUERY_RETRY_US);
+    return state.setTimer('ask', OUTCOME_QUERY_RETRY_US);
   }
   const { vm } = outcome.value;
   if (isOwnedThroughThisMigration(state, vm)) return onCommitted(state);
   if (vm?.owner !== state.options.self) return onOwnershipLost(state, vm);
-  if (isStillPreparedInLog(state, vm)) return state.setTimer('ask', QUERY_RETRY_US);
+  if (isStillPreparedInLog(state, vm)) return state.setTimer('ask', OUTCOME_QUERY_RETRY_US);
   if (isDestinationMissingPages(state)) return onOwnershipLost(state, vm);
   const { epoch } = state.options.terms;
   if (isEpochFromRecovery(vm) && !state.hasPeerResumedVm) {
@@ -110,7 +110,7 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
       state.vmHistory?.ranEpoch === vm.epoch;
     return needsNoOperatorChoice
       ? onClaimedByOperator(state, 'an operator')
-      : awaitOperatorChoice(state);
+      : awaitResumeOrDiscardChoice(state);
   }
   if (vm.by.type === 'claimed' && vm.epoch >= epoch) {
     // An operator gave the VM back to this host with `dwcp vm claim`. The VM frozen here is still
@@ -144,7 +144,7 @@ function onCommitted(state: SourceState): void {
   }
   state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   if (state.hasPeerResumedVm) return onPeerResumed(state, state.hasPeerReportedAllPages);
-  awaitRunConfirmation(state);
+  awaitPeerResumeConfirmation(state);
 }
 
 /**
@@ -154,7 +154,7 @@ function onCommitted(state: SourceState): void {
 export function onPeerResumed(state: SourceState, hasAllPages: boolean): void {
   recordPeerResumed(state, hasAllPages);
   if (isAwaitingOutcome(state) || state.phase === 'verifying') recordFrozenCopyOutdated(state);
-  if (state.isAwaitingOperatorChoice) proposeAbortToLearnOwner(state);
+  if (state.awaitsResumeOrDiscardChoice) proposeAbortToLearnOwner(state);
 }
 
 /**
@@ -189,7 +189,7 @@ function recordPeerResumed(state: SourceState, hasAllPages: boolean): void {
   destroySource(state);
 }
 
-export function onOutcomeTimeout(state: SourceState): void {
+export function onSwitchoverOutcomeTimeout(state: SourceState): void {
   const { to } = state.options;
   if (state.phase === 'switching' || state.phase === 'postcopy')
     return keepQueryingDestination(state);
@@ -201,10 +201,10 @@ export function onOutcomeTimeout(state: SourceState): void {
   }
   if (state.phase !== 'committed' && state.phase !== 'unconfirmed') return;
   const isConfirmationOverdue =
-    state.phase === 'committed' && state.nowUs >= state.runConfirmationDeadlineUs;
-  if (isConfirmationOverdue) enterUnconfirmed(state, 'it does not answer');
+    state.phase === 'committed' && state.nowUs >= state.resumeConfirmationDeadlineUs;
+  if (isConfirmationOverdue) enterResumeUnconfirmed(state, 'it does not answer');
   askWhetherVmResumed(state);
-  state.setTimer('outcome', QUERY_RETRY_US);
+  state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
 }
 
 /**
@@ -214,7 +214,7 @@ export function onOutcomeTimeout(state: SourceState): void {
 export function onClaimedByOperator(state: SourceState, operator: string): void {
   if (!isAwaitingOutcome(state)) return;
   if (state.hasPeerResumedVm) return proposeAbortToLearnOwner(state);
-  if (needsOperatorChoice(state)) return awaitOperatorChoice(state);
+  if (needsResumeOrDiscardChoice(state)) return awaitResumeOrDiscardChoice(state);
   state.failure = new DwcpError(
     'ERR_DWCP_CANCELLED',
     `the migration of "${state.options.terms.guestName}" ended because an operator gave the VM back to the source host with "dwcp vm claim" (claimed by ${operator})`,
@@ -239,7 +239,7 @@ function onAborted(state: SourceState): void {
 
 function resumeFrozenVm(state: SourceState): void {
   state.isCommitted = false;
-  state.isAwaitingOperatorChoice = false;
+  state.awaitsResumeOrDiscardChoice = false;
   state.cancelTimer('outcome');
   state.enterPhase('unfencing', state.failure?.message ?? 'the migration was aborted');
   // If the hypervisor's migration is still open, resume the VM by aborting it, which also undoes

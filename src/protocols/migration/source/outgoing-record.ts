@@ -8,12 +8,12 @@ import type { SourceState } from './state.ts';
 export function recordOutgoingMigration(state: SourceState): void {
   if (!survivesAgentRestart(state.options.terms) || state.hasOutgoingRecord) return;
   state.hasOutgoingRecord = true;
-  writeRecord(state);
+  persistOutgoingRecord(state);
 }
 
 export function onBandwidthLimitChanged(state: SourceState, bytesPerSec: number): void {
-  state.changedLimitBytesPerSec = bytesPerSec;
-  if (state.hasOutgoingRecord) writeRecord(state);
+  state.bandwidthOverrideBytesPerSec = bytesPerSec;
+  if (state.hasOutgoingRecord) persistOutgoingRecord(state);
 }
 
 export function deleteOutgoingRecord(state: SourceState): void {
@@ -22,9 +22,9 @@ export function deleteOutgoingRecord(state: SourceState): void {
   state.emit({ type: 'forget', token: 'forgetOutgoing', key: outgoingRecordKey(state) });
 }
 
-function writeRecord(state: SourceState): void {
+function persistOutgoingRecord(state: SourceState): void {
   const { terms, to, reference, asked } = state.options;
-  const maxBandwidth = state.changedLimitBytesPerSec;
+  const maxBandwidth = state.bandwidthOverrideBytesPerSec;
   const limit = maxBandwidth === null ? {} : { maxBandwidth };
   const options = asked === undefined ? limit : { asked: { ...asked, ...limit } };
   state.emit({

@@ -10,9 +10,9 @@
 import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import {
   askWhetherVmResumed,
-  awaitRunConfirmation,
-  enterUnconfirmed,
-  QUERY_RETRY_US,
+  awaitPeerResumeConfirmation,
+  enterResumeUnconfirmed,
+  OUTCOME_QUERY_RETRY_US,
 } from './confirmation.ts';
 import { setReconnectGraceTimer } from './interruption.ts';
 import { destroySource } from './settlement.ts';
@@ -44,7 +44,7 @@ export function startPostcopyTransfer(state: SourceState): void {
   if (state.options.isRestoredFrozen) askWhetherVmResumed(state);
   if (state.hasPeerResumedVm) return onRunningAtDestination(state);
   // The destination may have failed before this host saw the commit. It says so again only if asked.
-  state.setTimer('outcome', QUERY_RETRY_US);
+  state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
 }
 
 /**
@@ -69,7 +69,7 @@ export function onPostcopyDone(state: SourceState, outcome: Outcome<void>): void
   state.areAllPagesDelivered = true;
   state.logDecision('postcopy', 'the last page is at the destination');
   if (state.phase === 'postcopy') return destroySource(state);
-  if (state.phase === 'switching') awaitRunConfirmation(state);
+  if (state.phase === 'switching') awaitPeerResumeConfirmation(state);
 }
 
 /**
@@ -78,11 +78,11 @@ export function onPostcopyDone(state: SourceState, outcome: Outcome<void>): void
 export function onPostcopyBroken(state: SourceState, error: DwcpError): void {
   state.postcopyError = error;
   if (state.phase === 'switching') {
-    state.setTimer('outcome', QUERY_RETRY_US);
-    return enterUnconfirmed(state, error.message);
+    state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
+    return enterResumeUnconfirmed(state, error.message);
   }
   if (state.phase !== 'postcopy' || completeIfDestinationHasAllPages(state)) return;
-  state.setTimer('outcome', QUERY_RETRY_US);
+  state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
   const { terms: parameters, to } = state.options;
   const message = `post-copy was interrupted, so "${parameters.guestName}" runs at ${to} without all of its memory: ${error.message}`;
   const hint =
@@ -109,16 +109,16 @@ export function keepQueryingDestination(state: SourceState): void {
   // Only a restarted agent that found no process gives up. `isFrozenProcessGone` also covers an exit just
   // before the destination resumed, when the post-copy stream may still report its end.
   if (state.phase === 'postcopy' && state.options.isFrozenProcessGone)
-    return failPostcopyWithoutSource(state);
+    return failPostcopyAfterSourceExit(state);
   askWhetherVmResumed(state);
-  state.setTimer('outcome', QUERY_RETRY_US);
+  state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
 }
 
 /**
  * Ends an interrupted post-copy whose source process is gone, so that no page is left to keep. The
  * destination may have received them all, but has not said so when asked.
  */
-function failPostcopyWithoutSource(state: SourceState): void {
+function failPostcopyAfterSourceExit(state: SourceState): void {
   const { terms: parameters, to } = state.options;
   const what = `the source process of "${parameters.guestName}" ended during post-copy, and it is unknown whether all of its memory had reached ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {

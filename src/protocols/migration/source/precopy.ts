@@ -8,17 +8,17 @@ import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import type { LadderDecision } from '../ladder.ts';
 import { crcFallbackMessage, keepsPagesOnAgentRestart, type MigrationMessage } from '../types.ts';
-import { cannotHoldError } from '../unholdable.ts';
+import { cannotHoldMigrationError } from '../unholdable.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { awaitPeerProcessStart } from './early-start.ts';
 import { freezeForSwitchover } from './freeze.ts';
-import { onHeldRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
+import { onHeldMigrationRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
 import {
   onLinkInterrupted,
   setReconnectGraceTimer,
   tryRecoverFromTransferError,
 } from './interruption.ts';
-import { prepareCommand, prepareRefusedError } from './log.ts';
+import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { recordOutgoingMigration } from './outgoing-record.ts';
 import { pauseForPostcopy } from './postcopy.ts';
 import { onRepeatedPrepareApplied, reopenTransfer, requestPeerPageHashes } from './reattach.ts';
@@ -43,7 +43,7 @@ export function beginProposingMigration(state: SourceState): void {
 export function proposePrepare(state: SourceState): void {
   if (state.phase !== 'proposing') return;
   state.isPrepareProposed = true;
-  const command = prepareCommand(state);
+  const command = buildPrepareCommand(state);
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: PROPOSE_TIMEOUT_MS });
 }
 
@@ -85,14 +85,14 @@ export function onPrepareReply(
     canRecheck,
   }: MigrationMessage & { type: 'prepareReply' },
 ): void {
-  const isExpected = state.phase === 'preparing' || state.phase === 'reattaching';
-  if (!isExpected || state.isOutgoingOpen || state.pendingOperation !== null) return;
+  const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
+  if (!awaitsPrepareReply || state.isOutgoingOpen || state.pendingOperation !== null) return;
   state.cancelTimer('prepare');
   if (!outcome.ok) return beginAbort(state, outcome.error, state.isReattaching);
   if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
-  state.peerHasEarlierPages =
+  state.peerHasPagesOfEarlierAttempt =
     keepsPagesOnAgentRestart(state.options.terms) || outcome.value['holdsPages'] === true;
-  if (state.hold !== null) state.hold.canPeerRecheck = canRecheck === true;
+  if (state.hold !== null) state.hold.canPeerRecheckAdmission = canRecheck === true;
   state.isPeerProcessStarting = outcome.value['isStarting'] === true;
   state.peerStartSlowSinceUs = null;
   state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
@@ -117,14 +117,14 @@ export function onOutgoingOpened(
   if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
   // Without a digest key the destination runs an older release. It does not hash the pages that it
   // passes to its QEMU, so it has no digests to compare with ours.
-  const hasNoDigests = prefersStrictVerify && state.digestKey === null;
-  state.isVerificationOmitted =
-    hasNoDigests && state.verifyMode === 'after' && !isVerifyModeExplicit;
+  const peerLacksDigests = prefersStrictVerify && state.digestKey === null;
+  state.omitsVerificationFromResult =
+    peerLacksDigests && state.verifyMode === 'after' && !isVerifyModeExplicit;
   state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
   state.isVmStateWritten = false;
-  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (state.pendingAbortError !== null) return abortAndResumeVm(state);
   // The destination lost its incoming VM while we were opening the transfer, so start over. If the
   // link is down, `onLinkRestored` does that after reconnecting.
   if (state.isTransferLost) return state.linkIsUp ? reopenTransfer(state) : undefined;
@@ -133,12 +133,13 @@ export function onOutgoingOpened(
   if (state.hold !== null && noDirectPathReason !== null) {
     return beginAbort(
       state,
-      cannotHoldError(state.options.terms.guestName, noDirectPathReason),
+      cannotHoldMigrationError(state.options.terms.guestName, noDirectPathReason),
       true,
     );
   }
   resetDowntimePrediction(state);
-  if (state.isReattaching && state.peerHasEarlierPages) return requestPeerPageHashes(state);
+  if (state.isReattaching && state.peerHasPagesOfEarlierAttempt)
+    return requestPeerPageHashes(state);
   state.isReattaching = false;
   state.enterPhase('precopy', 'sending all memory');
   startNextRound(state);
@@ -158,9 +159,16 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
   state.round += 1;
   const wasRoundInterrupted = state.isRoundInterrupted;
   state.isRoundInterrupted = state.linkOutage !== null;
-  const heldDowntimeMs = state.predictedDowntimeMs;
-  const holdFields = heldDowntimeMs === null ? {} : { heldDowntimeMs };
-  state.send({ type: 'roundDone', round: state.round, sentPages, remainingBytes, ...holdFields });
+  const predictedCutoverDowntimeMs = state.predictedDowntimeMs;
+  const cutoverDowntimeFields =
+    predictedCutoverDowntimeMs === null ? {} : { heldDowntimeMs: predictedCutoverDowntimeMs };
+  state.send({
+    type: 'roundDone',
+    round: state.round,
+    sentPages,
+    remainingBytes,
+    ...cutoverDowntimeFields,
+  });
   if (wasRoundInterrupted && !stopped) {
     state.remainingBytes = remainingBytes;
     state.progressText = 'the link was down during this round, so its rate is ignored';
@@ -172,7 +180,7 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
   if (state.isPeerProcessStarting) return awaitPeerProcessStart(state, { sentBytes, elapsedUs });
   const { hold } = state;
   const measurements = {
-    round: state.round - (hold?.roundsBeforeSeries ?? 0),
+    round: state.round - (hold?.roundCountAtSeriesStart ?? 0),
     sentBytes,
     elapsedUs,
     scanMs: Math.floor(scanUs / 1000),
@@ -181,8 +189,8 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
     maxBytesPerSec,
     stopped,
   };
-  if (hold?.isHeld) return onHeldRoundDone(state, hold, measurements);
-  applyLadderDecision(state, state.ladder.decideAfterRound(measurements));
+  if (hold?.isHeld) return onHeldMigrationRoundDone(state, hold, measurements);
+  applyLadderDecision(state, state.convergenceLadder.decideAfterRound(measurements));
 }
 
 function applyLadderDecision(state: SourceState, decision: LadderDecision): void {
@@ -221,7 +229,7 @@ export function onConvergenceMeasureDone(state: SourceState, outcome: Outcome<vo
   if (state.hold?.isHeld) return startNextRound(state);
   // Throttling is the last measure, so a failure after it has begun is that of a throttle step.
   if (!outcome.ok && state.hold?.isThrottled) state.hold.throttleStepCount -= 1;
-  const { text, next } = state.ladder.onMeasureDone(outcome);
+  const { text, next } = state.convergenceLadder.onConvergenceMeasureDone(outcome);
   state.logDecision(outcome.ok ? 'helped' : 'notHelped', text);
   if (next !== null) return applyLadderDecision(state, next);
   startNextRound(state);

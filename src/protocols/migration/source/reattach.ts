@@ -24,7 +24,7 @@ import {
   PAGES_PER_HASH_REQUEST,
 } from '../types.ts';
 import { abortUnlessIrreversible, beginAbort } from './abort.ts';
-import { prepareCommand, prepareRefusedError } from './log.ts';
+import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { startNextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState } from './state.ts';
 
@@ -37,7 +37,7 @@ export function continueAfterAgentRestart(state: SourceState): void {
   state.hasOutgoingRecord = true;
   state.isReattaching = true;
   state.enterPhase('proposing', 'the agent restarted, checking that the migration is still valid');
-  const command = prepareCommand(state);
+  const command = buildPrepareCommand(state);
   state.emit({ type: 'propose', token: 'prepare', command, timeoutMs: null });
 }
 
@@ -99,7 +99,7 @@ function isResumingGuest({ pendingOperation }: SourceState): boolean {
 }
 
 /** Called once the VM runs again and the old outgoing transfer is closed. */
-export function onGuestResumed(state: SourceState, outcome: Outcome<void>): void {
+export function onVmResumedForReattach(state: SourceState, outcome: Outcome<void>): void {
   state.isOutgoingOpen = false;
   if (!outcome.ok) return abortUnlessIrreversible(state, outcome.error);
   askToReattach(state);

@@ -6,9 +6,9 @@ import type { Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import { equalityVerdictOf } from '../verdict.ts';
 import { abortAndResumeVm, deleteMigrationRecords } from './abort.ts';
-import { onGuestResumed } from './reattach.ts';
+import { onVmResumedForReattach } from './reattach.ts';
 import type { SourceState } from './state.ts';
-import type { Verification, VoidOperation } from './types.ts';
+import type { OperationWithoutResult, PageComparisonResult } from './types.ts';
 
 /** Longer than the 5 s after which a guest's file system usually commits its journal. */
 const STORAGE_LOCK_LINGER_US = 6_000_000;
@@ -44,11 +44,11 @@ function emitDestroySource(state: SourceState): void {
 /** Called when the source VM has been destroyed or resumed. */
 export function onSourceDestroyedOrResumed(
   state: SourceState,
-  operation: Exclude<VoidOperation, 'flushStorage' | 'fence' | 'postcopy'>,
+  operation: Exclude<OperationWithoutResult, 'flushStorage' | 'fence' | 'postcopy'>,
   outcome: Outcome<void>,
 ): void {
-  if (state.phase === 'reattaching') return onGuestResumed(state, outcome);
-  if (state.pendingAbort !== null && operation === 'unfence') return abortAndResumeVm(state);
+  if (state.phase === 'reattaching') return onVmResumedForReattach(state, outcome);
+  if (state.pendingAbortError !== null && operation === 'unfence') return abortAndResumeVm(state);
   if (!outcome.ok) {
     // The VM is left as it is. Its record is kept, so a restarted agent tries again.
     state.logDecision(`${operation} failed`, outcome.error.message);
@@ -80,9 +80,10 @@ function finishMigration(state: SourceState): void {
   state.finish({ type: state.isVmLostOrReassigned ? 'lost' : 'stayed', error });
 }
 
-function summarizeVerification(state: SourceState): Verification | null {
+function summarizeVerification(state: SourceState): PageComparisonResult | null {
   // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
-  if (state.verifyMode === 'off' || state.isPostcopy || state.isVerificationOmitted) return null;
+  if (state.verifyMode === 'off' || state.isPostcopy || state.omitsVerificationFromResult)
+    return null;
   const { comparedPages, differentPages, pageCount, regions } = state;
   const disks = regions.flatMap(({ disk, endPage }, index) => {
     const isEqual = equalityVerdictOf(

@@ -3,7 +3,7 @@
  * machine share them.
  */
 
-import type { HandoverSteps } from '../../../ports/handover.ts';
+import type { StorageHandoverSteps } from '../../../ports/handover.ts';
 import type { DigestKey, DigestRun } from '../../../ports/memory.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { Interval } from '../../../ports/placement.ts';
@@ -12,7 +12,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { ConvergenceLadder } from '../ladder.ts';
 import { type PageRegion, pageCountOf, pageRegionsOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
-import { HoldState } from './hold-state.ts';
+import { HeldMigrationState } from './hold-state.ts';
 import {
   IRREVERSIBLE_PHASES,
   NO_STORAGE_HANDOVER,
@@ -27,7 +27,7 @@ import {
  * How long the source waits for the commit after freezing the VM, before it proposes an abort. A
  * timeout alone never resumes the VM.
  */
-export const OUTCOME_TIMEOUT_US = 10_000_000;
+export const SWITCHOVER_OUTCOME_TIMEOUT_US = 10_000_000;
 
 /**
  * How long the destination may take to reserve memory, or to hash the pages that it already has.
@@ -38,10 +38,10 @@ export const PREPARE_TIMEOUT_US = 60_000_000;
  * The same for a domain. libvirt may first have to start and probe its QEMU. It then runs the
  * operator's hooks, and compiles the domain's AppArmor profile once more for each file.
  */
-const PREPARE_DOMAIN_TIMEOUT_US = 300_000_000;
+const LIBVIRT_PREPARE_TIMEOUT_US = 300_000_000;
 
 export function prepareTimeoutUs({ guestKind }: SourceOptions['terms']): number {
-  return guestKind === 'libvirt' ? PREPARE_DOMAIN_TIMEOUT_US : PREPARE_TIMEOUT_US;
+  return guestKind === 'libvirt' ? LIBVIRT_PREPARE_TIMEOUT_US : PREPARE_TIMEOUT_US;
 }
 
 export class SourceState {
@@ -54,7 +54,7 @@ export class SourceState {
   linkIsUp: boolean;
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
   pendingOperation: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
-  storageHandover: HandoverSteps = NO_STORAGE_HANDOVER;
+  storageHandover: StorageHandoverSteps = NO_STORAGE_HANDOVER;
   storageReadyAtUs: number | null = null;
   /**
    * The hypervisor has an open outgoing migration, which ends only by an abort or by destroying the
@@ -66,9 +66,9 @@ export class SourceState {
 
   // Pre-copy
   round = 0;
-  readonly ladder: ConvergenceLadder;
+  readonly convergenceLadder: ConvergenceLadder;
   /** Null unless the migration was started to wait for a cutover. */
-  readonly hold: HoldState | null;
+  readonly hold: HeldMigrationState | null;
   /** Why the copy started over, after which it uses no dedicated connection. */
   startOverReason: string | null = null;
   startOverCount = 0;
@@ -90,7 +90,7 @@ export class SourceState {
    * the operator did not ask for one, it is impossible after the switchover, and it would take too
    * long before it.
    */
-  isVerificationOmitted = false;
+  omitsVerificationFromResult = false;
   /**
    * The key for page digests that both hosts agreed on. Null if the destination runs an older
    * release.
@@ -132,7 +132,7 @@ export class SourceState {
    * The destination still has pages from an interrupted attempt, which need not be sent again if
    * unchanged.
    */
-  peerHasEarlierPages = false;
+  peerHasPagesOfEarlierAttempt = false;
   /** The destination takes pages, but its process has yet to start. */
   isPeerProcessStarting = false;
   /** When the destination first said that its process is slow to start. */
@@ -140,7 +140,7 @@ export class SourceState {
   agentRestartCount = 0;
   hasOutgoingRecord = false;
   /** The bandwidth limit, if an operator has changed it since the migration began. */
-  changedLimitBytesPerSec: number | null = null;
+  bandwidthOverrideBytesPerSec: number | null = null;
   /**
    * Progress in finding out which pages the destination already has: the numbers of pages whose
    * hashes were requested, received, compared and found equal.
@@ -153,7 +153,7 @@ export class SourceState {
 
   // The reason for a requested abort, which is possible only until the destination is told that the
   // VM is frozen. Null if no abort was requested.
-  pendingAbort: DwcpError | null = null;
+  pendingAbortError: DwcpError | null = null;
 
   // The replicated log
   /**
@@ -189,7 +189,7 @@ export class SourceState {
    * When the destination must have confirmed that the VM runs. After that, the phase becomes
    * `unconfirmed`.
    */
-  runConfirmationDeadlineUs = 0;
+  resumeConfirmationDeadlineUs = 0;
   /** The VM ended, or another host got it by other means than this migration. */
   isVmLostOrReassigned = false;
   /**
@@ -201,7 +201,7 @@ export class SourceState {
    * An operator gave the VM back to this host with `dwcp vm claim`, and must still choose whether
    * to resume or discard the VM process that this host froze for the switchover.
    */
-  isAwaitingOperatorChoice = false;
+  awaitsResumeOrDiscardChoice = false;
   /** The operator stated that the VM never ran at the destination, so the source may resume it. */
   mayResumeFrozenCopy = false;
   /** The VM's process on this host has exited, so there is nothing to resume. */
@@ -224,7 +224,7 @@ export class SourceState {
   readonly unsentDigestPieces: DigestRun[][] = [];
   nextPageToSendDigest = 0;
   /** Where each block ends that the destination has not answered. */
-  unansweredBlockEndPages: number[] = [];
+  inFlightDigestBlockEndPages: number[] = [];
   comparedPages = 0;
   differentPages = 0;
   /** The number of differing pages in each range: the memory, then each disk. */
@@ -242,8 +242,8 @@ export class SourceState {
     this.copyOutdatedMarkStatus = this.hasPeerResumedVm ? 'written' : 'none';
     const { terms: parameters, asked } = options;
     this.verifyMode = parameters.verify;
-    this.hold = parameters.isHeld ? new HoldState() : null;
-    this.ladder = new ConvergenceLadder({
+    this.hold = parameters.isHeld ? new HeldMigrationState() : null;
+    this.convergenceLadder = new ConvergenceLadder({
       maxDowntimeMs: parameters.maxDowntimeMs,
       maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? parameters.maxDowntimeMs,
       throttlePercentMax: asked?.throttlePercentMax ?? 0,

@@ -1,5 +1,5 @@
 /** Inputs, effects and results of the source's half of a migration. */
-import type { HandoverSteps } from '../../../ports/handover.ts';
+import type { StorageHandoverSteps } from '../../../ports/handover.ts';
 import type {
   IncomingEndpoint,
   OutgoingMigration,
@@ -91,7 +91,7 @@ export type SourceOperation =
   | 'postcopy'
   | 'destroySource';
 
-export const NO_STORAGE_HANDOVER: HandoverSteps = {
+export const NO_STORAGE_HANDOVER: StorageHandoverSteps = {
   flushes: false,
   releases: false,
   lingers: false,
@@ -99,7 +99,7 @@ export const NO_STORAGE_HANDOVER: HandoverSteps = {
 };
 
 /** Operations that complete without a value. */
-export type VoidOperation =
+export type OperationWithoutResult =
   | 'flushStorage'
   | 'fence'
   | 'abortGuest'
@@ -121,7 +121,7 @@ export type SourceInput =
   | {
       readonly type: 'opened';
       readonly outcome: Outcome<OutgoingMigration | null>;
-      readonly handover?: HandoverSteps | undefined;
+      readonly handover?: StorageHandoverSteps | undefined;
     }
   | ({ readonly type: 'roundDone'; readonly outcome: Outcome<RoundReport> } & RoundRates)
   /**
@@ -139,7 +139,7 @@ export type SourceInput =
   | { readonly type: 'written' }
   | {
       readonly type: 'done';
-      readonly operation: VoidOperation;
+      readonly operation: OperationWithoutResult;
       readonly outcome: Outcome<void>;
     }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
@@ -215,7 +215,7 @@ export type SourceEffect =
   | { readonly type: 'finished'; readonly result: SourceResult };
 
 export type SourceResult =
-  | { readonly type: 'moved'; readonly verification: Verification | null }
+  | { readonly type: 'moved'; readonly verification: PageComparisonResult | null }
   | { readonly type: 'stayed'; readonly error: DwcpError }
   /**
    * The VM ended or changed owner for a reason other than this migration. Its frozen process on
@@ -223,7 +223,7 @@ export type SourceResult =
    */
   | { readonly type: 'lost'; readonly error: DwcpError };
 
-export interface Verification {
+export interface PageComparisonResult {
   readonly comparedPages: number;
   readonly differentPages: number;
   readonly complete: boolean;

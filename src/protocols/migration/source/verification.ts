@@ -50,8 +50,9 @@ export function mayVerifyBeforeSwitchover({
   terms: parameters,
   asked,
 }: SourceMigrationSpec): boolean {
-  const durationMs = parameters.memoryBytes / COMPARED_BYTES_PER_MS;
-  const fitsDowntime = durationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
+  const comparisonDurationMs = parameters.memoryBytes / COMPARED_BYTES_PER_MS;
+  const fitsDowntime =
+    comparisonDurationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
   return parameters.verify === 'after' && asked?.verify === undefined && fitsDowntime;
 }
 
@@ -88,10 +89,10 @@ export function sendNextDigests(state: SourceState): void {
   // Hashing keeps the host busy, which would delay that record, and with it the news that the VM runs.
   if (state.phase === 'verifying' && state.copyOutdatedMarkStatus !== 'written') return;
   sendDigestBlocks(state);
-  const hasCapacity = state.unsentDigestPieces.length < UNSENT_DIGEST_PIECES_MAX;
+  const canQueueMoreDigests = state.unsentDigestPieces.length < UNSENT_DIGEST_PIECES_MAX;
   if (
     state.pendingOperation !== null ||
-    !hasCapacity ||
+    !canQueueMoreDigests ||
     state.nextPageToDigest >= verificationEndPage(state)
   )
     return;
@@ -114,7 +115,7 @@ export function onDigestsComputed(
   digestOutcome: Outcome<Digests>,
 ): void {
   state.pendingOperation = null;
-  if (state.pendingAbort !== null) return abortAndResumeVm(state);
+  if (state.pendingAbortError !== null) return abortAndResumeVm(state);
   if (!isVerifying(state)) return destroySourceWhenIdle(state);
   const isDisk = regionIndexAt(state.regions, firstPage) > 0;
   const outcome = checkDigestsComplete(
@@ -151,7 +152,7 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
     (state.differentPagesByRegion[region] ?? 0) + newDifferentPages;
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
-  state.unansweredBlockEndPages = state.unansweredBlockEndPages.filter(
+  state.inFlightDigestBlockEndPages = state.inFlightDigestBlockEndPages.filter(
     (end) => end > comparedPages,
   );
   if (comparedPages < verificationEndPage(state)) {

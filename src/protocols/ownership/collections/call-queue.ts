@@ -22,20 +22,20 @@ export interface Batch<Call> {
   readonly calls: readonly Call[];
   readonly writes: readonly DocumentWrite[];
   /** The guarded writes that keep their place in the queue, because the log had no leases. */
-  readonly deferredCalls: readonly Call[];
+  readonly callsAwaitingLeaseSupport: readonly Call[];
 }
 
 export class CallQueue<Call extends QueuedCall> {
   /** The calls that are in no batch yet, each with its size in bytes. */
   readonly #bytesByWaitingCall = new Map<Call, number>();
-  readonly #hasLeases: () => boolean;
+  readonly #areLeasesEnabled: () => boolean;
   #waitingBytes = 0;
   #lastBatchSequence = 0;
   #openBatch: Batch<Call> | null = null;
 
   /** A log without leases would refuse a whole batch for one guarded write. */
-  constructor(hasLeases: () => boolean = () => true) {
-    this.#hasLeases = hasLeases;
+  constructor(areLeasesEnabled: () => boolean = () => true) {
+    this.#areLeasesEnabled = areLeasesEnabled;
   }
 
   get isEmpty(): boolean {
@@ -76,12 +76,12 @@ export class CallQueue<Call extends QueuedCall> {
   #takeNextBatch(): Batch<Call> {
     const calls: Call[] = [];
     const writes: DocumentWrite[] = [];
-    const deferredCalls = this.#hasLeases()
+    const callsAwaitingLeaseSupport = this.#areLeasesEnabled()
       ? []
       : [...this.#bytesByWaitingCall.keys()].filter(({ write }) => write?.ifHeld !== undefined);
     let batchBytes = 0;
     for (const [call, bytes] of this.#bytesByWaitingCall) {
-      if (call === deferredCalls[0]) break;
+      if (call === callsAwaitingLeaseSupport[0]) break;
       batchBytes += bytes;
       if (batchBytes > BATCH_BYTES_MAX || writes.length === COLLECTION_LIMITS.writesPerBatch) break;
       this.withdraw(call);
@@ -89,6 +89,6 @@ export class CallQueue<Call extends QueuedCall> {
       if (call.write !== null) writes.push(call.write);
     }
     this.#lastBatchSequence += 1;
-    return { sequence: this.#lastBatchSequence, calls, writes, deferredCalls };
+    return { sequence: this.#lastBatchSequence, calls, writes, callsAwaitingLeaseSupport };
   }
 }

@@ -45,21 +45,21 @@ export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter 
 /** A batch beyond the limits is malformed, because a correct host never proposes one. */
 export function readBatch(reader: ByteReader): BatchCommand | null {
   const [host, bootCount, sequence] = [reader.name(), reader.number(), reader.number()];
-  const unguardedWrites = reader.list(() => ({
+  const writesWithoutLeaseGuards = reader.list(() => ({
     key: reader.document(),
     text: readOptionalText(reader),
     ifRevision: reader.optional(() => reader.number()),
   }));
-  const hasGuards = !reader.isWhole;
-  const writes = hasGuards
-    ? unguardedWrites.map((write) => readLeaseGuard(reader, write))
-    : unguardedWrites;
-  if (hasGuards && !hasLeaseGuard({ writes })) return reader.markDamaged(null);
+  const hasLeaseGuards = !reader.isWhole;
+  const writes = hasLeaseGuards
+    ? writesWithoutLeaseGuards.map((write) => readLeaseGuard(reader, write))
+    : writesWithoutLeaseGuards;
+  if (hasLeaseGuards && !hasLeaseGuard({ writes })) return reader.markMalformed(null);
   const isBatchWithinLimits =
     writes.length <= COLLECTION_LIMITS.writesPerBatch && writes.every(isWithinLimits);
   return isBatchWithinLimits
     ? { type: 'batch', host, bootCount, sequence, writes }
-    : reader.markDamaged(null);
+    : reader.markMalformed(null);
 }
 
 function readLeaseGuard(reader: ByteReader, write: DocumentWrite): DocumentWrite {
@@ -90,18 +90,18 @@ export function readLeaseCommand(reader: ByteReader): LeaseCommand | null {
   const isWithinChangeLimit = changes.length <= 2 * LEASE_LIMITS.candidacies;
   return isWithinChangeLimit
     ? { type: 'leases', host, bootCount, sequence, changes }
-    : reader.markDamaged(null);
+    : reader.markMalformed(null);
 }
 
 function readLeaseChange(reader: ByteReader): LeaseChange {
   const [type, name] = [
-    LEASE_CHANGE_TYPES[reader.byte()] ?? reader.markDamaged('release'),
+    LEASE_CHANGE_TYPES[reader.byte()] ?? reader.markMalformed('release'),
     reader.name(),
   ];
   if (type === 'release') return { type, name };
   if (type === 'renew') return { type, name, token: reader.number() };
   const change = { type, name, ttlMs: reader.number(), ifRevision: reader.number() };
-  return change.ttlMs <= LEASE_LIMITS.ttlMs ? change : reader.markDamaged(change);
+  return change.ttlMs <= LEASE_LIMITS.ttlMs ? change : reader.markMalformed(change);
 }
 
 export function writeReceipt(writer: ByteWriter, receipt: BatchReceipt): void {
@@ -116,7 +116,7 @@ export function readReceipt(reader: ByteReader): BatchReceipt {
     bootCount: reader.number(),
     sequence: reader.number(),
     results: reader.list(() => ({
-      verdict: WRITE_VERDICTS[reader.byte()] ?? reader.markDamaged('full'),
+      verdict: WRITE_VERDICTS[reader.byte()] ?? reader.markMalformed('full'),
       revision: reader.number(),
     })),
   };

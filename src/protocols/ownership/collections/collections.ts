@@ -18,7 +18,7 @@ import {
   type WriteResult,
 } from '../../../ports/ownership/collections.ts';
 import { type ByteReader, ByteWriter, utf8Length } from '../bytes.ts';
-import { Drafts } from '../drafts.ts';
+import { DocumentDrafts } from '../drafts.ts';
 import type { EraVoting } from '../era-voting.ts';
 import type { HostTable } from '../hosts.ts';
 import { readLongKeyDraft, readReceipt, writeLongKeyDraft, writeReceipt } from './codec.ts';
@@ -29,9 +29,9 @@ export class Collections {
   onChange: DocumentChangeListener | null = null;
   readonly #hosts: HostTable;
   readonly #eraVoting: EraVoting;
-  readonly #drafts: Drafts;
+  readonly #drafts: DocumentDrafts;
   readonly #leases: Leases;
-  readonly #recoveryCount: () => number;
+  readonly #forcedRecoveryCount: () => number;
   /** In the order of their revisions. */
   #documentsByKey = new Map<string, DocumentVersion>();
   #lastReceiptByHost = new Map<string, BatchReceipt>();
@@ -43,10 +43,10 @@ export class Collections {
   /** `recoveryCount` counts the forced recoveries that this state has been through. */
   constructor(hosts: HostTable, eraVoting: EraVoting, leases: Leases, recoveryCount: () => number) {
     this.#leases = leases;
-    this.#recoveryCount = recoveryCount;
+    this.#forcedRecoveryCount = recoveryCount;
     this.#hosts = hosts;
     this.#eraVoting = eraVoting;
-    this.#drafts = new Drafts(hosts);
+    this.#drafts = new DocumentDrafts(hosts);
   }
 
   get sizeBytes(): number {
@@ -132,7 +132,7 @@ export class Collections {
 
   #store(key: string, text: string | null): void {
     // Even before the first write, a log that a recovery replaced may have used revisions.
-    this.#lastRevision ||= this.#recoveryCount() * RECOVERY_REVISION_GAP;
+    this.#lastRevision ||= this.#forcedRecoveryCount() * RECOVERY_REVISION_GAP;
     this.#lastRevision += 1;
     const current = text === null ? null : { revision: this.#lastRevision, text };
     this.#documentsByKey.delete(key);

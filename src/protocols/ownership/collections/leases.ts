@@ -19,7 +19,7 @@ import type { ByteReader, ByteWriter } from '../bytes.ts';
 export interface LeaseContext {
   readonly clusterId: () => string | null;
   /** Counts the forced recoveries that this state has been through. */
-  readonly recoveryCount: () => number;
+  readonly forcedRecoveryCount: () => number;
 }
 
 export class Leases {
@@ -82,7 +82,7 @@ export class Leases {
       if (!isHolder || lease.token !== change.token) return;
       this.#leasesByName.set(name, { ...lease, sequence, revision: this.#nextRevision() });
     } else if (
-      lease === null ? this.#ensureCapacity() : isHolder || lease.revision === change.ifRevision
+      lease === null ? this.#tryFreeLeaseSlot() : isHolder || lease.revision === change.ifRevision
     ) {
       const token = this.#nextRevision();
       this.#leasesByName.set(name, { host, token, revision: token, sequence, ttlMs: change.ttlMs });
@@ -90,7 +90,7 @@ export class Leases {
   }
 
   /** A revoked lease for which no host is a candidate would otherwise keep its place forever. */
-  #ensureCapacity(): boolean {
+  #tryFreeLeaseSlot(): boolean {
     if (this.#leasesByName.size < LEASE_LIMITS.leases) return true;
     const revokedName = this.#firstRevokedName();
     return revokedName !== undefined && this.#leasesByName.delete(revokedName);
@@ -103,7 +103,7 @@ export class Leases {
 
   #nextRevision(): number {
     // Even before the first lease, a log that a recovery replaced may have used tokens.
-    this.#lastRevision ||= this.#cluster.recoveryCount() * RECOVERY_REVISION_GAP;
+    this.#lastRevision ||= this.#cluster.forcedRecoveryCount() * RECOVERY_REVISION_GAP;
     this.#lastRevision += 1;
     return this.#lastRevision;
   }

@@ -67,14 +67,14 @@ export function currentDisks(declared: DeclaredDisks, history: VmHistory | null)
       );
       if (possibleSuccessor !== undefined)
         return { type: 'unmatched', declaredFile, image: possibleSuccessor };
-    } else if (!isAsDeclared(image, declaredFile, declared)) {
+    } else if (!imageMatchesDefinition(image, declaredFile, declared)) {
       relocatedDisks.push({ declaredFile, image });
     }
   }
   return { type: 'known', followed: relocatedDisks };
 }
 
-function isAsDeclared(
+function imageMatchesDefinition(
   image: CurrentImage,
   file: string,
   { sharedFiles, localFiles, topFiles, revision }: DeclaredDisks,

@@ -24,14 +24,14 @@ export interface HistoryLimits {
    * dropped.
    */
   readonly unusedHistoriesMax: number;
-  readonly imageCharsPerVmMax: number;
-  readonly totalImageCharsMax: number;
+  readonly imageRecordCharsPerVmMax: number;
+  readonly totalImageRecordCharsMax: number;
 }
 
 const HISTORY_LIMITS: HistoryLimits = {
   unusedHistoriesMax: 1024,
-  imageCharsPerVmMax: 32 << 10,
-  totalImageCharsMax: 8 << 20,
+  imageRecordCharsPerVmMax: 32 << 10,
+  totalImageRecordCharsMax: 8 << 20,
 };
 /**
  * A fixed size added for each file or drive name, so that the size limits also bound the number of
@@ -61,7 +61,7 @@ export class VmHistories {
    */
   #historyByVm = new Map<string, VmHistory>();
   #lastRevision = 0;
-  #totalImageChars = 0;
+  #totalImageRecordChars = 0;
 
   /** `isVmInUse` tells whether the VM has an owner or a definition. */
   constructor(isVmInUse: (vm: string) => boolean, limits: HistoryLimits = HISTORY_LIMITS) {
@@ -106,7 +106,7 @@ export class VmHistories {
     const unusedHistories = [...this.#historyByVm].filter(([vm]) => !this.#isVmInUse(vm));
     for (const [vm, { images }] of unusedHistories.slice(0, -this.#limits.unusedHistoriesMax)) {
       this.#historyByVm.delete(vm);
-      this.#totalImageChars -= imageCharsOf(images);
+      this.#totalImageRecordChars -= imageRecordCharsOf(images);
     }
   }
 
@@ -130,13 +130,14 @@ export class VmHistories {
     if (isReportRedundant(history, report) && history.unreportedOn === null) return null;
     const revision = ++this.#lastRevision;
     const images = mergeReportedImages(history, report, revision);
-    const size = this.#totalImageChars - imageCharsOf(history.images) + imageCharsOf(images);
-    const { imageCharsPerVmMax, totalImageCharsMax } = this.#limits;
-    if (imageCharsOf(images) > imageCharsPerVmMax || size > totalImageCharsMax) {
+    const size =
+      this.#totalImageRecordChars - imageRecordCharsOf(history.images) + imageRecordCharsOf(images);
+    const { imageRecordCharsPerVmMax, totalImageRecordCharsMax } = this.#limits;
+    if (imageRecordCharsOf(images) > imageRecordCharsPerVmMax || size > totalImageRecordCharsMax) {
       this.#updateHistory(vm, { ranEpoch: epoch, unreportedOn: host, revision });
       return 'full';
     }
-    this.#totalImageChars = size;
+    this.#totalImageRecordChars = size;
     this.#updateHistory(vm, {
       ranEpoch: epoch,
       images,
@@ -183,9 +184,9 @@ export class VmHistories {
     const isSectionAbsent = reader.isWhole;
     this.#lastRevision = isSectionAbsent ? 0 : reader.number();
     this.#historyByVm = new Map(isSectionAbsent ? [] : reader.list(() => readHistoryEntry(reader)));
-    this.#totalImageChars = 0;
+    this.#totalImageRecordChars = 0;
     for (const { images } of this.#historyByVm.values())
-      this.#totalImageChars += imageCharsOf(images);
+      this.#totalImageRecordChars += imageRecordCharsOf(images);
   }
 
   #updateHistory(vm: string, change: Partial<VmHistory>): void {
@@ -215,7 +216,7 @@ function readHistoryEntry(reader: ByteReader): readonly [string, VmHistory] {
   return entry;
 }
 
-function imageCharsOf(images: readonly CurrentImage[]): number {
+function imageRecordCharsOf(images: readonly CurrentImage[]): number {
   let size = 0;
   for (const { drive, file, format, formerFiles } of images) {
     size += 3 * NAME_OVERHEAD_CHARS + (drive?.length ?? 0) + file.length + format.length;

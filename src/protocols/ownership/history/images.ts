@@ -11,7 +11,7 @@ import type {
  * VM's definition, which is usually the first or a recent one, so the middle of a long list is
  * dropped.
  */
-const FORMER_FILES_KEPT = { newest: 8, oldest: 8 };
+const FORMER_FILE_NAMES_KEPT = { newest: 8, oldest: 8 };
 const DETACHED_IMAGES_MAX = 16;
 
 /**
@@ -33,11 +33,11 @@ export function mergeReportedImages(
     const current = updatedImage(before, openImage, openImage.isShared ? null : host);
     // A disk with an unchanged file name on another host counts as a new copy only if the migration
     // copied disks, which `unreportedOn` records.
-    const isCopy =
+    const wasCopiedByMigration =
       history.unreportedOn !== null && current.host !== null && current.host !== before?.host;
-    const hasMoved =
-      isSameRun && before !== undefined && (before.file !== openImage.file || isCopy);
-    return hasMoved ? { ...current, movedAt: revision } : current;
+    const wasDiskRelocated =
+      isSameRun && before !== undefined && (before.file !== openImage.file || wasCopiedByMigration);
+    return wasDiskRelocated ? { ...current, movedAt: revision } : current;
   });
   const isWorthKeeping = (knownImage: CurrentImage): boolean =>
     (knownImage.formerFiles.length > 0 || knownImage.movedAt > 0) &&
@@ -54,7 +54,8 @@ export function isReportRedundant(history: VmHistory, report: RunReportCommand):
   if (history.ranEpoch !== report.epoch) return false;
   const next = mergeReportedImages(history, report, history.revision + 1);
   return (
-    next.length === history.images.length && next.every((a, at) => isEqual(a, history.images[at]))
+    next.length === history.images.length &&
+    next.every((a, at) => isSameImageRecord(a, history.images[at]))
   );
 }
 
@@ -84,12 +85,12 @@ function trimFormerFiles(
   files: readonly string[],
   current: string | null = null,
 ): readonly string[] {
-  const { newest, oldest } = FORMER_FILES_KEPT;
+  const { newest, oldest } = FORMER_FILE_NAMES_KEPT;
   const others = files.filter((file) => file !== current);
   return others.filter((_, at) => at < newest || at >= others.length - oldest);
 }
 
 /** `formerFiles` need not be compared, because it changes only when `file` does. */
-function isEqual(a: CurrentImage, b: CurrentImage | undefined): boolean {
+function isSameImageRecord(a: CurrentImage, b: CurrentImage | undefined): boolean {
   return a.drive === b?.drive && a.file === b.file && a.format === b.format && a.host === b.host;
 }

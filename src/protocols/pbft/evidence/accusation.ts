@@ -7,14 +7,14 @@ import type { PbftState } from '../state.ts';
 import { encodeVoteStatement } from '../statement.ts';
 import type { MemberId, SignedStatement, StatementBody, StatementMessage, Vote } from '../types.ts';
 import { leaveView } from '../views/view-change.ts';
-import { type EvidenceContext, evaluateProof } from './evidence.ts';
+import { type EvidenceContext, evaluateFaultProof } from './evidence.ts';
 
 /**
  * Checks whether the signed messages in `proof` prove their signer faulty. If so, reports it and
  * broadcasts them. The caller must already have verified every signature, including nested ones,
  * and lists those that failed in `forged`.
  */
-export function convictIfProven(
+export function reportIfProvenFaulty(
   state: PbftState,
   proof: readonly SignedStatement[],
   forged: readonly SignedStatement[] = [],
@@ -28,7 +28,7 @@ export function convictIfProven(
       ),
     ...state.validationParameters,
   };
-  const conviction = evaluateProof(context, proof);
+  const conviction = evaluateFaultProof(context, proof);
   if (conviction === null) return;
   const { accused, offence } = conviction;
   const offenceKey = `${accused} ${offence}`;
@@ -61,7 +61,7 @@ export function checkForConflictingProposal(
   const proposal =
     body.type === 'prePrepare'
       ? signed
-      : attributedPrePrepare(state, member, vote, proposalSignature);
+      : reconstructSignedPrePrepare(state, member, vote, proposalSignature);
   if (proposal === null || member === state.self) return;
   const { newView, newViewOrder, view } = state;
   const carriedOverDigest =
@@ -74,16 +74,16 @@ export function checkForConflictingProposal(
   for (const other of conflictingStatements) {
     const proposalCheck = signatureCheckOf(member, proposal);
     state.verifier.verify(from, [signatureCheckOf(member, other), proposalCheck], (forged) => {
-      if (forged.length === 0) convictIfProven(state, [other, proposal]);
+      if (forged.length === 0) reportIfProvenFaulty(state, [other, proposal]);
       // The proposal that we had stored was forged. Replace it with this genuine one, so that a
       // later conflicting proposal can still be proven.
       else if (!forged.includes(proposalCheck))
-        state.equivocationDetector.replaceProposal(vote, proposal);
+        state.equivocationDetector.replaceUnverifiedProposal(vote, proposal);
     });
   }
 }
 
-function attributedPrePrepare(
+function reconstructSignedPrePrepare(
   state: PbftState,
   member: MemberId,
   vote: Vote,

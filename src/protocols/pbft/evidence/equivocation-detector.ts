@@ -22,7 +22,7 @@ import { isCommitOmitted, isContradiction } from './evidence.ts';
  */
 const VOTES_PER_MEMBER_SLOT_MAX = 96;
 /** A pseudo replica id for unverified proposals that are attributed to the primary. */
-const UNVERIFIED_PRIMARY_ID = 0;
+const UNVERIFIED_PRIMARY_PSEUDO_ID = 0;
 
 interface StoredVote {
   readonly type: VoteType;
@@ -76,7 +76,7 @@ export class EquivocationDetector {
    * Neither signature is verified yet. The first proposal for each view and slot is kept.
    */
   findConflictingProposal(vote: Vote, { signature }: SignedStatement): SignedStatement | null {
-    const conflictingVote = this.#storeAndFindConflict(UNVERIFIED_PRIMARY_ID, {
+    const conflictingVote = this.#storeAndFindConflict(UNVERIFIED_PRIMARY_PSEUDO_ID, {
       type: 'prePrepare',
       vote,
       signature,
@@ -86,8 +86,8 @@ export class EquivocationDetector {
     );
   }
 
-  replaceProposal(vote: Vote, { signature }: SignedStatement): void {
-    const proposals = this.#votesOf(UNVERIFIED_PRIMARY_ID, vote.sequence);
+  replaceUnverifiedProposal(vote: Vote, { signature }: SignedStatement): void {
+    const proposals = this.#votesOf(UNVERIFIED_PRIMARY_PSEUDO_ID, vote.sequence);
     const at = proposals.findIndex((stored) => stored.vote.view === vote.view);
     if (at >= 0) proposals[at] = { type: 'prePrepare', vote, signature };
   }

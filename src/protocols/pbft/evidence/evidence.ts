@@ -42,7 +42,7 @@ const EQUIVOCATION_OFFENCES: Readonly<Record<VoteType, Offence>> = {
 };
 
 /** Returns null if the statements do not prove any replica faulty. */
-export function evaluateProof(
+export function evaluateFaultProof(
   context: EvidenceContext,
   proof: readonly SignedStatement[],
 ): Conviction | null {

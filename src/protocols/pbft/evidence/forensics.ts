@@ -12,7 +12,7 @@ import type { SignatureCheck } from '../../../ports/group/signatures.ts';
 import { certificateSignatureChecks, decodeViewChanges, signatureCheckOf } from '../certificate.ts';
 import { decodeStatement } from '../statement.ts';
 import type { Certificate, Conviction, SignedStatement, Vote } from '../types.ts';
-import { type EvidenceContext, evaluateProof, isContradiction } from './evidence.ts';
+import { type EvidenceContext, evaluateFaultProof, isContradiction } from './evidence.ts';
 
 /**
  * Returns the replicas that are provably faulty, given two conflicting commit certificates for one
@@ -32,7 +32,7 @@ export function findFaultyReplicas(
   return certificateSignatureChecks(context, older, 'commit').flatMap((commit) =>
     statements
       .filter(({ member }) => member === commit.member)
-      .flatMap((signed) => evaluateProof(context, [commit, signed]) ?? []),
+      .flatMap((signed) => evaluateFaultProof(context, [commit, signed]) ?? []),
   );
 }
 

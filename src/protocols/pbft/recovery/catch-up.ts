@@ -13,10 +13,11 @@ import { retryStateTransfer } from './transfer.ts';
 const CATCH_UP_SLOTS_MAX = 8;
 
 export function sendViewStatus(state: PbftState): void {
-  const lastRecipient = state.isNonVoter ? state.members : state.hostCount;
-  for (let to = 1; to <= lastRecipient; to += 1) if (to !== state.self) sendViewStatusTo(state, to);
+  const lastRecipientId = state.isNonVoter ? state.members : state.voterAndNonVoterCount;
+  for (let to = 1; to <= lastRecipientId; to += 1)
+    if (to !== state.self) sendViewStatusTo(state, to);
   state.setTimer('status', state.timing.statusIntervalUs);
-  const request = state.ownRequests.outstanding?.message ?? null;
+  const request = state.ownRequests.outstandingRequest?.message ?? null;
   if (request !== null) state.sendToOthers(request);
   forwardPendingRequests(state);
   retryStateTransfer(state);
@@ -54,11 +55,11 @@ function forwardPendingRequests(state: PbftState): void {
  * have.
  */
 export function missingBatchDigests(state: PbftState): readonly Digest[] {
-  const next = state.slots.find(state.lastExecutedSequence + 1)?.committed?.vote.digest;
-  if (next === undefined && state.earlyProposals.size === 0) return [];
+  const next = state.slots.find(state.lastExecutedSequence + 1)?.commitCertificate?.vote.digest;
+  if (next === undefined && state.bufferedPrePrepares.size === 0) return [];
   const wantedDigests = [
     next,
-    ...[...state.earlyProposals.values()].map(({ vote }) => vote.digest),
+    ...[...state.bufferedPrePrepares.values()].map(({ vote }) => vote.digest),
   ];
   return [...new Set(wantedDigests)]
     .filter((digest) => digest !== undefined)
@@ -69,7 +70,7 @@ export function missingBatchDigests(state: PbftState): readonly Digest[] {
  * The view in which the cluster is making progress, or null if none is known. If this replica is a
  * non-voter or is changing views alone, it is the view that f + 1 voters report as active.
  */
-export function workingView(state: PbftState): number | null {
+export function clusterActiveView(state: PbftState): number | null {
   if (state.isCheckingRollback) return null;
   if (state.isViewActive && !state.isNonVoter) return state.view;
   const views = [...state.peerViewStatuses].flatMap(([member, { view, active }]) =>
@@ -98,7 +99,7 @@ export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewS
   const previousStatus = state.peerViewStatuses.get(from);
   state.peerViewStatuses.set(from, viewStatus);
   if (state.isNonVoter) return;
-  if (from <= state.members) sendViewIfBehind(state, from, viewStatus);
+  if (from <= state.members) sendViewMessageToLaggingPeer(state, from, viewStatus);
   const { certificate, chunks } = state.stableCheckpoint;
   // The peer's stable checkpoint is older than ours, so send it our checkpoint's certificate. It
   // cannot get the individual votes any more, because we have discarded them.
@@ -121,7 +122,11 @@ export function onViewStatus(state: PbftState, from: MemberId, viewStatus: ViewS
   }
 }
 
-function sendViewIfBehind(state: PbftState, to: MemberId, { view, active }: ViewStatus): void {
+function sendViewMessageToLaggingPeer(
+  state: PbftState,
+  to: MemberId,
+  { view, active }: ViewStatus,
+): void {
   const isBehind = view < state.view || (view === state.view && !active);
   if (!isBehind) return;
   const signed = state.isViewActive ? state.newView : state.viewChanges.get(state.self)?.signed;
@@ -129,10 +134,10 @@ function sendViewIfBehind(state: PbftState, to: MemberId, { view, active }: View
 }
 
 function resendSlot(state: PbftState, to: MemberId, slot: Slot): void {
-  const { committed, accepted } = slot;
-  const batch = state.batches.get(committed?.vote.digest ?? accepted?.vote.digest ?? '');
-  if (committed !== null && batch !== undefined) {
-    return send(state, to, { type: 'committed', certificate: committed, batch });
+  const { commitCertificate, accepted } = slot;
+  const batch = state.batches.get(commitCertificate?.vote.digest ?? accepted?.vote.digest ?? '');
+  if (commitCertificate !== null && batch !== undefined) {
+    return send(state, to, { type: 'committed', certificate: commitCertificate, batch });
   }
   if (accepted === null || accepted.signature === null || accepted.vote.view !== state.view) return;
   const { vote, signature } = accepted;

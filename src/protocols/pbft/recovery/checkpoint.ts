@@ -77,7 +77,7 @@ export function installStableCheckpoint(
   if (state.transfer !== null && state.transfer.certificate.vote.sequence <= sequence)
     state.transfer = null;
   state.slots.dropThrough(sequence);
-  for (const map of [state.unstableCheckpoints, state.checkpointVotes, state.earlyProposals]) {
+  for (const map of [state.unstableCheckpoints, state.checkpointVotes, state.bufferedPrePrepares]) {
     for (const each of map.keys()) if (each <= sequence) map.delete(each);
   }
   state.equivocationDetector.forget(sequence);
@@ -89,11 +89,11 @@ export function installStableCheckpoint(
 /** Drops every batch that no slot in the window refers to. */
 export function dropUnreferencedBatches(state: PbftState): void {
   const referencedDigests = new Set([state.nullDigest]);
-  for (const [, { accepted, prepared, committed }] of state.slots.list()) {
-    for (const each of [accepted, prepared, committed])
+  for (const [, { accepted, prepared, commitCertificate }] of state.slots.list()) {
+    for (const each of [accepted, prepared, commitCertificate])
       if (each) referencedDigests.add(each.vote.digest);
   }
-  for (const { vote } of state.earlyProposals.values()) referencedDigests.add(vote.digest);
+  for (const { vote } of state.bufferedPrePrepares.values()) referencedDigests.add(vote.digest);
   for (const digest of state.batches.keys())
     if (!referencedDigests.has(digest)) state.batches.delete(digest);
 }
@@ -105,13 +105,13 @@ function recordsForRestart(state: PbftState): readonly PbftRecord[] {
   if (state.newView !== null) records.push({ type: 'entered', newView: state.newView });
   if (!state.isViewActive) records.push({ type: 'closed', view: state.view });
   if (state.unsentNewView !== null) records.push({ type: 'entered', newView: state.unsentNewView });
-  state.persistedBatches.clear();
+  state.persistedBatchDigests.clear();
   for (const [, { accepted, prepared }] of state.slots.list()) {
     for (const { vote } of [accepted, prepared].filter((each) => each !== null)) {
       const batch = state.batches.get(vote.digest);
-      if (batch === undefined || batch.length === 0 || state.persistedBatches.has(vote.digest))
+      if (batch === undefined || batch.length === 0 || state.persistedBatchDigests.has(vote.digest))
         continue;
-      state.persistedBatches.add(vote.digest);
+      state.persistedBatchDigests.add(vote.digest);
       records.push({ type: 'batch', bytes: batch });
     }
     if (accepted !== null) records.push({ type: 'accepted', ...accepted });

@@ -8,7 +8,7 @@ import { certificateSignatureChecks } from '../certificate.ts';
 import type { PbftState } from '../state.ts';
 import { decodeStatement } from '../statement.ts';
 import type { PbftRecord } from '../types.ts';
-import { enterView, reproposeCarriedBatches } from '../views/new-view.ts';
+import { enterView, reproposeCarriedOverBatches } from '../views/new-view.ts';
 import { sendViewChange } from '../views/view-change.ts';
 import { chunksOf } from './checkpoint.ts';
 
@@ -32,7 +32,7 @@ function replayRecord(state: PbftState, record: PbftRecord): void {
     case 'batch': {
       const digest = state.digest(record.bytes);
       state.batches.set(digest, record.bytes);
-      state.persistedBatches.add(digest);
+      state.persistedBatchDigests.add(digest);
       return;
     }
     case 'accepted': {
@@ -81,5 +81,5 @@ export function resendStatements(state: PbftState): void {
     } else broadcastStatement(state, { type: 'prepare', vote }, { proposalSignature: signature });
     if (prepared?.vote.view === state.view) broadcastStatement(state, { type: 'commit', vote });
   }
-  reproposeCarriedBatches(state);
+  reproposeCarriedOverBatches(state);
 }

@@ -27,13 +27,13 @@ export function onLastStatementReply(
 ): void {
   if (!state.isCheckingRollback || from > state.members) return;
   const statement = signed && decodeStatement(state.validationParameters.domain, signed.statement);
-  const missingDescription =
+  const lostStatementText =
     statement?.member === state.self ? describeIfMissingFromDisk(state, statement.body) : null;
-  if (signed === null || missingDescription === null) return countRollbackCheckReply(state, from);
+  if (signed === null || lostStatementText === null) return countRollbackCheckReply(state, from);
   state.verifier.verify(from, [signatureCheckOf(state.self, signed)], (forged) => {
     if (forged.length > 0) return;
-    state.haltReason = `it signed ${missingDescription}, which its disk has no record of`;
-    state.emit({ type: 'forgot', what: missingDescription, reporter: from });
+    state.haltReason = `it signed ${lostStatementText}, which its disk has no record of`;
+    state.emit({ type: 'forgot', what: lostStatementText, reporter: from });
   });
 }
 

@@ -27,7 +27,7 @@ export function onNewView(
   state.emit({ type: 'viewChanged', view, reason: 'a new view began' });
   const stable = state.newViewOrder?.stable ?? null;
   if (stable !== null) tryAdoptStableCheckpoint(state, stable);
-  reproposeCarriedBatches(state);
+  reproposeCarriedOverBatches(state);
   retryBufferedProposals(state);
 }
 
@@ -44,7 +44,7 @@ export function enterView(
   if (all === null) return false;
   state.view = view;
   state.isViewActive = true;
-  state.awaitedRequest = null;
+  state.requestUnderViewTimer = null;
   state.newView = signed;
   const { stable, digests } = computeNewViewOrder(all, state.nullDigest);
   state.newViewOrder = { stable, digests };
@@ -57,7 +57,7 @@ export function enterView(
  * On the new primary, proposes the batches carried over from earlier views. It skips those already
  * proposed in this view, so it can also be called after a restart.
  */
-export function reproposeCarriedBatches(state: PbftState): void {
+export function reproposeCarriedOverBatches(state: PbftState): void {
   if (!state.isPrimary || state.newViewOrder === null) return;
   const { view, newViewOrder } = state;
   for (const [sequence, digest] of newViewOrder.digests) {

@@ -7,19 +7,19 @@ import { viewTimeoutUs } from './view-change.ts';
 
 export function updateRequestTimer(state: PbftState): void {
   if (!state.isViewActive || state.isNonVoter) return;
-  const { awaitedRequest } = state;
+  const { requestUnderViewTimer } = state;
   const isUnchanged =
-    awaitedRequest === null
+    requestUnderViewTimer === null
       ? state.pendingRequests.size === 0
-      : !state.machine.isExecuted(awaitedRequest.member, awaitedRequest);
+      : !state.machine.isExecuted(requestUnderViewTimer.member, requestUnderViewTimer);
   if (isUnchanged) return;
   const [oldest] = state.pendingRequests;
   if (oldest === undefined) {
     state.emit({ type: 'cancelTimer', id: 'view' });
-    state.awaitedRequest = null;
+    state.requestUnderViewTimer = null;
     return;
   }
   const [member, { request }] = oldest;
-  state.awaitedRequest = { member, number: request.number };
+  state.requestUnderViewTimer = { member, number: request.number };
   state.setTimer('view', viewTimeoutUs(state));
 }

@@ -25,7 +25,7 @@ export function leaveView(state: PbftState, view: number, reason: string): void 
   state.view = view;
   state.isViewActive = false;
   state.unsentNewView = null;
-  state.awaitedRequest = null;
+  state.requestUnderViewTimer = null;
   state.emit({ type: 'cancelTimer', id: 'view' });
   state.persist({ type: 'closed', view });
   sendViewChange(state);
@@ -75,8 +75,8 @@ function checkViewChangeQuorum(state: PbftState): void {
   const all = [...state.viewChanges.values()];
   // A replica that is already in a later view counts too, since it has also left the old one.
   const viewChangesAtOrAbove = all.filter(({ viewChange }) => viewChange.view >= state.view);
-  if (viewChangesAtOrAbove.length >= state.quorum && state.viewWithTimer < state.view) {
-    state.viewWithTimer = state.view;
+  if (viewChangesAtOrAbove.length >= state.quorum && state.viewOfNewViewTimer < state.view) {
+    state.viewOfNewViewTimer = state.view;
     state.setTimer('view', viewTimeoutUs(state));
   }
   if (state.primary !== state.self || state.viewOfLastSentNewView >= state.view) return;

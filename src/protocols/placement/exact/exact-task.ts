@@ -9,12 +9,12 @@
 import type { PlanGoal } from '../../../ports/placement.ts';
 import type { Solution } from '../../../ports/solver.ts';
 import type { PlacementChecker } from '../checker.ts';
-import { type HostAssignment, orderLegally } from '../choices.ts';
+import { type HostAssignment, reorderToSatisfyRules } from '../choices.ts';
 import type { Cluster } from '../cluster.ts';
 import { PlacementEvaluator } from '../evaluator.ts';
 import { checkerFor, type PlannedSteps, planFromAssignments } from '../planning.ts';
 import type { PlacementModel } from '../problem.ts';
-import { assignmentVariable, linearModel } from './linear-model.ts';
+import { assignmentVariable, formatLinearProgram } from './linear-model.ts';
 
 export interface ExactSolverTask {
   readonly model: string;
@@ -44,18 +44,18 @@ export function buildExactSolverTask(
   if (hosts.length * hosts.flatMap(({ vms }) => vms).length > VM_HOST_PAIRS_MAX) return null;
   const checker = checkerFor(goal, cluster);
   const { violationCount, cost } = checker.evaluator;
-  const canImproveByGoal = {
+  const isImprovableByGoalType = {
     evacuate: heuristicPlan.stays.length > 0,
     rebalance: cost > COST_TOLERANCE,
     place: false,
     restore: false,
   };
-  if (violationCount > 0 || !canImproveByGoal[goal.type]) return null;
+  if (violationCount > 0 || !isImprovableByGoalType[goal.type]) return null;
   const problem =
     goal.type === 'evacuate'
-      ? evacuationProblem(checker, goal.subject)
-      : problemWithoutClosedHosts(checker);
-  const heuristicCost = costAfter(
+      ? buildEvacuationModel(checker, goal.subject)
+      : modelWithoutClosedHosts(checker);
+  const heuristicCost = costAfterAssignments(
     problem,
     heuristicPlan.steps.map(({ vm, to }) => ({
       vm: checker.vm(vm) ?? 0,
@@ -63,39 +63,40 @@ export function buildExactSolverTask(
     })),
   );
   const toPlan = (solution: Solution): PlannedSteps => {
-    const assignments = orderLegally(checker, assignmentsFromSolution(solution, problem));
-    const solvedCost = assignments === null ? heuristicCost : costAfter(problem, assignments);
+    const assignments = reorderToSatisfyRules(checker, assignmentsFromSolution(solution, problem));
+    const solvedCost =
+      assignments === null ? heuristicCost : costAfterAssignments(problem, assignments);
     const isBetter = assignments !== null && solvedCost < heuristicCost - COST_TOLERANCE;
     const best = isBetter ? planFromAssignments(goal, cluster, assignments) : heuristicPlan;
-    const meetsBound =
+    const matchesSolverCost =
       Math.abs((isBetter ? solvedCost : heuristicCost) - solution.cost) <= COST_TOLERANCE;
-    return solution.isProven && meetsBound ? { ...best, isOptimal: true } : best;
+    return solution.isProven && matchesSolverCost ? { ...best, isOptimal: true } : best;
   };
-  return { model: linearModel(rescaleToMib(problem)), toPlan };
+  return { model: formatLinearProgram(rescaleToMib(problem)), toPlan };
 }
 
 /**
  * Models an evacuation: each VM that leaves the host lowers the cost by 1, and all other VMs stay.
  */
-function evacuationProblem(checker: PlacementChecker, subject: string): PlacementModel {
+function buildEvacuationModel(checker: PlacementChecker, subject: string): PlacementModel {
   const from = checker.host(subject);
-  const problem = problemWithoutClosedHosts(checker, (origin) => origin === from);
+  const problem = modelWithoutClosedHosts(checker, (origin) => origin === from);
   return {
     ...problem,
     resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
     vms: problem.vms.map((vm) => ({ ...vm, moveCost: vm.host === from ? -1 : 0 })),
-    migrationCosts: { perVm: 1, perService: 0, byHostPair: null },
+    migrationCosts: { vmMoveCostWeight: 1, mostMigratedServiceWeight: 0, byHostPair: null },
   };
 }
 
-function problemWithoutClosedHosts(
+function modelWithoutClosedHosts(
   checker: PlacementChecker,
-  mayLeave: (origin: number) => boolean = () => true,
+  mayVmsLeaveHost: (origin: number) => boolean = () => true,
 ): PlacementModel {
   const { problem } = checker.evaluator;
   const vms = problem.vms.map((vm) => {
     const isOpen = (host: number): boolean =>
-      mayLeave(vm.host) && !checker.isClosed(host) && vm.allowed?.[host] !== 0;
+      mayVmsLeaveHost(vm.host) && !checker.isClosed(host) && vm.allowed?.[host] !== 0;
     const allowed = Uint8Array.from(problem.hosts, (_, host) =>
       Number(host === vm.host || isOpen(host)),
     );
@@ -136,7 +137,10 @@ function assignmentsFromSolution(
   });
 }
 
-function costAfter(problem: PlacementModel, assignments: readonly HostAssignment[]): number {
+function costAfterAssignments(
+  problem: PlacementModel,
+  assignments: readonly HostAssignment[],
+): number {
   const evaluator = new PlacementEvaluator(problem);
   for (const { vm, host } of assignments) evaluator.move(vm, host);
   return evaluator.cost;

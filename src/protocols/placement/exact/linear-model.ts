@@ -4,7 +4,7 @@
  */
 import type { AffinityConstraint, PlacementModel } from '../problem.ts';
 
-export function linearModel(problem: PlacementModel): string {
+export function formatLinearProgram(problem: PlacementModel): string {
   const { hosts, vms, resources, balances, migrationCosts, affinities } = problem;
   const costTerms: string[] = [];
   const constraints: string[] = [];
@@ -23,7 +23,8 @@ export function linearModel(problem: PlacementModel): string {
     for (const host of hosts.keys()) {
       if (allowed?.[host] === 0) constraints.push(`${assignmentVariable(vm, host)} = 0`);
       const cost =
-        moveCost * migrationCosts.perVm + (migrationCosts.byHostPair?.[originHost]?.[host] ?? 0);
+        moveCost * migrationCosts.vmMoveCostWeight +
+        (migrationCosts.byHostPair?.[originHost]?.[host] ?? 0);
       if (host !== originHost)
         costTerms.push(...formatTerms([[cost, assignmentVariable(vm, host)]]));
     }
@@ -67,10 +68,10 @@ export function linearModel(problem: PlacementModel): string {
   for (const service of new Set(vms.map((vm) => vm.service))) {
     const serviceVms = all.filter((vm) => vms[vm]?.service === service);
     const stayTerms = serviceVms.map((vm) => `+ ${assignmentVariable(vm, vms[vm]?.host ?? 0)}`);
-    if (migrationCosts.perService > 0)
+    if (migrationCosts.mostMigratedServiceWeight > 0)
       constraints.push(`${wrapTerms([...stayTerms, '+ most'])} >= ${serviceVms.length}`);
   }
-  costTerms.push(...formatTerms([[migrationCosts.perService, 'most']]));
+  costTerms.push(...formatTerms([[migrationCosts.mostMigratedServiceWeight, 'most']]));
   const usedZoneVariables: string[] = [];
   for (const [at, affinity] of affinities.entries())
     constraints.push(...affinityConstraints(affinity, at, usedZoneVariables));

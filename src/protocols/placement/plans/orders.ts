@@ -15,7 +15,7 @@ import {
   TRANSIENT_ERROR_CODES,
 } from './plan-run.ts';
 
-export interface OrderedMigration extends Omit<MigrationOrder, 'from'> {
+export interface PlanMigrationOrder extends Omit<MigrationOrder, 'from'> {
   readonly planId: string;
   readonly operator: string;
   /** The downtime limit for this migration; 0 selects the source's default. */
@@ -24,10 +24,10 @@ export interface OrderedMigration extends Omit<MigrationOrder, 'from'> {
 }
 
 /** One attempt at one migration of a plan. */
-export type MigrationAttempt = Pick<OrderedMigration, 'planId' | 'vm' | 'retries'>;
+export type MigrationAttempt = Pick<PlanMigrationOrder, 'planId' | 'vm' | 'retries'>;
 
 export interface Order {
-  readonly migration: OrderedMigration;
+  readonly migration: PlanMigrationOrder;
   /** The host that runs the plan. */
   readonly planner: string;
 }
@@ -79,7 +79,7 @@ export type OrderEffect =
  * The result of handling one input: the effects to perform, and the status report for the host that
  * runs the plan.
  */
-export interface OrderStep {
+export interface OrderHandlerResult {
   readonly effects: readonly OrderEffect[];
   readonly report: PlannedMigrationReport;
 }
@@ -93,7 +93,7 @@ const REPORTS_KEPT_MAX = 4_096;
  * How often a plan tries a cutover before it gives up. Until then the problem that it sees may stem
  * from an operator's attempt long ago.
  */
-const CUTOVER_ATTEMPTS_MIN = 2;
+const CUTOVER_TRIES_BEFORE_GIVING_UP = 2;
 
 export class MigrationOrderHandler {
   readonly #dependencies: OrderDependencies;
@@ -103,27 +103,28 @@ export class MigrationOrderHandler {
    */
   readonly #reportByAttempt = new Map<string, PlannedMigrationReport>();
   /** For each VM that is migrating for a plan, the latest order received for that migration. */
-  readonly #latestOrderByVm = new Map<string, OrderedMigration>();
+  readonly #latestOrderByVm = new Map<string, PlanMigrationOrder>();
 
   /** How often each VM's plan has asked for its cutover. */
-  readonly #cutoverAttempts = new Map<string, number>();
+  readonly #cutoverAttemptCountByVm = new Map<string, number>();
 
   constructor(known: OrderDependencies) {
     this.#dependencies = known;
   }
 
-  step(input: OrderInput): OrderStep {
+  step(input: OrderInput): OrderHandlerResult {
     if (input.type === 'order') return this.#onOrder(input);
     return { effects: [], report: this.#onMigrationEnded(input.migration, input.outcome) };
   }
 
-  #onOrder({ migration, planner }: Order): OrderStep {
+  #onOrder({ migration, planner }: Order): OrderHandlerResult {
     const { self, trustsPeers } = this.#dependencies;
     // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
     if (planner !== self && !trustsPeers())
       return { effects: [], report: { type: 'failed', problem: untrustedPeerProblem(self) } };
     const known =
-      this.#reportByAttempt.get(attemptKeyOf(migration)) ?? this.#existingStatus(migration);
+      this.#reportByAttempt.get(attemptKeyOf(migration)) ??
+      this.#reportIfMigratingOrArrived(migration);
     if (known?.type === 'moving') return this.#updateRunningMigration(migration);
     this.#latestOrderByVm.delete(migration.vm);
     if (known !== null) return { effects: [], report: known };
@@ -141,14 +142,14 @@ export class MigrationOrderHandler {
   }
 
   #onMigrationEnded(
-    migration: OrderedMigration,
+    migration: PlanMigrationOrder,
     outcome: Outcome<PlacementProblem | null>,
   ): PlannedMigrationReport {
     assert(
       this.#reportByAttempt.get(attemptKeyOf(migration))?.type === 'moving',
       'only a running migration ends',
     );
-    this.#cutoverAttempts.delete(migration.vm);
+    this.#cutoverAttemptCountByVm.delete(migration.vm);
     const wasWithdrawn = this.#latestOrderByVm.get(migration.vm)?.isWithdrawn === true;
     this.#latestOrderByVm.delete(migration.vm);
     if (outcome.ok) return this.#storeReport(migration, completedReport(outcome.value));
@@ -162,35 +163,35 @@ export class MigrationOrderHandler {
     return this.#storeReport(migration, { type: 'failed', problem: { code, message, hint } });
   }
 
-  #updateRunningMigration(migration: OrderedMigration): OrderStep {
+  #updateRunningMigration(migration: PlanMigrationOrder): OrderHandlerResult {
     const effects = this.#applyOrderChanges(migration);
     const heldMigration =
       migration.hold === undefined ? undefined : this.#dependencies.heldMigrationOf(migration.vm);
     if (heldMigration === undefined) return { effects, report: { type: 'moving' } };
     const hold = heldMigration.isHolding && { hold: { downtimeMs: heldMigration.downtimeMs } };
     return {
-      effects: [...effects, ...this.#applyHoldOrder(migration, heldMigration)],
+      effects: [...effects, ...this.#applyHeldMigrationOrder(migration, heldMigration)],
       report: { type: 'moving', ...hold },
     };
   }
 
-  #applyHoldOrder(
-    { vm, hold }: OrderedMigration,
+  #applyHeldMigrationOrder(
+    { vm, hold }: PlanMigrationOrder,
     heldMigration: HeldMigration,
   ): readonly OrderEffect[] {
     const { migrationId, isCuttingOver, problem, downtimeMs } = heldMigration;
-    if (hold === 'keep') this.#cutoverAttempts.delete(vm);
+    if (hold === 'keep') this.#cutoverAttemptCountByVm.delete(vm);
     if (hold === 'cancel') return [{ type: 'cancel', migrationId }];
     if (hold !== 'cutover' || isCuttingOver || downtimeMs === null) return [];
-    const attempts = this.#cutoverAttempts.get(vm) ?? 0;
+    const attempts = this.#cutoverAttemptCountByVm.get(vm) ?? 0;
     if (
-      attempts >= CUTOVER_ATTEMPTS_MIN &&
+      attempts >= CUTOVER_TRIES_BEFORE_GIVING_UP &&
       problem !== null &&
       !TRANSIENT_ERROR_CODES.has(problem.code)
     ) {
       return [{ type: 'giveUp', migrationId, problem }];
     }
-    this.#cutoverAttempts.set(vm, attempts + 1);
+    this.#cutoverAttemptCountByVm.set(vm, attempts + 1);
     return [{ type: 'cutover', migrationId }];
   }
 
@@ -199,7 +200,7 @@ export class MigrationOrderHandler {
    * bandwidth. The bandwidth is set only when the plan changes it, so that an operator's own `dwcp
    * limit` is not overwritten.
    */
-  #applyOrderChanges(migration: OrderedMigration): readonly OrderEffect[] {
+  #applyOrderChanges(migration: PlanMigrationOrder): readonly OrderEffect[] {
     const migrationId = this.#dependencies.guest(migration.vm)?.migrationId ?? null;
     const previousOrder = this.#latestOrderByVm.get(migration.vm);
     if (migrationId === null || previousOrder?.isWithdrawn === true) return [];
@@ -216,7 +217,7 @@ export class MigrationOrderHandler {
    * The status of an ordered VM that is already migrating or has already arrived, for example after
    * an agent restart. Null if the migration should start now.
    */
-  #existingStatus({ vm, to, hold }: OrderedMigration): PlannedMigrationReport | null {
+  #reportIfMigratingOrArrived({ vm, to, hold }: PlanMigrationOrder): PlannedMigrationReport | null {
     const heldMigration = this.#dependencies.heldMigrationOf(vm);
     if (heldMigration !== undefined) {
       // A plan must not cut over or cancel a migration that somebody else holds.
@@ -233,7 +234,7 @@ export class MigrationOrderHandler {
   }
 
   #storeReport(
-    migration: OrderedMigration,
+    migration: PlanMigrationOrder,
     report: PlannedMigrationReport,
   ): PlannedMigrationReport {
     this.#reportByAttempt.set(attemptKeyOf(migration), report);
@@ -255,7 +256,7 @@ export function untrustedPeerProblem(self: string): PlacementProblem {
   return { code: 'ERR_DWCP_UNSUPPORTED', message, hint };
 }
 
-function destinationLostReport({ to }: OrderedMigration): PlannedMigrationReport {
+function destinationLostReport({ to }: PlanMigrationOrder): PlannedMigrationReport {
   const message = `the destination "${to}" does not answer`;
   return {
     type: 'failed',

@@ -9,14 +9,14 @@ import type { DiskSpace } from '../../../ports/warnings.ts';
 import { assert } from '../../../util/assert.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { type Cluster, findHostFacts, type MigrationRoute } from '../cluster.ts';
 import { DRY_RUN_RULE_NAME, dryRunRefusal } from '../host-rules.ts';
 import type { PlannedStep, PlannedSteps } from '../planning.ts';
 import { estimateTimetable } from '../schedule/timetable.ts';
 import { TRANSIENT_ERROR_CODES } from './plan-run.ts';
 
-export type CheckReport =
+export type DryRunReport =
   | {
       readonly type: 'passed';
       readonly diskBytes: number;
@@ -25,12 +25,12 @@ export type CheckReport =
     }
   | { readonly type: 'refused'; readonly problem: PlacementProblem };
 
-export type ChecksInput =
+export type DryRunsInput =
   | { readonly type: 'begin' | 'timeout' }
   | { readonly type: 'replanned'; readonly planned: PlannedSteps }
-  | { readonly type: 'report'; readonly route: MigrationRoute; readonly report: CheckReport };
+  | { readonly type: 'report'; readonly route: MigrationRoute; readonly report: DryRunReport };
 
-export type ChecksEffect =
+export type DryRunsEffect =
   | { readonly type: 'check'; readonly route: MigrationRoute }
   /** Asks for a plan with the same goal in this cluster. The answer is `replanned`. */
   | { readonly type: 'replan'; readonly cluster: Cluster }
@@ -49,13 +49,13 @@ const TRANSITIONS: Transitions<Phase> = {
 export const CONCURRENT_DRY_RUNS_MAX = 3;
 
 export class PlanDryRuns {
-  readonly #phases = new Phases<Phase>('the checks of a plan', TRANSITIONS, 'new');
+  readonly #phases = new PhaseMachine<Phase>('the checks of a plan', TRANSITIONS, 'new');
   readonly #goal: PlanGoal;
   readonly #cluster: Cluster;
   #plannedSteps: PlannedSteps;
   #hasTimedOut = false;
   readonly #pendingRouteKeys = new Set<string>();
-  readonly #reportByRoute = new Map<string, CheckReport>();
+  readonly #reportByRoute = new Map<string, DryRunReport>();
   /** For each VM, the hosts that are ruled out, with the reasons. */
   readonly #refusedHostsByVm = new Map<string, Map<string, string>>();
 
@@ -65,7 +65,7 @@ export class PlanDryRuns {
     this.#plannedSteps = planned;
   }
 
-  step(input: ChecksInput): readonly ChecksEffect[] {
+  step(input: DryRunsInput): readonly DryRunsEffect[] {
     if (input.type === 'timeout') this.#hasTimedOut = true;
     if (input.type === 'replanned') this.#plannedSteps = input.planned;
     if (input.type === 'begin' || input.type === 'replanned') this.#phases.enter('checking');
@@ -74,18 +74,18 @@ export class PlanDryRuns {
       if (!this.#pendingRouteKeys.delete(routeKeyOf(input.route))) return [];
       this.#reportByRoute.set(routeKeyOf(input.route), input.report);
     }
-    const checks = this.#hasTimedOut ? null : this.#nextChecks();
+    const checks = this.#hasTimedOut ? null : this.#startNextDryRuns();
     if (checks !== null) return checks;
     if (this.#ruleOutRefusedRoutes()) {
       this.#phases.enter('replanning');
-      return [{ type: 'replan', cluster: this.#clusterWithCheckResults() }];
+      return [{ type: 'replan', cluster: this.#clusterWithDryRunResults() }];
     }
     this.#phases.enter('ended');
-    return [{ type: 'propose', planned: this.#result() }];
+    return [{ type: 'propose', planned: this.#planWithDryRunFindings() }];
   }
 
   /** Null once every migration of the plan has its report. */
-  #nextChecks(): readonly ChecksEffect[] | null {
+  #startNextDryRuns(): readonly DryRunsEffect[] | null {
     const uncheckedRoutes = this.#plannedSteps.steps.filter(
       (route) =>
         supportsDryRun(this.#cluster, route) && !this.#reportByRoute.has(routeKeyOf(route)),
@@ -105,16 +105,16 @@ export class PlanDryRuns {
   /** Rules out the migrations of the plan that were refused. False if there are none. */
   #ruleOutRefusedRoutes(): boolean {
     const diskBytesByHost = new Map<string, number>();
-    let isChanged = false;
+    let hasRuledOutRoute = false;
     for (const route of this.#plannedSteps.steps) {
       const reason = this.#refusalReason(route, diskBytesByHost);
       if (reason === null) continue;
       const hosts = this.#refusedHostsByVm.get(route.vm) ?? new Map<string, string>();
       assert(!hosts.has(route.to), 'a plan avoids the hosts that were ruled out');
       this.#refusedHostsByVm.set(route.vm, hosts.set(route.to, reason));
-      isChanged = true;
+      hasRuledOutRoute = true;
     }
-    return isChanged;
+    return hasRuledOutRoute;
   }
 
   /** `diskBytesByHost` has each host's disk space that earlier migrations of the plan take. */
@@ -129,8 +129,8 @@ export class PlanDryRuns {
     const { neededBytes = 0, roomBytes: availableBytes = 0 } = report.space ?? {};
     const reservedBytes = diskBytesByHost.get(route.to) ?? 0;
     if (neededBytes > 0 && reservedBytes > 0 && reservedBytes + neededBytes > availableBytes) {
-      const freeText = formatBytes(Math.max(0, availableBytes - reservedBytes));
-      return `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${freeText}`;
+      const freeSpaceText = formatBytes(Math.max(0, availableBytes - reservedBytes));
+      return `its disks need ${formatBytes(neededBytes)}, and the plan's other VMs leave ${freeSpaceText}`;
     }
     diskBytesByHost.set(route.to, reservedBytes + neededBytes);
     return null;
@@ -147,7 +147,7 @@ export class PlanDryRuns {
   }
 
   /** The cluster with what the checks have found. */
-  #clusterWithCheckResults(): Cluster {
+  #clusterWithDryRunResults(): Cluster {
     const diskBytes = new Map<string, number>();
     for (const route of this.#plannedSteps.steps) {
       const report = this.#reportByRoute.get(routeKeyOf(route));
@@ -164,9 +164,9 @@ export class PlanDryRuns {
     return { ...this.#cluster, hosts };
   }
 
-  #result(): PlannedSteps {
+  #planWithDryRunFindings(): PlannedSteps {
     const { steps, stays } = this.#plannedSteps;
-    const estimates = estimateTimetable(steps, this.#clusterWithCheckResults(), this.#goal);
+    const estimates = estimateTimetable(steps, this.#clusterWithDryRunResults(), this.#goal);
     const plannedVms = new Set([...steps, ...stays].map(({ vm }) => vm));
     // Only an evacuation lists every VM that stays. Other plans just choose another VM, or none.
     const skippedVms = [...this.#refusedHostsByVm]

@@ -5,12 +5,12 @@
  */
 import type { HeldMove, PlacementProblem, Plan, PlannedMove } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
-import { isHoldRefusal } from '../../migration/unholdable.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { isCannotHoldMigrationError } from '../../migration/unholdable.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import {
   type Cluster,
   findHostFacts,
-  heldMigrationBytes,
+  heldMigrationReservedBytes,
   hostOfVm,
   type MigrationRoute,
   migrationsInProgress,
@@ -19,10 +19,10 @@ import { DemandEstimator } from '../schedule/demands.ts';
 import { MigrationScheduler } from '../schedule/traffic.ts';
 import {
   awaitsCutover,
-  deferredProblem,
-  type HoldOrder,
+  deferredToCutoverProblem,
+  type HeldMigrationOrder,
   isDeferredToCutover,
-  PlanHolds,
+  PlanHeldMigrations,
 } from './plan-holds.ts';
 import { isMigrationUnfinished, PlanStepChecker } from './step-check.ts';
 
@@ -53,7 +53,7 @@ export interface MigrationOrder extends MigrationRoute {
   /** The destination is unreachable, so the source should cancel the migration. */
   readonly isWithdrawn: boolean;
   /** Absent unless the plan holds its migrations. */
-  readonly hold?: HoldOrder | undefined;
+  readonly hold?: HeldMigrationOrder | undefined;
 }
 
 const PLAN_TRANSITIONS: Transitions<Plan['state']> = {
@@ -104,13 +104,13 @@ export class PlanRun {
   readonly #refusingHostsByVm = new Map<string, readonly string[]>();
   #plan: Plan;
   #nowUs = 0;
-  readonly #unreachableSinceUs = new Map<string, number>();
+  readonly #unreachableSinceUsByHost = new Map<string, number>();
   /** The last tick at which a migration was running or was given another destination. */
   #lastActiveUs: number | null = null;
-  readonly #retryAtUs = new Map<string, number>();
-  readonly #holds = new PlanHolds();
+  readonly #retryAtUsByVm = new Map<string, number>();
+  readonly #heldMigrations = new PlanHeldMigrations();
   /** At the last tick, a migration was copying or only waiting for its turn. */
-  #isCopying = true;
+  #hasCopyingOrQueuedMigration = true;
 
   /** `plan` must have been started, possibly before this agent restarted. */
   constructor(plan: Plan) {
@@ -131,13 +131,16 @@ export class PlanRun {
   get displayedPlan(): Plan {
     const plan = this.#plan;
     const migrations = plan.moves.map((migration) => {
-      const hold = migration.state === 'moving' ? this.#holds.idleHoldOf(migration.vm) : undefined;
+      const hold =
+        migration.state === 'moving'
+          ? this.#heldMigrations.idleHeldMigrationOf(migration.vm)
+          : undefined;
       return hold === undefined ? migration : { ...migration, hold };
     });
     return {
       ...plan,
       moves: migrations,
-      ...(awaitsCutover(plan) && !this.#isCopying && { isHolding: true }),
+      ...(awaitsCutover(plan) && !this.#hasCopyingOrQueuedMigration && { isHolding: true }),
     };
   }
 
@@ -158,13 +161,13 @@ export class PlanRun {
     this.#nowUs = nowUs;
     const isActive =
       this.#migrationsInState('moving').length > 0 ||
-      this.#plan.moves.some((migration) => this.#isDeferred(migration));
+      this.#plan.moves.some((migration) => this.#mustWaitForCutover(migration));
     if (this.#lastActiveUs === null || isActive) this.#lastActiveUs = nowUs;
     for (const migration of this.#plan.moves.filter(isMigrationUnfinished))
       this.#trackUnreachableHosts(migration, cluster);
     const demandEstimator = new DemandEstimator(cluster, this.#plan.goal.assumedBytesPerSec);
     const scheduler = new MigrationScheduler(demandEstimator);
-    const startedKeys = new Set(
+    const startedMigrationKeys = new Set(
       [...this.#migrationsInState('moving'), ...this.#migrationsInState('moved')].map(
         sourceAndVmKeyOf,
       ),
@@ -174,62 +177,65 @@ export class PlanRun {
     const isOver = ({ vm, to }: MigrationRoute): boolean =>
       isOverdue && cluster.ownerOf?.(vm) === to;
     const otherMigrations = migrationsInProgress(cluster).filter(
-      (route) => !startedKeys.has(sourceAndVmKeyOf(route)) && !isOver(route),
+      (route) => !startedMigrationKeys.has(sourceAndVmKeyOf(route)) && !isOver(route),
     );
     const running = this.#migrationsInState('moving').map((migration) => ({
       move: migration,
       demand: demandEstimator.demandOf(migration),
     }));
-    const isIdle = ({ vm }: MigrationRoute): boolean => this.#holds.idleHoldOf(vm) !== undefined;
+    const isIdle = ({ vm }: MigrationRoute): boolean =>
+      this.#heldMigrations.idleHeldMigrationOf(vm) !== undefined;
     for (const route of otherMigrations)
-      if (heldMigrationBytes(cluster, route) === 0) scheduler.add(demandEstimator.demandOf(route));
+      if (heldMigrationReservedBytes(cluster, route) === 0)
+        scheduler.add(demandEstimator.demandOf(route));
     for (const { move: migration, demand } of running)
       if (!isIdle(migration)) scheduler.add(demand);
-    const isCutOver = this.#plan.isCutOver === true && this.#plan.state === 'running';
+    const isCutoverUnderway = this.#plan.isCutOver === true && this.#plan.state === 'running';
     // Cutovers take turns on a link, as migrations do, so that each has its predicted downtime.
-    for (const { move: migration, demand } of isCutOver ? running : []) {
+    for (const { move: migration, demand } of isCutoverUnderway ? running : []) {
       if (isIdle(migration) && !scheduler.canAdmit(demand)) continue;
       if (isIdle(migration)) scheduler.add(demand);
-      this.#holds.release(migration.vm);
+      this.#heldMigrations.release(migration.vm);
     }
     let hasQueuedMigration = false;
     for (const migration of this.#migrationsInState('waiting')) {
-      if (this.#isDeferred(migration)) continue;
+      if (this.#mustWaitForCutover(migration)) continue;
       const demand = demandEstimator.demandOf(migration);
       const mustWait =
         this.#mustWait(migration) || otherMigrations.some(({ vm }) => vm === migration.vm);
       if (mustWait || (!this.#hasDestinationTimedOut(migration.to) && !scheduler.canAdmit(demand)))
         hasQueuedMigration = true;
       else if (this.#tryStartMigration(migration, cluster)) {
-        if (isCutOver) this.#holds.release(migration.vm);
+        if (isCutoverUnderway) this.#heldMigrations.release(migration.vm);
         scheduler.add(demand);
         running.push({ move: migration, demand });
       }
     }
-    this.#isCopying =
+    this.#hasCopyingOrQueuedMigration =
       hasQueuedMigration || running.some(({ move: migration }) => !isIdle(migration));
     return running
-      .filter(({ move: migration }) => !this.#unreachableSinceUs.has(migration.from))
+      .filter(({ move: migration }) => !this.#unreachableSinceUsByHost.has(migration.from))
       .map(({ move: migration, demand }) => {
         const { vm, from, to, retries = 0 } = migration;
         const maxBandwidth = isIdle(migration) ? 0 : scheduler.limit(demand);
         const isWithdrawn = this.#hasDestinationTimedOut(to) && !isIdle(migration);
-        const hold = this.#holds.orderFor(vm, this.#plan);
+        const hold = this.#heldMigrations.holdOrderFieldsFor(vm, this.#plan);
         return { vm, from, to, retries, maxBandwidth, isWithdrawn, ...hold };
       });
   }
 
-  #isDeferred(migration: PlannedMove): boolean {
+  #mustWaitForCutover(migration: PlannedMove): boolean {
     return awaitsCutover(this.#plan) && isDeferredToCutover(migration);
   }
 
   /** Tracks unreachable hosts, and ends a migration whose source will never report. */
   #trackUnreachableHosts({ vm, from, to, state }: PlannedMove, cluster: Cluster): void {
     for (const host of [from, to]) {
-      if (findHostFacts(cluster, host) !== undefined) this.#unreachableSinceUs.delete(host);
-      else if (!this.#unreachableSinceUs.has(host)) this.#unreachableSinceUs.set(host, this.#nowUs);
+      if (findHostFacts(cluster, host) !== undefined) this.#unreachableSinceUsByHost.delete(host);
+      else if (!this.#unreachableSinceUsByHost.has(host))
+        this.#unreachableSinceUsByHost.set(host, this.#nowUs);
     }
-    if (state === 'moving' && !this.#unreachableSinceUs.has(from)) return;
+    if (state === 'moving' && !this.#unreachableSinceUsByHost.has(from)) return;
     const host = hostOfVm(cluster, vm)?.name ?? from;
     const isOwner = cluster.ownerOf === undefined || cluster.ownerOf(vm) === host;
     if (host !== from && isOwner) {
@@ -240,11 +246,12 @@ export class PlanRun {
       return this.#updateMigration(vm, {
         state: 'moved',
         to: host,
-        problem: unverifiedProblem(vm, from),
+        problem: verificationUnknownProblem(vm, from),
       });
     }
     // A held migration outlasts its agent, so its source has until the cutover to return.
-    const isHeld = awaitsCutover(this.#plan) && this.#holds.idleHoldOf(vm) !== undefined;
+    const isHeld =
+      awaitsCutover(this.#plan) && this.#heldMigrations.idleHeldMigrationOf(vm) !== undefined;
     if (isHeld || this.#unreachableForUs(from) < SOURCE_SILENCE_TIMEOUT_US) return;
     this.#fail(
       vm,
@@ -254,9 +261,12 @@ export class PlanRun {
   }
 
   #mustWait({ vm, from, to }: PlannedMove): boolean {
-    if (this.#unreachableSinceUs.has(from) || this.#nowUs < (this.#retryAtUs.get(vm) ?? 0))
+    if (
+      this.#unreachableSinceUsByHost.has(from) ||
+      this.#nowUs < (this.#retryAtUsByVm.get(vm) ?? 0)
+    )
       return true;
-    return this.#unreachableSinceUs.has(to) && !this.#hasDestinationTimedOut(to);
+    return this.#unreachableSinceUsByHost.has(to) && !this.#hasDestinationTimedOut(to);
   }
 
   /**
@@ -268,7 +278,7 @@ export class PlanRun {
     cluster: Cluster,
   ): boolean {
     if (awaitsCutover(this.#plan) && findHostFacts(cluster, from)?.canHold !== true) {
-      const problem = deferredProblem(
+      const problem = deferredToCutoverProblem(
         `"${from}" runs a release before 0.2.0, which cannot hold a migration; upgrade dwcp there`,
       );
       this.#updateMigration(vm, { problem });
@@ -276,19 +286,19 @@ export class PlanRun {
     }
     const check = new PlanStepChecker(this.#plan, cluster);
     const refusingHosts = this.#refusingHostsByVm.get(vm) ?? [];
-    const isStuck = this.#nowUs - (this.#lastActiveUs ?? 0) >= RETRY_DELAY_US;
+    const isPlanStalled = this.#nowUs - (this.#lastActiveUs ?? 0) >= RETRY_DELAY_US;
     if (refusingHosts.includes(to)) {
       const next = check.alternativeHost(vm, refusingHosts);
       // The source's last report may still show the VM in the migration that was refused.
       const isBusy = hostOfVm(cluster, vm)?.vms.some(({ name, held }) => name === vm && held);
-      if (next === undefined && isBusy && !isStuck) return false;
+      if (next === undefined && isBusy && !isPlanStalled) return false;
       this.#updateMigration(
         vm,
         next === undefined
           ? { state: 'failed' }
           : {
               to: next,
-              problem: lastProblem && formerDestinationProblem(vm, to, lastProblem),
+              problem: lastProblem && refusalWithHostName(vm, to, lastProblem),
               estimate: undefined,
             },
       );
@@ -300,7 +310,7 @@ export class PlanRun {
       this.#updateMigration(vm, { state: 'moving', problem: null });
       return true;
     }
-    if (!isStuck && !this.#hasDestinationTimedOut(to)) return false;
+    if (!isPlanStalled && !this.#hasDestinationTimedOut(to)) return false;
     const message = `"${vm}" can no longer migrate to "${to}": ${refusal}`;
     // Only an evacuation may switch to another destination. Other plans chose `to` on purpose.
     const alternativeHost =
@@ -309,18 +319,19 @@ export class PlanRun {
       this.#lastActiveUs = this.#nowUs;
       const problem = { code: 'ERR_DWCP_PLACEMENT', message, hint: null };
       this.#updateMigration(vm, { to: alternativeHost, problem, estimate: undefined });
-    } else if (isStuck && hostOfVm(cluster, vm) === undefined) {
+    } else if (isPlanStalled && hostOfVm(cluster, vm) === undefined) {
       this.#fail(vm, 'ERR_DWCP_GUEST_UNKNOWN', `"${vm}" is not on "${from}" any more`);
-    } else if (isStuck) this.#fail(vm, 'ERR_DWCP_PLACEMENT', message);
+    } else if (isPlanStalled) this.#fail(vm, 'ERR_DWCP_PLACEMENT', message);
     return false;
   }
 
   #onReport(vm: string, report: PlannedMigrationReport): void {
     const migration = this.#migrationsInState('moving').find((each) => each.vm === vm);
     if (migration === undefined) return;
-    if (report.type === 'moving') return report.hold && this.#holds.onHoldReported(vm, report.hold);
-    const wasCancelled = this.#holds.orderFor(vm, this.#plan).hold === 'cancel';
-    this.#holds.forget(vm);
+    if (report.type === 'moving')
+      return report.hold && this.#heldMigrations.onHeldMigrationReported(vm, report.hold);
+    const wasCancelled = this.#heldMigrations.holdOrderFieldsFor(vm, this.#plan).hold === 'cancel';
+    this.#heldMigrations.forget(vm);
     if (report.type === 'moved') {
       const { problem = null, warnings } = report;
       return this.#updateMigration(vm, {
@@ -333,10 +344,10 @@ export class PlanRun {
       return this.#updateMigration(vm, { state: 'waiting' });
     const { problem } = report;
     const retries = (migration.retries ?? 0) + 1;
-    if (isHoldRefusal(problem)) {
+    if (isCannotHoldMigrationError(problem)) {
       return this.#updateMigration(vm, {
         state: 'waiting',
-        problem: deferredProblem(problem.message),
+        problem: deferredToCutoverProblem(problem.message),
         retries,
       });
     }
@@ -345,7 +356,7 @@ export class PlanRun {
       return this.#updateMigration(vm, { state: 'waiting', problem, retries });
     }
     const shouldRetry = TRANSIENT_ERROR_CODES.has(problem.code) && retries <= MIGRATION_RETRIES_MAX;
-    this.#retryAtUs.set(vm, this.#nowUs + retries * RETRY_DELAY_US);
+    this.#retryAtUsByVm.set(vm, this.#nowUs + retries * RETRY_DELAY_US);
     this.#updateMigration(
       vm,
       shouldRetry ? { state: 'waiting', problem, retries } : { state: 'failed', problem },
@@ -353,7 +364,7 @@ export class PlanRun {
   }
 
   #unreachableForUs(host: string): number {
-    return this.#nowUs - (this.#unreachableSinceUs.get(host) ?? this.#nowUs);
+    return this.#nowUs - (this.#unreachableSinceUsByHost.get(host) ?? this.#nowUs);
   }
 
   #hasDestinationTimedOut(destination: string): boolean {
@@ -391,18 +402,18 @@ export class PlanRun {
  * in the plan object itself, because that object is what gets stored.
  */
 function withPlanState(plan: Plan, state: Plan['state']): Plan {
-  new Phases('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
+  new PhaseMachine('a plan', PLAN_TRANSITIONS, plan.state).enter(state);
   return { ...plan, state };
 }
 
-function unverifiedProblem(vm: string, from: string): PlacementProblem {
+function verificationUnknownProblem(vm: string, from: string): PlacementProblem {
   const message = `"${from}" fell silent before it reported whether "${vm}" arrived unchanged`;
   const hint = `Once ${from} is back, see the result there with: dwcp migrations`;
   return { code: 'ERR_DWCP_OUTCOME_UNKNOWN', message, hint };
 }
 
 /** A refusal need not name its host, and the migration now shows another one. */
-function formerDestinationProblem(
+function refusalWithHostName(
   vm: string,
   host: string,
   refusal: PlacementProblem,
@@ -413,7 +424,7 @@ function formerDestinationProblem(
 function updatedMigration(migration: PlannedMove, change: Partial<PlannedMove>): PlannedMove {
   const { state } = change;
   if (state !== undefined)
-    new Phases('a planned migration', MIGRATION_TRANSITIONS, migration.state).enter(state);
+    new PhaseMachine('a planned migration', MIGRATION_TRANSITIONS, migration.state).enter(state);
   return { ...migration, ...change };
 }
 

@@ -5,13 +5,13 @@ import type { InterruptibleWork } from '../../../util/slices.ts';
 import { unknownVmError } from '../../vms/errors.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, planInterruptibly } from '../planning.ts';
-import type { MigrationAttempt, OrderedMigration } from './orders.ts';
-import { isHoldPlan } from './plan-holds.ts';
+import type { MigrationAttempt, PlanMigrationOrder } from './orders.ts';
+import { usesHeldMigrations } from './plan-holds.ts';
 import { type PlannedMigrationReport, PlanRun } from './plan-run.ts';
 import { isMigrationUnfinished } from './step-check.ts';
 
 /** How long a proposed plan may wait before it is run. */
-const PROPOSAL_TTL_US = 600_000_000;
+const PROPOSED_PLAN_TTL_US = 600_000_000;
 const PLANS_KEPT_MAX = 64;
 
 interface Proposal {
@@ -19,9 +19,9 @@ interface Proposal {
   readonly expiresAtUs: number;
 }
 
-export interface PlanOrder {
+export interface OrderForSourceHost {
   readonly from: string;
-  readonly migration: OrderedMigration;
+  readonly migration: PlanMigrationOrder;
 }
 
 export class PlanTable {
@@ -76,7 +76,7 @@ export class PlanTable {
       ...rest,
       moves: steps.map((step) => ({ problem: null, ...step, state: 'waiting' })),
     };
-    this.#proposals.set(id, { plan, expiresAtUs: nowUs + PROPOSAL_TTL_US });
+    this.#proposals.set(id, { plan, expiresAtUs: nowUs + PROPOSED_PLAN_TTL_US });
     evictOldestPlans(this.#proposals, () => true);
     return plan;
   }
@@ -126,7 +126,7 @@ export class PlanTable {
 
   cutover(id: string): Outcome<Plan> {
     const run = this.#runs.get(id);
-    if (run === undefined || !isHoldPlan(run.plan) || run.plan.state !== 'running') {
+    if (run === undefined || !usesHeldMigrations(run.plan) || run.plan.state !== 'running') {
       const what = `cannot cut over plan ${id}: this agent is not running a held plan with that id`;
       const hint = 'See the plans of an agent with: dwcp plan list';
       return failed(new DwcpError('ERR_DWCP_PLACEMENT', what, { hint }));
@@ -143,7 +143,7 @@ export class PlanTable {
     }
   }
 
-  onTick(nowUs: number, cluster: Cluster): readonly PlanOrder[] {
+  onTick(nowUs: number, cluster: Cluster): readonly OrderForSourceHost[] {
     return [...this.#runs].flatMap(([planId, run]) => {
       if (run.plan.state === 'ended') return [];
       const operator = run.plan.operator ?? '';
@@ -176,7 +176,7 @@ export function* searchPlan(
   cluster: Cluster,
 ): InterruptibleWork<Outcome<PlannedSteps>> {
   const planned = yield* planInterruptibly(goal, cluster);
-  if (planned === null) return failed(unknownSubjectError(goal, cluster));
+  if (planned === null) return failed(unknownHostOrVmError(goal, cluster));
   const conflictError = conflictingPlanError(goal, cluster);
   return conflictError === null ? succeeded(planned) : failed(conflictError);
 }
@@ -201,7 +201,7 @@ function conflictingPlanError({ type, subject }: PlanGoal, { hosts }: Cluster): 
   return null;
 }
 
-function unknownSubjectError(
+function unknownHostOrVmError(
   { type, subject }: PlanGoal,
   { unresponsiveHosts }: Cluster,
 ): DwcpError {

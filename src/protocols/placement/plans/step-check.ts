@@ -7,7 +7,7 @@ import { PlacementChecker } from '../checker.ts';
 import {
   type Cluster,
   EMPTY_VM,
-  heldMigrationBytes,
+  heldMigrationReservedBytes,
   type MigrationRoute,
   migrationsInProgress,
 } from '../cluster.ts';
@@ -16,8 +16,8 @@ import { rankHosts } from '../verdicts.ts';
 export class PlanStepChecker {
   readonly #plan: Plan;
   readonly #cluster: Cluster;
-  readonly #checkerWithoutRunning: PlacementChecker;
-  readonly #checkerWithRunning: PlacementChecker;
+  readonly #checkerBeforeActiveMigrations: PlacementChecker;
+  readonly #checkerAfterActiveMigrations: PlacementChecker;
 
   constructor(plan: Plan, cluster: Cluster) {
     const migrationsInState = (wantedState: PlannedMove['state']): readonly PlannedMove[] =>
@@ -27,9 +27,9 @@ export class PlanStepChecker {
     // Treat the plan's finished migrations as done, even if the hosts' last load reports do not
     // show them yet.
     this.#cluster = clusterAfterMigrations(migrationsInState('moved'), cluster);
-    this.#checkerWithoutRunning = new PlacementChecker(this.#cluster, options);
+    this.#checkerBeforeActiveMigrations = new PlacementChecker(this.#cluster, options);
     const runningMigrations = [...migrationsInProgress(cluster), ...migrationsInState('moving')];
-    this.#checkerWithRunning = new PlacementChecker(
+    this.#checkerAfterActiveMigrations = new PlacementChecker(
       clusterAfterMigrations(runningMigrations, this.#cluster),
       options,
     );
@@ -38,16 +38,18 @@ export class PlanStepChecker {
   /** Why `vm` may not go to `to`, or null. */
   refusal(vm: string, to: string): string | null {
     return (
-      this.#refusalFromChecker(this.#checkerWithRunning, vm, to) ??
-      this.#refusalFromChecker(this.#checkerWithoutRunning, vm, to)
+      this.#refusalFromChecker(this.#checkerAfterActiveMigrations, vm, to) ??
+      this.#refusalFromChecker(this.#checkerBeforeActiveMigrations, vm, to)
     );
   }
 
   /** The best host that may take `vm` now. */
   alternativeHost(vm: string, excludedHosts: readonly string[]): string | undefined {
-    const index = this.#checkerWithRunning.vm(vm);
+    const index = this.#checkerAfterActiveMigrations.vm(vm);
     const hosts =
-      index === undefined ? [] : rankHosts(index, this.#checkerWithRunning, this.#cluster);
+      index === undefined
+        ? []
+        : rankHosts(index, this.#checkerAfterActiveMigrations, this.#cluster);
     return hosts.find(
       ({ host, isThere }) =>
         !isThere && !excludedHosts.includes(host) && this.refusal(vm, host) === null,
@@ -93,12 +95,12 @@ function clusterAfterMigrations(
         ({ vm, memoryBytes }) => locationByVm.get(vm)?.vm ?? { ...EMPTY_VM, name: vm, memoryBytes },
       );
     // A VM that arrives takes the place of its held copy.
-    const freedBytes = arrived.reduce(
-      (sum, { name: vm }) => sum + heldMigrationBytes(cluster, { vm, to: host.name }),
+    const releasedReservationBytes = arrived.reduce(
+      (sum, { name: vm }) => sum + heldMigrationReservedBytes(cluster, { vm, to: host.name }),
       0,
     );
     const vms = [...host.vms.filter(({ name }) => !routeByVm.has(name)), ...arrived];
-    return { ...host, memoryBytes: host.memoryBytes + freedBytes, vms };
+    return { ...host, memoryBytes: host.memoryBytes + releasedReservationBytes, vms };
   });
   return { ...cluster, hosts };
 }

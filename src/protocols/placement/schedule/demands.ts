@@ -14,7 +14,7 @@ export interface BandwidthDemand extends MigrationRoute {
    */
   readonly uplinkBytesPerSec: number;
   /** The lowest useful rate, twice the dirty rate. Below it, most pages have to be sent again. */
-  readonly floorBytesPerSec: number;
+  readonly minUsefulBytesPerSec: number;
   /** The estimated duration at this rate; null if pre-copy would not converge. */
   durationMs(bytesPerSec: number): number | null;
 }
@@ -34,7 +34,7 @@ const SETUP_ROUND_TRIPS = 10;
 export class DemandEstimator {
   readonly #rules: Cluster['rules'];
   readonly #hosts: ReadonlyMap<string, HostFacts>;
-  readonly #profiles = new Map<string, GuestProfile>();
+  readonly #guestProfileByVm = new Map<string, GuestProfile>();
   readonly #assumedBytesPerSec: number;
 
   /** `assumedBytesPerSec` is the rate to use for unmeasured links; 0 leaves them unknown. */
@@ -42,10 +42,11 @@ export class DemandEstimator {
     this.#rules = rules;
     this.#hosts = new Map(hosts.map((host) => [host.name, host]));
     this.#assumedBytesPerSec = assumedBytesPerSec;
-    const oldestFirst = hosts
+    const migrationsOldestFirst = hosts
       .flatMap(({ moves: migrations }) => migrations)
       .sort((a, b) => b.ageMs - a.ageMs);
-    for (const { vm, profile } of oldestFirst) if (profile) this.#profiles.set(vm, profile);
+    for (const { vm, profile } of migrationsOldestFirst)
+      if (profile) this.#guestProfileByVm.set(vm, profile);
   }
 
   demandOf(route: MigrationRoute): BandwidthDemand {
@@ -63,7 +64,7 @@ export class DemandEstimator {
       weight: PRIORITY_WEIGHTS[priority],
       link: this.#linkRateBetween(from, to),
       uplinkBytesPerSec: hostUplinkBytesPerSec * MIGRATION_UPLINK_FRACTION,
-      floorBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
+      minUsefulBytesPerSec: (2 * dirtyBytesPerSec) / codecGain,
       durationMs: (bytesPerSec) => {
         const copyingMs = estimateMigrationMs({
           bytes: filledBytes + diskBytes,
@@ -77,7 +78,7 @@ export class DemandEstimator {
   }
 
   /** The host's limit on concurrent migrations, incoming and outgoing together. */
-  migrationsMax(host: string): number {
+  concurrentMigrationsMax(host: string): number {
     return this.#hosts.get(host)?.movesMax || Number.POSITIVE_INFINITY;
   }
 
@@ -100,7 +101,7 @@ export class DemandEstimator {
     const host = this.#hosts.get(from);
     const facts = host?.vms.find(({ name }) => name === vm);
     const memoryBytes = facts?.memoryBytes ?? 0;
-    const profile = this.#profiles.get(vm) ?? {
+    const profile = this.#guestProfileByVm.get(vm) ?? {
       filledBytes: memoryBytes,
       codecGain: 1,
       dirtyBytesPerSec: 0,

@@ -20,12 +20,13 @@ const BISECTION_STEPS = 64;
 export function fairShares(capacity: number, requests: readonly ShareRequest[]): readonly number[] {
   const sharesAtLevel = (level: number): readonly number[] =>
     requests.map(({ weight, floor, cap }) => Math.min(cap, Math.max(floor, weight * level)));
-  const caps = requests.map(({ cap }) => cap);
-  if (sum(caps) <= capacity) return caps;
-  const floorSum = sum(sharesAtLevel(0));
-  if (floorSum > capacity) return sharesAtLevel(0).map((floor) => (floor * capacity) / floorSum);
+  const maxShares = requests.map(({ cap }) => cap);
+  if (sum(maxShares) <= capacity) return maxShares;
+  const minShareSum = sum(sharesAtLevel(0));
+  if (minShareSum > capacity)
+    return sharesAtLevel(0).map((minShare) => (minShare * capacity) / minShareSum);
   let [low, high] = [0, capacity / Math.min(...requests.map(({ weight }) => weight))];
-  for (let halving = 0; halving < BISECTION_STEPS; halving += 1) {
+  for (let bisectionStep = 0; bisectionStep < BISECTION_STEPS; bisectionStep += 1) {
     const level = (low + high) / 2;
     if (sum(sharesAtLevel(level)) <= capacity) low = level;
     else high = level;

@@ -2,7 +2,7 @@
 import type { MoveEstimate, PlanGoal } from '../../../ports/placement.ts';
 import {
   type Cluster,
-  heldMigrationBytes,
+  heldMigrationReservedBytes,
   type MigrationRoute,
   migrationsInProgress,
 } from '../cluster.ts';
@@ -34,16 +34,16 @@ export function estimateTimetable(
 ): readonly MoveEstimate[] {
   const demandEstimator = new DemandEstimator(cluster, assumedBytesPerSec);
   const runningMigrations = migrationsInProgress(cluster).filter(
-    (route) => heldMigrationBytes(cluster, route) === 0,
+    (route) => heldMigrationReservedBytes(cluster, route) === 0,
   );
   const all = [...runningMigrations, ...routes].map((route) => demandEstimator.demandOf(route));
-  const pessimisticSchedule = simulateSchedule(all.map(withLowLinkRate), demandEstimator);
+  const pessimisticSchedule = simulateSchedule(all.map(withPessimisticLinkRate), demandEstimator);
   const estimates = simulateSchedule(all, demandEstimator).map(
     ({ demand, startMs, endMs }, at): MoveEstimate => {
       const latestEndMs = Math.max(endMs, pessimisticSchedule[at]?.endMs ?? NEVER);
-      const hasUplink = Number.isFinite(demand.uplinkBytesPerSec);
+      const hasUplinkLimit = Number.isFinite(demand.uplinkBytesPerSec);
       return {
-        basis: demand.link?.basis ?? (hasUplink ? 'limit' : 'none'),
+        basis: demand.link?.basis ?? (hasUplinkLimit ? 'limit' : 'none'),
         startMs: finiteMsOrNull(startMs),
         endMs: finiteMsOrNull(endMs),
         latestEndMs: finiteMsOrNull(latestEndMs),
@@ -98,7 +98,7 @@ function totalDurationMs(demand: BandwidthDemand, bytesPerSec: number): number {
   return Number.isFinite(bytesPerSec) ? (demand.durationMs(bytesPerSec) ?? NEVER) : NEVER;
 }
 
-function withLowLinkRate(demand: BandwidthDemand): BandwidthDemand {
+function withPessimisticLinkRate(demand: BandwidthDemand): BandwidthDemand {
   const { link } = demand;
   return { ...demand, link: link && { ...link, bytesPerSec: link.lowBytesPerSec } };
 }

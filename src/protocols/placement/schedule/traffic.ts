@@ -26,18 +26,18 @@ export class MigrationScheduler {
 
   canAdmit(demand: BandwidthDemand): boolean {
     const { from, to, uplinkBytesPerSec } = demand;
-    const sameSourceDemands = this.#runningFrom(from);
+    const sameSourceDemands = this.#runningDemandsFrom(from);
     if (sameSourceDemands.some((otherDemand) => otherDemand.to === to)) return false;
     if (this.#isAtMigrationLimit(from) || this.#isAtMigrationLimit(to)) return false;
     const isUplinkSaturated =
       sum(sameSourceDemands.map(({ link }) => link?.bytesPerSec ?? 0)) >= uplinkBytesPerSec;
-    const floors = [...sameSourceDemands, demand].map((each) => shareRequestOf(each).floor);
-    return !isUplinkSaturated && sum(floors) <= uplinkBytesPerSec;
+    const minRates = [...sameSourceDemands, demand].map((each) => shareRequestOf(each).floor);
+    return !isUplinkSaturated && sum(minRates) <= uplinkBytesPerSec;
   }
 
   /** The bytes per second that a running migration gets; infinite if no rate is known. */
   rate(demand: BandwidthDemand): number {
-    const sameSourceDemands = this.#runningFrom(demand.from);
+    const sameSourceDemands = this.#runningDemandsFrom(demand.from);
     return (
       fairShares(demand.uplinkBytesPerSec, sameSourceDemands.map(shareRequestOf))[
         sameSourceDemands.indexOf(demand)
@@ -51,17 +51,17 @@ export class MigrationScheduler {
    */
   limit(demand: BandwidthDemand): number {
     if (!Number.isFinite(demand.uplinkBytesPerSec)) return 0;
-    const used = sum(this.#runningFrom(demand.from).map((each) => this.rate(each)));
+    const used = sum(this.#runningDemandsFrom(demand.from).map((each) => this.rate(each)));
     return Math.max(1, Math.round((this.rate(demand) / used) * demand.uplinkBytesPerSec));
   }
 
-  #runningFrom(host: string): readonly BandwidthDemand[] {
+  #runningDemandsFrom(host: string): readonly BandwidthDemand[] {
     return this.#runningDemands.filter(({ from }) => from === host);
   }
 
   #isAtMigrationLimit(host: string): boolean {
     const migrations = this.#runningDemands.filter(({ from, to }) => from === host || to === host);
-    return migrations.length >= this.#demandEstimator.migrationsMax(host);
+    return migrations.length >= this.#demandEstimator.concurrentMigrationsMax(host);
   }
 }
 
@@ -76,7 +76,10 @@ const LINK_FRACTION_MIN = 0.05;
  * at the rate that the migration would get alone.
  */
 function shareRequestOf(demand: BandwidthDemand): ShareRequest {
-  const cap = uncontendedBytesPerSec(demand);
-  const floor = Math.min(cap, Math.max(demand.floorBytesPerSec, cap * LINK_FRACTION_MIN));
-  return { weight: demand.weight, floor, cap };
+  const maxBytesPerSec = uncontendedBytesPerSec(demand);
+  const minBytesPerSec = Math.min(
+    maxBytesPerSec,
+    Math.max(demand.minUsefulBytesPerSec, maxBytesPerSec * LINK_FRACTION_MIN),
+  );
+  return { weight: demand.weight, floor: minBytesPerSec, cap: maxBytesPerSec };
 }

@@ -2,7 +2,7 @@
  * The state shared by the parts of `Arrival`, the state machine of a destination QEMU: its phase,
  * its pending requests and the effects of the current step.
  */
-import { Phases } from '../../phases.ts';
+import { PhaseMachine } from '../../phases.ts';
 import { execute } from '../../vmm/machine.ts';
 import { ReturnPathFilter } from '../../vmm/return-path.ts';
 import { ANNOUNCE_SELF_ARGUMENTS } from '../../vmm/settings.ts';
@@ -19,7 +19,7 @@ export const QEMU_GONE_TEXT = 'is gone';
 
 export class ArrivalState {
   readonly options: ArrivalOptions;
-  readonly phase: Phases<ArrivalPhase>;
+  readonly phase: PhaseMachine<ArrivalPhase>;
   readonly returnPath: ReturnPathFilter = new ReturnPathFilter();
   /**
    * QEMU reports a finished load twice, and both are awaited: by a message on the migration return
@@ -31,18 +31,18 @@ export class ArrivalState {
    * The progress of the `load` request. It is `revoking` until the source can no longer write to
    * the RAM.
    */
-  loadProgress: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
+  loadRequestProgress: 'unasked' | 'revoking' | 'waiting' | 'answered' = 'unasked';
   isResumeRequested = false;
   /** How often `cont` may still be repeated for an image that is locked. */
-  lockRetriesLeft = 0;
+  imageLockRetriesLeft = 0;
   /** The migration has failed at some point, even if the phase has moved on since. */
   hasGivenUp = false;
   /**
    * For post-copy, where `cont` is sent before QEMU has loaded the VM: the progress of that
    * command, and a failure that is held back until it is known whether the VM runs.
    */
-  earlyContProgress: 'sent' | 'answered' | 'repeated' = 'sent';
-  earlyFailure: ArrivalFailure | null = null;
+  postcopyContProgress: 'sent' | 'answered' | 'repeated' = 'sent';
+  deferredPostcopyFailure: ArrivalFailure | null = null;
   qemuReplacementCount = 0;
   /** QEMU died with its pages, and the source was asked for a new stream. */
   awaitsStartOver = false;
@@ -53,7 +53,7 @@ export class ArrivalState {
   constructor(options: ArrivalOptions) {
     this.options = options;
     const initialPhase = options.isStarting ? 'starting' : 'receiving';
-    this.phase = new Phases('arrival', ARRIVAL_TRANSITIONS, initialPhase);
+    this.phase = new PhaseMachine('arrival', ARRIVAL_TRANSITIONS, initialPhase);
   }
 
   get isWhole(): boolean {
@@ -65,7 +65,7 @@ export class ArrivalState {
   }
 
   get isLoadRequestPending(): boolean {
-    return this.loadProgress === 'revoking' || this.loadProgress === 'waiting';
+    return this.loadRequestProgress === 'revoking' || this.loadRequestProgress === 'waiting';
   }
 
   emit(...effects: readonly AnyArrivalEffect[]): void {
@@ -78,12 +78,12 @@ export class ArrivalState {
     return effects;
   }
 
-  answerLoad(failure: ArrivalFailure | null): void {
-    this.loadProgress = 'answered';
+  answerLoadRequest(failure: ArrivalFailure | null): void {
+    this.loadRequestProgress = 'answered';
     this.emit({ type: 'answerLoad', failure });
   }
 
-  answerResume(failure: ArrivalFailure | null): void {
+  answerResumeRequest(failure: ArrivalFailure | null): void {
     if (!this.isResumeRequested) return;
     this.isResumeRequested = false;
     this.emit(
@@ -103,7 +103,7 @@ export class ArrivalState {
 
   /** Reports a failure, as the result of the pending `load` if there is one. */
   report(failure: ArrivalFailure): void {
-    if (this.isLoadRequestPending) this.answerLoad(failure);
+    if (this.isLoadRequestPending) this.answerLoadRequest(failure);
     else this.emit({ type: 'reportFailure', failure });
   }
 
@@ -116,7 +116,7 @@ export class ArrivalState {
     const isFinal = this.isResumeRequested && !isQemuStillLoading;
     this.phase.enter('failed');
     this.hasGivenUp = true;
-    this.answerResume(failure);
+    this.answerResumeRequest(failure);
     this.report(failure);
     if (isFinal) this.close();
   }

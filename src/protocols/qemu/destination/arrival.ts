@@ -6,7 +6,7 @@
 import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { execute, type Machine } from '../../vmm/machine.ts';
-import type { ReturnPathStep } from '../../vmm/return-path.ts';
+import type { ReturnPathFilterResult } from '../../vmm/return-path.ts';
 import { ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
 import type {
   AnyArrivalEffect,
@@ -16,12 +16,12 @@ import type {
   ArrivalOptions,
   ArrivalPhase,
 } from './arrival-types.ts';
-import { onPostcopyFailure, onStartTimeout, repeatContIfCompleted } from './postcopy.ts';
+import { onPostcopyFailure, onPostcopyStartTimeout, repeatContIfCompleted } from './postcopy.ts';
 import {
-  askToStartOver,
+  askSourceToStartOver,
   mayReplaceQemu,
-  onReconnected,
   onRelaunched,
+  onStreamConnectedToQemu,
   replaceQemu,
 } from './replacement.ts';
 import { onCompletionRecorded, onContReply, onResumeEvent, resume, retryCont } from './resume.ts';
@@ -46,7 +46,7 @@ export class Arrival implements Machine<ArrivalInput, AnyArrivalEffect> {
 function handleInput(state: ArrivalState, input: ArrivalInput): void {
   switch (input.type) {
     case 'load':
-      state.loadProgress = 'revoking';
+      state.loadRequestProgress = 'revoking';
       return state.emit({ type: 'revoke' });
     case 'revoked':
       return onWriteAccessRevoked(state, input.outcome);
@@ -59,7 +59,7 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
     case 'relaunched':
       return onRelaunched(state, input.outcome, input.canFeedReplacement);
     case 'reconnected':
-      return onReconnected(state, input.outcome);
+      return onStreamConnectedToQemu(state, input.outcome);
   }
   if (state.isOver) return;
   switch (input.type) {
@@ -73,24 +73,24 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
     case 'droppedStream':
       return onQemuDied(state, input);
     case 'timer':
-      return input.tag === 'cont' ? retryCont(state) : onStartTimeout(state);
+      return input.tag === 'cont' ? retryCont(state) : onPostcopyStartTimeout(state);
     case 'answer':
       if (input.tag === 'cont') onContReply(state, input.outcome);
-      if (input.tag === 'kill') state.giveUp(state.earlyFailure ?? QEMU_GONE_TEXT);
-      if (input.tag === 'failureReason') handleFailure(state, loadFailure(input.outcome));
+      if (input.tag === 'kill') state.giveUp(state.deferredPostcopyFailure ?? QEMU_GONE_TEXT);
+      if (input.tag === 'failureReason') handleFailure(state, loadFailureFromReply(input.outcome));
   }
 }
 
 function onWriteAccessRevoked(state: ArrivalState, outcome: Outcome<unknown>): void {
-  if (state.loadProgress !== 'revoking') return;
+  if (state.loadRequestProgress !== 'revoking') return;
   if (!outcome.ok) return handleFailure(state, outcome.error);
-  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoad(QEMU_GONE_TEXT);
-  state.loadProgress = 'waiting';
+  if (state.hasGivenUp || state.awaitsStartOver) return state.answerLoadRequest(QEMU_GONE_TEXT);
+  state.loadRequestProgress = 'waiting';
   advanceIfLoaded(state);
 }
 
 function onReturnPathBytes(state: ArrivalState, bytes: Uint8Array): void {
-  let step: ReturnPathStep;
+  let step: ReturnPathFilterResult;
   try {
     step = state.returnPath.push(bytes);
   } catch (error) {
@@ -133,11 +133,11 @@ function onQmpEvent(state: ArrivalState, { name, data }: QmpEvent): void {
       // When dwcp copies the RAM itself (`isDirect`), QEMU survives a failed load, and gives the
       // reason only in `query-migrate`.
       if (state.options.isDirect) return state.emit(execute('failureReason', 'query-migrate'));
-      return handleFailure(state, loadFailure(null));
+      return handleFailure(state, loadFailureFromReply(null));
   }
 }
 
-function loadFailure(answer: Outcome<unknown> | null): ArrivalFailure {
+function loadFailureFromReply(answer: Outcome<unknown> | null): ArrivalFailure {
   const reason: unknown = answer?.ok ? Object(answer.value)['error-desc'] : undefined;
   return `could not load the VM${typeof reason === 'string' ? ` (${reason})` : ''}`;
 }
@@ -145,8 +145,8 @@ function loadFailure(answer: Outcome<unknown> | null): ArrivalFailure {
 function advanceIfLoaded(state: ArrivalState): void {
   if (!state.isWhole) return;
   if (state.phase.is('receiving')) state.phase.enter('loaded');
-  if (state.loadProgress !== 'waiting') return;
-  state.answerLoad(null);
+  if (state.loadRequestProgress !== 'waiting') return;
+  state.answerLoadRequest(null);
   if (state.phase.is('postcopy')) state.close();
 }
 
@@ -160,9 +160,9 @@ function onQemuDied(
 ): void {
   if (state.phase.is('replacing', 'killing', 'failed')) return;
   if (mayReplaceQemu(state, canFeedReplacement))
-    return hasStreamBegun ? askToStartOver(state) : replaceQemu(state);
+    return hasStreamBegun ? askSourceToStartOver(state) : replaceQemu(state);
   if (type === 'exited' && !state.phase.is('postcopy'))
-    state.giveUp(state.earlyFailure ?? QEMU_GONE_TEXT);
+    state.giveUp(state.deferredPostcopyFailure ?? QEMU_GONE_TEXT);
   else handleFailure(state, QEMU_GONE_TEXT);
 }
 
@@ -178,7 +178,7 @@ function handleFailure(state: ArrivalState, failure: ArrivalFailure): void {
 function endArrival(state: ArrivalState, ending: ArrivalEnding): void {
   if (ending === 'arrivePaused') state.emit({ type: 'keepDigests' });
   if (ending === 'discard' && state.isLoadRequestPending) {
-    state.answerLoad(
+    state.answerLoadRequest(
       new DwcpError(
         'ERR_DWCP_CANCELLED',
         'the migration was aborted, so the incoming VM was discarded on the destination',
@@ -187,7 +187,7 @@ function endArrival(state: ArrivalState, ending: ArrivalEnding): void {
     );
   }
   if (state.isResumeRequested) {
-    state.answerResume(
+    state.answerResumeRequest(
       new DwcpError(
         'ERR_DWCP_CLOSED',
         'it is unknown whether the VM resumed on the destination: the agent there stopped waiting for QEMU to confirm the resume',

@@ -13,7 +13,7 @@ export interface PathCapabilities {
   readonly hasSharedRam: boolean;
 }
 
-export type DestinationPath =
+export type DestinationDataPath =
   /** Pages are written into QEMU's shared RAM, and QEMU's stream carries only the device state. */
   | { readonly kind: 'direct'; readonly reason: null }
   /** The RAM comes in QEMU's migration stream. */
@@ -24,7 +24,7 @@ export type DestinationPath =
  * load each page itself, to know which it has. A source without a digest key is too old to do it.
  */
 export function acceptsDedicatedConnection(
-  path: DestinationPath,
+  path: DestinationDataPath,
   dataPathOptions: DataPathOptions,
 ): boolean {
   return path.kind !== 'direct' && !dataPathOptions.mayPostcopy && dataPathOptions.hasDigestKey;
@@ -44,13 +44,13 @@ export function canReceiveBeforeLaunch(
   facts: PrelaunchFacts,
 ): boolean {
   if (!facts.mayFillRamEarly || facts.needsQemuAtOnce) return false;
-  return chooseDestinationPath(dataPathOptions, { hasSharedRam: true }).kind === 'direct';
+  return chooseDestinationDataPath(dataPathOptions, { hasSharedRam: true }).kind === 'direct';
 }
 
-export function chooseDestinationPath(
+export function chooseDestinationDataPath(
   dataPathOptions: DataPathOptions,
   capabilities: PathCapabilities,
-): DestinationPath {
+): DestinationDataPath {
   if (dataPathOptions.mayPostcopy)
     return { kind: 'stream', reason: "post-copy needs QEMU's own stream" };
   if (dataPathOptions.isDirectOffered && capabilities.hasSharedRam)

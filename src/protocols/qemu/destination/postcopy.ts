@@ -10,9 +10,9 @@ import type { ArrivalFailure } from './arrival-types.ts';
 /** How long QEMU gets, after the stream broke, to load device state that had already arrived. */
 const START_AFTER_BREAK_TIMEOUT_MS = 5_000;
 
-export function onEarlyContReply(state: ArrivalState): void {
-  if (state.earlyContProgress === 'repeated') return onRunningInPostcopy(state);
-  state.earlyContProgress = 'answered';
+export function onPostcopyContReply(state: ArrivalState): void {
+  if (state.postcopyContProgress === 'repeated') return onRunningInPostcopy(state);
+  state.postcopyContProgress = 'answered';
   forwardLoadedMessage(state);
   repeatContIfCompleted(state);
 }
@@ -23,8 +23,8 @@ export function onEarlyContReply(state: ArrivalState): void {
  * `cont`.
  */
 export function repeatContIfCompleted(state: ArrivalState): void {
-  if (!state.hasCompletedEvent || state.earlyContProgress !== 'answered') return;
-  state.earlyContProgress = 'repeated';
+  if (!state.hasCompletedEvent || state.postcopyContProgress !== 'answered') return;
+  state.postcopyContProgress = 'repeated';
   state.emit(execute('cont', 'cont'));
 }
 
@@ -33,8 +33,8 @@ export function onRunningInPostcopy(state: ArrivalState): void {
   forwardLoadedMessage(state);
   state.announceOnNetwork();
   state.emit({ type: 'settle' });
-  if (state.isWhole && state.loadProgress === 'answered') state.close();
-  else if (state.earlyFailure !== null) state.report(state.earlyFailure);
+  if (state.isWhole && state.loadRequestProgress === 'answered') state.close();
+  else if (state.deferredPostcopyFailure !== null) state.report(state.deferredPostcopyFailure);
 }
 
 /**
@@ -42,8 +42,8 @@ export function onRunningInPostcopy(state: ArrivalState): void {
  * device state that has already arrived, so the report waits until that is known.
  */
 export function onPostcopyFailure(state: ArrivalState, failure: ArrivalFailure): void {
-  if (state.earlyFailure !== null) return;
-  state.earlyFailure = failure;
+  if (state.deferredPostcopyFailure !== null) return;
+  state.deferredPostcopyFailure = failure;
   state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: START_AFTER_BREAK_TIMEOUT_MS });
 }
 
@@ -52,7 +52,7 @@ export function onPostcopyFailure(state: ArrivalState, failure: ArrivalFailure):
  * reporting the failure, because QEMU still remembers the `cont` command and could start the VM
  * later.
  */
-export function onStartTimeout(state: ArrivalState): void {
+export function onPostcopyStartTimeout(state: ArrivalState): void {
   // Do not kill a QEMU that has already loaded all memory: it can run the VM without the stream.
   if (!state.phase.is('resumingEarly') || state.hasCompletedEvent) return;
   state.phase.enter('killing');

@@ -20,24 +20,24 @@ export function mayReplaceQemu(state: ArrivalState, canFeedReplacement: boolean)
   if (!state.phase.is('starting', 'receiving', 'replacing') || !canFeedReplacement) return false;
   // When dwcp copies the RAM itself (`isDirect`), QEMU can be replaced only until it is asked to
   // load the VM. By then the source has sent the device state, even if it has not arrived yet.
-  return !isDirect || (ramOutlivesQemu && state.loadProgress === 'unasked');
+  return !isDirect || (ramOutlivesQemu && state.loadRequestProgress === 'unasked');
 }
 
 export function replaceQemu(state: ArrivalState): void {
   if (state.phase.is('replacing')) return;
   state.phase.enter('replacing');
-  relaunch(state, QEMU_GONE_TEXT);
+  relaunchQemu(state, QEMU_GONE_TEXT);
 }
 
 /** The source's new start brings a new QEMU, so none is started here. */
-export function askToStartOver(state: ArrivalState): void {
+export function askSourceToStartOver(state: ArrivalState): void {
   // A source that has sent everything has paused the VM, and no longer starts over.
-  if (state.loadProgress !== 'unasked') return state.giveUp(QEMU_GONE_TEXT);
+  if (state.loadRequestProgress !== 'unasked') return state.giveUp(QEMU_GONE_TEXT);
   if (!state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: START_OVER_MESSAGE });
   state.awaitsStartOver = true;
 }
 
-function relaunch(state: ArrivalState, lastFailure: ArrivalFailure): void {
+function relaunchQemu(state: ArrivalState, lastFailure: ArrivalFailure): void {
   const replacementsMax =
     QEMU_REPLACEMENTS_MAX[state.options.ramOutlivesQemu ? 'onKeptRam' : 'onNewRam'];
   if (state.qemuReplacementCount === replacementsMax) return state.giveUp(lastFailure);
@@ -58,7 +58,7 @@ export function onRelaunched(
   state.emit({ type: 'reconnect' });
 }
 
-export function onReconnected(state: ArrivalState, outcome: Outcome<unknown>): void {
+export function onStreamConnectedToQemu(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) return relaunchOrGiveUp(state, outcome.error);
   const isFirstQemu = state.phase.is('starting');
   state.phase.enter('receiving');
@@ -71,7 +71,7 @@ export function onReconnected(state: ArrivalState, outcome: Outcome<unknown>): v
 function relaunchOrGiveUp(state: ArrivalState, error: DwcpError): void {
   // Another QEMU would not help if the link is closed, or if the first one refused the VM.
   if (error.code === 'ERR_DWCP_CLOSED' || state.phase.is('starting')) state.giveUp(error);
-  else relaunch(state, error);
+  else relaunchQemu(state, error);
 }
 
 function finishClosing(state: ArrivalState): void {

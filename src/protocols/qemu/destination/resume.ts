@@ -6,16 +6,16 @@
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../../vmm/machine.ts';
 import { type ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
-import { forwardLoadedMessage, onEarlyContReply, onRunningInPostcopy } from './postcopy.ts';
+import { forwardLoadedMessage, onPostcopyContReply, onRunningInPostcopy } from './postcopy.ts';
 
 const CONT_RETRY_MS = 1_000;
 const IMAGE_LOCK_RETRIES_MAX = 30;
 
 export function resume(state: ArrivalState): void {
   state.isResumeRequested = true;
-  if (state.loadProgress === 'unasked') state.lockRetriesLeft = IMAGE_LOCK_RETRIES_MAX;
+  if (state.loadRequestProgress === 'unasked') state.imageLockRetriesLeft = IMAGE_LOCK_RETRIES_MAX;
   if (state.hasGivenUp) {
-    state.answerResume(QEMU_GONE_TEXT);
+    state.answerResumeRequest(QEMU_GONE_TEXT);
     return state.close();
   }
   // In post-copy this host can become the VM's owner while a crashed QEMU is being replaced. The
@@ -27,7 +27,8 @@ export function resume(state: ArrivalState): void {
   // Being asked to resume before being asked to finish loading means post-copy. The source QEMU
   // then waits for our QEMU's "VM loaded" message, even if it managed to finish by pre-copy. That
   // message has been held back so far, so forward it now.
-  if (state.phase.is('resuming') && state.loadProgress === 'unasked') forwardLoadedMessage(state);
+  if (state.phase.is('resuming') && state.loadRequestProgress === 'unasked')
+    forwardLoadedMessage(state);
 }
 
 export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): void {
@@ -40,7 +41,7 @@ export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): voi
     return state.emit(retryTimer, { type: 'checkAlive' });
   }
   if (state.phase.is('resuming')) return onVmRunning(state);
-  onEarlyContReply(state);
+  onPostcopyContReply(state);
 }
 
 /**
@@ -48,8 +49,8 @@ export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): voi
  * The next agent gives them up again.
  */
 function shouldRetryForImageLock(state: ArrivalState, { message }: DwcpError): boolean {
-  if (state.lockRetriesLeft === 0 || !/Failed to get .*lock/.test(message)) return false;
-  state.lockRetriesLeft -= 1;
+  if (state.imageLockRetriesLeft === 0 || !/Failed to get .*lock/.test(message)) return false;
+  state.imageLockRetriesLeft -= 1;
   return true;
 }
 
@@ -76,5 +77,5 @@ function onVmRunning(state: ArrivalState): void {
  */
 export function onCompletionRecorded(state: ArrivalState, outcome: Outcome<unknown>): void {
   if (!outcome.ok) state.emit({ type: 'reportFailure', failure: outcome.error });
-  state.answerResume(null);
+  state.answerResumeRequest(null);
 }

@@ -3,13 +3,13 @@ import type { LaunchedQemu } from '../../../ports/qemu/launch.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import type { Machine } from '../../vmm/machine.ts';
 import type { MigrationFeatures } from '../../vmm/settings.ts';
 import {
-  chooseDestinationPath,
+  chooseDestinationDataPath,
   type DataPathOptions,
-  type DestinationPath,
+  type DestinationDataPath,
   type PathCapabilities,
 } from './data-path.ts';
 
@@ -51,7 +51,7 @@ export interface StartupOptions {
    */
   readonly hasPreviousQemu: boolean;
   /** The data path, if it was already agreed with the source. */
-  readonly agreedPath: DestinationPath | null;
+  readonly agreedPath: DestinationDataPath | null;
   /** No QEMU was started on this RAM before. By default, an agreed path means that one was. */
   readonly isFirstQemu?: boolean;
 }
@@ -69,13 +69,13 @@ export type StartupEffect =
   /** Sets QEMU's migration capabilities. */
   | { readonly type: 'configure'; readonly features: MigrationFeatures }
   | { readonly type: 'execute'; readonly command: string; readonly args: QmpArguments }
-  | { readonly type: 'waiting'; readonly path: DestinationPath }
+  | { readonly type: 'waiting'; readonly path: DestinationDataPath }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
 export class DestinationQemuStartup implements Machine<StartupInput, StartupEffect> {
   readonly #options: StartupOptions;
-  readonly #phase = new Phases<StartupPhase>('startup', TRANSITIONS, 'new');
-  #incomingEndpoint: { readonly path: DestinationPath; readonly uri: string } | null = null;
+  readonly #phase = new PhaseMachine<StartupPhase>('startup', TRANSITIONS, 'new');
+  #incomingEndpoint: { readonly path: DestinationDataPath; readonly uri: string } | null = null;
   #failure: DwcpError | null = null;
 
   constructor(options: StartupOptions) {
@@ -102,7 +102,7 @@ export class DestinationQemuStartup implements Machine<StartupInput, StartupEffe
 
   #onLaunched(launched: LaunchResult): readonly StartupEffect[] {
     const { dataPathOptions, agreedPath } = this.#options;
-    const path = agreedPath ?? chooseDestinationPath(dataPathOptions, launched);
+    const path = agreedPath ?? chooseDestinationDataPath(dataPathOptions, launched);
     if (path.kind === 'direct' && !launched.hasSharedRam) {
       const what =
         'the interrupted migration cannot continue: it was writing pages directly into the RAM of the destination QEMU, but that QEMU was restarted without shared memory (memory-backend-file with share=on)';
@@ -148,7 +148,7 @@ export class DestinationQemuStartup implements Machine<StartupInput, StartupEffe
     return this.#enterPhase('cleaningUp', { type: 'killAll' });
   }
 
-  #requireIncomingEndpoint(): { readonly path: DestinationPath; readonly uri: string } {
+  #requireIncomingEndpoint(): { readonly path: DestinationDataPath; readonly uri: string } {
     assert(this.#incomingEndpoint !== null, 'the destination QEMU was launched');
     return this.#incomingEndpoint;
   }

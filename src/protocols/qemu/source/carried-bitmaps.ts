@@ -15,7 +15,7 @@ export interface CarriedBitmaps {
 }
 
 /** The RAM that may remain when a round of QEMU's stream ends. */
-const REMAINING_RAM_BYTES_MAX = 2 ** 20;
+const ROUND_END_RAM_BYTES_MAX = 2 ** 20;
 
 /** Reads the launch data, which may be a peer's, and skips what is malformed. */
 export function parseCarriedBitmaps(
@@ -26,7 +26,7 @@ export function parseCarriedBitmaps(
   return bitmaps.filter((each) => typeof each?.alias === 'string' && Array.isArray(each.names));
 }
 
-/** Follows `prepareStream` or `prepareDirect`. */
+/** Follows `prepareStreamMigration` or `prepareDirectPathMigration`. */
 export function* enableBitmapMigration(
   carriedBitmaps: readonly CarriedBitmaps[],
   isDirect: boolean,
@@ -37,14 +37,16 @@ export function* enableBitmapMigration(
   });
   // QEMU sends bitmaps only while the VM is paused, but until then counts each bit as a byte that
   // remains. Unless its threshold allows for that, it never ends a round and never pauses the VM.
-  const thresholdBytes = carriedBitmaps.reduce(
+  const switchoverThresholdBytes = carriedBitmaps.reduce(
     (sum, { bits }) => sum + bits,
-    REMAINING_RAM_BYTES_MAX,
+    ROUND_END_RAM_BYTES_MAX,
   );
   const thresholdParameters = isDirect
     ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
     : {
-        'avail-switchover-bandwidth': Math.ceil((thresholdBytes * 1000) / STREAM_DOWNTIME_LIMIT_MS),
+        'avail-switchover-bandwidth': Math.ceil(
+          (switchoverThresholdBytes * 1000) / STREAM_DOWNTIME_LIMIT_MS,
+        ),
       };
   yield* runCommands(
     setCapabilitiesCommand({ 'dirty-bitmaps': true }),

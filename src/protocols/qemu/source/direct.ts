@@ -13,10 +13,10 @@ import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { QmpArguments, QmpEvent } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { type DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../vmm/settings.ts';
-import { nestingError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
+import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import {
   migrationStatus,
   pauseCauseWhileMigrating,
@@ -124,7 +124,7 @@ export interface DirectOptions {
 export class DirectSource {
   readonly #vm: string;
   readonly #options: DirectOptions;
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
   readonly #throttle = new VcpuThrottle();
   #isPausedByOperator: boolean;
   #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
@@ -144,7 +144,7 @@ export class DirectSource {
     this.#vm = vm;
     this.#options = options;
     this.#isPausedByOperator = isPausedByOperator;
-    this.#phases = new Phases(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
+    this.#phases = new PhaseMachine(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
 
   step(input: DirectInput | ProcessInput<DirectTag>): Effects {
@@ -227,7 +227,7 @@ export class DirectSource {
         this.#phases.enter('pausing');
         return [execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` })];
       case 'checkingNesting': {
-        const error = nestingError(this.#vm, answer);
+        const error = nestedGuestSwitchoverError(this.#vm, answer);
         return error === null ? this.#beginLastRound() : this.#fail(error);
       }
       case 'lastRound':

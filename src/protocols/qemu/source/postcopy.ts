@@ -1,6 +1,6 @@
 /** Post-copy at the source, after the commit. Once it has started, QEMU itself refuses to run the VM here. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect } from '../../vmm/machine.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { parseMigrationInfo } from '../../vmm/status.ts';
@@ -21,7 +21,7 @@ export type PostcopyTag = 'startPostcopy' | 'postcopyStatus';
 type Effects = readonly (ProcessEffect<PostcopyTag> | SourceEffect<never>)[];
 
 export class SourcePostcopy {
-  readonly #phases = new Phases<Phase>('post-copy at the source', TRANSITIONS, 'unstarted');
+  readonly #phases = new PhaseMachine<Phase>('post-copy at the source', TRANSITIONS, 'unstarted');
 
   get isUnderWay(): boolean {
     return this.#phases.is('starting', 'serving');

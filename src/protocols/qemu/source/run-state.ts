@@ -6,7 +6,7 @@
 import type { PauseCause } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
 import {
   isMigrationOver,
@@ -17,7 +17,7 @@ import {
 
 const MIGRATION_POLL_INTERVAL_MS = 10;
 /** A migration that has not ended after this many polls is cancelled again. */
-const POLLS_PER_CANCEL = 1_000;
+const POLLS_PER_CANCEL_ATTEMPT = 1_000;
 const RESUME_RETRY_MS = 1_000;
 
 /**
@@ -89,19 +89,19 @@ type Effects = readonly (RunStateEffect | ProcessEffect<RunStateTag>)[];
 
 export class RunStateTracker {
   readonly #vm: string;
-  readonly #phases: Phases<Phase>;
+  readonly #phases: PhaseMachine<Phase>;
   #pauseCause: PauseCause;
   /** Polls of QEMU's migration since it was last cancelled. */
   #pollsSinceCancel = 0;
   #isKillRequested = false;
   /** Why the phase is `gone`. */
-  #goneReason: DwcpError | null = null;
+  #qemuGoneError: DwcpError | null = null;
 
   constructor(vm: string, cause: PauseCause) {
     this.#vm = vm;
     this.#pauseCause = cause;
     const initialPhase = cause === 'stopped' ? 'unsettled' : 'settled';
-    this.#phases = new Phases(`the run state of "${vm}"`, TRANSITIONS, initialPhase);
+    this.#phases = new PhaseMachine(`the run state of "${vm}"`, TRANSITIONS, initialPhase);
   }
 
   /**
@@ -159,8 +159,8 @@ export class RunStateTracker {
   }
 
   #beginResumeAfterMigration(cause: PauseCause): Effects {
-    if (this.#goneReason !== null)
-      return [{ type: 'reclaimed', outcome: failed(this.#goneReason) }];
+    if (this.#qemuGoneError !== null)
+      return [{ type: 'reclaimed', outcome: failed(this.#qemuGoneError) }];
     if (this.isResumingAfterMigration) return [];
     this.#pauseCause = cause;
     this.#pollsSinceCancel = 0;
@@ -174,7 +174,7 @@ export class RunStateTracker {
         // QEMU refuses to run a VM until its migration has ended.
         if (isMigrationOver(parseMigrationInfo(outcome.value)))
           return this.#sendCommand('deciding', 'query-status');
-        if (this.#pollsSinceCancel++ % POLLS_PER_CANCEL > 0)
+        if (this.#pollsSinceCancel++ % POLLS_PER_CANCEL_ATTEMPT > 0)
           return this.#wait(MIGRATION_POLL_INTERVAL_MS);
         return this.#sendCommand('cancelling', 'migrate_cancel');
       case 'cancelling':
@@ -188,7 +188,7 @@ export class RunStateTracker {
 
   #resumeIfPausedByUs(status: string): Effects {
     // QEMU reports a failed migration before it leaves this state, and refuses `cont` until it has.
-    if (status === 'finish-migrate' && this.#pollsSinceCancel++ < POLLS_PER_CANCEL)
+    if (status === 'finish-migrate' && this.#pollsSinceCancel++ < POLLS_PER_CANCEL_ATTEMPT)
       return this.#wait(MIGRATION_POLL_INTERVAL_MS);
     if (isPausedByDwcp(status, this.#pauseCause)) return this.#sendCommand('resuming', 'cont');
     return this.#finish(succeeded(undefined));
@@ -226,7 +226,7 @@ export class RunStateTracker {
   #enterGone(error: DwcpError): Effects {
     if (this.#phases.is('gone')) return [];
     this.#phases.enter('gone');
-    this.#goneReason = error;
+    this.#qemuGoneError = error;
     return [
       { type: 'cancelTimer', tag: 'waiting' },
       { type: 'reclaimed', outcome: failed(error) },

@@ -21,7 +21,7 @@ export function originalSettings(
 ): MigrationSettings {
   return overlaySettings(
     currentSettings,
-    saved === 'unknown' ? leftoverCapabilitiesOff(currentSettings) : saved,
+    saved === 'unknown' ? leftoverCapabilityResets(currentSettings) : saved,
   );
 }
 
@@ -45,7 +45,7 @@ export function settingsToSave(
 
 export function* restoreSettings(saved: SavedMigrationSettings | null): Dialogue<void> {
   const settings =
-    saved === 'unknown' ? leftoverCapabilitiesOff(yield* readMigrationSettings()) : saved;
+    saved === 'unknown' ? leftoverCapabilityResets(yield* readMigrationSettings()) : saved;
   // Announce the VM on the network again, because a destination QEMU announces it as soon as it has
   // loaded, even if the migration is then aborted. The result is ignored, since a VM may have no
   // network.
@@ -75,8 +75,11 @@ function overlaySettings(
  * Turns off the capabilities that an older dwcp left on. dwcp always enables `return-path` and
  * `events`, so unless both are on, the capabilities are the operator's.
  */
-function leftoverCapabilitiesOff({ capabilities }: MigrationSettings): MigrationSettings {
-  const hasLeftovers = capabilities['return-path'] === true && capabilities['events'] === true;
-  const names = hasLeftovers ? MANAGED_CAPABILITIES.filter((name) => name in capabilities) : [];
+function leftoverCapabilityResets({ capabilities }: MigrationSettings): MigrationSettings {
+  const hasLeftoverCapabilities =
+    capabilities['return-path'] === true && capabilities['events'] === true;
+  const names = hasLeftoverCapabilities
+    ? MANAGED_CAPABILITIES.filter((name) => name in capabilities)
+    : [];
   return { capabilities: Object.fromEntries(names.map((name) => [name, false])), parameters: {} };
 }

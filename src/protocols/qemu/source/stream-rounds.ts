@@ -4,7 +4,7 @@
  */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
 import { STREAM_FD_NAME } from '../../vmm/source/dedicated.ts';
@@ -38,7 +38,7 @@ export interface TransportMeasurement {
   readonly undeliveredBytes: number;
 }
 
-export interface RoundsOptions {
+export interface StreamRoundsOptions {
   readonly socketPath: string;
   readonly route: StreamRoute;
   /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */
@@ -52,18 +52,18 @@ const START_READING: StreamTransportEffect = { type: 'setReading', isReading: tr
 export class StreamRounds {
   /** The latest answer to `query-migrate`. */
   info: MigrationInfo = parseMigrationInfo({});
-  readonly #options: RoundsOptions;
-  readonly #phases = new Phases<Phase>('the rounds of a stream', TRANSITIONS, 'unstarted');
+  readonly #options: StreamRoundsOptions;
+  readonly #phases = new PhaseMachine<Phase>('the rounds of a stream', TRANSITIONS, 'unstarted');
   #currentPass = 0;
-  #roundEndPass = 0;
+  #passThatEndsRound = 0;
   #roundsDone = 0;
   #roundStartUs = 0;
   #hasQemuPausedVm = false;
   /** QEMU's count of pages when the last round ended, and when last measured. */
-  #pagesAtLastRoundEnd = 0;
-  #pagesMeasured = 0;
+  #sentPagesAtLastRoundEnd = 0;
+  #totalSentPages = 0;
 
-  constructor(options: RoundsOptions) {
+  constructor(options: StreamRoundsOptions) {
     this.#options = options;
   }
 
@@ -82,7 +82,7 @@ export class StreamRounds {
     // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
     // migration starts, so the first round is over when pass 2 begins.
     const copiesBetweenRounds = route !== 'whole';
-    this.#roundEndPass = Math.max(
+    this.#passThatEndsRound = Math.max(
       this.#roundsDone + 2,
       copiesBetweenRounds ? this.#currentPass + 1 : 0,
     );
@@ -121,13 +121,16 @@ export class StreamRounds {
   beginMeasurement(answer: unknown): Effects {
     this.info = parseMigrationInfo(answer);
     const { normalPages, zeroPages } = this.info;
-    this.#pagesMeasured = normalPages + zeroPages;
+    this.#totalSentPages = normalPages + zeroPages;
     return [{ type: 'measure' }];
   }
 
-  reportOf(startedUs: number, { nowUs, undeliveredBytes }: TransportMeasurement): RoundReport {
+  buildRoundReport(
+    startedUs: number,
+    { nowUs, undeliveredBytes }: TransportMeasurement,
+  ): RoundReport {
     return {
-      sentPages: Math.max(0, this.#pagesMeasured - this.#pagesAtLastRoundEnd),
+      sentPages: Math.max(0, this.#totalSentPages - this.#sentPagesAtLastRoundEnd),
       remainingBytes: this.info.remainingBytes + undeliveredBytes,
       elapsedUs: Math.max(1, nowUs - startedUs),
       stopped: this.#hasQemuPausedVm,
@@ -136,10 +139,10 @@ export class StreamRounds {
 
   onMeasurement(measurement: TransportMeasurement): Effects {
     if (!this.#phases.is('measuring')) return [];
-    const report = this.reportOf(this.#roundStartUs, measurement);
+    const report = this.buildRoundReport(this.#roundStartUs, measurement);
     this.#phases.enter('between');
     this.#roundsDone += 1;
-    this.#pagesAtLastRoundEnd = this.#pagesMeasured;
+    this.#sentPagesAtLastRoundEnd = this.#totalSentPages;
     return [requestSucceeded('round', report)];
   }
 
@@ -154,7 +157,7 @@ export class StreamRounds {
    * only been buffered.
    */
   #drainIfRoundDue(): Effects {
-    const isRoundDueToEnd = this.#hasQemuPausedVm || this.#currentPass >= this.#roundEndPass;
+    const isRoundDueToEnd = this.#hasQemuPausedVm || this.#currentPass >= this.#passThatEndsRound;
     if (!isRoundDueToEnd || !this.#phases.is('copying')) return [];
     this.#phases.enter('draining');
     return [{ type: 'setReading', isReading: false }, { type: 'drain' }];

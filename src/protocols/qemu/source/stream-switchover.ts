@@ -6,7 +6,7 @@
 
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type ProcessEffect } from '../../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import {
@@ -80,7 +80,7 @@ type Effects = readonly (ProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverT
 
 export class StreamSwitchover {
   readonly #vm: string;
-  readonly #phases: Phases<SwitchoverPhase>;
+  readonly #phases: PhaseMachine<SwitchoverPhase>;
   #pendingRequest: 'stopAndCopy' | 'stopForPostcopy' | 'fence' = 'stopAndCopy';
   #isPausedByOperator: boolean;
   #waitsForPause: boolean;
@@ -88,7 +88,7 @@ export class StreamSwitchover {
   constructor(vm: string, isPausedByOperator: boolean, waitsForPause: boolean) {
     this.#vm = vm;
     this.#waitsForPause = waitsForPause;
-    this.#phases = new Phases(`the switchover of "${vm}"`, TRANSITIONS, 'copying');
+    this.#phases = new PhaseMachine(`the switchover of "${vm}"`, TRANSITIONS, 'copying');
     this.#isPausedByOperator = isPausedByOperator;
   }
 
@@ -121,7 +121,7 @@ export class StreamSwitchover {
    * Handles a switchover that QEMU began before dwcp paused the VM. A QEMU that waits for a pause
    * begins at once when somebody else pauses the VM, often before that state can be read.
    */
-  onBegunByQemu(status: string): Effects {
+  onQemuBeganSwitchover(status: string): Effects {
     const isUnreportedPause = this.#phases.is('copying') && !this.#isPausedByOperator;
     return isUnreportedPause && this.#waitsForPause ? this.recordRunState(status) : [];
   }
@@ -134,7 +134,7 @@ export class StreamSwitchover {
   pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
     this.#pendingRequest = request;
     return this.#isPausedByOperator
-      ? this.#afterPause()
+      ? this.#continueAfterPause()
       : this.#sendCommand('checking', 'query-status');
   }
 
@@ -163,7 +163,8 @@ export class StreamSwitchover {
     const status = runStateOf(outcome.value);
     switch (this.phase) {
       case 'checking':
-        if (isPausedByMigration(status) && !this.#waitsForPause) return this.#afterQemuPaused();
+        if (isPausedByMigration(status) && !this.#waitsForPause)
+          return this.#continueAfterPauseByQemu();
         if (!isLiveRunState(status)) return this.#keepVmPaused(status);
         // Record the cause before pausing, so that if the agent dies now, the next agent resumes
         // the VM.
@@ -174,10 +175,12 @@ export class StreamSwitchover {
       case 'pausing':
         return this.#sendCommand('attributing', 'query-status');
       case 'attributing':
-        if (isPausedByMigration(status)) return this.#afterQemuPaused();
-        return isPausedByDwcp(status, 'stopped') ? this.#afterPause() : this.#keepVmPaused(status);
+        if (isPausedByMigration(status)) return this.#continueAfterPauseByQemu();
+        return isPausedByDwcp(status, 'stopped')
+          ? this.#continueAfterPause()
+          : this.#keepVmPaused(status);
       case 'recordingOwnPause':
-        return this.#afterPause();
+        return this.#continueAfterPause();
       case 'liftingLimit':
         return this.#sendCommand('confirming', 'query-status');
       case 'confirming':
@@ -189,7 +192,7 @@ export class StreamSwitchover {
         this.#phases.enter('comparing');
         return [{ type: 'checkUnchanged', tag: 'comparing' }];
       case 'comparing':
-        return this.#pendingRequest === 'fence' ? this.#freeze() : this.#readyForPostcopy();
+        return this.#pendingRequest === 'fence' ? this.#freeze() : this.#enterReadyForPostcopy();
       default:
         this.#phases.enter('frozen');
         return [requestSucceeded('fence')];
@@ -208,14 +211,14 @@ export class StreamSwitchover {
    * and a later `stop` does not prevent that. Only freezing the process does, so post-copy, which
    * needs a live QEMU, is refused here.
    */
-  #afterQemuPaused(): Effects {
-    if (this.#pendingRequest !== 'stopForPostcopy') return this.#afterPause();
+  #continueAfterPauseByQemu(): Effects {
+    if (this.#pendingRequest !== 'stopForPostcopy') return this.#continueAfterPause();
     const what = `cannot switch to post-copy: QEMU began the switchover of "${this.#vm}" just as post-copy was to start`;
     const hint = 'Its dirty rate has dropped, so migrate it again.';
     return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
   }
 
-  #afterPause(): Effects {
+  #continueAfterPause(): Effects {
     if (this.#pendingRequest === 'stopForPostcopy')
       return this.#sendCommand('reconfirming', 'query-status');
     const limit = { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
@@ -227,7 +230,7 @@ export class StreamSwitchover {
     return [{ type: 'freeze', tag: 'freezing' }];
   }
 
-  #readyForPostcopy(): Effects {
+  #enterReadyForPostcopy(): Effects {
     if (this.#isPausedByOperator) {
       const what = `cannot switch the migration to post-copy: "${this.#vm}" was paused by another program or by its guest`;
       const hint = 'A paused VM needs no post-copy: migrate it again.';

@@ -11,7 +11,7 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { StartOverError } from '../../migration/errors.ts';
 import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
-import { type LinkState, reasonToUseEngine } from '../../vmm/source/dedicated.ts';
+import { type LinkEncodingState, reasonToUseBulkTransport } from '../../vmm/source/dedicated.ts';
 import {
   migrationStatus,
   qemuMigrationFailedError,
@@ -27,9 +27,9 @@ import {
 } from '../../vmm/status.ts';
 import { type PostcopyTag, SourcePostcopy } from './postcopy.ts';
 import {
-  type RoundsOptions,
   type RoundsTag,
   StreamRounds,
+  type StreamRoundsOptions,
   type StreamTransportEffect,
   type TransportMeasurement,
 } from './stream-rounds.ts';
@@ -51,7 +51,7 @@ export type StreamInput =
   | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
   | {
       readonly type: 'linkChecked';
-      readonly link: LinkState;
+      readonly link: LinkEncodingState;
       readonly sent: DedicatedCounters | undefined;
     }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
@@ -86,7 +86,7 @@ export class StreamSource {
   #finalMigrationStatus = '';
   #isClosed = false;
 
-  constructor(vm: string, isPausedByOperator: boolean, options: RoundsOptions) {
+  constructor(vm: string, isPausedByOperator: boolean, options: StreamRoundsOptions) {
     this.#route = options.route;
     this.#rounds = new StreamRounds(options);
     this.#switchover = new StreamSwitchover(vm, isPausedByOperator, options.waitsForPause ?? false);
@@ -170,8 +170,11 @@ export class StreamSource {
   }
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
-  #onLinkChecked(link: LinkState, dedicatedCounters: DedicatedCounters | undefined): Effects {
-    const startOverReason = reasonToUseEngine(link, dedicatedCounters);
+  #onLinkChecked(
+    link: LinkEncodingState,
+    dedicatedCounters: DedicatedCounters | undefined,
+  ): Effects {
+    const startOverReason = reasonToUseBulkTransport(link, dedicatedCounters);
     return startOverReason !== null && this.#rounds.isInRound
       ? this.#fail(new StartOverError(startOverReason))
       : [];
@@ -187,14 +190,14 @@ export class StreamSource {
   #onMeasurement(measurement: TransportMeasurement): Effects {
     const { phase, isPausedByOperator: staysPaused } = this.#switchover;
     if (phase !== 'paused') return this.#rounds.onMeasurement(measurement);
-    const report = this.#rounds.reportOf(this.#pauseRequestedUs, measurement);
+    const report = this.#rounds.buildRoundReport(this.#pauseRequestedUs, measurement);
     return [requestSucceeded('stopAndCopy', { ...report, stopped: true, staysPaused })];
   }
 
   #onQmpEvent(event: QmpEvent): Effects {
     const { name, data } = event;
     if (name === 'MIGRATION_PASS')
-      return [...this.#countPass(), ...this.#rounds.onPass(Number(data['pass']) || 0)];
+      return [...this.#countPassSincePause(), ...this.#rounds.onPass(Number(data['pass']) || 0)];
     if (name === 'STOP' || name === 'RESUME') this.#passesSincePause = name === 'STOP' ? 0 : null;
     if (name === 'SUSPEND') this.#switchover.onGuestSuspended();
     if (name === 'STOP') return this.#readRunState();
@@ -223,7 +226,7 @@ export class StreamSource {
    * QEMU makes one last pass after a pause of its own, so a second proves the pause to be another's.
    * A query may come too late to tell, because the migration of a paused VM can finish at once.
    */
-  #countPass(): Effects {
+  #countPassSincePause(): Effects {
     if (this.#passesSincePause === null) return [];
     this.#passesSincePause += 1;
     const { phase, isPausedByOperator } = this.#switchover;
@@ -242,7 +245,7 @@ export class StreamSource {
    */
   #onRunState(status: string): Effects {
     if (isPausedByMigration(status)) {
-      return [...this.#switchover.onBegunByQemu(status), ...this.#rounds.onQemuPaused()];
+      return [...this.#switchover.onQemuBeganSwitchover(status), ...this.#rounds.onQemuPaused()];
     }
     return this.#switchover.phase === 'copying' ? this.#switchover.recordRunState(status) : [];
   }

@@ -16,13 +16,13 @@ export function describe(
   const ids = [...new Set([...configuration.voters, ...configuration.votersOutgoing])];
   if (ids.length === 0) return '<empty majority quorum>';
   const rows = ids.sort((a, b) => a - b).map((id) => ({ id, index: acked.get(id) ?? 0 }));
-  const width = rows.length;
+  const barWidth = rows.length;
   const lines = rows.map(({ id, index }) => {
     const votersBehind = rows.filter((other) => other.index < index).length;
     const bar = acked.has(id)
-      ? `${'x'.repeat(votersBehind)}>${' '.repeat(width - votersBehind)}`
+      ? `${'x'.repeat(votersBehind)}>${' '.repeat(barWidth - votersBehind)}`
       : null;
-    return `${bar ?? `?${' '.repeat(width)}`} ${String(index).padStart(5)}    (id=${id})\n`;
+    return `${bar ?? `?${' '.repeat(barWidth)}`} ${String(index).padStart(5)}    (id=${id})\n`;
   });
-  return `${' '.repeat(width)}    idx\n${lines.join('')}`;
+  return `${' '.repeat(barWidth)}    idx\n${lines.join('')}`;
 }

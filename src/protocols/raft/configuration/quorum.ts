@@ -12,17 +12,17 @@ export function committedIndex(
   configuration: Configuration,
   acked: ReadonlyMap<ReplicaId, number>,
 ): number {
-  return quorumValue(configuration, (id) => acked.get(id) ?? 0);
+  return highestQuorumValue(configuration, (id) => acked.get(id) ?? 0);
 }
 
 /** The highest value of `measure` that a quorum has reached, such as a time of last contact. */
-export function quorumValue(
+export function highestQuorumValue(
   configuration: Configuration,
   measure: (id: ReplicaId) => number,
 ): number {
-  const incoming = majorityValue(configuration.voters, measure);
+  const incoming = highestMajorityValue(configuration.voters, measure);
   if (configuration.votersOutgoing.size === 0) return incoming;
-  return Math.min(incoming, majorityValue(configuration.votersOutgoing, measure));
+  return Math.min(incoming, highestMajorityValue(configuration.votersOutgoing, measure));
 }
 
 /** `won` and `lost` are final: no vote still to come can change them. */
@@ -36,10 +36,15 @@ export function voteResult(
   return incoming === 'lost' || outgoing === 'lost' ? 'lost' : 'pending';
 }
 
-/** A reusable sort buffer for `majorityValue`. Sharing it is safe because calls never nest. */
+/**
+ * A reusable sort buffer for `highestMajorityValue`. Sharing it is safe because calls never nest.
+ */
 const sortBuffer: number[] = [];
 
-function majorityValue(voters: ReadonlySet<ReplicaId>, measure: (id: ReplicaId) => number): number {
+function highestMajorityValue(
+  voters: ReadonlySet<ReplicaId>,
+  measure: (id: ReplicaId) => number,
+): number {
   const count = voters.size;
   if (count === 0) return Number.POSITIVE_INFINITY;
   // Clusters are small, so an insertion sort is faster than calling `sort` on every

@@ -25,11 +25,11 @@ export type ReconfigurationStep =
 /** How many entries a learner may lag and still be promoted. Under load it always lags a little. */
 const PROMOTION_LAG_ENTRIES_MAX = 128;
 
-/** A peer that has not been heard from since `contactSinceUs` is considered down. */
+/** A peer that has not been heard from since `livenessCutoffUs` is considered down. */
 export function nextReconfiguration(
   machine: OwnershipMachine,
   raft: RaftStatus,
-  contactSinceUs: number,
+  livenessCutoffUs: number,
 ): ReconfigurationStep {
   const { configuration, configurationIndex, commitIndex } = raft;
   if (isJoint(configuration) || configurationIndex > commitIndex) return { type: 'wait' };
@@ -37,7 +37,7 @@ export function nextReconfiguration(
   const isAlive = (number: number): boolean =>
     number === raft.id ||
     raft.peers.some(({ id, lastContactUs }) => {
-      return id === number && lastContactUs !== null && lastContactUs >= contactSinceUs;
+      return id === number && lastContactUs !== null && lastContactUs >= livenessCutoffUs;
     });
   const changes = changesToMatchHosts(hosts, raft);
   if (changes.length > 0) return stepForChanges(hosts, changes, isAlive);
@@ -100,7 +100,7 @@ function nextRoleChange(
     replaces !== null && !replaces.isFenced && machine.isHostNeededByVm(replaces.host);
   if (isReplacedHostNeeded) return { type: 'seat', host, seat: 'none', replaces: null };
   const voters = voterNumbersOf(machine.hosts.list()).filter(
-    (voter) => replaces === null || voter !== machine.hosts.numberOf(replaces.host),
+    (voter) => replaces === null || voter !== machine.hosts.hostNumberOf(replaces.host),
   );
   if (!hasMajority([...voters, number], isAlive)) return null;
   return { type: 'seat', host, seat: 'voter', replaces: null };

@@ -13,10 +13,10 @@ export function dropLeaderReads(state: ReplicaState): void {
 }
 
 export function dropForwardedReads(state: ReplicaState): void {
-  for (const requestId of state.reads.forwardedDeadlinesUs.keys()) {
+  for (const requestId of state.reads.forwardedReadDeadlinesUs.keys()) {
     rejectRead(state, requestId, 'leaderChanged');
   }
-  state.reads.forwardedDeadlinesUs.clear();
+  state.reads.forwardedReadDeadlinesUs.clear();
 }
 
 export function rejectRead(

@@ -24,7 +24,7 @@ export function startRead(state: ReplicaState, requestId: number, guarantee: Rea
   if (state.leader === null) return rejectRead(state, requestId, 'notLeader');
   // A lease is valid only on the leader's clock, so a follower asks the leader for a read index.
   const deadlineUs = state.nowUs + 2 * state.timing.electionUs;
-  state.reads.forwardedDeadlinesUs.set(requestId, deadlineUs);
+  state.reads.forwardedReadDeadlinesUs.set(requestId, deadlineUs);
   const { incarnation } = state.reads;
   const { leader: to, term } = state;
   state.send(
@@ -71,16 +71,16 @@ export function onReadIndexRequest(state: ReplicaState, message: ReadIndexReques
 export function onReadIndexReply(state: ReplicaState, message: ReadIndexReply): void {
   const { reads } = state;
   if (message.incarnation !== reads.incarnation || message.from !== state.leader) return;
-  if (!reads.forwardedDeadlinesUs.delete(message.requestId)) return;
+  if (!reads.forwardedReadDeadlinesUs.delete(message.requestId)) return;
   if (message.index === null) return rejectRead(state, message.requestId, 'leaderChanged');
   answerRead(state, message.requestId, message.index, 'linearizable');
 }
 
 /** Rejects the forwarded reads that timed out because the request or the reply was lost. */
 export function expireForwardedReads(state: ReplicaState): void {
-  for (const [requestId, deadlineUs] of state.reads.forwardedDeadlinesUs) {
+  for (const [requestId, deadlineUs] of state.reads.forwardedReadDeadlinesUs) {
     if (deadlineUs > state.nowUs) continue;
-    state.reads.forwardedDeadlinesUs.delete(requestId);
+    state.reads.forwardedReadDeadlinesUs.delete(requestId);
     rejectRead(state, requestId, 'leaderChanged');
   }
 }

@@ -28,13 +28,13 @@ export class ReadQueue {
   readonly incarnation: number;
   /** The latest heartbeat round of this term. The map holds the start times of recent rounds. */
   round = 0;
-  readonly #roundStartsUs: Map<number, number> = new Map();
+  readonly #startUsByRound: Map<number, number> = new Map();
   /** Leader: reads that wait for the term's first commit or for the current round to finish. */
   awaitingRound: WaitingRead[] = [];
   /** Leader: reads that wait for a quorum to acknowledge their round, in round order. */
   awaitingQuorum: ReadAwaitingQuorum[] = [];
   /** Follower: the deadlines of reads that were forwarded to the leader, by request id. */
-  readonly forwardedDeadlinesUs: Map<number, number> = new Map();
+  readonly forwardedReadDeadlinesUs: Map<number, number> = new Map();
   /** Reads that have their read index and wait for the state machine to apply it. */
   awaitingApply: ReadAwaitingApply[] = [];
 
@@ -44,25 +44,25 @@ export class ReadQueue {
 
   get count(): number {
     const leaderReadCount = this.awaitingRound.length + this.awaitingQuorum.length;
-    return leaderReadCount + this.forwardedDeadlinesUs.size + this.awaitingApply.length;
+    return leaderReadCount + this.forwardedReadDeadlinesUs.size + this.awaitingApply.length;
   }
 
   beginRound(nowUs: number): number {
     this.round += 1;
-    this.#roundStartsUs.set(this.round, nowUs);
-    this.#roundStartsUs.delete(this.round - ROUND_START_TIMES_KEPT);
+    this.#startUsByRound.set(this.round, nowUs);
+    this.#startUsByRound.delete(this.round - ROUND_START_TIMES_KEPT);
     return this.round;
   }
 
   /** When a heartbeat round began. Null if it is so old that it is no longer remembered. */
   roundStartUs(round: number): number | null {
-    return this.#roundStartsUs.get(round) ?? null;
+    return this.#startUsByRound.get(round) ?? null;
   }
 
   /** Round numbers restart in each term. */
   resetForNewTerm(): void {
     this.round = 0;
-    this.#roundStartsUs.clear();
+    this.#startUsByRound.clear();
   }
 }
 

@@ -3,10 +3,10 @@
  * older term's entry proves nothing (Raft, section 5.4.2). A commit then advances the state
  * machine, waiting reads, and any membership change.
  */
-import { handToStateMachine } from '../apply.ts';
+import { applyCommittedEntries } from '../apply.ts';
 import { changeConfiguration } from '../configuration/change.ts';
 import { isJoint, isVoter } from '../configuration/configuration.ts';
-import { quorumValue } from '../configuration/quorum.ts';
+import { highestQuorumValue } from '../configuration/quorum.ts';
 import type { LogIndex } from '../data.ts';
 import { entryBytes } from '../entry-size.ts';
 import { becomeFollower } from '../role.ts';
@@ -19,7 +19,7 @@ import { broadcastCommitIndex, replicateToAll } from './replication.ts';
 export function advanceCommit(state: ReplicaState): void {
   if (state.role !== 'leader') return;
   const { log } = state;
-  const index = quorumValue(state.configuration, (id) =>
+  const index = highestQuorumValue(state.configuration, (id) =>
     id === state.id ? log.stableIndex : (state.peers.get(id)?.matchIndex ?? 0),
   );
   if (index <= state.commit || log.termAt(index) !== state.term) return;
@@ -27,7 +27,7 @@ export function advanceCommit(state: ReplicaState): void {
   state.commit = index;
   reduceUncommittedBytes(state, from, index);
   broadcastCommitIndex(state);
-  handToStateMachine(state);
+  applyCommittedEntries(state);
   startWaitingReads(state);
   continueMembershipChange(state);
 }
@@ -67,5 +67,5 @@ function continueMembershipChange(state: ReplicaState): void {
 export function advanceFollowerCommit(state: ReplicaState, index: LogIndex): void {
   if (index <= state.commit) return;
   state.commit = index;
-  handToStateMachine(state);
+  applyCommittedEntries(state);
 }

@@ -1,6 +1,6 @@
 /** The follower's handling of the leader's messages: appends, heartbeats and `timeoutNow`. */
 import { assert } from '../../../util/assert.ts';
-import { repairLostTail } from '../damage.ts';
+import { clearLostTailIfCovered } from '../damage.ts';
 import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../data.ts';
 import { startElection } from '../election.ts';
 import type { LogPosition } from '../log.ts';
@@ -27,8 +27,8 @@ export function onAppendRequest(state: ReplicaState, message: AppendRequest): vo
     return acknowledgeAppend(state, message, state.commit);
   }
   if (!log.matches(previousIndex, previousTerm)) return rejectAppend(state, message);
-  const firstMismatchIndex = entries.findIndex(({ index, term }) => !log.matches(index, term));
-  const newEntries = firstMismatchIndex < 0 ? [] : entries.slice(firstMismatchIndex);
+  const firstMismatchOffset = entries.findIndex(({ index, term }) => !log.matches(index, term));
+  const newEntries = firstMismatchOffset < 0 ? [] : entries.slice(firstMismatchOffset);
   const first = newEntries[0];
   if (first !== undefined) {
     if (first.index <= log.lastIndex) state.truncate(first.index);
@@ -44,7 +44,7 @@ function acknowledgeAppend(state: ReplicaState, message: AppendRequest, matchInd
   const { from: to, round, entries } = message;
   const { term, lastAcknowledgement } = state;
   if (state.lostTailEnd !== null) {
-    repairLostTail(state, { index: matchIndex, term: state.log.termAt(matchIndex) ?? 0 });
+    clearLostTailIfCovered(state, { index: matchIndex, term: state.log.termAt(matchIndex) ?? 0 });
   }
   const isAlreadyAcknowledged =
     lastAcknowledgement.matchIndex === matchIndex &&
@@ -56,10 +56,10 @@ function acknowledgeAppend(state: ReplicaState, message: AppendRequest, matchInd
   lastAcknowledgement.matchIndex = matchIndex;
   lastAcknowledgement.round = round;
   lastAcknowledgement.term = term;
-  const isStable = matchIndex <= state.log.stableIndex;
+  const isMatchDurable = matchIndex <= state.log.stableIndex;
   state.send(
     { type: 'appendReply', from: state.id, to, term, round, matchIndex, refused: null },
-    isStable ? 'term' : 'all',
+    isMatchDurable ? 'term' : 'all',
   );
 }
 

@@ -4,7 +4,7 @@
  * rely on this.
  */
 import { assert } from '../../../util/assert.ts';
-import { quorumValue } from '../configuration/quorum.ts';
+import { highestQuorumValue } from '../configuration/quorum.ts';
 import { endQuiescence, quiesceIfAccepted, quiescenceToAnnounce } from '../quiescence.ts';
 import { answerRead } from '../reads/read-release.ts';
 import { becomeFollower } from '../role.ts';
@@ -23,7 +23,7 @@ export function onHeartbeatTimer(state: ReplicaState): void {
       'no quorum answered within the election timeout',
     );
   }
-  if (state.isDiskStalled && canOthersCommit(state)) {
+  if (state.isDiskStalled && hasQuorumWithoutSelf(state)) {
     handOverLeadership(state);
     return becomeFollower(state, state.term, null, 'the disk stalled');
   }
@@ -35,8 +35,8 @@ export function onHeartbeatTimer(state: ReplicaState): void {
 }
 
 /** Otherwise any other leader would wait for this replica's disk too. */
-function canOthersCommit(state: ReplicaState): boolean {
-  return quorumValue(state.configuration, (id) => (id === state.id ? 0 : 1)) === 1;
+function hasQuorumWithoutSelf(state: ReplicaState): boolean {
+  return highestQuorumValue(state.configuration, (id) => (id === state.id ? 0 : 1)) === 1;
 }
 
 export function armHeartbeatTimer(state: ReplicaState): void {
@@ -107,7 +107,7 @@ export function recordFollowerContact(
 function confirmReads(state: ReplicaState): void {
   const { reads } = state;
   if (reads.awaitingQuorum.length === 0) return;
-  const confirmedRound = quorumValue(state.configuration, (id) =>
+  const confirmedRound = highestQuorumValue(state.configuration, (id) =>
     id === state.id ? reads.round : (state.peers.get(id)?.ackedRound ?? 0),
   );
   const count = reads.awaitingQuorum.findIndex(({ round }) => round > confirmedRound);
@@ -127,14 +127,14 @@ function confirmReads(state: ReplicaState): void {
 }
 
 export function lastQuorumContactUs(state: ReplicaState): number {
-  return quorumValue(state.configuration, (id) =>
+  return highestQuorumValue(state.configuration, (id) =>
     id === state.id ? state.nowUs : (state.peers.get(id)?.silentSinceUs ?? 0),
   );
 }
 
 /** The start time of the latest round of heartbeats that a quorum has acknowledged. */
 export function confirmedRoundStartUs(state: ReplicaState): number {
-  return quorumValue(state.configuration, (id) =>
+  return highestQuorumValue(state.configuration, (id) =>
     id === state.id
       ? state.nowUs
       : (state.peers.get(id)?.ackedRoundStartUs ?? Number.NEGATIVE_INFINITY),

@@ -34,7 +34,7 @@ export class FollowerProgress {
    * An append that tests where the logs match is in flight. No other is sent until the follower
    * answers it or a heartbeat.
    */
-  probeSent = false;
+  isProbeInFlight = false;
   /** The commit index last sent to this follower, so that each advance is sent only once. */
   sentCommitIndex: LogIndex = 0;
   lastContactUs: number;
@@ -60,7 +60,7 @@ export class FollowerProgress {
   }
 
   get isPaused(): boolean {
-    if (this.state === 'probe') return this.probeSent;
+    if (this.state === 'probe') return this.isProbeInFlight;
     return this.state === 'snapshot' || this.inflights.isFull;
   }
 
@@ -98,7 +98,7 @@ export class FollowerProgress {
     assert(nextIndex > this.matchIndex, 'nextIndex is above matchIndex');
     this.state = state;
     this.nextIndex = nextIndex;
-    this.probeSent = false;
+    this.isProbeInFlight = false;
     this.snapshotTransfer = null;
     this.inflights.clear();
   }

@@ -40,7 +40,7 @@ export function probeForLostAppends(state: ReplicaState, peer: FollowerProgress)
   const isBehind = peer.matchIndex < state.log.lastIndex;
   if (!isBehind && peer.state === 'replicate') return;
   peer.lastResendUs = state.nowUs;
-  peer.probeSent = false;
+  peer.isProbeInFlight = false;
   if (peer.state === 'replicate') sendEmptyAppend(state, peer);
   else if (peer.state === 'probe' && !sendAppend(state, peer)) sendEmptyAppend(state, peer);
 }
@@ -69,7 +69,7 @@ function sendAppend(state: ReplicaState, peer: FollowerProgress): boolean {
     peer.inflights.add(lastIndex, bytes);
     peer.nextIndex = lastIndex + 1;
   } else {
-    peer.probeSent = true;
+    peer.isProbeInFlight = true;
   }
   peer.sentCommitIndex = Math.min(state.commit, lastIndex);
   const { term, commit } = state;
@@ -99,7 +99,7 @@ function sendEmptyAppend(state: ReplicaState, peer: FollowerProgress): void {
     offerSnapshot(state, peer);
     return;
   }
-  if (peer.state === 'probe') peer.probeSent = true;
+  if (peer.state === 'probe') peer.isProbeInFlight = true;
   peer.sentCommitIndex = Math.min(state.commit, previousIndex);
   const { term, commit } = state;
   const message = {

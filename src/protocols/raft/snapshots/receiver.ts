@@ -5,7 +5,7 @@
  * same.
  */
 
-import { repairLostTail } from '../damage.ts';
+import { clearLostTailIfCovered } from '../damage.ts';
 import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../data.ts';
 import { advanceFollowerCommit } from '../replication/commit.ts';
 import { recordLeaderContact } from '../replication/follower.ts';
@@ -15,31 +15,31 @@ import { replaceSnapshot } from './pins.ts';
 export function onSnapshotOffer(state: ReplicaState, message: SnapshotOffer): void {
   recordLeaderContact(state, message.from);
   const { snapshot, from, round } = message;
-  if (isAlreadyCovered(state, snapshot))
+  if (logCoversSnapshot(state, snapshot))
     return replySnapshotInstalled(state, from, snapshot, round);
   const partial =
     matchingPartialSnapshot(state, snapshot) ?? beginReceiving(state, snapshot, round);
-  sendSnapshotReply(state, from, partial.snapshot, round, partial.issuedBytes);
+  sendSnapshotReply(state, from, partial.snapshot, round, partial.bytesIssuedToDisk);
 }
 
 export function onSnapshotChunk(state: ReplicaState, message: SnapshotChunk): void {
   recordLeaderContact(state, message.from);
   const { snapshot, from, round, offset, data } = message;
-  if (isAlreadyCovered(state, snapshot))
+  if (logCoversSnapshot(state, snapshot))
     return replySnapshotInstalled(state, from, snapshot, round);
   const partial = matchingPartialSnapshot(state, snapshot);
   if (partial === null) return sendSnapshotReply(state, from, snapshot, round, 0);
-  const isNextChunk = partial.phase === 'receiving' && offset === partial.issuedBytes;
+  const isNextChunk = partial.phase === 'receiving' && offset === partial.bytesIssuedToDisk;
   if (isNextChunk && data.length > 0 && offset + data.length <= snapshot.sizeBytes) {
-    partial.issuedBytes += data.length;
-    const isComplete = partial.issuedBytes === snapshot.sizeBytes;
+    partial.bytesIssuedToDisk += data.length;
+    const isComplete = partial.bytesIssuedToDisk === snapshot.sizeBytes;
     state.disk.writeChunk(partial.snapshot, offset, data, state.nowUs, isComplete);
   }
-  sendSnapshotReply(state, from, snapshot, round, partial.issuedBytes);
+  sendSnapshotReply(state, from, snapshot, round, partial.bytesIssuedToDisk);
 }
 
 /** Whether our log or snapshot already covers this snapshot. */
-function isAlreadyCovered(state: ReplicaState, snapshot: Snapshot): boolean {
+function logCoversSnapshot(state: ReplicaState, snapshot: Snapshot): boolean {
   return snapshot.index <= state.commit || state.log.matches(snapshot.index, snapshot.term);
 }
 
@@ -121,7 +121,7 @@ function beginReceiving(state: ReplicaState, snapshot: Snapshot, round: number):
     snapshot,
     term: state.term,
     round,
-    issuedBytes: 0,
+    bytesIssuedToDisk: 0,
     phase: 'receiving',
   };
   state.partialSnapshot = partial;
@@ -140,7 +140,7 @@ export function onSnapshotWritten(state: ReplicaState, snapshot: Snapshot): void
   const partial = matchingPartialSnapshot(state, snapshot);
   if (partial === null || partial.phase !== 'receiving') return;
   // This write belongs to an earlier attempt, and the transfer has restarted since.
-  if (partial.issuedBytes < snapshot.sizeBytes) return;
+  if (partial.bytesIssuedToDisk < snapshot.sizeBytes) return;
   partial.phase = 'verifying';
   state.emit({ type: 'verifySnapshot', snapshot: partial.snapshot });
 }
@@ -156,20 +156,20 @@ export function onSnapshotVerified(state: ReplicaState, digest: string, ok: bool
   }
   const { snapshot } = partialSnapshot;
   // Discard data that does not match its digest. The next offer starts from offset 0.
-  if (!ok || isAlreadyCovered(state, snapshot)) return discardPartialSnapshot(state);
+  if (!ok || logCoversSnapshot(state, snapshot)) return discardPartialSnapshot(state);
   partialSnapshot.phase = 'installing';
   state.log.reset(snapshot);
   state.disk.queueSnapshotInstall(snapshot);
   state.configurations.reset(snapshot.index, snapshot.configuration);
-  state.announceConfiguration();
+  state.emitConfigurationChanged();
   state.commit = snapshot.index;
 }
 
 /** The snapshot has durably replaced the log, so restore the state machine from it. */
 export function onSnapshotInstalled(state: ReplicaState, snapshot: Snapshot): void {
   state.partialSnapshot = null;
-  repairLostTail(state, snapshot);
+  clearLostTailIfCovered(state, snapshot);
   replaceSnapshot(state, snapshot);
-  state.applyingIndex = snapshot.index;
+  state.lastApplyingIndex = snapshot.index;
   state.emit({ type: 'restore', snapshot });
 }

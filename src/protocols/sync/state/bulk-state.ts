@@ -12,20 +12,20 @@ import { ChunkServer } from './chunk-server.ts';
 import { StateDownload } from './fetch.ts';
 import {
   keyOf,
-  type Offer,
   type StateContext,
   type StateEffect,
   type StateInput,
   type StateMessage,
+  type StateOfferMessage,
 } from './types.ts';
 
-const TICK_US = 1_000_000;
+const TICK_INTERVAL_US = 1_000_000;
 /**
  * The most states that this host tracks as being received. Offers beyond it are ignored. It is
  * above the store's own limit, so that a sender normally gets the store's error, not silence.
  */
 const DOWNLOADS_MAX = 16 * SHARED_STATE_LIMITS.states;
-const ID_HALF_RANGE = 2 ** 24;
+const RANDOM_ID_PART_RANGE = 2 ** 24;
 
 export class BulkStateDistributor {
   readonly #self: string;
@@ -38,10 +38,11 @@ export class BulkStateDistributor {
   #isTickScheduled = false;
 
   constructor(self: string, random: RandomStream) {
-    const drawId = (): number =>
-      random.below(ID_HALF_RANGE) * ID_HALF_RANGE + random.below(ID_HALF_RANGE);
+    const generateRandomId = (): number =>
+      random.below(RANDOM_ID_PART_RANGE) * RANDOM_ID_PART_RANGE +
+      random.below(RANDOM_ID_PART_RANGE);
     this.#self = self;
-    this.#context = { nowUs: 0, effects: [], linkedPeers: new Set(), randomId: drawId };
+    this.#context = { nowUs: 0, effects: [], linkedPeers: new Set(), randomId: generateRandomId };
     this.#chunkServer = new ChunkServer(this.#context);
   }
 
@@ -106,7 +107,7 @@ export class BulkStateDistributor {
     }
   }
 
-  #onOffer(origin: string, offer: Offer): void {
+  #onOffer(origin: string, offer: StateOfferMessage): void {
     const key = keyOf({ origin, name: offer.name });
     let download = this.#downloads.get(key);
     if (download === undefined && this.#downloads.size >= DOWNLOADS_MAX) return;
@@ -153,6 +154,6 @@ export class BulkStateDistributor {
       this.#outgoingChains.size + this.#downloads.size === 0 && this.#chunkServer.isIdle;
     if (this.#isTickScheduled || isIdle) return;
     this.#isTickScheduled = true;
-    effects.push({ type: 'setTimer', atUs: nowUs + TICK_US });
+    effects.push({ type: 'setTimer', atUs: nowUs + TICK_INTERVAL_US });
   }
 }

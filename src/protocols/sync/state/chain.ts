@@ -8,7 +8,12 @@ import type {
   StateProgress,
 } from '../../../ports/group/shared-state.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { indexByHash, type Report, type StateContext, storedBytesOf } from './types.ts';
+import {
+  type DownloadProgressReport,
+  indexByHash,
+  type StateContext,
+  storedBytesOf,
+} from './types.ts';
 
 interface Receiver {
   progress: StateProgress;
@@ -18,7 +23,7 @@ interface Receiver {
   error: DwcpError | null;
 }
 
-const RECEIVER_SILENCE_US = 3_000_000;
+const RECEIVER_CONTACT_TIMEOUT_US = 3_000_000;
 /**
  * How long a transfer may make no progress before it is given up. An agent can restart in this
  * time.
@@ -65,12 +70,15 @@ export class ReplicationChain {
       if (receiver.error !== null) continue;
       const message = { type: 'offer', name, run: this.#publicationId, chunks, supplier } as const;
       effects.push({ type: 'needLink', peer: host }, { type: 'send', to: host, message });
-      if (linkedPeers.has(host) && nowUs - receiver.lastContactUs < RECEIVER_SILENCE_US)
+      if (linkedPeers.has(host) && nowUs - receiver.lastContactUs < RECEIVER_CONTACT_TIMEOUT_US)
         supplier = host;
     }
   }
 
-  receiveReport(host: string, { name, run, heldBytes, fetchedBytes, isDone, error }: Report): void {
+  receiveReport(
+    host: string,
+    { name, run, heldBytes, fetchedBytes, isDone, error }: DownloadProgressReport,
+  ): void {
     const { nowUs, effects } = this.#context;
     const receiver = this.#receivers.get(host);
     if (receiver === undefined || run !== this.#publicationId) return;

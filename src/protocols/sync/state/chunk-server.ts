@@ -8,12 +8,12 @@ import type { ChunkRequest, StateContext } from './types.ts';
 interface QueuedRequest {
   readonly peer: string;
   readonly chunkRequest: ChunkRequest;
-  requestedUs: number;
+  lastRequestedAtUs: number;
   /** The transfer that sends the requested chunk. Null until this host has that chunk itself. */
   transfer: ChunkTransfer | null;
 }
 
-const REQUESTS_MAX = 256;
+const QUEUED_REQUESTS_MAX = 256;
 const COMPLETED_REQUESTS_MAX = 1_024;
 /** A request expires unless it is repeated within this time. */
 const REQUEST_TTL_US = 5_000_000;
@@ -40,9 +40,14 @@ export class ChunkServer {
     const { nowUs: requestedUs } = this.#context;
     const queuedRequest = this.#requests.get(id);
     if (this.#completedRequests.has(id)) this.#reportChunkSent(peer, chunkRequest.transferId);
-    else if (queuedRequest !== undefined) queuedRequest.requestedUs = requestedUs;
-    else if (this.#requests.size < REQUESTS_MAX)
-      this.#requests.set(id, { peer, chunkRequest: chunkRequest, requestedUs, transfer: null });
+    else if (queuedRequest !== undefined) queuedRequest.lastRequestedAtUs = requestedUs;
+    else if (this.#requests.size < QUEUED_REQUESTS_MAX)
+      this.#requests.set(id, {
+        peer,
+        chunkRequest: chunkRequest,
+        lastRequestedAtUs: requestedUs,
+        transfer: null,
+      });
   }
 
   /**
@@ -61,9 +66,9 @@ export class ChunkServer {
   advance(findChunk: (chunkRequest: ChunkRequest) => StateChunk | undefined): void {
     const { nowUs, linkedPeers, effects } = this.#context;
     for (const [id, request] of this.#requests) {
-      const { peer, chunkRequest, requestedUs } = request;
+      const { peer, chunkRequest, lastRequestedAtUs } = request;
       const chunk = findChunk(chunkRequest);
-      if (!linkedPeers.has(peer) || nowUs - requestedUs >= REQUEST_TTL_US) {
+      if (!linkedPeers.has(peer) || nowUs - lastRequestedAtUs >= REQUEST_TTL_US) {
         this.#end(id);
       } else if (request.transfer === null && chunk !== undefined) {
         request.transfer = {

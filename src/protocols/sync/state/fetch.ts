@@ -11,7 +11,7 @@ import type {
   StateManifest,
 } from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { indexByHash, type Offer, type StateContext, storedBytesOf } from './types.ts';
+import { indexByHash, type StateContext, type StateOfferMessage, storedBytesOf } from './types.ts';
 
 /** The most chunks in flight. */
 const CHUNKS_IN_FLIGHT_MAX = 8;
@@ -43,7 +43,11 @@ export class StateDownload {
   #originFailures = 0;
   #error: DwcpError | null = null;
 
-  constructor(context: StateContext, origin: string, { name, run, chunks, supplier }: Offer) {
+  constructor(
+    context: StateContext,
+    origin: string,
+    { name, run, chunks, supplier }: StateOfferMessage,
+  ) {
     this.manifest = { origin, name, chunks };
     this.publicationId = run;
     this.#context = context;

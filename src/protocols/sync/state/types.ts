@@ -17,7 +17,7 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
  * this directly to each receiver, so the hosts that forward the chunks cannot tamper with the
  * hashes.
  */
-export interface Offer {
+export interface StateOfferMessage {
   readonly type: 'offer';
   readonly name: string;
   /** A random id of this publication. */
@@ -28,7 +28,7 @@ export interface Offer {
 }
 
 /** A receiver's progress, sent to the publishing host in reply to each offer and at the end. */
-export interface Report {
+export interface DownloadProgressReport {
   readonly type: 'report';
   readonly name: string;
   readonly run: number;
@@ -46,8 +46,8 @@ export interface ChunkRequest extends StateName {
 
 /** Offers and requests are repeated periodically, so any message may be lost. */
 export type StateMessage =
-  | Offer
-  | Report
+  | StateOfferMessage
+  | DownloadProgressReport
   | ChunkRequest
   | { readonly type: 'sent'; readonly transferId: number };
 

@@ -1,7 +1,7 @@
 /** Reads QEMU's answers about block nodes and exports. A field that is missing or malformed gets its empty value. */
 
 import { DwcpError } from '../../../util/errors.ts';
-import { fieldsOf, listOf, numberOf, textOf } from '../answers.ts';
+import { fieldsOf, listOf, numberOrNull, textOf } from '../answers.ts';
 
 export interface BlockNode {
   readonly name: string;
@@ -37,8 +37,8 @@ export function parseBlockNodes(answer: unknown): readonly BlockNode[] {
     chain: parseBackingChain(node['image']),
     bitmaps: listOf(node['dirty-bitmaps']).map(({ name, count, recording, inconsistent }) => ({
       name: textOf(name),
-      dirtyBytes: numberOf(count) ?? 0,
-      isRecording: recording === true && inconsistent !== true && numberOf(count) !== null,
+      dirtyBytes: numberOrNull(count) ?? 0,
+      isRecording: recording === true && inconsistent !== true && numberOrNull(count) !== null,
     })),
   }));
 }
@@ -63,9 +63,9 @@ function parseBackingChain(value: unknown): readonly NodeImage[] {
   const top: NodeImage = {
     file: textOf(image['filename']),
     format: textOf(image['format']),
-    sizeBytes: numberOf(image['virtual-size']) ?? 0,
-    usedBytes: numberOf(image['actual-size']) ?? 0,
-    clusterBytes: numberOf(image['cluster-size']),
+    sizeBytes: numberOrNull(image['virtual-size']) ?? 0,
+    usedBytes: numberOrNull(image['actual-size']) ?? 0,
+    clusterBytes: numberOrNull(image['cluster-size']),
     isEncrypted: image['encrypted'] === true,
     hasDataFile: textOf(fieldsOf(fieldsOf(image['format-specific'])['data'])['data-file']) !== '',
     snapshots: listOf(image['snapshots']).map(({ name }) => textOf(name)),

@@ -42,7 +42,7 @@ export function blockCountOf({ sizeBytes }: DiskDescription): number {
  * The transfer id and parameters for the disk at `index`. The index after the last disk is used for
  * the signal that tells the destination to start hashing its existing images.
  */
-export function diskLaneOf(
+export function transferOptionsForDisk(
   { link, transferId, epoch, digestKey, profile = 'v3' }: DiskTransferOptions,
   index: number,
 ): DiskTransferOptions {

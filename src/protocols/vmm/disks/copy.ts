@@ -8,11 +8,11 @@ import type { OutgoingDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { addBitmapArguments, exportName, homeBitmapName, passBitmapName } from './bitmaps.ts';
 import { type BlockNode, findBlockNode, nodeRemovedError, parseExportIds } from './block-nodes.ts';
-import { cannotCopyError, describeCopyLoss } from './selection.ts';
+import { cannotCopyError, whyCopyWouldBeLossy } from './selection.ts';
 
 export type CopyTask =
   /** Sends every block that the destination's image lacks, and waits for the acknowledgement. */
@@ -22,7 +22,7 @@ export type CopyTask =
   /** Reads the last dirty blocks of a paused VM, and checks that the disk can still be copied. */
   | 'lastPass'
   | 'awaitWritten'
-  /** Brings `unreadBytes` up to date. */
+  /** Brings `estimatedPassBytes` up to date. */
   | 'measure'
   /** Fails if the disk was written after the last pass, because the migration would lose that write. */
   | 'checkAllSent';
@@ -101,9 +101,9 @@ const RETRY_HINT = { hint: 'Migrate the VM again.' };
 
 export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effects[number]> {
   /** An estimate of the bytes that the current or next pass reads. */
-  unreadBytes: number;
+  estimatedPassBytes: number;
   readonly #options: CopyOptions;
-  readonly #phases = new Phases<Phase>('the copy of a disk', TRANSITIONS, 'idle');
+  readonly #phases = new PhaseMachine<Phase>('the copy of a disk', TRANSITIONS, 'idle');
   #task: CopyTask | null = null;
   /**
    * The number of the dirty bitmap that is recording writes now. Each copy pass starts a new one.
@@ -114,7 +114,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
 
   constructor(options: CopyOptions) {
     this.#options = options;
-    this.unreadBytes = options.disk.usedBytes;
+    this.estimatedPassBytes = options.disk.usedBytes;
   }
 
   step(input: CopyInput | ProcessInput<CopyTag>): Effects {
@@ -130,14 +130,14 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       return [{ type: 'finish', outcome: failed(migrationEndedError()) }];
     assert(this.#phases.is('idle'), 'a disk has one task at a time');
     this.#task = task;
-    if (task === 'awaitWritten') return this.#awaitWritten();
+    if (task === 'awaitWritten') return this.#awaitDestinationWrites();
     if (task !== 'firstPass') return this.#queryDirtyBytes();
     const { offer, canSendPageReferences } = this.#options;
     if (!offer.isSurveyed) return this.#addBitmap();
     // While the destination hashes its existing image, there is time to index this host's disk, so
     // that memory pages can later be sent as references to equal disk blocks.
     const mayIndexBlocks = offer.holds === 'departure' && canSendPageReferences();
-    return mayIndexBlocks ? this.#addNbdExport({ kind: 'index' }) : this.#awaitSurvey();
+    return mayIndexBlocks ? this.#addNbdExport({ kind: 'index' }) : this.#awaitDestinationHashes();
   }
 
   /** Continues after the request of the current phase has succeeded. */
@@ -161,7 +161,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
         this.#phases.enter('reading');
         return [{ type: 'read', exportName: id, wanted: this.#wantedBlocks }];
       case 'reading':
-        this.unreadBytes = 0;
+        this.estimatedPassBytes = 0;
         this.#exportDeletionPolls = 0;
         return this.#sendCommand('deletingExport', 'block-export-del', { id, mode: 'hard' });
       case 'deletingExport':
@@ -179,7 +179,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
     }
   }
 
-  #awaitSurvey(): Effects {
+  #awaitDestinationHashes(): Effects {
     this.#phases.enter('awaitingSurvey');
     return [{ type: 'awaitSurvey' }];
   }
@@ -218,7 +218,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
       const what = `another program disabled or removed the dirty bitmap of disk "${name}", which the migration needs to find the changed blocks`;
       return this.#fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, RETRY_HINT));
     }
-    this.unreadBytes = bitmap.dirtyBytes;
+    this.estimatedPassBytes = bitmap.dirtyBytes;
     const isClean = bitmap.dirtyBytes === 0;
     if (this.#task === 'checkAllSent' && !isClean) {
       const what = `disk "${name}" was written to after the VM was paused for switchover, so its copy at the destination is out of date`;
@@ -271,7 +271,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
 
   #onExportEnded(): Effects {
     const wantedBlocks = this.#wantedBlocks;
-    if (wantedBlocks.kind === 'index') return this.#awaitSurvey();
+    if (wantedBlocks.kind === 'index') return this.#awaitDestinationHashes();
     if (wantedBlocks.kind === 'different') return this.#endPass();
     const bitmap = { node: this.#options.disk.nodeName, name: wantedBlocks.bitmap };
     return this.#sendCommand('removingBitmap', 'block-dirty-bitmap-remove', bitmap);
@@ -284,17 +284,17 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
   #endPass(): Effects {
     return this.#task === 'lastPass'
       ? this.#sendCommand('checking', 'query-named-block-nodes')
-      : this.#awaitWritten();
+      : this.#awaitDestinationWrites();
   }
 
   #checkNodeCopyable(node: BlockNode): Effects {
-    const loss = describeCopyLoss(node);
+    const loss = whyCopyWouldBeLossy(node);
     return loss === null
       ? this.#succeed()
       : this.#fail(cannotCopyError(this.#options.disk.name, loss));
   }
 
-  #awaitWritten(): Effects {
+  #awaitDestinationWrites(): Effects {
     this.#phases.enter('awaitingWritten');
     return [{ type: 'awaitWritten' }];
   }

@@ -17,7 +17,7 @@ const BLKDEBUG_NAME_PATTERN = /^(blkdebug:[^:]*:)(.+)$/s;
 const NODE_DEPTH_MAX = 32;
 
 /** The file that holds the image's data. A name that does not lead to exactly one file stays as it is. */
-export function imageFile(name: string): string {
+export function filePathOfImageName(name: string): string {
   return (
     textOf(parseNodeChain(name).at(-1)?.['filename']) ||
     (BLKDEBUG_NAME_PATTERN.exec(name)?.[2] ?? name)
@@ -39,7 +39,7 @@ export function withImageFile(name: string, filename: string, isDevice: boolean)
   const top = nodes
     .slice(0, -1)
     .reduceRight<Fields>(
-      (below, { backing: _, ...node }) => ({ ...node, [childKey(node)]: below }),
+      (below, { backing: _, ...node }) => ({ ...node, [childNodeKeyOf(node)]: below }),
       fileNode,
     );
   return `${JSON_PREFIX}${JSON.stringify(top)}`;
@@ -52,14 +52,14 @@ export function withImageFile(name: string, filename: string, isDevice: boolean)
 export function describeImage(name: string): string {
   const layerDescriptions = parseNodeChain(name).flatMap((node) => {
     const options = Object.entries(node)
-      .filter(([key]) => !['driver', 'filename', 'backing', childKey(node)].includes(key))
+      .filter(([key]) => !['driver', 'filename', 'backing', childNodeKeyOf(node)].includes(key))
       .map(([key, value]) => `${key}=${typeof value === 'object' ? JSON.stringify(value) : value}`);
     const isFilter = FILTER_DRIVERS.has(node['driver']) && node['driver'] !== 'blkdebug';
     return options.length > 0 || isFilter ? [[node['driver'], ...options.sort()].join(' ')] : [];
   });
   return layerDescriptions.length === 0
-    ? imageFile(name)
-    : `${imageFile(name)} (${layerDescriptions.join(' over ')})`;
+    ? filePathOfImageName(name)
+    : `${filePathOfImageName(name)} (${layerDescriptions.join(' over ')})`;
 }
 
 /** The nodes of a `json:` name down to its file. Empty if there is no file, or more than one. */
@@ -67,21 +67,22 @@ function parseNodeChain(name: string): readonly Fields[] {
   if (!name.startsWith(JSON_PREFIX)) return [];
   const nodes: Fields[] = [];
   let node = fieldsOf(readJson(name.slice(JSON_PREFIX.length)));
-  while (nodes.length < NODE_DEPTH_MAX && 'driver' in node && !hasOtherChild(node)) {
+  while (nodes.length < NODE_DEPTH_MAX && 'driver' in node && !hasExtraChildNode(node)) {
     nodes.push(node);
     if (FILE_DRIVERS.has(node['driver'])) return typeof node['filename'] === 'string' ? nodes : [];
-    node = fieldsOf(node[childKey(node)]);
+    node = fieldsOf(node[childNodeKeyOf(node)]);
   }
   return [];
 }
 
-function childKey({ driver }: Fields): string {
+function childNodeKeyOf({ driver }: Fields): string {
   return driver === 'blkdebug' ? 'image' : 'file';
 }
 
 /** Such as an external data file, or a detached LUKS header. */
-function hasOtherChild(node: Fields): boolean {
+function hasExtraChildNode(node: Fields): boolean {
   return Object.entries(node).some(
-    ([key, value]) => key !== childKey(node) && key !== 'backing' && 'driver' in fieldsOf(value),
+    ([key, value]) =>
+      key !== childNodeKeyOf(node) && key !== 'backing' && 'driver' in fieldsOf(value),
   );
 }

@@ -8,7 +8,7 @@
 import type { Guest } from '../../../ports/hypervisor.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { protocolViolation } from '../../migration/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import type { Machine, ProcessInput } from '../machine.ts';
 import { migrationEndedError } from './copy.ts';
 
@@ -45,7 +45,7 @@ const PENDING_ANSWER_BY_PHASE: Partial<Record<Phase, 'loaded' | 'suspended' | 'n
 };
 
 /** Whether the VM resumes or stays paused after the commit. */
-export type Takeover = 'resume' | 'arrivePaused';
+export type TakeoverMode = 'resume' | 'arrivePaused';
 
 /**
  * An operation that the state machine asks its caller to run. The outcome comes back as the input
@@ -76,7 +76,7 @@ export type IncomingInput =
         | 'detach'
         | 'flushDue';
     }
-  | { readonly type: 'arrive'; readonly takeover: Takeover }
+  | { readonly type: 'arrive'; readonly takeover: TakeoverMode }
   | { readonly type: 'transferFailed'; readonly error: DwcpError }
   | { readonly type: 'done'; readonly task: IncomingTask; readonly outcome: Outcome<unknown> };
 
@@ -92,7 +92,7 @@ export type IncomingEffect =
    * Resumes the VM or leaves it paused, by passing the request to the state machine that receives
    * the VM's RAM. That machine answers the caller directly.
    */
-  | { readonly type: 'takeOver'; readonly takeover: Takeover }
+  | { readonly type: 'takeOver'; readonly takeover: TakeoverMode }
   | { readonly type: 'notArrived'; readonly outcome: Outcome<Guest> }
   | { readonly type: 'failure'; readonly error: DwcpError }
   | { readonly type: 'loaded' | 'suspended' | 'discarded'; readonly outcome: Outcome<void> };
@@ -106,14 +106,14 @@ type Effects = readonly IncomingEffect[];
 const SCHEDULE_FLUSH: IncomingEffect = { type: 'scheduleFlush', afterMs: 250 };
 
 export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
-  readonly #phases = new Phases<Phase>('the destination of disks', TRANSITIONS, 'new');
+  readonly #phases = new PhaseMachine<Phase>('the destination of disks', TRANSITIONS, 'new');
   readonly #pendingTasks = new Set<IncomingTask>();
-  #takeover: Takeover = 'resume';
+  #takeoverMode: TakeoverMode = 'resume';
   /**
    * The VM has taken over the images or they were discarded, so this migration must no longer write
    * their records.
    */
-  #areRecordsFinal = false;
+  #areImageRecordsFinal = false;
   #discardOutcome: Outcome<void> = succeeded(undefined);
 
   step(input: IncomingInput | ProcessInput<never>): Effects {
@@ -154,7 +154,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       case 'settleRecords':
         if (!this.#phases.is('settling')) return [];
         if (!outcome.ok) return this.#enter('loaded', [{ type: 'notArrived', outcome }]);
-        return this.#enter('arrived', [{ type: 'takeOver', takeover: this.#takeover }]);
+        return this.#enter('arrived', [{ type: 'takeOver', takeover: this.#takeoverMode }]);
       default:
         return this.#phases.is('loading') ? this.#continueLoad(task, outcome) : [];
     }
@@ -185,13 +185,13 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    * `arriving` to `here`, before the guest can write, because a later migration may overwrite an
    * image that is still marked `arriving`.
    */
-  #handImagesToVm(takeover: Takeover): Effects {
+  #handImagesToVm(takeoverMode: TakeoverMode): Effects {
     if (!this.#phases.is('loaded', 'arrived')) {
       const error = protocolViolation('the VM cannot run before its disks are fully copied');
       return [{ type: 'notArrived', outcome: failed(error) }];
     }
-    this.#takeover = takeover;
-    this.#areRecordsFinal = true;
+    this.#takeoverMode = takeoverMode;
+    this.#areImageRecordsFinal = true;
     return this.#enter('settling', this.#run('settleRecords'));
   }
 
@@ -239,8 +239,8 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     if (task === 'discardMemory')
       this.#discardOutcome = outcome.ok ? succeeded(undefined) : outcome;
     if (this.#isAnyPending('closeImages', 'discardMemory')) return [];
-    const shouldKeepForRetry = !this.#areRecordsFinal && this.#discardOutcome.ok;
-    this.#areRecordsFinal = true;
+    const shouldKeepForRetry = !this.#areImageRecordsFinal && this.#discardOutcome.ok;
+    this.#areImageRecordsFinal = true;
     const answer: IncomingEffect = { type: 'discarded', outcome: this.#discardOutcome };
     return this.#enter(
       'discarded',

@@ -6,7 +6,7 @@
  */
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
 import { migrationStatus } from '../source/requests.ts';
 import { isMigrationOver, parseMigrationInfo } from '../status.ts';
@@ -98,13 +98,13 @@ const QUERY_MIGRATE_EFFECT = execute<OutgoingTag>('poll', 'query-migrate');
 export class OutgoingDisks implements Machine<Input, Effects[number]> {
   /** The first pass over the disks is acknowledged, so QEMU's own migration may begin. */
   isFirstPassAcknowledged = false;
-  readonly #phases = new Phases<Phase>('the source of disks', TRANSITIONS, 'opened');
+  readonly #phases = new PhaseMachine<Phase>('the source of disks', TRANSITIONS, 'opened');
   readonly #destinationHashesImage: boolean;
   readonly #controlsSwitchover: boolean;
   /** The type of effect that will answer the caller's pending request; null if none is pending. */
   #pendingAnswer: 'report' | 'fenced' | null = null;
   #memoryReport: RoundReport | null = null;
-  #arePassesWritten = false;
+  #areDiskPassesWritten = false;
   #abortOutcome: Outcome<void> = succeeded(undefined);
 
   /**
@@ -132,7 +132,11 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         this.#memoryReport = null;
         // Stop sending memory pages as hashes of equal disk blocks. A hash that the destination
         // cannot resolve would add a round trip to the downtime.
-        return this.#enter('pausing', { type: 'stopDeduplication' }, memoryRequest('stopAndCopy'));
+        return this.#enter(
+          'pausing',
+          { type: 'stopDeduplication' },
+          memoryMigrationEffect('stopAndCopy'),
+        );
       case 'fence':
         this.#pendingAnswer = 'fenced';
         return this.#startDiskTask('checkingAllSent', 'checkAllSent');
@@ -161,8 +165,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         return [{ type: 'startDeduplication' }, ...this.#startRound()];
       case 'round':
         if (tag === 'memory') this.#memoryReport = answer as RoundReport;
-        else this.#arePassesWritten = true;
-        if (this.#memoryReport === null || !this.#arePassesWritten) return [];
+        else this.#areDiskPassesWritten = true;
+        if (this.#memoryReport === null || !this.#areDiskPassesWritten) return [];
         return this.#startDiskTask('measuring', 'measure');
       case 'measuring':
         return this.#report('betweenRounds');
@@ -182,7 +186,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       case 'awaitingWritten':
         return this.#report('copied');
       case 'checkingAllSent':
-        return this.#enter('freezing', memoryRequest('fence'));
+        return this.#enter('freezing', memoryMigrationEffect('fence'));
       case 'freezing':
         return this.#enter('recordingDeparture', { type: 'recordDeparture', tag: 'work' });
       default:
@@ -193,8 +197,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
 
   #startRound(): Effects {
     this.#memoryReport = null;
-    this.#arePassesWritten = false;
-    return [memoryRequest('round'), ...this.#startDiskTask('round', 'pass')];
+    this.#areDiskPassesWritten = false;
+    return [memoryMigrationEffect('round'), ...this.#startDiskTask('round', 'pass')];
   }
 
   /**
@@ -300,6 +304,6 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   }
 }
 
-function memoryRequest(request: OutgoingRequest): OutgoingEffect {
+function memoryMigrationEffect(request: OutgoingRequest): OutgoingEffect {
   return { type: 'memory', tag: 'memory', request };
 }

@@ -4,7 +4,7 @@
  * those steps and leaves nothing behind.
  */
 import { type DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import type { Machine } from '../machine.ts';
 
 type Phase =
@@ -52,7 +52,7 @@ export type PreparationEffect =
   | { readonly type: 'finish'; readonly outcome: Outcome<void> };
 
 export class DiskPreparation implements Machine<PreparationInput, PreparationEffect> {
-  readonly #phases = new Phases<Phase>('the preparation of disks', TRANSITIONS, 'new');
+  readonly #phases = new PhaseMachine<Phase>('the preparation of disks', TRANSITIONS, 'new');
   readonly #diskCount: number;
   #openedCount = 0;
   #error: DwcpError | null = null;

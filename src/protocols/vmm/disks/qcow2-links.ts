@@ -1,6 +1,6 @@
 /** The other files that the header of a qcow2 image names. */
 
-export const QCOW2_HEAD_BYTES = 65_536;
+export const QCOW2_HEADER_READ_BYTES = 65_536;
 const MAGIC = 0x514649fb;
 const HEADER_OFFSETS = {
   version: 4,
@@ -48,15 +48,15 @@ export function readQcow2Links(head: Uint8Array): Qcow2Links | null {
     // A name such as `json:{...}` or `nbd://...` is no path.
     if (/^[^/]*:|\0/.test(backingFile))
       return uncheckableResult('a backing store that is not a file');
-    const formats: string[] = [];
+    const backingFormats: string[] = [];
     let at = isVersion2 ? VERSION_2_HEADER_BYTES : view.getUint32(HEADER_OFFSETS.headerLength);
     while (at < backingNameOffset && view.getUint32(at) !== HEADER_EXTENSION_TYPES.end) {
       const length = view.getUint32(at + 4);
       if (view.getUint32(at) === HEADER_EXTENSION_TYPES.backingFormat)
-        formats.push(textAt(at + 8, length));
+        backingFormats.push(textAt(at + 8, length));
       at += 8 + Math.ceil(length / 8) * 8;
     }
-    const format = formats.join();
+    const format = backingFormats.join();
     if (format !== 'raw' && format !== 'qcow2')
       return uncheckableResult('a backing file that is not declared as raw or qcow2');
     return { backingFile, isBackingRaw: format === 'raw', problem: null };

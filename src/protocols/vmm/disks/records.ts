@@ -4,14 +4,14 @@
  * any two steps.
  *
  * - `reserveImage` reserves an image for an incoming disk by marking it `arriving`. After a failure,
- *   `releaseImage` or `keepImageForRetry` follows.
+ *   `undoImageReservation` or `keepImageForRetry` follows.
  * - `markImagesCurrent` marks an image as `here` when the VM runs with it, also after an aborted migration.
  * - `markImagesOutdated` marks it as `left` when the VM migrates away.
  */
 import type {
   ImageFileQueries,
   ImageRecord,
-  ImageView,
+  ReadOnlyImageStore,
   RecordedImages,
   TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
@@ -32,7 +32,7 @@ export type ImageChange =
   | { readonly type: 'removeRecord' | 'createFile' | 'removeFile'; readonly file: string }
   | { readonly type: 'resizeFile'; readonly file: string; readonly sizeBytes: number };
 
-type Changes = readonly ImageChange[];
+type ImageChanges = readonly ImageChange[];
 
 /**
  * Reserves an image for an incoming disk, creating the file if needed. The image is recorded as
@@ -42,14 +42,14 @@ export function reserveImage(
   target: TargetImage,
   migration: MigrationIdentity,
   files: ImageFileQueries,
-): Changes {
+): ImageChanges {
   const { disk, file, holds } = target;
   if (holds === 'medium') return [];
-  if (holds !== 'zeros' || files.isDevice(file)) return [arrivingRecord(target, migration, 0)];
-  const emptyImageChanges: Changes = [
+  if (holds !== 'zeros' || files.isDevice(file)) return [arrivingRecordWrite(target, migration, 0)];
+  const emptyImageChanges: ImageChanges = [
     { type: 'createDirectory', vm: migration.vm },
     { type: 'createFile', file },
-    arrivingRecord(target, migration, 0),
+    arrivingRecordWrite(target, migration, 0),
     { type: 'resizeFile', file, sizeBytes: 0 },
   ];
   if (disk.format !== 'raw') return emptyImageChanges;
@@ -60,10 +60,10 @@ export function reserveImage(
  * Releases the image reserved for a migration that failed before any block arrived: restores its
  * previous record, or deletes it if it was new.
  */
-export function releaseImage(
+export function undoImageReservation(
   { file, holds, record }: TargetImage,
   files: ImageFileQueries,
-): Changes {
+): ImageChanges {
   if (holds === 'medium') return [];
   const removeRecordChange: ImageChange = { type: 'removeRecord', file };
   if (holds !== 'zeros')
@@ -82,9 +82,9 @@ export function keepImageForRetry(
   migration: MigrationIdentity,
   files: ImageFileQueries,
   isPartial = false,
-): Changes {
+): ImageChanges {
   if (target.holds === 'medium') return [];
-  const { type, record } = arrivingRecord(target, migration, files.writtenMs(target.file));
+  const { type, record } = arrivingRecordWrite(target, migration, files.writtenMs(target.file));
   // An overwritten image of the operator's, or of an earlier stay, is not dwcp's to delete.
   const isAbandoned = isPartial && wasNeverComplete(target);
   return [{ type, record: { ...record, ...(isAbandoned && { isAbandoned }) } }];
@@ -96,7 +96,7 @@ export function wasNeverComplete({ holds, record }: TargetImage): boolean {
 }
 
 /** Deletes a partial image. It is emptied first, because a record cannot be written to a full disk. */
-export function deletePartialImage(file: string): Changes {
+export function deletePartialImage(file: string): ImageChanges {
   return [
     { type: 'resizeFile', file, sizeBytes: 0 },
     { type: 'removeRecord', file },
@@ -108,7 +108,7 @@ export function deletePartialImage(file: string): Changes {
 export function markImagesCurrent(
   vm: string,
   filesInUse: readonly string[],
-  { records, files }: ImageView,
+  { records, files }: ReadOnlyImageStore,
 ): readonly RecordWrite[] {
   const recordsToMark = records
     .recordsOfFiles(filesInUse, vm)
@@ -160,7 +160,7 @@ export function checkImagesCurrent(
   });
 }
 
-function arrivingRecord(
+function arrivingRecordWrite(
   { disk, file, label }: TargetImage,
   migration: MigrationIdentity,
   writtenMs: number,

@@ -35,7 +35,7 @@ export interface SelectedDisk extends Pick<CopiedDisk, 'name' | 'target' | 'mayO
   readonly node: BlockNode;
 }
 
-export interface Selection {
+export interface DiskSelection {
   readonly copied: readonly SelectedDisk[];
   readonly shared: readonly SharedDisk[];
 }
@@ -43,7 +43,7 @@ export interface Selection {
 export function selectDisks(
   { media, nodes, declaredSharedFiles, files }: SourceMedia,
   options: MigrationRequestOptions,
-): Selection {
+): DiskSelection {
   const { disks: policy = 'shared', diskChoices = {}, overwriteDisks = false } = options;
   const choices = new Map(Object.entries(diskChoices));
   for (const name of choices.keys()) if (!media.has(name)) throw unknownDiskError(name, media);
@@ -131,7 +131,7 @@ export function toCopiedDisk(
  * Says what a block-level copy of the node would lose, or null. Checked again at the switchover,
  * because a snapshot may be taken at any time.
  */
-export function describeCopyLoss({ chain }: BlockNode): string | null {
+export function whyCopyWouldBeLossy({ chain }: BlockNode): string | null {
   if (chain.some(isEncrypted)) return 'its copy would not be encrypted';
   if (chain[0]?.hasDataFile === true) return 'it has an external data file';
   const snapshots = (chain[0]?.snapshots ?? []).map((name) => `"${name}"`).join(', ');
@@ -186,7 +186,7 @@ function isCopiedFormat(format: string): boolean {
 
 function copyObstacle(medium: Medium, node: BlockNode, files: ImageFileQueries): string | null {
   const { format, file, sizeBytes, copyObstacle: obstacle = null } = medium;
-  const loss = describeCopyLoss(node) ?? obstacle;
+  const loss = whyCopyWouldBeLossy(node) ?? obstacle;
   if (loss !== null) return loss;
   if (!isCopiedFormat(format)) return `its format is ${format}, and only raw and qcow2 are copied`;
   if (files.identityOf(readPathOf(medium)) === null)

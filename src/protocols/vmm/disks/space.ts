@@ -5,8 +5,8 @@
 
 import type {
   ImageFileQueries,
-  ImageView,
-  StoredRecord,
+  ReadOnlyImageStore,
+  StoredImageRecord,
   TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
@@ -17,7 +17,7 @@ import { wasNeverComplete } from './records.ts';
 /** What images leave free of the data directory's file system, so that the agent can write its log. */
 const AGENT_SPACE_RESERVE = { share: 0.1, bytesMax: 2 ** 30 };
 
-export interface SpaceView extends ImageView {
+export interface DiskSpaceContext extends ReadOnlyImageStore {
   readonly vm: string;
   /** The targets of other migrations. The space that they still need is not free. */
   readonly otherMigrationTargets?: readonly TargetImage[];
@@ -37,14 +37,14 @@ interface FileSystemSpace {
  */
 export function selectImagesToReclaim(
   targets: readonly TargetImage[],
-  view: SpaceView,
-): readonly StoredRecord[] {
+  view: DiskSpaceContext,
+): readonly StoredImageRecord[] {
   const { files, otherMigrationTargets = [] } = view;
-  const imagesToDelete = new Set<StoredRecord>();
-  let partialImages: readonly StoredRecord[] | undefined;
+  const imagesToDelete = new Set<StoredImageRecord>();
+  let partialImages: readonly StoredImageRecord[] | undefined;
   for (const [index, target] of targets.entries()) {
     if (!takesSpace(target, files)) continue;
-    const space = spaceFor(target.file, view);
+    const space = fileSystemSpaceFor(target.file, view);
     const neededBytes = bytesNeededOn(space, targets.slice(0, index + 1), files);
     const reservedBytes = bytesNeededOn(space, otherMigrationTargets, files);
     let availableBytes = space.freeBytes - space.agentReserveBytes - reservedBytes;
@@ -61,9 +61,12 @@ export function selectImagesToReclaim(
 }
 
 /** What the targets need in the data directory, and what they could get there at most. */
-export function dataDirectorySpace(targets: readonly TargetImage[], view: SpaceView): DiskSpace {
+export function dataDirectorySpace(
+  targets: readonly TargetImage[],
+  view: DiskSpaceContext,
+): DiskSpace {
   const { files, records, vm, otherMigrationTargets = [] } = view;
-  const space = spaceFor(`${records.directoryOf(vm)}/image`, view);
+  const space = fileSystemSpaceFor(`${records.directoryOf(vm)}/image`, view);
   const partialImages = abandonedImages([...targets, ...otherMigrationTargets], view);
   const reclaimableImages = partialImages.filter(({ file }) => isOnFileSystem(space, file, files));
   const unavailableBytes =
@@ -84,19 +87,19 @@ export function dataDirectorySpace(targets: readonly TargetImage[], view: SpaceV
 export function checkAgentSpaceReserve(
   target: TargetImage,
   usedBytes: number,
-  view: SpaceView,
+  view: DiskSpaceContext,
 ): void {
   if (!takesSpace(target, view.files)) return;
-  const { directory, freeBytes, agentReserveBytes } = spaceFor(target.file, view);
+  const { directory, freeBytes, agentReserveBytes } = fileSystemSpaceFor(target.file, view);
   if (freeBytes >= agentReserveBytes / 2 || usedBytesOf([target], view.files) <= usedBytes) return;
   const what = `the destination ran out of space for disk "${target.disk.name}": ${formatBytes(freeBytes)} are left in ${directory}, which its agent needs for its own data`;
   throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: noSpaceHintFor(target) });
 }
 
 /** Whether the partial image of a failed migration takes more space than it leaves to others. */
-export function isPartialImageTooLarge(target: TargetImage, view: SpaceView): boolean {
+export function isPartialImageTooLarge(target: TargetImage, view: DiskSpaceContext): boolean {
   if (!wasNeverComplete(target) || !takesSpace(target, view.files)) return false;
-  const { freeBytes, agentReserveBytes } = spaceFor(target.file, view);
+  const { freeBytes, agentReserveBytes } = fileSystemSpaceFor(target.file, view);
   return usedBytesOf([target], view.files) > freeBytes - agentReserveBytes;
 }
 
@@ -107,8 +110,8 @@ export function usedBytesOf(images: readonly { file: string }[], files: ImageFil
 /** The partial images in the data directory that nobody has touched since, oldest first. */
 function abandonedImages(
   inUse: readonly TargetImage[],
-  { files, records }: SpaceView,
-): StoredRecord[] {
+  { files, records }: DiskSpaceContext,
+): StoredImageRecord[] {
   const used = new Set(inUse.map(({ file }) => files.identityOf(file)));
   return records
     .all()
@@ -122,7 +125,10 @@ function abandonedImages(
     .sort((a, b) => a.writtenMs - b.writtenMs);
 }
 
-function spaceFor(file: string, { files, records, vm }: SpaceView): FileSystemSpace {
+function fileSystemSpaceFor(
+  file: string,
+  { files, records, vm }: DiskSpaceContext,
+): FileSystemSpace {
   const { sizeBytes, ...space } = files.freeSpaceFor(file);
   const holdsAgentData = isOnFileSystem(space, records.directoryOf(vm), files);
   const reserveBytes = Math.min(

@@ -4,10 +4,15 @@
  */
 import type { ImageLayer } from '../../../ports/vmm/disk-parameters.ts';
 import type { BlockNode, NodeImage } from './block-nodes.ts';
-import { FILE_DRIVERS, FILTER_DRIVERS, formatDriverNodesOf, imageFile } from './image-names.ts';
+import {
+  FILE_DRIVERS,
+  FILTER_DRIVERS,
+  filePathOfImageName,
+  formatDriverNodesOf,
+} from './image-names.ts';
 import type { Medium } from './selection.ts';
 
-export interface SourceFiles {
+export interface SourcePathResolver {
   /** Makes the path of an image absolute. */
   readonly resolve: (file: string) => string;
   /** For each open file that was removed or replaced, a path that still leads to it, or null. */
@@ -18,9 +23,9 @@ export interface SourceFiles {
 export function resolveStoredImage(
   medium: Medium,
   nodes: readonly BlockNode[],
-  files: SourceFiles,
+  files: SourcePathResolver,
 ): Medium {
-  const file = files.resolve(imageFile(medium.file));
+  const file = files.resolve(filePathOfImageName(medium.file));
   const top = nodes.find(({ name }) => name === medium.nodeName);
   const isPlain = file === medium.file && !FILE_DRIVERS.has(medium.format);
   const node = isPlain || top === undefined ? top : nodeToCopy(top, nodes);
@@ -40,7 +45,7 @@ export function resolveStoredImage(
           nodeName: node.name,
           backingFiles: backing.map((each) => files.resolve(each.file)),
         };
-  return { ...stored, ...reopenInstructions(node.chain, files) };
+  return { ...stored, ...layersForReopening(node.chain, files) };
 }
 
 function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | undefined {
@@ -52,7 +57,7 @@ function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | un
   if (!isRaw && image === top.chain[0]) return top;
   const matchingNodes = nodes.filter(({ chain: [topImage] }) =>
     isRaw
-      ? FILE_DRIVERS.has(topImage?.format) && topImage?.file === imageFile(image.file)
+      ? FILE_DRIVERS.has(topImage?.format) && topImage?.file === filePathOfImageName(image.file)
       : topImage?.format === image.format && topImage.file === image.file,
   );
   // Of two nodes on one file, only one would see the guest's writes.
@@ -63,19 +68,19 @@ function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | un
  * The copy is verified by opening the source's image again. This says how, if the image's name and
  * header no longer lead to the files that QEMU has open.
  */
-function reopenInstructions(
+function layersForReopening(
   chain: readonly NodeImage[],
-  { resolve, unlinkedFilePaths }: SourceFiles,
+  { resolve, unlinkedFilePaths }: SourcePathResolver,
 ): Pick<Medium, 'layers' | 'copyObstacle'> {
   const images = chain.filter(({ format }) => !FILTER_DRIVERS.has(format));
-  const paths = images.map((image) => resolve(imageFile(image.file)));
+  const paths = images.map((image) => resolve(filePathOfImageName(image.file)));
   const hasExplicitBacking = images.some(
     (image) => 'backing' in (formatDriverNodesOf(image.file)[0] ?? {}),
   );
   if (!hasExplicitBacking && !paths.some((path) => unlinkedFilePaths.has(path))) return {};
-  const lostPath = paths.find((path) => unlinkedFilePaths.get(path) === null);
-  if (lostPath !== undefined)
-    return { copyObstacle: `${lostPath} was renamed or replaced while the VM ran` };
+  const unreachableImagePath = paths.find((path) => unlinkedFilePaths.get(path) === null);
+  if (unreachableImagePath !== undefined)
+    return { copyObstacle: `${unreachableImagePath} was renamed or replaced while the VM ran` };
   if (!images.slice(1).every(usesWholeFile))
     return { copyObstacle: 'it uses only a part of a backing file' };
   const layers = images.map((image, at): ImageLayer => {

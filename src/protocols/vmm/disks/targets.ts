@@ -8,15 +8,15 @@ import type {
   ImageFileQueries,
   ImageFingerprints,
   RecordedImages,
-  StoredRecord,
+  StoredImageRecord,
   TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type {
   CopiedDisk,
   DiskOffer,
-  ExistingContent,
   IncomingDisk,
   SharedDisk,
+  TargetImageContent,
 } from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
@@ -30,7 +30,7 @@ import {
 } from '../../volumes/overwrite.ts';
 import { isReadOnly } from './copied-disks.ts';
 import type { MigrationIdentity } from './records.ts';
-import { type SpaceView, selectImagesToReclaim } from './space.ts';
+import { type DiskSpaceContext, selectImagesToReclaim } from './space.ts';
 
 /**
  * For estimating qcow2 metadata. A cluster's table entries take 10 bytes; the other 6 and the spare
@@ -38,7 +38,7 @@ import { type SpaceView, selectImagesToReclaim } from './space.ts';
  */
 const QCOW2_OVERHEAD = { clusterBytes: 65_536, tableBytesPerCluster: 16, spareClusters: 8 };
 
-export interface TargetContext extends SpaceView, Pick<MigrationIdentity, 'epoch'> {
+export interface TargetContext extends DiskSpaceContext, Pick<MigrationIdentity, 'epoch'> {
   /** The id of this migration, if the destination QEMU of its earlier attempt is still to be killed. */
   readonly resumedMigrationId?: string | null;
   /** Whether a disk keeps its path by default, instead of going to the data directory. */
@@ -82,8 +82,12 @@ export function matchLocalFiles(
   // with a record came from a migration, and a later migration may overwrite it.
   const hasMatchingFile = ({ file, likeness }: Pick<CopiedDisk, 'file' | 'likeness'>): boolean =>
     found.get(file) === likeness && records.recordsOfFiles([file]).length === 0;
-  const hasMedium = disk.target === null && hasMatchingFile(disk);
-  return { disk, base: disk.bases.find(hasMatchingFile) ?? null, hasMedium };
+  const hasIdenticalLocalImage = disk.target === null && hasMatchingFile(disk);
+  return {
+    disk,
+    base: disk.bases.find(hasMatchingFile) ?? null,
+    hasMedium: hasIdenticalLocalImage,
+  };
 }
 
 /**
@@ -198,9 +202,9 @@ function defaultTargetFile(
 function existingContentOf(
   disk: CopiedDisk,
   file: string,
-  record: StoredRecord | null,
+  record: StoredImageRecord | null,
   context: TargetContext,
-): ExistingContent {
+): TargetImageContent {
   const { files, vm, epoch, resumedMigrationId, keepsSourcePaths = false } = context;
   const found = files.inspect(file);
   if (found === null) {
@@ -227,12 +231,12 @@ function existingContentOf(
   if (whyUnsafe !== null) {
     const mismatch = describeImageMismatch(disk, found);
     if (mismatch !== null) throw unsuitableTargetError(disk, file, mismatch);
-    const isOurDevice =
+    const isReusableDevice =
       found.isDevice &&
       record !== null &&
       (record.migrationId === context.migrationId ||
         isUnchangedFormerDevice(disk, record, evidence));
-    if (!isOurDevice) checkOverwrite({ disk, file, record }, evidence, whyUnsafe);
+    if (!isReusableDevice) checkOverwrite({ disk, file, record }, evidence, whyUnsafe);
     // Never trust an existing qcow2 header on a device: a guest may have written it, and it can
     // name any file of this host.
     return found.isDevice && disk.format === 'qcow2' ? 'zeros' : 'unknown';
@@ -269,7 +273,7 @@ function checkOverwrite(
 
 function whyUnsafeToOverwrite(
   { isDevice, writtenMs }: FoundImage,
-  record: StoredRecord | null,
+  record: StoredImageRecord | null,
 ): string | null {
   if (isDevice) return 'it is a block device, so dwcp cannot tell whose data it holds';
   if (record === null) return 'the file exists and is not an earlier copy of this disk';

@@ -1,18 +1,18 @@
 /** Decides from QEMU's block nodes what it takes to hand their storage to another host. */
 
-import type { HandoverSteps } from '../../../ports/handover.ts';
+import type { StorageHandoverSteps } from '../../../ports/handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Fields, fieldsOf, textOf } from '../answers.ts';
 import type { Dialogue } from '../dialogue.ts';
 import { displayName } from '../disks/ceph-names.ts';
-import { FILE_DRIVERS, imageFile } from '../disks/image-names.ts';
+import { FILE_DRIVERS, filePathOfImageName } from '../disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../open-images.ts';
 import { findRbdLocks, queryBlockNodes } from './rbd.ts';
 
 /** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
 const WRITE_CACHING_DRIVERS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
 
-export interface HandoverPlan extends Omit<HandoverSteps, 'slowForUs'> {
+export interface HandoverPlan extends Omit<StorageHandoverSteps, 'slowForUs'> {
   /** The files that QEMU never flushes. */
   readonly files: readonly string[];
   readonly warnings: readonly string[];
@@ -55,7 +55,7 @@ export function* planHandover(facts: HandoverFacts): Dialogue<HandoverPlan> {
 function sharedFiles(nodes: readonly Fields[], facts: HandoverFacts): readonly string[] {
   return nodes
     .filter(({ drv }) => FILE_DRIVERS.has(drv))
-    .map(({ file }) => facts.resolve(imageFile(textOf(file))))
+    .map(({ file }) => facts.resolve(filePathOfImageName(textOf(file))))
     .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY_OVERLAY_PATTERN.test(file));
 }
 

@@ -2,7 +2,7 @@
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { QemuEndpoint } from '../endpoint.ts';
-import { type LinkState, reasonToUseEngine } from './dedicated.ts';
+import { type LinkEncodingState, reasonToUseBulkTransport } from './dedicated.ts';
 
 export interface DataPathFacts {
   /**
@@ -19,7 +19,7 @@ export interface DataPathFacts {
   readonly prepared: PreparedDestinationFacts | null;
 }
 
-export interface PreparedDestinationFacts extends LinkState {
+export interface PreparedDestinationFacts extends LinkEncodingState {
   /**
    * How the destination is prepared to receive the RAM. It offers direct writes into its QEMU's RAM
    * only if the source asked for that.
@@ -111,15 +111,16 @@ function chooseStreamRoute(
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
     return pathThroughEngine(reason);
   }
-  const pathWithoutDedicated = (why: string): DataPath =>
+  const pathWithoutDedicatedConnection = (why: string): DataPath =>
     pathThroughEngine(`${reason}; no dedicated connection, because ${why}`);
-  const engineReason = reasonToUseEngine(prepared);
-  if (engineReason !== null) return pathWithoutDedicated(engineReason);
+  const dedicatedConnectionObstacle = reasonToUseBulkTransport(prepared);
+  if (dedicatedConnectionObstacle !== null)
+    return pathWithoutDedicatedConnection(dedicatedConnectionObstacle);
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
   if (!prepared.awaitsSwitchover)
-    return pathWithoutDedicated('this QEMU does not let dwcp time the switchover');
+    return pathWithoutDedicatedConnection('this QEMU does not let dwcp time the switchover');
   if (offer.path !== 'stream' || offer.ticket === undefined) {
-    return pathWithoutDedicated('the destination offers none');
+    return pathWithoutDedicatedConnection('the destination offers none');
   }
   return {
     ...streamDataPath(`${reason}; over a dedicated connection`, 'dedicated'),
@@ -131,7 +132,7 @@ function chooseStreamRoute(
  * From this machine type version on, QEMU waits for the destination's switchover acknowledgement
  * only if a device asks for it, or if the legacy property `LEGACY_SWITCHOVER_ACK` is set.
  */
-const NEW_SWITCHOVER_MACHINE_VERSION = [11, 1] as const;
+const OPTIONAL_ACK_MACHINE_VERSION = [11, 1] as const;
 const LEGACY_SWITCHOVER_ACK = 'migration.switchover-ack-legacy=on';
 
 /** True when QEMU lets dwcp decide when the VM pauses. */
@@ -146,7 +147,7 @@ export function waitsForSwitchoverAck(
 function machineWaitsForSwitchoverAck(machine: string, args: readonly string[]): boolean {
   const [, major = 0, minor = 0] = /-(\d+)\.(\d+)(?:-machine)?$/.exec(machine)?.map(Number) ?? [];
   const isNewMachineType =
-    major > NEW_SWITCHOVER_MACHINE_VERSION[0] ||
-    (major === NEW_SWITCHOVER_MACHINE_VERSION[0] && minor >= NEW_SWITCHOVER_MACHINE_VERSION[1]);
+    major > OPTIONAL_ACK_MACHINE_VERSION[0] ||
+    (major === OPTIONAL_ACK_MACHINE_VERSION[0] && minor >= OPTIONAL_ACK_MACHINE_VERSION[1]);
   return !isNewMachineType || args.includes(LEGACY_SWITCHOVER_ACK);
 }

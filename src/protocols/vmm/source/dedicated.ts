@@ -10,12 +10,12 @@ import { formatRate } from '../../../util/units.ts';
 /** The name under which QEMU holds the connection's descriptor. */
 export const STREAM_FD_NAME = 'dwcp-stream';
 
-export interface LinkState {
+export interface LinkEncodingState {
   /** The link sends pages as they are, without compression or deduplication. */
   readonly sendsUnencodedPages: boolean;
   readonly hasBandwidthLimit: boolean;
   /** Only its bandwidth limit makes the link encode. Default false. */
-  readonly encodesForLimit?: boolean;
+  readonly encodesDueToBandwidthLimit?: boolean;
 }
 
 /**
@@ -23,16 +23,20 @@ export interface LinkState {
  * slowed down since its probe, because it measures only what the engine sends. At 1 Gbit/s the lost
  * seconds could make the migration slower than QEMU alone.
  */
-const START_OVER_BELOW_BYTES_PER_SEC = 100e6;
+const DEDICATED_BYTES_PER_SEC_MIN = 100e6;
 /** The network must have held the stream up for this long before its rate is believed. */
-const RATE_MEASUREMENT_MIN_US = 2_000_000;
+const RATE_SAMPLE_DURATION_MIN_US = 2_000_000;
 
 /** Why the link needs the engine now, or null if it does not. */
-export function reasonToUseEngine(link: LinkState, sent?: DedicatedCounters): string | null {
-  if (link.hasBandwidthLimit || link.encodesForLimit) return 'the link has a bandwidth limit';
+export function reasonToUseBulkTransport(
+  link: LinkEncodingState,
+  sent?: DedicatedCounters,
+): string | null {
+  if (link.hasBandwidthLimit || link.encodesDueToBandwidthLimit)
+    return 'the link has a bandwidth limit';
   if (!link.sendsUnencodedPages) return 'the link compresses';
-  if (sent === undefined || sent.networkUs < RATE_MEASUREMENT_MIN_US) return null;
+  if (sent === undefined || sent.networkUs < RATE_SAMPLE_DURATION_MIN_US) return null;
   const bytesPerSec = (sent.ackedBytes * 1e6) / sent.networkUs;
-  if (bytesPerSec >= START_OVER_BELOW_BYTES_PER_SEC) return null;
+  if (bytesPerSec >= DEDICATED_BYTES_PER_SEC_MIN) return null;
   return `the network carried only ${formatRate(bytesPerSec)}`;
 }

@@ -47,7 +47,7 @@ export function* checkNestingAtStart(vm: string): Dialogue<boolean> {
 }
 
 /** Judges a paused VM's answer to `QUERY_NESTING`. Null if the switchover may go on. */
-export function nestingError(vm: string, answer: unknown): DwcpError | null {
+export function nestedGuestSwitchoverError(vm: string, answer: unknown): DwcpError | null {
   return errorForNestingUsage(vm, parseNesting(answer));
 }
 

@@ -27,7 +27,7 @@ export const STREAM_DOWNTIME_LIMIT_MS = 5;
  */
 const DIRECT_DOWNTIME_LIMIT_MS = 20;
 
-export function refuseOtherMigration(vm: string, info: MigrationInfo): void {
+export function throwIfAlreadyMigrating(vm: string, info: MigrationInfo): void {
   if (isMigrationOver(info)) return;
   const what = `"${vm}" is already in a QEMU migration that dwcp did not start (${info.status})`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -41,10 +41,10 @@ export function* checkMigratableRunState(vm: string): Dialogue<void> {
 }
 
 export function* checkNoMigration(vm: string): Dialogue<void> {
-  refuseOtherMigration(vm, parseMigrationInfo(yield* runCommand('query-migrate')));
+  throwIfAlreadyMigrating(vm, parseMigrationInfo(yield* runCommand('query-migrate')));
 }
 
-export function* prepareStream(
+export function* prepareStreamMigration(
   currentSettings: MigrationSettings,
   features: MigrationFeatures,
 ): Dialogue<void> {
@@ -59,7 +59,7 @@ export function* prepareStream(
   if (features.mayThrottle) yield* throttleMigration(0);
 }
 
-export function* prepareDirect(
+export function* prepareDirectPathMigration(
   currentSettings: MigrationSettings,
   hasDisks: boolean,
 ): Dialogue<void> {

@@ -5,8 +5,8 @@
  */
 import { THROTTLE_LEASE_MS, type Throttle } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
-import { listOf, numberOf } from '../answers.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
+import { listOf, numberOrNull } from '../answers.ts';
 import { execute, type ProcessEffect } from '../machine.ts';
 import { requestFailed, requestSucceeded, type SourceReport } from './requests.ts';
 
@@ -37,7 +37,7 @@ const SET_RENEWAL_TIMER = {
 const LIFT_THROTTLE: Effects = [{ type: 'cancelTimer', tag: 'renewal' }, { type: 'liftThrottle' }];
 
 export class VcpuThrottle {
-  readonly #phases = new Phases<Phase>('the throttle', TRANSITIONS, 'off');
+  readonly #phases = new PhaseMachine<Phase>('the throttle', TRANSITIONS, 'off');
   #vcpuThreadIds: readonly number[] = [];
   #percent = 0;
 
@@ -56,7 +56,7 @@ export class VcpuThrottle {
       return [SET_RENEWAL_TIMER, requestSucceeded('throttle')];
     }
     // Without KVM, several vCPUs may share a thread.
-    const threads = listOf(outcome.value).flatMap((cpu) => numberOf(cpu['thread-id']) ?? []);
+    const threads = listOf(outcome.value).flatMap((cpu) => numberOrNull(cpu['thread-id']) ?? []);
     this.#vcpuThreadIds = [...new Set(threads)];
     return threads.length > 0 ? this.#apply() : this.#fail(noVcpuThreadsError());
   }

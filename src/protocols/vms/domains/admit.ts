@@ -28,13 +28,13 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 };
 
 /** How long a start right after `virsh destroy` waits for this agent to notice the exit. */
-const EXIT_TIMEOUT_MS = 5_000;
-const DEFINITION_WRITES_MAX = 3;
+const EXIT_DETECTION_TIMEOUT_MS = 5_000;
+const DEFINITION_WRITE_ATTEMPTS_MAX = 3;
 
 export class AdmitDomainStart extends Procedure<Phase, void> {
   readonly #startQuery: DomainStartQuery;
-  #definitionWrites = 0;
-  #yieldsToStop = false;
+  #definitionWriteAttempts = 0;
+  #isCancellableByStop = false;
 
   constructor(question: DomainStartQuery, knowledge: HostKnowledge) {
     super(question.name, knowledge, TRANSITIONS);
@@ -43,7 +43,7 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
 
   /** The periodic look at the domain may write the same definition first. */
   protected override onDefinitionConflict(error: DwcpError): VmEffects<void> {
-    return this.#definitionWrites < DEFINITION_WRITES_MAX
+    return this.#definitionWriteAttempts < DEFINITION_WRITE_ATTEMPTS_MAX
       ? this.#admitOrRefuse(false)
       : this.fail(error);
   }
@@ -86,7 +86,7 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       self,
       vm,
       ownership: log().get(vm),
-      definitionHost: home,
+      currentDefinitionHost: home,
       isAgentStartingIt: isStarting,
     };
     const verdict = hookVerdict(this.#startQuery, facts);
@@ -96,13 +96,13 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
     if (unconfirmedRefusal !== null) return this.fail(unconfirmedRefusal);
     const hostRefusal = hostUnavailableRefusal(this.knowledge);
     if (hostRefusal !== null) return this.fail(hostRefusal);
-    this.#yieldsToStop ||= wouldStopChangeState(vm, this.knowledge);
+    this.#isCancellableByStop ||= wouldStopChangeState(vm, this.knowledge);
     if (mayWait && hasProcess(vm)) {
-      return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_TIMEOUT_MS });
+      return this.enter('awaitingExit', { type: 'watchLog', timeoutMs: EXIT_DETECTION_TIMEOUT_MS });
     }
     const epoch = log().histories.get(vm)?.lastEpoch ?? 0;
     if (spec.epoch < epoch && trustsPeers(this.knowledge)) {
-      this.#definitionWrites += 1;
+      this.#definitionWriteAttempts += 1;
       // After a short run only the history names this home, and a registration overwrites that.
       const domain = {
         spec: { ...spec, host: self, epoch },
@@ -110,7 +110,10 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       };
       return this.enter('placing', { type: 'putDomain', domain });
     }
-    return this.enter('registering', { type: 'expectDomain', yieldsToStop: this.#yieldsToStop });
+    return this.enter('registering', {
+      type: 'expectDomain',
+      isCancellableByStop: this.#isCancellableByStop,
+    });
   }
 }
 

@@ -24,17 +24,20 @@ export function refusalToBoot(
   const [local] = spec.isSaved ? ['its saved memory'] : unsharedWritableFiles(spec);
   if (local !== undefined && home !== host) {
     const place = home === null ? 'the host where it last ran' : `"${home}"`;
-    return staleDomainError(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
+    return outdatedDomainFilesError(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
   }
   if (history === null || (spec.currentAt ?? -1) >= history.revision) return null;
   if (history.unreportedOn !== null && history.unreportedOn !== host) {
-    return staleDomainError(vm, `the current disks of "${vm}" are on "${history.unreportedOn}"`);
+    return outdatedDomainFilesError(
+      vm,
+      `the current disks of "${vm}" are on "${history.unreportedOn}"`,
+    );
   }
   const files = writableFilesOfSpec(spec);
   for (const { file, formerFiles } of history.images) {
     const outdatedFile = files.find((each) => formerFiles.includes(each));
     if (outdatedFile === undefined || files.includes(file)) continue;
-    return staleDomainError(
+    return outdatedDomainFilesError(
       vm,
       `"${vm}" last wrote to ${file}, but its definition names ${outdatedFile}`,
     );
@@ -50,7 +53,7 @@ export function replacedDomainError(vm: string, host: string): DwcpError {
   });
 }
 
-export function staleDomainError(vm: string, what: string): DwcpError {
+export function outdatedDomainFilesError(vm: string, what: string): DwcpError {
   const adopt = `dwcp vm adopt --libvirt ${shellQuote(vm)} --disks-are-current`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Started this way, the VM could boot from outdated files. Start it where it last ran. Or give it the right disks with "virsh define" on a host that has them, and run there: ${adopt}`,

@@ -41,7 +41,7 @@ export type DomainAction =
 export interface ExpectDomainAction {
   readonly type: 'expectDomain';
   /** As in `BootAction`. */
-  readonly yieldsToStop: boolean;
+  readonly isCancellableByStop: boolean;
 }
 
 export type DomainReadResult =

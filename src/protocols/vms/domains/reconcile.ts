@@ -109,22 +109,25 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       return strayCopyError(vm, self, owner ?? home);
     }
     if (home !== self) {
-      const isLeftover = home !== null && owner !== self && !local.isActive;
-      return isLeftover ? { type: 'undefineDomain' } : null;
+      const isLeftoverDefinition = home !== null && owner !== self && !local.isActive;
+      return isLeftoverDefinition ? { type: 'undefineDomain' } : null;
     }
     if ((owner ?? self) !== self) return null;
     const xml = withPersistentTpmXml(local.xml);
     if (xml !== local.xml) return { type: 'defineDomain', xml };
     const { isSaved } = local;
     const autostart = logged.autostart || local.autostart;
-    const isHomeLogged = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
+    const isLoggedHomeHostCurrent = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
     const isDefinitionUnchanged =
       xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
     if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return definitionNotSyncedError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
     const hasSameOverlays =
       JSON.stringify(unusedOverlays) === JSON.stringify(spec.unusedOverlays ?? []);
-    if (!(isHomeLogged && isDefinitionUnchanged && hasSameOverlays) && trustsPeers(knowledge)) {
+    if (
+      !(isLoggedHomeHostCurrent && isDefinitionUnchanged && hasSameOverlays) &&
+      trustsPeers(knowledge)
+    ) {
       const epoch = history?.lastEpoch ?? 0;
       const current = { ...spec, xml, isSaved, unusedOverlays, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };

@@ -6,7 +6,7 @@
 
 import type { RunEnd } from '../../../ports/ownership/wanted.ts';
 import type { DwcpError } from '../../../util/errors.ts';
-import { Phases, type Transitions } from '../../phases.ts';
+import { PhaseMachine, type Transitions } from '../../phases.ts';
 import type { HostKnowledge } from '../procedure.ts';
 import { endedVms, isRestartWanted, lastRunEnd, mayRestartElsewhere } from './wanted.ts';
 
@@ -19,14 +19,14 @@ export interface AttemptResult {
 }
 
 /** The VM is slow to start. The loop goes on, and the VM's `tried` comes later. */
-export interface SlowStart {
+export interface SlowVmStartInput {
   readonly type: 'slow';
   readonly vm: string;
 }
 
 export type LoopInput = { readonly nowUs: number } & (
   | { readonly type: 'poll' }
-  | SlowStart
+  | SlowVmStartInput
   | AttemptResult
 );
 
@@ -67,12 +67,12 @@ const PEER_DISCOVERY_WAIT_US = 15_000_000;
 export class RestartLoop {
   readonly #knowledge: HostKnowledge;
   readonly #startedUs: number;
-  readonly #phases = new Phases<Phase>('the restart loop', TRANSITIONS, 'discoveringPeers');
-  readonly #attempts = new Map<string, RestartAttempts>();
+  readonly #phases = new PhaseMachine<Phase>('the restart loop', TRANSITIONS, 'discoveringPeers');
+  readonly #attemptsByVm = new Map<string, RestartAttempts>();
   readonly #lastFailureByVm = new Map<string, DwcpError>();
   /** The VM whose turn it is. */
   #currentVm: string | null = null;
-  readonly #slowVms = new Set<string>();
+  readonly #slowStartingVms = new Set<string>();
   #recentCrashes: { readonly vm: string; readonly epoch: number; readonly atUs: number }[] = [];
 
   constructor(knowledge: HostKnowledge, nowUs: number) {
@@ -100,9 +100,9 @@ export class RestartLoop {
    * lets them reach a survivor, which stops them, before they start a VM that now runs there.
    */
   #hasDiscoveredPeers(nowUs: number): boolean {
-    const { self, log, isLinked } = this.#knowledge;
+    const { self, log, isLinkUpTo } = this.#knowledge;
     const isSelfOrLinked = ({ host }: { readonly host: string }): boolean =>
-      host === self || isLinked(host);
+      host === self || isLinkUpTo(host);
     return (
       nowUs - this.#startedUs >= PEER_DISCOVERY_WAIT_US || log().hosts.list().every(isSelfOrLinked)
     );
@@ -110,13 +110,13 @@ export class RestartLoop {
 
   #refreshRestartSchedule(nowUs: number): readonly LoopEffect[] {
     const deadHosts = this.#knowledge.deadHosts();
-    for (const [vm, { end }] of this.#attempts) {
+    for (const [vm, { end }] of this.#attemptsByVm) {
       if (this.#runEndToRestartHere(vm, deadHosts)?.epoch === end.epoch) continue;
-      this.#attempts.delete(vm);
+      this.#attemptsByVm.delete(vm);
       this.#lastFailureByVm.delete(vm);
     }
     return endedVms(this.#knowledge).flatMap((vm) => {
-      const end = this.#attempts.has(vm) ? null : this.#runEndToRestartHere(vm, deadHosts);
+      const end = this.#attemptsByVm.has(vm) ? null : this.#runEndToRestartHere(vm, deadHosts);
       return end === null ? [] : this.#scheduleRestart(vm, end, nowUs);
     });
   }
@@ -141,17 +141,18 @@ export class RestartLoop {
   #scheduleRestart(vm: string, end: RunEnd, nowUs: number): readonly LoopEffect[] {
     const { epoch, ending, host } = end;
     const isOwnCrash = ending === 'crashed' && host === this.#knowledge.self;
-    const crashes = isOwnCrash ? this.#countCrash(vm, epoch, nowUs) : 0;
-    if (crashes >= CRASHES_PER_WINDOW_MAX) {
+    const recentCrashCount = isOwnCrash ? this.#recordAndCountCrashes(vm, epoch, nowUs) : 0;
+    if (recentCrashCount >= CRASHES_PER_WINDOW_MAX) {
       this.#recentCrashes = this.#recentCrashes.filter((crash) => crash.vm !== vm);
       return [{ type: 'giveUp', vm, epoch }];
     }
-    const dueUs = nowUs + (crashes === 0 ? 0 : INITIAL_BACKOFF_US * 2 ** (crashes - 1));
-    this.#attempts.set(vm, { end, dueUs, backoffUs: INITIAL_BACKOFF_US, failedHosts: [] });
+    const dueUs =
+      nowUs + (recentCrashCount === 0 ? 0 : INITIAL_BACKOFF_US * 2 ** (recentCrashCount - 1));
+    this.#attemptsByVm.set(vm, { end, dueUs, backoffUs: INITIAL_BACKOFF_US, failedHosts: [] });
     return [];
   }
 
-  #countCrash(vm: string, epoch: number, nowUs: number): number {
+  #recordAndCountCrashes(vm: string, epoch: number, nowUs: number): number {
     const recent = this.#recentCrashes.filter(({ atUs }) => nowUs - atUs < CRASH_WINDOW_US);
     const isNew = !recent.some((crash) => crash.vm === vm && crash.epoch === epoch);
     this.#recentCrashes = isNew ? [...recent, { vm, epoch, atUs: nowUs }] : recent;
@@ -162,39 +163,41 @@ export class RestartLoop {
     const knowledge = this.#knowledge;
     if (!this.#phases.is('idle') || knowledge.isShuttingDown()) return [];
     // The longest overdue goes first, or VMs whose attempts are slow could starve the others.
-    const [first] = [...this.#attempts]
+    const [first] = [...this.#attemptsByVm]
       .filter(
         ([vm, { dueUs }]) =>
-          dueUs <= nowUs && !knowledge.isStartingOrAdopting(vm) && !this.#slowVms.has(vm),
+          dueUs <= nowUs && !knowledge.isStartingOrAdopting(vm) && !this.#slowStartingVms.has(vm),
       )
       .sort(([, a], [, b]) => a.dueUs - b.dueUs);
     if (first === undefined) return [];
     const [vm, { end, failedHosts }] = first;
     this.#phases.enter('trying');
     this.#currentVm = vm;
-    const staysHere =
+    const shouldRestartHere =
       end.host === knowledge.self &&
       (failedHosts.length === 0 || !mayRestartElsewhere(vm, knowledge));
     return [
-      staysHere ? { type: 'restartHere', vm } : { type: 'restartElsewhere', vm, failedHosts },
+      shouldRestartHere
+        ? { type: 'restartHere', vm }
+        : { type: 'restartElsewhere', vm, failedHosts },
     ];
   }
 
   #skipSlowVm(vm: string): void {
     if (!this.#phases.is('trying') || vm !== this.#currentVm) return;
-    this.#slowVms.add(vm);
+    this.#slowStartingVms.add(vm);
     this.#phases.enter('idle');
   }
 
   #onAttemptResult({ vm, host, error }: AttemptResult, nowUs: number): readonly LoopEffect[] {
-    if (!this.#slowVms.delete(vm)) this.#phases.enter('idle');
-    const attempts = this.#attempts.get(vm);
+    if (!this.#slowStartingVms.delete(vm)) this.#phases.enter('idle');
+    const attempts = this.#attemptsByVm.get(vm);
     if (attempts === undefined) return [];
-    const isRoundOver = host === null && attempts.failedHosts.length > 0;
+    const hasTriedAllHosts = host === null && attempts.failedHosts.length > 0;
     attempts.failedHosts =
       host === null || error === null ? [] : [...new Set([...attempts.failedHosts, host])];
     // That every host has had its turn says less than the last host's failure.
-    if (isRoundOver) return [];
+    if (hasTriedAllHosts) return [];
     const backoffMaxUs =
       error?.code === 'ERR_DWCP_NOT_MOUNTED' ? MOUNT_BACKOFF_MAX_US : BACKOFF_MAX_US;
     attempts.backoffUs = Math.min(backoffMaxUs, 2 * attempts.backoffUs);

@@ -21,7 +21,7 @@ const PHRASE_BY_ENDING: Readonly<Partial<Record<RunEnding, string>>> = {
 
 /** How the VM's last run ended. Null if it has run since. */
 export function lastRunEnd(vm: string, { log, unloggedRunEnds }: HostKnowledge): RunEnd | null {
-  const logged = log().wantedStates.runEndByVm.get(vm) ?? null;
+  const logged = log().wantedVmStates.runEndByVm.get(vm) ?? null;
   const pendingEnd = unloggedRunEnds().get(vm);
   return pendingEnd &&
     isRunEndCurrent(pendingEnd, log().histories.get(vm)) &&
@@ -32,7 +32,7 @@ export function lastRunEnd(vm: string, { log, unloggedRunEnds }: HostKnowledge):
 
 /** Whether an operator has stopped the VM's present run, which its host has not unregistered. */
 export function isStopping(vm: string, { log }: HostKnowledge): boolean {
-  const end = log().wantedStates.runEndByVm.get(vm);
+  const end = log().wantedVmStates.runEndByVm.get(vm);
   const entry = log().get(vm);
   return end?.ending === 'stopped' && (end.epoch === entry?.epoch || entry?.by.type === 'claimed');
 }
@@ -52,7 +52,7 @@ export function mayStillRun(vm: string, knowledge: HostKnowledge): boolean {
 }
 
 export function endedVms({ log, unloggedRunEnds }: HostKnowledge): readonly string[] {
-  return [...new Set([...log().wantedStates.runEndByVm.keys(), ...unloggedRunEnds().keys()])];
+  return [...new Set([...log().wantedVmStates.runEndByVm.keys(), ...unloggedRunEnds().keys()])];
 }
 
 export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
@@ -65,7 +65,7 @@ export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
 
 /** Whether any host may restart the VM. Others learn that it should run only from the log. */
 export function mayRestartElsewhere(vm: string, knowledge: HostKnowledge): boolean {
-  const logged = knowledge.log().wantedStates.runEndByVm.get(vm);
+  const logged = knowledge.log().wantedVmStates.runEndByVm.get(vm);
   return (
     logged !== undefined &&
     RESTARTABLE_ENDINGS.has(logged.ending) &&
@@ -95,7 +95,7 @@ export function vmsAwaitingRestart(
   return [...vms].sort().flatMap((vm) => {
     if (!knowledge.isDefined(vm) || knowledge.hasProcess(vm)) return [];
     const obstacle =
-      localFailureByVm.get(vm)?.message ?? log.wantedStates.startObstacleByVm.get(vm) ?? null;
+      localFailureByVm.get(vm)?.message ?? log.wantedVmStates.startObstacleByVm.get(vm) ?? null;
     const waitsFor = describeWhyOff(vm, obstacle, deadHosts, knowledge);
     return waitsFor === null ? [] : { vm, waitsFor };
   });
@@ -140,7 +140,7 @@ function describeWhyNeverRan(
 
 /** Warns of each VM on this host whose guest has not obeyed `vm stop`. */
 export function unfinishedStopWarnings(knowledge: HostKnowledge): readonly string[] {
-  return [...knowledge.log().wantedStates.runEndByVm.keys()]
+  return [...knowledge.log().wantedVmStates.runEndByVm.keys()]
     .filter((vm) => knowledge.hasProcess(vm) && isStopping(vm, knowledge))
     .map(
       (vm) =>

@@ -49,8 +49,8 @@ export interface Batch {
  * The checksum seed for a file position, so that bytes written to the wrong position fail their
  * check.
  */
-function crcSeedOf(segment: number, offset: number): number {
-  return (Math.imul(segment, 0x9e3779b1) ^ offset) >>> 0;
+function crcSeedOf(segmentNumber: number, offset: number): number {
+  return (Math.imul(segmentNumber, 0x9e3779b1) ^ offset) >>> 0;
 }
 
 export function roundUpToSector(offset: number): number {
@@ -60,18 +60,19 @@ export function roundUpToSector(offset: number): number {
 /** Writes a batch into the empty `to`. The header is filled in last, when its values are known. */
 export function writeBatch(
   to: ByteWriter,
-  segment: number,
+  segmentNumber: number,
   offset: number,
   records: readonly LogRecord[],
   header: Pick<BatchHeader, 'sequence' | 'last' | 'commit'>,
-  fileBytesFor: (end: number) => number,
+  fileBytesForBatchEnd: (end: number) => number,
 ): Pick<Batch, 'end'> & { readonly fileBytes: number } {
   to.zeros(BATCH_HEADER_BYTES);
-  for (const record of records) writeRecord(to, record, crcSeedOf(segment, offset + to.length));
+  for (const record of records)
+    writeRecord(to, record, crcSeedOf(segmentNumber, offset + to.length));
   const bodyBytes = to.length - BATCH_HEADER_BYTES;
   to.zeros(roundUpToSector(to.length) - to.length);
   const end = offset + to.length;
-  const fileBytes = fileBytesFor(end);
+  const fileBytes = fileBytesForBatchEnd(end);
   const head = new ByteWriter(BATCH_HEADER_BYTES);
   head.u32(BATCH_MAGIC);
   head.u32(0);
@@ -82,14 +83,17 @@ export function writeBatch(
   writePosition(head, header.last);
   head.u64(header.commit);
   head.u64(fileBytes);
-  head.putU32(4, crc32c(head.written, 8, BATCH_HEADER_BYTES, crcSeedOf(segment, offset)));
+  head.overwriteU32At(
+    4,
+    crc32c(head.written, 8, BATCH_HEADER_BYTES, crcSeedOf(segmentNumber, offset)),
+  );
   to.written.set(head.written);
   return { end, fileBytes };
 }
 
 export function readBatchHeader(
   bytes: Uint8Array,
-  segment: number,
+  segmentNumber: number,
   offset: number,
 ): BatchHeader | null {
   const from = new ByteReader(bytes, offset, offset + BATCH_HEADER_BYTES);
@@ -99,7 +103,7 @@ export function readBatchHeader(
     bytes,
     offset + 8,
     offset + BATCH_HEADER_BYTES,
-    crcSeedOf(segment, offset),
+    crcSeedOf(segmentNumber, offset),
   );
   if (computedCrc !== crc) return null;
   const header: BatchHeader = {
@@ -122,7 +126,7 @@ export function batchEnd(offset: number, { bodyBytes }: BatchHeader): number {
 /** The records of a batch, or the offset of the first damaged record. */
 export function readBatchRecords(
   bytes: Uint8Array,
-  segment: number,
+  segmentNumber: number,
   offset: number,
   header: BatchHeader,
 ): { readonly records: readonly LogRecord[] } | { readonly damagedAt: number } {
@@ -130,7 +134,8 @@ export function readBatchRecords(
   const records: LogRecord[] = [];
   let at = offset + BATCH_HEADER_BYTES;
   for (let count = 0; count < header.records; count += 1) {
-    const read = end > bytes.length ? null : readRecord(bytes, at, end, crcSeedOf(segment, at));
+    const read =
+      end > bytes.length ? null : readRecord(bytes, at, end, crcSeedOf(segmentNumber, at));
     if (read === null) return { damagedAt: at };
     records.push(read.record);
     at = read.end;

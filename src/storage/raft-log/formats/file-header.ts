@@ -32,8 +32,8 @@ export function writeFileHeader(
   to.text(identity.group);
   to.u64(identity.replica);
   writeBody(to);
-  to.putU32(8, to.length - HEADER_PREFIX_BYTES);
-  to.putU32(12, headerCrc(to.written));
+  to.overwriteU32At(8, to.length - HEADER_PREFIX_BYTES);
+  to.overwriteU32At(12, headerCrc(to.written));
   return to.written;
 }
 

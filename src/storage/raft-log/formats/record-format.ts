@@ -31,9 +31,9 @@ export function writeRecord(to: ByteWriter, record: LogRecord, seed: number): vo
   const from = to.length;
   to.u32(0);
   to.u32(0);
-  writeContent(to, record);
-  to.putU32(from + 4, to.length - from - RECORD_HEADER_BYTES);
-  to.putU32(from, crc32c(to.written, from + 4, to.length, seed));
+  writeRecordBody(to, record);
+  to.overwriteU32At(from + 4, to.length - from - RECORD_HEADER_BYTES);
+  to.overwriteU32At(from, crc32c(to.written, from + 4, to.length, seed));
 }
 
 /** The record at `at` and its end; null if the record is damaged. */
@@ -50,11 +50,11 @@ export function readRecord(
   const recordEnd = at + RECORD_HEADER_BYTES + length;
   if (crc32c(bytes, at + 4, recordEnd, seed) !== crc) return null;
   const content = new ByteReader(bytes, at + RECORD_HEADER_BYTES, recordEnd);
-  const record = readContent(content);
+  const record = readRecordBody(content);
   return record !== null && content.isDone ? { record, end: recordEnd } : null;
 }
 
-function writeContent(to: ByteWriter, record: LogRecord): void {
+function writeRecordBody(to: ByteWriter, record: LogRecord): void {
   switch (record.type) {
     case 'entry':
       return writeEntry(to, record.entry);
@@ -67,7 +67,7 @@ function writeContent(to: ByteWriter, record: LogRecord): void {
   }
 }
 
-function readContent(from: ByteReader): LogRecord | null {
+function readRecordBody(from: ByteReader): LogRecord | null {
   const kind = from.u8();
   switch (kind) {
     case KIND_NOOP:

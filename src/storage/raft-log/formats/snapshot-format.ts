@@ -16,7 +16,7 @@ import { readSnapshot, writeSnapshot } from './record-format.ts';
 export interface SnapshotLayout {
   readonly snapshot: Snapshot;
   /** The file offset of the count of received bytes, which has a sector of its own. */
-  readonly receivedCountOffset: number;
+  readonly receivedByteCountOffset: number;
   readonly dataOffset: number;
   /**
    * The header's CRC. It seeds the CRC of the count of received bytes, so that a count left from
@@ -34,7 +34,7 @@ export function writeSnapshotHeader(
   const layout = layoutOf(snapshot, header.length, new ByteReader(header, 12).u32());
   const bytes = new Uint8Array(layout.dataOffset);
   bytes.set(header);
-  bytes.set(encodeReceivedCount(layout, 0), layout.receivedCountOffset);
+  bytes.set(encodeReceivedByteCount(layout, 0), layout.receivedByteCountOffset);
   return { bytes, layout };
 }
 
@@ -53,11 +53,11 @@ export function readSnapshotHeader(
   return layoutOf(snapshot, end, crc);
 }
 
-export function encodeReceivedCount({ crcSeed }: SnapshotLayout, bytes: number): Uint8Array {
+export function encodeReceivedByteCount({ crcSeed }: SnapshotLayout, bytes: number): Uint8Array {
   const to = new ByteWriter(16);
   to.u32(0);
   to.u64(bytes);
-  to.putU32(0, crc32c(to.written, 4, 12, crcSeed));
+  to.overwriteU32At(0, crc32c(to.written, 4, 12, crcSeed));
   return to.written;
 }
 
@@ -65,27 +65,27 @@ export function encodeReceivedCount({ crcSeed }: SnapshotLayout, bytes: number):
  * Reads how many bytes of a partial snapshot were received. Returns 0 if the count is damaged, so
  * that the transfer restarts from the beginning.
  */
-export function readReceivedCount(
+export function readReceivedByteCount(
   file: Uint8Array,
-  { crcSeed, receivedCountOffset }: SnapshotLayout,
+  { crcSeed, receivedByteCountOffset }: SnapshotLayout,
 ): number {
-  const from = new ByteReader(file, receivedCountOffset);
+  const from = new ByteReader(file, receivedByteCountOffset);
   const crc = from.u32();
   const bytes = from.u64();
   if (
     from.failed ||
-    crc32c(file, receivedCountOffset + 4, receivedCountOffset + 12, crcSeed) !== crc
+    crc32c(file, receivedByteCountOffset + 4, receivedByteCountOffset + 12, crcSeed) !== crc
   )
     return 0;
   return bytes;
 }
 
 function layoutOf(snapshot: Snapshot, headerBytes: number, seed: number): SnapshotLayout {
-  const receivedCountOffset = roundUpToSector(headerBytes);
+  const receivedByteCountOffset = roundUpToSector(headerBytes);
   return {
     snapshot,
-    receivedCountOffset: receivedCountOffset,
-    dataOffset: receivedCountOffset + SECTOR_BYTES,
+    receivedByteCountOffset: receivedByteCountOffset,
+    dataOffset: receivedByteCountOffset + SECTOR_BYTES,
     crcSeed: seed,
   };
 }

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import type { Dialogue } from '../../../../src/protocols/vmm/dialogue.ts';
 import {
   checkNestingAtStart,
-  nestingError,
+  nestedGuestSwitchoverError,
   nestingObstacle,
 } from '../../../../src/protocols/vmm/source/nesting.ts';
 import { DwcpError, failed, succeeded } from '../../../../src/util/errors.ts';
@@ -39,13 +39,13 @@ test('a vCPU that entered a nested guest, or migrated in while inside one, rules
     const answers = { ...KVM, 'query-stats': [PLAIN, vcpu(values)] };
     assert.match(play(nestingObstacle(), answers) ?? '', /has run nested guests/);
     assert.throws(() => play(checkNestingAtStart('vm'), answers), /has run nested guests/);
-    assert.notEqual(nestingError('vm', answers['query-stats']), null);
+    assert.notEqual(nestedGuestSwitchoverError('vm', answers['query-stats']), null);
   }
 });
 
 test('a KVM VM is checked for nested guests again once paused, and an emulated VM is not', () => {
   assert.equal(play(checkNestingAtStart('vm'), { ...KVM, 'query-stats': [PLAIN] }), true);
-  assert.equal(nestingError('vm', [PLAIN]), null);
+  assert.equal(nestedGuestSwitchoverError('vm', [PLAIN]), null);
   for (const tcg of [
     { 'query-kvm': { enabled: false } },
     { 'query-accelerators': { enabled: 'tcg' } },
@@ -60,7 +60,7 @@ test('without complete KVM statistics, the direct path is used only if the CPU l
     assert.equal(obstacle({ vmx: false, svm: false }), null);
     for (const cpu of [{ vmx: true, svm: false }, { vmx: false, svm: true }, {}])
       assert.match(obstacle(cpu) ?? '', /does not report/);
-    assert.notEqual(nestingError('vm', stats), null);
+    assert.notEqual(nestedGuestSwitchoverError('vm', stats), null);
   }
   assert.throws(() => play(nestingObstacle(), { ...KVM, 'query-stats': TIMEOUT }), TIMEOUT);
 });

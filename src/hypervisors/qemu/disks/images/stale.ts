@@ -14,7 +14,11 @@ import { driveSettings } from '../../launch/drive-names.ts';
  * Throws if QEMU's arguments name an out-of-date disk image. Call it before QEMU starts, so that
  * such an image is never modified.
  */
-export function refuseStaleArguments(dataDir: string, vm: string, args: readonly string[]): void {
+export function refuseStaleImagesInArgs(
+  dataDir: string,
+  vm: string,
+  args: readonly string[],
+): void {
   const texts = readCommandLine(args).flatMap((option) => {
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
   });
@@ -28,7 +32,7 @@ export function refuseStaleArguments(dataDir: string, vm: string, args: readonly
  * Throws if a running QEMU has an out-of-date disk image open. This also covers files that no
  * argument names, such as backing files.
  */
-export function refuseStaleProcess(dataDir: string, vm: string, pid: number): void {
+export function refuseStaleOpenImages(dataDir: string, vm: string, pid: number): void {
   checkImagesCurrent(
     ImageRecords.forStaleImageChecks(dataDir).checked(vm),
     openFdPathsOf(pid) ?? [],
@@ -40,6 +44,6 @@ export function refuseStaleProcess(dataDir: string, vm: string, pid: number): vo
  * away. Partly copied images are allowed here, because the incoming migration is still filling
  * them.
  */
-export function refuseStaleDestination(dataDir: string, pid: number): void {
+export function refuseStaleDestinationImages(dataDir: string, pid: number): void {
   checkImagesCurrent(ImageRecords.forStaleImageChecks(dataDir), openFdPathsOf(pid) ?? [], ['left']);
 }

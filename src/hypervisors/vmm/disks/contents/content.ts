@@ -24,17 +24,20 @@ export type ContentComparison = 'equal' | 'different' | 'missing' | 'unproven' |
 const SMALL_FILE_BYTES_MAX = 256 * 2 ** 20;
 const CHUNK_BYTES = 2 ** 20;
 /** File times are coarse, so a younger file could change again without getting a new time. */
-const CACHEABLE_FILE_AGE_MS = 1_000;
+const CACHEABLE_FILE_AGE_MIN_MS = 1_000;
 /**
  * Nothing shows that a device has changed, so its hash is kept only for a prompt retry, and only if
  * it took so long that somebody may have given up waiting.
  */
-const DEVICE_HASH_TIMING = { slowMs: 10_000, keptMs: 600_000 };
+const DEVICE_HASH_CACHE_POLICY = { slowMs: 10_000, keptMs: 600_000 };
 const CACHE_ENTRIES_MAX = 256;
 
-const digestsByVersion = new Map<string, { readonly digest: Promise<string>; untilMs: number }>();
+const digestsByFileVersion = new Map<
+  string,
+  { readonly digest: Promise<string>; untilMs: number }
+>();
 /** The samples of files, by version. */
-const samplesByVersion = new Map<string, string>();
+const samplesByFileVersion = new Map<string, string>();
 
 /** Null if the file cannot be read. A large file is hashed unless it `isShared`, or until `untilMs`. */
 export async function readFileFingerprint(
@@ -46,29 +49,31 @@ export async function readFileFingerprint(
   if (found === null) return null;
   const { samples, stamp, isSmall } = found;
   if (isShared && !isSmall) return { samples, stamp, digest: null };
-  const hashing = digestOf(file, found);
+  const digestPromise = digestOf(file, found);
   return {
     samples,
     stamp,
-    digest: await (untilMs === undefined ? hashing : hashBeforeDeadline(untilMs, hashing)),
+    digest: await (untilMs === undefined
+      ? digestPromise
+      : hashBeforeDeadline(untilMs, digestPromise)),
   };
 }
 
 /** Compares this host's `file` with another host's. Waits for its hash until `untilMs`. */
 export async function compareContent(
   file: string,
-  sourceContent: FileFingerprint,
+  sourceFingerprint: FileFingerprint,
   untilMs: number,
 ): Promise<ContentComparison> {
   const found = await inspectFile(file);
   if (found === null) return 'missing';
-  if (found.samples !== sourceContent.samples) return 'different';
-  if (found.stamp !== null && found.stamp === sourceContent.stamp) return 'equal';
-  if (sourceContent.digest === null)
-    return haveSameSizeAndTimes(found, sourceContent) ? 'equal' : 'unproven';
+  if (found.samples !== sourceFingerprint.samples) return 'different';
+  if (found.stamp !== null && found.stamp === sourceFingerprint.stamp) return 'equal';
+  if (sourceFingerprint.digest === null)
+    return haveSameSizeAndTimes(found, sourceFingerprint) ? 'equal' : 'unproven';
   const digest = await hashBeforeDeadline(untilMs, digestOf(file, found));
   if (digest === null) return 'unread';
-  return digest === sourceContent.digest ? 'equal' : 'different';
+  return digest === sourceFingerprint.digest ? 'equal' : 'different';
 }
 
 /** Some network file systems, such as SMB with `noserverino`, number their inodes on each host. */
@@ -84,12 +89,15 @@ function haveSameSizeAndTimes(
   );
 }
 
-function hashBeforeDeadline(untilMs: number, hashing: Promise<string>): Promise<string | null> {
+function hashBeforeDeadline(
+  untilMs: number,
+  digestPromise: Promise<string>,
+): Promise<string | null> {
   const timerAbort = new AbortController();
   const deadlineTimer = delay(Math.max(0, untilMs - performance.now()), null, {
     signal: timerAbort.signal,
   });
-  return Promise.race([hashing, deadlineTimer]).finally(() => timerAbort.abort());
+  return Promise.race([digestPromise, deadlineTimer]).finally(() => timerAbort.abort());
 }
 
 interface InspectedFile extends Omit<FileFingerprint, 'digest'> {
@@ -106,8 +114,8 @@ async function inspectFile(file: string): Promise<InspectedFile | null> {
   // No program can set a file's change time, so a copy never has the same stamp.
   const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
   const version = `${dev} ${stamp}`;
-  const isCacheable = Math.abs(Date.now() - Number(ctimeMs)) > CACHEABLE_FILE_AGE_MS;
-  const samples = samplesByVersion.get(version) ?? (await fingerprintOfImage(file));
+  const isCacheable = Math.abs(Date.now() - Number(ctimeMs)) > CACHEABLE_FILE_AGE_MIN_MS;
+  const samples = samplesByFileVersion.get(version) ?? (await fingerprintOfImage(file));
   if (samples === null) return null;
   if (found.isBlockDevice())
     return {
@@ -117,8 +125,8 @@ async function inspectFile(file: string): Promise<InspectedFile | null> {
       isSmall: false,
       isCacheable: true,
     };
-  if (samplesByVersion.size >= CACHE_ENTRIES_MAX) samplesByVersion.clear();
-  if (isCacheable) samplesByVersion.set(version, samples);
+  if (samplesByFileVersion.size >= CACHE_ENTRIES_MAX) samplesByFileVersion.clear();
+  if (isCacheable) samplesByFileVersion.set(version, samples);
   return { samples, stamp, version, isSmall: size <= SMALL_FILE_BYTES_MAX, isCacheable };
 }
 
@@ -130,16 +138,16 @@ async function freshStatsOf(file: string): Promise<BigIntStats | null> {
 
 function digestOf(file: string, { version, stamp, isCacheable }: InspectedFile): Promise<string> {
   if (!isCacheable) return hashFile(file);
-  const cachedDigest = digestsByVersion.get(version);
+  const cachedDigest = digestsByFileVersion.get(version);
   const isValid = cachedDigest !== undefined && performance.now() < cachedDigest.untilMs;
   const entry = isValid
     ? cachedDigest
     : { digest: hashFile(file), untilMs: Number.POSITIVE_INFINITY };
   // The map keeps the order of insertion, so its first key was used least recently.
-  digestsByVersion.delete(version);
-  digestsByVersion.set(version, entry);
-  if (digestsByVersion.size > CACHE_ENTRIES_MAX)
-    digestsByVersion.delete(digestsByVersion.keys().next().value as string);
+  digestsByFileVersion.delete(version);
+  digestsByFileVersion.set(version, entry);
+  if (digestsByFileVersion.size > CACHE_ENTRIES_MAX)
+    digestsByFileVersion.delete(digestsByFileVersion.keys().next().value as string);
   if (isValid) return entry.digest;
   const startMs = performance.now();
   entry.digest.then(
@@ -147,9 +155,11 @@ function digestOf(file: string, { version, stamp, isCacheable }: InspectedFile):
       const nowMs = performance.now();
       if (stamp === null)
         entry.untilMs =
-          nowMs - startMs > DEVICE_HASH_TIMING.slowMs ? nowMs + DEVICE_HASH_TIMING.keptMs : 0;
+          nowMs - startMs > DEVICE_HASH_CACHE_POLICY.slowMs
+            ? nowMs + DEVICE_HASH_CACHE_POLICY.keptMs
+            : 0;
     },
-    () => digestsByVersion.delete(version),
+    () => digestsByFileVersion.delete(version),
   );
   return entry.digest;
 }

@@ -4,7 +4,7 @@
  */
 import { lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
@@ -14,7 +14,7 @@ import { workingDirectoryOf } from '../../find-process.ts';
 import { resolveImagePath } from '../../inventory.ts';
 
 /** For each such path, the path in `/proc` of the file that QEMU has. Null if that is unknown. */
-export type LostFiles = ReadonlyMap<string, string | null>;
+export type FdPathByLostFile = ReadonlyMap<string, string | null>;
 
 /** The medium's file and its backing files, nearest first. */
 export function imageChainOf(
@@ -24,7 +24,9 @@ export function imageChainOf(
   // QEMU lists a filter as an image of its own, on the same file.
   return [
     ...new Set(
-      [file, ...backingFiles].map((name) => resolveImagePath(imageFile(name), workingDirectory)),
+      [file, ...backingFiles].map((name) =>
+        resolveImagePath(filePathOfImageName(name), workingDirectory),
+      ),
     ),
   ];
 }
@@ -38,7 +40,7 @@ export function findLostFiles(
   drives: readonly DriveDefinition[],
   pid: number,
   workingDirectory: string,
-): LostFiles {
+): FdPathByLostFile {
   const descriptors = openFdPathsOf(pid);
   if (descriptors === null) return new Map();
   const open = new Map(descriptors.map((path) => [inodeKeyOf(path), path]));
@@ -68,19 +70,19 @@ export function findLostFiles(
 export function refuseLostFiles(
   drive: DriveDefinition,
   files: readonly string[],
-  lostFiles: LostFiles,
+  lostFiles: FdPathByLostFile,
   knownPaths: readonly string[],
 ): void {
   if (isFirmware(drive)) return;
   for (const [depth, file] of files.entries()) {
     const open = lostFiles.get(file);
-    const isWritableTop = depth === 0 && drive.medium?.isReadOnly === false;
-    if (open === undefined || (open !== null && !isWritableTop && knownPaths.includes(file)))
+    const isWritableTopLayer = depth === 0 && drive.medium?.isReadOnly === false;
+    if (open === undefined || (open !== null && !isWritableTopLayer && knownPaths.includes(file)))
       continue;
     if (TEMPORARY_OVERLAY_PATTERN.test(file)) throw temporaryOverlayError(drive);
     const what = `cannot migrate the VM: the file that QEMU has open for disk "${deviceIdOf(drive.name)}" is not ${file} any more: that file was renamed, replaced or removed while the VM ran`;
     const remedy =
-      open !== null && !isWritableTop
+      open !== null && !isWritableTopLayer
         ? 'Migrate it again.'
         : "If the file was renamed, rename it back. Otherwise move the disk to a new file with QEMU's drive-mirror, or eject the disc.";
     throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
@@ -123,18 +125,19 @@ export function parseLostFiles(launch: Readonly<Record<string, unknown>>): reado
 function findDeletedDescriptor(file: string, descriptors: readonly string[]): string | null {
   const realPathOutcome = attempt(() => join(realpathSync(dirname(file)), basename(file)));
   const link = `${realPathOutcome.ok ? realPathOutcome.value : file} (deleted)`;
-  const found = descriptors.filter((path) => linkOf(path) === link);
+  const found = descriptors.filter((path) => symlinkTargetOrEmpty(path) === link);
   return found.length === 1 ? (found[0] as string) : null;
 }
 
 /** The mode of a link in `/proc/PID/fd` tells how the file was opened. */
 function isReadOnlyFile(path: string): boolean {
   const link = attempt(() => lstatSync(path));
-  const isImage = fileIdentityOf(path) !== null && !/^\/(?:proc|sys|memfd:)/.test(linkOf(path));
+  const isImage =
+    fileIdentityOf(path) !== null && !/^\/(?:proc|sys|memfd:)/.test(symlinkTargetOrEmpty(path));
   return isImage && link.ok && (link.value.mode & 0o200) === 0;
 }
 
-function linkOf(path: string): string {
+function symlinkTargetOrEmpty(path: string): string {
   const link = attempt(() => readlinkSync(path));
   return link.ok ? link.value : '';
 }

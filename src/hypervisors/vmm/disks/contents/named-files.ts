@@ -9,7 +9,7 @@ import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
 import type { DiskParameters } from '../../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
-import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { fileIdentityOf, isDevice, isOnNetworkStorage, mountIdOf } from '../../../image-files.ts';
 import { readStartTicks } from '../../../process-control.ts';
@@ -18,7 +18,7 @@ import { type DriveDefinition, deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../parse-options.ts';
 import { fileFingerprintSchema, readFileFingerprint } from './content.ts';
-import { imageChainOf, isFirmware, LOST_FILES_KEY, type LostFiles } from './lost-files.ts';
+import { type FdPathByLostFile, imageChainOf, isFirmware, LOST_FILES_KEY } from './lost-files.ts';
 
 /**
  * What a difference means. `firmware` migrates in the VM's memory, so it is only worth a warning.
@@ -45,7 +45,7 @@ export interface NamedFileInputs {
   readonly pid: number;
   readonly sharedDisks: readonly string[];
   readonly disks: DiskParameters;
-  readonly lost: LostFiles;
+  readonly lost: FdPathByLostFile;
 }
 
 /** The key in the launch data, and the term by which a destination confirms that it compared. */
@@ -89,7 +89,7 @@ export async function describeNamedFiles(
   const assertedSharedFiles = disks.shared.flatMap(({ file, inode }) =>
     inode === null ? file : [],
   );
-  const declaredSharedFiles = [...sharedDisks.map(imageFile), ...assertedSharedFiles];
+  const declaredSharedFiles = [...sharedDisks.map(filePathOfImageName), ...assertedSharedFiles];
   const namedFiles: NamedFile[] = [];
   for (const { file, use, user } of [
     ...readOnlyDiskFiles(inputs),
@@ -98,8 +98,8 @@ export async function describeNamedFiles(
     const openDescriptorPath = lost.get(file) ?? null;
     const isDeclaredShared = declaredSharedFiles.includes(file) && openDescriptorPath === null;
     // Another host may be writing to a shared device, unless it is a backing file.
-    const mayChange = isDeclaredShared && use !== 'backing' && isDevice(file);
-    if (!file.startsWith('/') || lost.get(file) === null || mayChange) continue;
+    const mayBeWrittenByOtherHost = isDeclaredShared && use !== 'backing' && isDevice(file);
+    if (!file.startsWith('/') || lost.get(file) === null || mayBeWrittenByOtherHost) continue;
     const isShared =
       openDescriptorPath === null &&
       (isDeclaredShared || (await seemsShared(file, declaredSharedFiles)));
@@ -143,7 +143,7 @@ function expectFileComparisonSupport(
 ): void {
   const filesThatMustMatch = namedFiles.filter(({ use }) => use !== 'firmware' && use !== 'copied');
   const removedButOpenFile = filesThatMustMatch.find(({ openAs }) => openAs !== null);
-  const filteredDisk = disks.copied.find(({ file, format }) =>
+  const diskBelowBlockFilter = disks.copied.find(({ file, format }) =>
     drives.every(({ medium }) => medium?.file !== file || medium.format !== format),
   );
   if (removedButOpenFile !== undefined)
@@ -152,8 +152,12 @@ function expectFileComparisonSupport(
       `its replaced file ${removedButOpenFile.file}`,
       'refuse',
     );
-  else if (filteredDisk !== undefined)
-    warnings.expectDestinationSupport(NAMED_FILES_KEY, `disk "${filteredDisk.name}"`, 'refuse');
+  else if (diskBelowBlockFilter !== undefined)
+    warnings.expectDestinationSupport(
+      NAMED_FILES_KEY,
+      `disk "${diskBelowBlockFilter.name}"`,
+      'refuse',
+    );
   else if (filesThatMustMatch.length > 0)
     warnings.expectDestinationSupport(
       NAMED_FILES_KEY,
@@ -218,11 +222,11 @@ function unchangedBootFiles(
   const { pid } = inputs;
   const processStartMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * KERNEL_TICK_MS;
   return bootFilesOfArgs(inputs).filter(({ file, use, user }) => {
-    const changedMs =
+    const changedAtMs =
       fileIdentityOf(file) === null
         ? Number.POSITIVE_INFINITY
         : Math.max(statSync(file).ctimeMs, lstatSync(file).ctimeMs);
-    if (changedMs <= processStartMs + BOOT_FILE_READ_GRACE_MS) return true;
+    if (changedAtMs <= processStartMs + BOOT_FILE_READ_GRACE_MS) return true;
     if (use === 'boot')
       warnings.warn(
         `${file} (${user}) has changed since the VM started; after a reboot the guest gets the destination's file`,

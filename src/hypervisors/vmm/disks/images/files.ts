@@ -18,7 +18,7 @@ import type {
   ImageFiles,
   ImageFingerprints,
 } from '../../../../ports/vmm/disk-images.ts';
-import { imageFile } from '../../../../protocols/vmm/disks/image-names.ts';
+import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import {
   fileIdentityOf,
@@ -28,17 +28,17 @@ import {
   isOnNetworkStorage,
 } from '../../../image-files.ts';
 
-export const IMAGE_FILES: ImageFiles = {
+export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   inspect: inspectImage,
   identityOf: fileIdentityOf,
   identityOrRealPathOf,
-  isDevice: (file) => isDevice(imageFile(file)),
+  isDevice: (file) => isDevice(filePathOfImageName(file)),
   writtenMs: (file) => statSync(file).mtimeMs,
   inodeOf,
   isOnNetworkStorage,
   whyCannotCreate: unusableImagePathReason,
   freeSpaceFor,
-  sample: (files, done) => completeFromPromise(() => sampleImages(files), done),
+  sample: (files, done) => completeFromPromise(() => readImageFingerprints(files), done),
   create: (file) => appendFileSync(file, '', { mode: 0o600 }),
   syncName: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
   resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
@@ -59,8 +59,8 @@ function inodeOf(file: string): string | null {
   return stat?.isFile() ? String(stat.ino) : null;
 }
 
-function unusableImagePathReason(file: string, isOperatorsPath: boolean): string | null {
-  if (isOperatorsPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
+function unusableImagePathReason(file: string, isOperatorChosenPath: boolean): string | null {
+  if (isOperatorChosenPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
     return 'there is no such directory';
   }
   if (lstatSync(file, { throwIfNoEntry: false })) return 'it is neither a file nor a block device';
@@ -77,7 +77,7 @@ function freeSpaceFor(file: string): FreeSpace {
   return { fileSystem, directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
 }
 
-async function sampleImages(files: readonly string[]): Promise<ImageFingerprints> {
+async function readImageFingerprints(files: readonly string[]): Promise<ImageFingerprints> {
   const fingerprints = new Map<string, string>();
   for (const file of new Set(files)) {
     const fingerprint = await fingerprintOfImage(file);

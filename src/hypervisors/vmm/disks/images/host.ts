@@ -10,9 +10,9 @@ import type { TargetImage } from '../../../../ports/vmm/disk-images.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import { openFdPathsOf } from '../../../image-files.ts';
-import { awaitOwnLoopTurn } from '../../../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../../own-turn.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
-import { IMAGE_FILES } from './files.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from './files.ts';
 import { type OpenImage, openImageToRead, openTarget } from './open-image.ts';
 import type { ImageHost } from './qcow2-server.ts';
 import { NbdReader } from './reader.ts';
@@ -20,18 +20,18 @@ import { ImageRecords } from './records.ts';
 import { SurveyReceiver, SurveySender } from './survey.ts';
 import { ImageWriter } from './writer.ts';
 
-const TARGETS_BY_DATA_DIRECTORY = new Map<string, Set<TargetImage>>();
+const RESERVED_TARGETS_BY_DATA_DIR = new Map<string, Set<TargetImage>>();
 
 /** The images that an agent's migrations are writing. Its drivers share paths and space. */
 export function reservedTargetsOf(dataDir: string): Set<TargetImage> {
-  const targets = TARGETS_BY_DATA_DIRECTORY.get(dataDir) ?? new Set();
-  TARGETS_BY_DATA_DIRECTORY.set(dataDir, targets);
+  const targets = RESERVED_TARGETS_BY_DATA_DIR.get(dataDir) ?? new Set();
+  RESERVED_TARGETS_BY_DATA_DIR.set(dataDir, targets);
   return targets;
 }
 
 export function realDiskHost(host: ImageHost): DiskHost {
   return {
-    files: IMAGE_FILES,
+    files: REAL_IMAGE_FILE_OPERATIONS,
     volumes: realVolumeHost(),
     records: new ImageRecords(host.dataDir),
     openReader: (disk, lane, socketPath) => new NbdReader(disk, lane, socketPath),
@@ -40,7 +40,7 @@ export function realDiskHost(host: ImageHost): DiskHost {
     openWriter: (target, digestKey, done) =>
       completeFromPromise(async () => {
         // Claiming the images and starting QEMU would otherwise make one long turn of the event loop.
-        await awaitOwnLoopTurn();
+        await awaitOwnEventLoopTurn();
         return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
       }, done),
     sendReadySignal: (lane, done) => {

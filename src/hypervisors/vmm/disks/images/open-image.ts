@@ -9,7 +9,7 @@ import { isDevice } from '../../../image-files.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
 
 /** The host that opens an image, and the key for the migration's page digests. */
-export interface ImageHostWithKey extends ImageHost {
+export interface ImageHostWithDigestKey extends ImageHost {
   readonly digestKey: DigestKey;
 }
 
@@ -22,7 +22,10 @@ export interface OpenImage {
   close(): Promise<void>;
 }
 
-export function openImageToRead(host: ImageHostWithKey, disk: CopiedDisk): Promise<OpenImage> {
+export function openImageToRead(
+  host: ImageHostWithDigestKey,
+  disk: CopiedDisk,
+): Promise<OpenImage> {
   return openImage(host, disk, disk.layers?.[0]?.file ?? disk.file, false, disk.layers?.slice(1));
 }
 
@@ -30,7 +33,10 @@ export function openImageToRead(host: ImageHostWithKey, disk: CopiedDisk): Promi
  * Opens the image that receives a migrated disk, and formats it first if it is a new qcow2 image.
  * The caller must already have reserved the image for this migration (see `claim`).
  */
-export async function openTarget(host: ImageHostWithKey, target: TargetImage): Promise<OpenImage> {
+export async function openTarget(
+  host: ImageHostWithDigestKey,
+  target: TargetImage,
+): Promise<OpenImage> {
   const { disk, file, holds, base } = target;
   if (holds !== 'zeros' || disk.format === 'raw')
     return openImage(host, disk, file, holds !== 'medium');
@@ -49,7 +55,7 @@ export async function openTarget(host: ImageHostWithKey, target: TargetImage): P
 }
 
 async function openImage(
-  host: ImageHostWithKey,
+  host: ImageHostWithDigestKey,
   { format, sizeBytes }: CopiedDisk,
   file: string,
   isWritable: boolean,

@@ -55,12 +55,12 @@ export async function findNewerOverlayAmong(
   for (const lowerImage of chain)
     for (const [file, backing] of images) if (backing === lowerImage) chain.add(file);
   for (const file of [...chain].slice(names.size).reverse())
-    if (await holdsDataSince(file, base.mtimeMs).catch(nullIfAbsentOrDenied)) return file;
+    if (await hasDataAndChangedSince(file, base.mtimeMs).catch(nullIfAbsentOrDenied)) return file;
   return null;
 }
 
 /** An image without data has only zeros in its L1 table, the top level of its cluster map. */
-async function holdsDataSince(file: string, sinceMs: number): Promise<boolean> {
+async function hasDataAndChangedSince(file: string, sinceMs: number): Promise<boolean> {
   const image = await open(file);
   try {
     if ((await image.stat()).mtimeMs < sinceMs) return false;

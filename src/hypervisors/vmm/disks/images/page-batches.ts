@@ -17,7 +17,7 @@ import { PAGE_BYTES } from '../../memory.ts';
 
 const IN_FLIGHT_BATCHES_MAX = 4;
 
-export class PageBatches {
+export class PageBatchSender {
   readonly region: NativeRegion;
   readonly #pageCount: number;
   readonly #sender: PageSender;

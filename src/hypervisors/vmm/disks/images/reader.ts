@@ -17,52 +17,58 @@ import type { OutgoingDisk } from '../../../../ports/vmm/disk-parameters.ts';
 import { BLOCK_BYTES, blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
-import { PageBatches } from './page-batches.ts';
+import { PageBatchSender } from './page-batches.ts';
 import { SurveyReceiver } from './survey.ts';
 
 /** The bytes read per batch. More data gets larger batches, which keep a long link busy. */
-const BATCH_BYTES = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
+const READ_BATCH_SIZING = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
 /** The data that the index has room for. A compressed image holds more than the space it uses. */
-const INDEX_CAPACITY_BYTES = { min: 2 ** 30, perUsedByte: 4 };
+const CONTENT_INDEX_SIZING = { min: 2 ** 30, perUsedByte: 4 };
 
 export class NbdReader implements DiskReader {
   sentPages = 0;
   scannedBytes = 0;
   readonly #outgoingDisk: OutgoingDisk;
-  readonly #lane: DiskTransferOptions;
+  readonly #transferOptions: DiskTransferOptions;
   readonly #socketPath: string;
   readonly #hashSecret: Uint8Array;
-  readonly #batches: PageBatches;
-  readonly #surveyReceiver: SurveyReceiver | null;
+  readonly #batchSender: PageBatchSender;
+  readonly #blockHashReceiver: SurveyReceiver | null;
   readonly #contentIndex: DiskContentIndex;
-  #survey: DiskSurvey | null = null;
+  #destinationBlockHashes: DiskSurvey | null = null;
   #reader: NativeDiskReader | null = null;
 
   constructor(outgoing: OutgoingDisk, lane: DiskTransferOptions, socketPath: string) {
     const { disk, offer } = outgoing;
     this.#outgoingDisk = outgoing;
-    this.#lane = lane;
+    this.#transferOptions = lane;
     this.#socketPath = socketPath;
     this.#hashSecret = Buffer.from(offer.secret, 'hex');
-    const dataBytes = Math.max(
-      INDEX_CAPACITY_BYTES.min,
-      disk.usedBytes * INDEX_CAPACITY_BYTES.perUsedByte,
+    const indexCapacityBytes = Math.max(
+      CONTENT_INDEX_SIZING.min,
+      disk.usedBytes * CONTENT_INDEX_SIZING.perUsedByte,
     );
-    const indexedPages = Math.min(blockCountOf(disk), Math.ceil(dataBytes / BLOCK_BYTES));
-    this.#contentIndex = createDiskContentIndex(this.#hashSecret, indexedPages);
-    this.#batches = new PageBatches(lane, blockCountOf(disk));
+    const indexCapacityPages = Math.min(
+      blockCountOf(disk),
+      Math.ceil(indexCapacityBytes / BLOCK_BYTES),
+    );
+    this.#contentIndex = createDiskContentIndex(this.#hashSecret, indexCapacityPages);
+    this.#batchSender = new PageBatchSender(lane, blockCountOf(disk));
     try {
-      this.#surveyReceiver = offer.isSurveyed ? new SurveyReceiver(lane, blockCountOf(disk)) : null;
+      this.#blockHashReceiver = offer.isSurveyed
+        ? new SurveyReceiver(lane, blockCountOf(disk))
+        : null;
     } catch (error) {
-      this.#batches.close();
+      this.#batchSender.close();
       throw error;
     }
   }
 
   awaitBlockHashes(done: Completion<void>): void {
     completeFromPromise(async () => {
-      const hashes = await this.#surveyReceiver?.awaitComplete();
-      if (hashes !== undefined) this.#survey = { secret: this.#hashSecret, ...hashes };
+      const hashes = await this.#blockHashReceiver?.awaitComplete();
+      if (hashes !== undefined)
+        this.#destinationBlockHashes = { secret: this.#hashSecret, ...hashes };
     }, done);
   }
 
@@ -71,17 +77,17 @@ export class NbdReader implements DiskReader {
   }
 
   awaitWritten(done: Completion<void>): void {
-    completeFromPromise(() => this.#batches.awaitWritten(), done);
+    completeFromPromise(() => this.#batchSender.awaitWritten(), done);
   }
 
   counters(): PageSendCounters {
-    const counters = this.#batches.counters();
-    const surveyBytes = this.#surveyReceiver?.receivedBytes ?? 0;
-    return { ...counters, wireBytes: counters.wireBytes + surveyBytes };
+    const counters = this.#batchSender.counters();
+    const receivedHashBytes = this.#blockHashReceiver?.receivedBytes ?? 0;
+    return { ...counters, wireBytes: counters.wireBytes + receivedHashBytes };
   }
 
   startDeduplication(): void {
-    this.#lane.link.shareDisk?.(this.#contentIndex);
+    this.#transferOptions.link.shareDisk?.(this.#contentIndex);
   }
 
   stopDeduplication(): void {
@@ -90,19 +96,21 @@ export class NbdReader implements DiskReader {
 
   close(): void {
     this.#reader?.close();
-    this.#surveyReceiver?.close();
+    this.#blockHashReceiver?.close();
     this.#contentIndex.close();
-    this.#batches.close();
+    this.#batchSender.close();
   }
 
   async #read(exportName: string, wantedBlocks: BlockSelection): Promise<void> {
-    this.#batches.check();
-    const { region } = this.#batches;
-    const { min, max, perUsedByte } = BATCH_BYTES;
+    this.#batchSender.check();
+    const { region } = this.#batchSender;
+    const { min, max, perUsedByte } = READ_BATCH_SIZING;
     const { usedBytes } = this.#outgoingDisk.disk;
     const batchBytes = Math.min(max, Math.max(min, Math.floor(usedBytes * perUsedByte)));
     const survey =
-      wantedBlocks.kind === 'different' && this.#survey ? { survey: this.#survey } : {};
+      wantedBlocks.kind === 'different' && this.#destinationBlockHashes
+        ? { survey: this.#destinationBlockHashes }
+        : {};
     const pages =
       wantedBlocks.kind === 'dirty'
         ? { bitmap: wantedBlocks.bitmap }
@@ -111,10 +119,10 @@ export class NbdReader implements DiskReader {
     this.#reader = reader;
     try {
       for (let scannedBytes = batchBytes; scannedBytes >= batchBytes; ) {
-        const batch = await this.#batches.begin();
+        const batch = await this.#batchSender.begin();
         scannedBytes = await reader.next(batch, batchBytes);
         this.scannedBytes += scannedBytes;
-        if (wantedBlocks.kind === 'index') this.#batches.freeBatch(batch);
+        if (wantedBlocks.kind === 'index') this.#batchSender.freeBatch(batch);
         else this.#send(batch);
       }
     } finally {
@@ -135,6 +143,6 @@ export class NbdReader implements DiskReader {
       );
     }
     this.sentPages += batch.size();
-    this.#batches.send(batch);
+    this.#batchSender.send(batch);
   }
 }

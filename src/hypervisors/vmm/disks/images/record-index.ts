@@ -12,7 +12,7 @@ export interface IndexedImage {
 
 export class RecordIndex {
   /** The VMs whose directories have been listed. */
-  readonly listedVms: Set<string> = new Set();
+  readonly indexedVms: Set<string> = new Set();
   /** By the path of the record. Null for one that is unreadable or just written: any image. */
   readonly imageByRecordPath: Map<string, IndexedImage | null> = new Map();
 

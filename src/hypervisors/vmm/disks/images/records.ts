@@ -13,11 +13,11 @@ import type {
   ImageFileQueries,
   ImageRecord,
   ImageRecordStore,
-  StoredRecord,
+  StoredImageRecord,
 } from '../../../../ports/vmm/disk-images.ts';
 import { type Completion, succeeded } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
-import { HOST_RECORDS } from '../../../host-records.ts';
+import { REAL_RECORD_FILES } from '../../../host-records.ts';
 import { fileIdentityOf, fileIdentityOrThrow, isDevice } from '../../../image-files.ts';
 import {
   listRecordFiles,
@@ -57,7 +57,7 @@ export interface ImageRecordHost extends Pick<ImageFileQueries, 'identityOf' | '
 }
 
 const THIS_HOST: ImageRecordHost = {
-  files: HOST_RECORDS,
+  files: REAL_RECORD_FILES,
   identityOf: fileIdentityOf,
   isDevice,
   indexOf: sharedRecordIndex,
@@ -88,7 +88,7 @@ export class ImageRecords implements ImageRecordStore {
   /** For an agent that starts, so that no migration has to. Each search retries what fails here. */
   static buildIndex(dataDir: string): void {
     const records = new ImageRecords(dataDir);
-    records.#index.listedVms.clear();
+    records.#index.indexedVms.clear();
     records.#index.imageByRecordPath.clear();
     attempt(() => records.#indexNewRecords());
   }
@@ -109,7 +109,7 @@ export class ImageRecords implements ImageRecordStore {
     this.#host.files.sync([this.#directory, dirname(this.#directory)], done);
   }
 
-  all(): readonly StoredRecord[] {
+  all(): readonly StoredImageRecord[] {
     // One VM's damaged record must not stop the others.
     return listRecordFiles(this.#host.files, this.#directory).flatMap((vm) =>
       newestFirst(this.#readRecordsOf(vm)),
@@ -117,7 +117,7 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   /** Throws if a record is unreadable, because it may say that an image is out of date. */
-  of(vm: string): readonly StoredRecord[] {
+  of(vm: string): readonly StoredImageRecord[] {
     const reads = this.#readRecordsOf(vm);
     for (const read of reads) if (read.type === 'unreadable') throw read.error;
     return newestFirst(reads);
@@ -129,7 +129,7 @@ export class ImageRecords implements ImageRecordStore {
     return this;
   }
 
-  #readRecordsOf(vm: string): readonly RecordRead<StoredRecord>[] {
+  #readRecordsOf(vm: string): readonly RecordRead<StoredImageRecord>[] {
     return this.#recordPathsOf(vm).map((path) => this.#read(path));
   }
 
@@ -140,7 +140,7 @@ export class ImageRecords implements ImageRecordStore {
       .map((name) => join(directory, name));
   }
 
-  #read(path: string): RecordRead<StoredRecord> {
+  #read(path: string): RecordRead<StoredImageRecord> {
     const { imageByRecordPath } = this.#index;
     const read = readRecordFile(this.#host.files, path, (text) => {
       const { identity = null, ...record } = schema.parse(JSON.parse(text));
@@ -153,26 +153,26 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   #indexNewRecords(): void {
-    const { listedVms, imageByRecordPath } = this.#index;
+    const { indexedVms, imageByRecordPath } = this.#index;
     for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
-      if (listedVms.has(vm) && !this.#host.rescansKnownVms) continue;
+      if (indexedVms.has(vm) && !this.#host.rescansKnownVms) continue;
       for (const path of this.#recordPathsOf(vm))
         if (!imageByRecordPath.has(path)) this.#read(path);
-      listedVms.add(vm);
+      indexedVms.add(vm);
     }
   }
 
-  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredRecord[] {
+  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredImageRecord[] {
     if (vm === undefined) this.#indexNewRecords();
     const vmRecords = vm === undefined ? null : this.of(vm);
     if ((vmRecords?.length ?? this.#index.imageByRecordPath.size) === 0) return [];
     const identities = new Set(files.map(this.#host.identityOf));
-    return (vmRecords ?? this.#search(identities)).filter(
+    return (vmRecords ?? this.#findByFileIdentities(identities)).filter(
       ({ identity }) => identity !== null && identities.has(identity),
     );
   }
 
-  #search(identities: ReadonlySet<string | null>): readonly StoredRecord[] {
+  #findByFileIdentities(identities: ReadonlySet<string | null>): readonly StoredImageRecord[] {
     // One VM's damaged record or failing device must not stop the others.
     const paths = this.#index.find(identities, (file) => {
       const identityOutcome = attempt(() => this.#host.identityOf(file));
@@ -186,7 +186,7 @@ export class ImageRecords implements ImageRecordStore {
     this.createDirectory(record.vm);
     // First, because a write that fails may still have replaced the file.
     this.#index.imageByRecordPath.set(path, null);
-    this.#host.files.write(path, this.#textOf(record), 'durable');
+    this.#host.files.write(path, this.#serializeRecord(record), 'durable');
     this.#removeSupersededRecords([record]);
   }
 
@@ -221,7 +221,7 @@ export class ImageRecords implements ImageRecordStore {
     const stage = continueWith(() => {
       for (const record of records) {
         this.createDirectory(record.vm);
-        files.write(`${this.#pathOf(record)}${STAGED_SUFFIX}`, this.#textOf(record));
+        files.write(`${this.#pathOf(record)}${STAGED_SUFFIX}`, this.#serializeRecord(record));
       }
       files.sync(stagedPaths, rename);
     });
@@ -234,7 +234,7 @@ export class ImageRecords implements ImageRecordStore {
     return join(this.directoryOf(vm), `${disk}-${pathHash}${RECORD_SUFFIX}`);
   }
 
-  #textOf(record: ImageRecord): string {
+  #serializeRecord(record: ImageRecord): string {
     // A device number may change with a reboot, so a device is identified by its path.
     const identity = this.#host.isDevice(record.file) ? null : this.#host.identityOf(record.file);
     return JSON.stringify(schema.parse({ ...record, identity }));
@@ -256,6 +256,8 @@ export class ImageRecords implements ImageRecordStore {
   }
 }
 
-function newestFirst(reads: readonly RecordRead<StoredRecord>[]): readonly StoredRecord[] {
+function newestFirst(
+  reads: readonly RecordRead<StoredImageRecord>[],
+): readonly StoredImageRecord[] {
   return reads.flatMap((read) => valueIfPresent(read) ?? []).sort((a, b) => b.epoch - a.epoch);
 }

@@ -22,7 +22,7 @@ import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskTransferOptions } from '../../../../ports/vmm/disk-host.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { PAGE_BYTES } from '../../memory.ts';
-import { PageBatches } from './page-batches.ts';
+import { PageBatchSender } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
 const END_MARK_POLL_MS = 5;
@@ -31,17 +31,17 @@ const END_MARK_POLL_MS = 5;
  * The number of pages needed to send a disk's page hashes: the pages that hold the hashes, plus one
  * as an end mark. The source's start signal uses the same format, for a disk of zero pages.
  */
-function surveyPageCount(diskPages: number): number {
-  return Math.ceil(diskPages / HASHES_PER_PAGE) + 1;
+function hashTransferPageCount(diskPageCount: number): number {
+  return Math.ceil(diskPageCount / HASHES_PER_PAGE) + 1;
 }
 
 export class SurveySender {
-  readonly #batches: PageBatches;
-  readonly #diskPages: number;
+  readonly #batchSender: PageBatchSender;
+  readonly #diskPageCount: number;
 
-  constructor(lane: DiskTransferOptions, diskPages: number) {
-    this.#batches = new PageBatches(lane, surveyPageCount(diskPages));
-    this.#diskPages = diskPages;
+  constructor(lane: DiskTransferOptions, diskPageCount: number) {
+    this.#batchSender = new PageBatchSender(lane, hashTransferPageCount(diskPageCount));
+    this.#diskPageCount = diskPageCount;
   }
 
   /**
@@ -50,25 +50,25 @@ export class SurveySender {
    * verified.
    */
   async scanAndSendHashes(image: DiskImage, secret: Uint8Array | null): Promise<void> {
-    const hashes = this.#batches.region;
-    for (let firstPage = 0; firstPage < this.#diskPages; ) {
-      const nonZeroPages = await this.#batches.begin();
+    const hashes = this.#batchSender.region;
+    for (let firstPage = 0; firstPage < this.#diskPageCount; ) {
+      const nonZeroPages = await this.#batchSender.begin();
       const survey = secret === null ? null : { secret, hashes, filled: nonZeroPages };
-      firstPage += await image.scan(firstPage, this.#diskPages - firstPage, survey);
-      this.#batches.send(nonZeroPages);
+      firstPage += await image.scan(firstPage, this.#diskPageCount - firstPage, survey);
+      this.#batchSender.send(nonZeroPages);
     }
   }
 
   async end(): Promise<void> {
-    await this.#batches.awaitWritten();
-    const endMarkerBatch = await this.#batches.begin();
+    await this.#batchSender.awaitWritten();
+    const endMarkerBatch = await this.#batchSender.begin();
     endMarkerBatch.add(endMarkerBatch.pageCount - 1);
-    this.#batches.send(endMarkerBatch);
-    await this.#batches.awaitWritten();
+    this.#batchSender.send(endMarkerBatch);
+    await this.#batchSender.awaitWritten();
   }
 
   close(): void {
-    this.#batches.close();
+    this.#batchSender.close();
   }
 }
 
@@ -78,9 +78,9 @@ export class SurveyReceiver {
   readonly #receiver: PageReceiver;
   #error: DwcpError | null = null;
 
-  constructor({ link, transferId, epoch, digestKey }: DiskTransferOptions, diskPages: number) {
-    this.#hashes = createSparseRegion(surveyPageCount(diskPages));
-    this.#writtenPages = createPageSet(surveyPageCount(diskPages));
+  constructor({ link, transferId, epoch, digestKey }: DiskTransferOptions, diskPageCount: number) {
+    this.#hashes = createSparseRegion(hashTransferPageCount(diskPageCount));
+    this.#writtenPages = createPageSet(hashTransferPageCount(diskPageCount));
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region: this.#hashes },
       ({ error }) => {

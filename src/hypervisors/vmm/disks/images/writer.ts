@@ -15,19 +15,19 @@ import { SurveySender } from './survey.ts';
 export class ImageWriter implements DiskWriter {
   readonly backingFiles: readonly string[];
   readonly secret: string;
-  readonly #secret = randomBytes(DISK_SECRET_BYTES);
+  readonly #hashSecret = randomBytes(DISK_SECRET_BYTES);
   readonly #openImage: OpenImage;
   readonly #pageCount: number;
-  #lane: DiskTransferOptions | null = null;
+  #transferOptions: DiskTransferOptions | null = null;
   #receiver: PageReceiver | null = null;
   #contentIndex: DiskContentIndex | null = null;
-  #surveySender: SurveySender | null = null;
+  #blockHashSender: SurveySender | null = null;
   #flushedPages = 0;
-  #closing: Promise<void> | null = null;
+  #closePromise: Promise<void> | null = null;
 
   constructor(opened: OpenImage, disk: CopiedDisk) {
     this.backingFiles = opened.backingFiles;
-    this.secret = this.#secret.toString('hex');
+    this.secret = this.#hashSecret.toString('hex');
     this.#openImage = opened;
     this.#pageCount = blockCountOf(disk);
   }
@@ -36,20 +36,23 @@ export class ImageWriter implements DiskWriter {
     const { link, transferId, epoch, digestKey } = lane;
     const { image } = this.#openImage;
     const transfer = { transferId, epoch, digestKey, region: image.writeRegion() };
-    this.#lane = lane;
+    this.#transferOptions = lane;
     this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
-    this.#contentIndex = image.createContentIndex(this.#secret);
+    this.#contentIndex = image.createContentIndex(this.#hashSecret);
     link.shareDisk?.(this.#contentIndex);
   }
 
-  sendBlockHashes(hasHashes: boolean, done: Completion<void>): void {
+  sendBlockHashes(shouldIncludeHashes: boolean, done: Completion<void>): void {
     completeFromPromise(async () => {
-      this.#surveySender = new SurveySender(this.#lane as DiskTransferOptions, this.#pageCount);
-      await this.#surveySender.scanAndSendHashes(
-        this.#openImage.image,
-        hasHashes ? this.#secret : null,
+      this.#blockHashSender = new SurveySender(
+        this.#transferOptions as DiskTransferOptions,
+        this.#pageCount,
       );
-      await this.#surveySender.end();
+      await this.#blockHashSender.scanAndSendHashes(
+        this.#openImage.image,
+        shouldIncludeHashes ? this.#hashSecret : null,
+      );
+      await this.#blockHashSender.end();
     }, done);
   }
 
@@ -63,7 +66,7 @@ export class ImageWriter implements DiskWriter {
   }
 
   close(done: Completion<void>): void {
-    completeFromPromise(() => (this.#closing ??= this.#close()), done);
+    completeFromPromise(() => (this.#closePromise ??= this.#close()), done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -76,7 +79,7 @@ export class ImageWriter implements DiskWriter {
   }
 
   async #close(): Promise<void> {
-    this.#surveySender?.close();
+    this.#blockHashSender?.close();
     this.#contentIndex?.close();
     this.#receiver?.close();
     await this.#openImage.close();
