@@ -13,6 +13,8 @@ import { hold } from './held.ts';
 
 /** Bytes per second at which the first round outlasts the sequence. */
 const SLOW_BYTES_PER_SEC = 4_000;
+/** So small a VM fits in the buffers of QEMU's stream, where a bandwidth limit does not slow QEMU. */
+const SLOW_PAGE_US = 1_000_000;
 
 /** A path at which no host has a file. */
 export function newDiskPath({ site }: Operator): string {
@@ -92,6 +94,8 @@ export function* snapshotInMigration(op: Operator): Script {
   const place = placeOf(op, vm?.name ?? '');
   if (vm === undefined || place === null || op.hasLocalDisk(vm.name)) return;
   const options = { to: place.to.name, maxBandwidth: SLOW_BYTES_PER_SEC };
+  const usualPageUs = place.qemu.pageUs;
+  place.qemu.pageUs = SLOW_PAGE_US;
   let isMigrating = true;
   op.begin(place.host, { type: 'migrate', vm: vm.name, options }, () => {
     isMigrating = false;
@@ -99,6 +103,7 @@ export function* snapshotInMigration(op: Operator): Script {
   yield* op.sleep(1);
   const isTaken = snapshot(op, vm);
   yield* op.sleep(4);
+  place.qemu.pageUs = usualPageUs;
   op.site.world.sometimes('epilogue: a migration outlasted a snapshot', isTaken && isMigrating);
   for (const copy of op.site.copies.of(vm.name)) {
     if (!(copy.process instanceof SimQemu) || !copy.process.isExecuting) continue;
