@@ -122,7 +122,7 @@ class DestinationSession {
         return this.#send({ type: 'pathGone', path: message.path });
       case 'copy':
         return this.#take(message.chunk, false);
-      case 'fenced':
+      case 'frozen':
         return this.#onSourceFrozen();
     }
   }

@@ -36,7 +36,7 @@ export type ToDestination =
   | { readonly type: 'reopen' }
   | { readonly type: 'pathAsk'; readonly path: number }
   | { readonly type: 'copy'; readonly chunk: Chunk }
-  | { readonly type: 'fenced' };
+  | { readonly type: 'frozen' };
 
 export type ToSource =
   | {

@@ -136,7 +136,7 @@ class SourceSession {
     this.#context.watch.pageWrites.onWritten(this.#migration);
     this.#roundsInFlight -= 1;
     if (this.#roundsInFlight > 0) return;
-    if (this.#isLast) this.#sendMessage({ type: 'fenced' });
+    if (this.#isLast) this.#sendMessage({ type: 'frozen' });
     else this.#roundLater();
   }
 

@@ -77,7 +77,10 @@ function readIssuedRecords(
     });
 }
 
-/** Signs the next CRL, which adds the serial numbers `added` and is valid for `days` from now. Its number exceeds `previousNumber`. */
+/**
+ * Signs the next CRL, which adds the serial numbers `added` and is valid for `validityDays` from
+ * now. Its number exceeds `previousNumber`.
+ */
 export async function signNextCrl(
   directory: string,
   added: readonly string[],

@@ -3,7 +3,7 @@
  * kind of VM migrates by the calls below (`*` means repeated), and decides itself how to find dirty
  * pages and transfer its state. Optional members may be left out. `ports/vmm/` has QEMU's extras.
  *
- *   source       preflight -> openOutgoing -> round* -> stopAndCopy -> fence (freezes the VM)
+ *   source       preflight -> openOutgoing -> round* -> stopAndCopy -> freezeForSwitchover
  *                -> (the freeze is recorded, and the destination told) -> digests -> destroySource
  *   destination  prepareIncoming -> loaded -> (the log commits the new owner) -> resume
  *
@@ -126,7 +126,7 @@ export interface Guest extends Partial<PostcopyGuest> {
    * Resumes a frozen VM. Call it only once the log confirms this host as owner, never on a timeout.
    * A VM that its operator paused, or that shut itself down, is not resumed.
    */
-  unfence(done: Completion<void>): void;
+  unfreeze(done: Completion<void>): void;
   /** Takes over a VM that was received before an agent restart, and leaves it paused. */
   arrivePaused?(done: Completion<Guest>): void;
   /** Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support. */
@@ -273,10 +273,10 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    */
   stopAndCopy(done: Completion<RoundReport>): void;
   /**
-   * Freezes the VM for switchover, and completes when all its threads are stopped. Only `unfence`
+   * Freezes the VM for switchover, and completes when all its threads are stopped. Only `unfreeze`
    * or `abort` can then resume it.
    */
-  fence(done: Completion<void>): void;
+  freezeForSwitchover(done: Completion<void>): void;
   /**
    * Computes digests from the frozen memory itself, never from send buffers. A page that the guest
    * has discarded gets a digest of all ones. The answer for a disk may end early, after one page
@@ -356,7 +356,7 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   /** What this host has to tell the operator so far. */
-  readonly remarks?: MigrationWarnings | null;
+  readonly warnings?: MigrationWarnings | null;
   /**
    * True if, after an agent restart, a replacement process can take over the memory received so
    * far. Its endpoint then sets `holdsPages`, and the source asks for the hashes of those pages.

@@ -4,7 +4,10 @@ export interface MigrationWarnings {
   readonly warnings: readonly string[];
   /** Facts about the VM at its destination, such as its VNC display. */
   readonly notes: readonly string[];
-  /** The destination's answer to the source's `DestinationRequirement`s: the terms that it acts on. */
+  /**
+   * The destination's answer to the source's `DestinationRequirement`s: the parameters that it acts
+   * on.
+   */
   readonly honoured: readonly string[];
   /** Only in a dry run that would copy disks. */
   readonly diskSpace?: DiskSpace;

@@ -7,7 +7,7 @@ import type { OutgoingMigrationRecord } from '../../src/protocols/migration/type
 const WITHOUT_OPTIONS: OutgoingMigrationRecord = {
   to: 'b',
   reference: { kind: 'memory', name: 'vm', pid: 1, startTicks: 1, socketPath: '/run/vm' },
-  terms: {
+  parameters: {
     ...PLACEHOLDER_PARAMETERS,
     migrationId: 'abcdef012345',
     transferId: 1,
@@ -31,4 +31,10 @@ test("an outgoing migration's record stores the migration options, and drops unk
   const withTicket = { ...asked, ticket: 1n };
   const loaded = storeAndLoad({ ...WITHOUT_OPTIONS, asked: withTicket });
   assert.deepEqual(loaded, { ...WITHOUT_OPTIONS, asked });
+});
+
+test("an outgoing migration's record has the keys that every release reads", () => {
+  const stored = encodeRecordValue({ kind: 'outgoing', value: WITHOUT_OPTIONS });
+  const keys = Object.keys(JSON.parse(new TextDecoder().decode(stored)));
+  assert.deepEqual(keys.sort(), ['reference', 'terms', 'to']);
 });

@@ -252,8 +252,8 @@ describe('the stored boot record of the ownership actor', () => {
     await begin(storage);
     const { initialVoters, isJoined, replicaIdentity } = await begin(storage, ['a', 'b']);
     assert.deepEqual(
-      { initialVoters, isJoined, seat: replicaIdentity },
-      { initialVoters: VOTERS, isJoined: true, seat: null },
+      { initialVoters, isJoined, replicaIdentity },
+      { initialVoters: VOTERS, isJoined: true, replicaIdentity: null },
     );
   });
 

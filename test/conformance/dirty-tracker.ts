@@ -70,7 +70,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       dirty.clear();
       await scanned(tracker, dirty);
       const before = digestPages(region, 0, PAGES);
-      await toPromise<void>((done) => guest.unfence(done));
+      await toPromise<void>((done) => guest.unfreeze(done));
       await delay(WRITES_FOR_MS);
       await until(() => hasWritten(region, before), 'the guest writes', { everyMs: WRITES_FOR_MS });
       await toPromise<void>((done) => guest.pause(done));
@@ -94,7 +94,7 @@ export function dirtyTrackerConformance(backend: DirtyTrackingBackend): void {
       await scanned(tracker, dirty);
       dirty.clear();
       const before = digestPages(region, 0, PAGES);
-      await toPromise<void>((done) => guest.unfence(done));
+      await toPromise<void>((done) => guest.unfreeze(done));
       // All scans in this period add to one set, so a changed page that is missing from it was lost
       // between two scans.
       const endMs = performance.now() + WRITES_FOR_MS;

@@ -38,7 +38,7 @@ function linesOn(pages: readonly number[], namedMax = 16): readonly string[] {
   });
   while (world.advance(0));
   assert.equal(world.verification?.differentPages, pages.length);
-  return lines.map((line) => line.replace(`"${world.terms.guestName}"`, 'VM'));
+  return lines.map((line) => line.replace(`"${world.parameters.guestName}"`, 'VM'));
 }
 
 test('no difference is logged if memory and disks match after a migration', () => {

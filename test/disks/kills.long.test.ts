@@ -25,7 +25,7 @@ test('a guest reads every disk block intact after agents are killed once the VM 
   // Adding a victim or step to kills.ts changes what each seed does, so these seeds must then be
   // chosen again.
   assert.match(stdout, /^seed 18: .* both agents lost before destroySource: /m);
-  assert.match(stdout, /^seed 19: .* source lost after fence: /m);
+  assert.match(stdout, /^seed 19: .* source lost after freeze: /m);
   assert.match(
     stdout.trimEnd().split('\n').at(-1) ?? '',
     /^seeds 18 to 19, raw: (1 moved, 1|2 moved, 0) stayed, no bad block$/,

@@ -29,7 +29,7 @@ const NODES = ['a', 'b', 'c'];
 const EARLY_STEPS = ['before openOutgoing', 'before round', 'after round', 'before stopAndCopy'];
 const SOURCE_STEPS = [
   ...EARLY_STEPS,
-  ...['after stopAndCopy', 'before fence', 'after fence', 'after put fence', 'after send fenced'],
+  ...['after stopAndCopy', 'before freeze', 'after freeze', 'after put fence', 'after send fenced'],
   ...['before outgoing.digests', 'before destroySource'],
 ];
 const DESTINATION_STEPS = [

@@ -136,7 +136,7 @@ describe("the destination's disk state machine", () => {
 describe("the source's disk state machine", () => {
   function pausing() {
     const machine = new OutgoingDisks(false);
-    const ask = (type: 'round' | 'stopAndCopy' | 'fence' | 'abort') =>
+    const ask = (type: 'round' | 'stopAndCopy' | 'freezeForSwitchover' | 'abort') =>
       named(machine.step({ type }));
     const answer = (tag: OutgoingTag, outcome: Outcome<unknown> = succeeded({})) =>
       named(machine.step({ type: 'answer', tag, outcome }));
@@ -171,7 +171,10 @@ describe("the source's disk state machine", () => {
       [answer('work'), answer('work'), answer('work')],
       [['migrate-continue'], ['awaitWritten'], ['report ok']],
     );
-    assert.deepEqual([ask('fence'), answer('work')], [['checkAllSent'], ['fence']]);
+    assert.deepEqual(
+      [ask('freezeForSwitchover'), answer('work')],
+      [['checkAllSent'], ['freezeForSwitchover']],
+    );
     return machine;
   }
 

@@ -32,7 +32,7 @@ beforeEach(() => {
   freeMib = 10;
   const freeSpaceFor = (file: string) => {
     const fileSystem = file.includes('/disks/') ? 1 : 2;
-    return { fileSystem, directory: directory, freeBytes: freeMib * MIB, sizeBytes: 10 * MIB };
+    return { fileSystem, directory, freeBytes: freeMib * MIB, sizeBytes: 10 * MIB };
   };
   store = {
     files: { ...REAL_IMAGE_FILE_OPERATIONS, freeSpaceFor },

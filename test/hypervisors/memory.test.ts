@@ -52,7 +52,7 @@ test('a test VM that is frozen and thawed stops all threads, measures the pause 
   assert.equal(await ask((done) => guest.state(done)), 'fenced');
   assert.ok(allThreadsStopped(guest.reference));
   await delay(150);
-  await ask<void>((done) => guest.unfence(done));
+  await ask<void>((done) => guest.unfreeze(done));
   await worksOn(guest);
   const workload = await report(guest);
   assert.ok(workload.longestGapMs >= 140, `the guest saw ${workload.longestGapMs} ms`);
@@ -147,6 +147,6 @@ test('when a resume times out on a CPU-starved VM, its state is polled and the r
     command: answer,
     isRunning: (done: () => void) => answer('describe', done),
   } as never);
-  await ask<void>((done) => guest.unfence(done));
+  await ask<void>((done) => guest.unfreeze(done));
   assert.deepEqual(asked, ['resume', 'describe', 'describe']);
 });

@@ -19,7 +19,7 @@ test('tasks that become ready together run in order, each in its own event loop 
   assert.deepEqual(seen, ['a in turn 2', 'b in turn 3', 'c in turn 4']);
 });
 
-test('a timer that falls due during an I/O callback fires before awaitOwnLoopTurn() resolves', async () => {
+test('a timer that falls due during an I/O callback fires before awaitOwnEventLoopTurn() resolves', async () => {
   await stat('.');
   const heartbeat = mock.fn();
   setTimeout(heartbeat, 1);

@@ -120,12 +120,12 @@ test('resuming a VM retries until QEMU accepts the QMP connection, and gives up 
     qmp: null,
   };
   const guest = new RealQemuGuest(dependencies);
-  await toPromise<void>((done) => guest.unfence(done));
+  await toPromise<void>((done) => guest.unfreeze(done));
   assert.equal(reports.at(-1), 'cont');
   guest.detach();
   refused = 0;
   const released = new RealQemuGuest(dependencies);
-  const unfreezeResult = toPromise<void>((done) => released.unfence(done));
+  const unfreezeResult = toPromise<void>((done) => released.unfreeze(done));
   released.detach();
   await assert.rejects(unfreezeResult);
   child.kill('SIGKILL');

@@ -18,7 +18,7 @@ test('a restarted agent reports a resume error only if the VM is still paused af
   const resumed = (...states: string[]): Promise<Guest> => {
     const guest = {
       state: (done: (state: unknown) => void) => done(succeeded(states.shift())),
-      unfence: (done: (woken: unknown) => void) =>
+      unfreeze: (done: (woken: unknown) => void) =>
         done(failed(new DwcpError('ERR_DWCP_STORAGE', 'no space'))),
     };
     return toPromise((done) => resumeRecoveredGuest(guest as never, done));

@@ -26,7 +26,7 @@ function afterFailedReview() {
   const killed: number[] = [];
   let qemu: ProcessId | null | 'unknown' = 'unknown';
   const host = {
-    notes: records,
+    records,
     clock: world.hostAt(0).clock,
     snapshots: { remove: () => {} },
     daemon: { connect: () => {} },
@@ -53,17 +53,17 @@ function afterFailedReview() {
     return killed;
   };
   review('unknown');
-  return { notes: records, review };
+  return { records, review };
 }
 
 test('a failed clean-up of an orphaned incoming domain is retried', () => {
-  const { notes: records, review } = afterFailedReview();
+  const { records, review } = afterFailedReview();
   assert.deepEqual(review(null), [RECORD.keeper.pid]);
   assert.equal(records.read('db'), null);
 });
 
 test('a retried clean-up does not kill a newer incoming migration of the same domain', () => {
-  const { notes: records, review } = afterFailedReview();
+  const { records, review } = afterFailedReview();
   records.write({ ...RECORD, pid: undefined, keeper: processOf(3) });
   assert.deepEqual(review(null), []);
 });

@@ -46,7 +46,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
   const source = new SourceMachine({
     ...facts,
     isPostcopy,
-    terms: parameters,
+    parameters,
     reference: REFERENCE,
   });
   source.step({ type: 'start', nowUs: 0 });
@@ -95,8 +95,8 @@ test('the source may claim a VM that its destination no longer runs, but the ope
 
 test('a claim resumes the frozen source VM if the destination reported a failed resume, before or after the commit', () => {
   const [refused, absent] = [failure('ERR_DWCP_QMP'), failure('ERR_DWCP_OUTCOME_UNKNOWN')];
-  assert.equal(sourceAfter(COMMITTED, refused, absent, CLAIMED).phase, 'unfencing');
-  assert.equal(sourceAfter(refused, COMMITTED, absent, CLAIMED).phase, 'unfencing');
+  assert.equal(sourceAfter(COMMITTED, refused, absent, CLAIMED).phase, 'unfreezing');
+  assert.equal(sourceAfter(refused, COMMITTED, absent, CLAIMED).phase, 'unfreezing');
 });
 
 test('a frozen source that awaits the operator keeps waiting, whatever failure is reported later', () => {
@@ -104,26 +104,26 @@ test('a frozen source that awaits the operator keeps waiting, whatever failure i
 });
 
 test('after a claim, the operator is not asked about a source VM that the previous agent already resumed', () => {
-  assert.equal(sourceAfter({ type: 'foundRunning' }, COMMITTED, CLAIMED).phase, 'unfencing');
+  assert.equal(sourceAfter({ type: 'foundRunning' }, COMMITTED, CLAIMED).phase, 'unfreezing');
 });
 
 test('if the source VM died with its host, a claim ends the migration without asking the operator', () => {
   const source = restoredSource(true);
-  const gone = { type: 'done', operation: 'unfence', outcome: failed(GONE) } as const;
+  const gone = { type: 'done', operation: 'unfreeze', outcome: failed(GONE) } as const;
   for (const input of [COMMITTED, CLAIMED, gone]) source.step({ ...input, nowUs: 0 });
   assert.equal(source.phase, 'finished');
 });
 
 test('a frozen source VM that exits before or after a claim needs no decision from the operator', () => {
   const exit = { type: 'copyGone' } as const;
-  assert.equal(sourceAfter(COMMITTED, exit, CLAIMED).phase, 'unfencing');
+  assert.equal(sourceAfter(COMMITTED, exit, CLAIMED).phase, 'unfreezing');
   const waiting = sourceAfter(COMMITTED, CLAIMED);
   assert.equal(waiting.copy, 'undecided');
   assert.ok(waiting.step({ ...exit, nowUs: 0 }).some(({ type }) => type === 'propose'));
   const by = { type: 'claimed', operator: 'ada', from: 'b' } as const;
   const claim = succeeded({ ok: true, vm: { ...entry, owner: 'a', epoch: 3, by } } as const);
   waiting.step({ type: 'proposed', token: 'abort', outcome: claim, nowUs: 0 });
-  assert.equal(waiting.phase, 'unfencing');
+  assert.equal(waiting.phase, 'unfreezing');
 });
 
 test("a post-copy migration ends when its source process is gone, even if the VM's memory may be incomplete", () => {

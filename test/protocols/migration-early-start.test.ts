@@ -56,8 +56,8 @@ test('the migration is aborted if the destination QEMU never starts', () => {
 });
 
 test('a slow destination start is abandoned only once its migration is aborted', () => {
-  const { terms: parameters } = waiting();
-  const begin = { type: 'asked', terms: parameters } as const;
+  const { parameters } = waiting();
+  const begin = { type: 'asked', parameters } as const;
   const machine = new DestinationMachine({
     migrationId: 'm1',
     self: 'b',

@@ -27,7 +27,7 @@ describe('a VM whose source QEMU has sent all of its state', () => {
         assertMigrated(world);
       }),
     );
-    assert.ok(early > 0, 'the fence was never the first');
+    assert.ok(early > 0, 'the freeze was never the first');
   });
 
   it('resumes on the source if the destination QEMU fails to load', () => {

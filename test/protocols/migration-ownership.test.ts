@@ -90,7 +90,7 @@ describe('a migrating VM', () => {
       assert.equal(world.settledBy, 'moved');
       assert.deepEqual(world.guest.copies, { source: 'killed', destination: 'running' });
       assert.deepEqual(world.log.settled?.epoch, 2);
-      assert.equal(world.records.source.size, 0, 'the fence is forgotten');
+      assert.equal(world.records.source.size, 0, 'the freeze record is forgotten');
       assert.deepEqual([...world.records.destination.keys()], ['guest/vm']);
       if (verify !== 'off') assert.equal(world.source.comparedPages, PAGES);
     });
@@ -170,7 +170,7 @@ describe('a migrating VM', () => {
   it('stays frozen at the source for as long as the cluster has no quorum', () => {
     const world = run('after', []);
     while (!world.wasFrozenMessageSent)
-      assert.ok(world.advance(0), 'the migration gets to its fence');
+      assert.ok(world.advance(0), 'the migration gets to its freeze');
     world.inject('noQuorum');
     world.linkDown();
     for (let hour = 0; hour < 20; hour += 1) {
@@ -241,7 +241,7 @@ describe('the ownership checker catches the planted bug', () => {
       effect.type === 'propose' &&
       effect.token === 'abort' &&
       world.source.phase === 'outcomeUnknown'
-        ? [effect, { type: 'unfence' }]
+        ? [effect, { type: 'unfreeze' }]
         : [effect];
     isCaught({ tamper }, /the guest runs on both hosts/);
   });
@@ -270,16 +270,16 @@ describe('the ownership checker catches the planted bug', () => {
 
   it('of a freeze that is not durable', () => {
     const tamper = (effect: SourceEffect): readonly SourceEffect[] =>
-      effect.type === 'persist' && effect.token === 'fence'
-        ? [{ type: 'forget', token: 'fence', key: effect.key }]
+      effect.type === 'persist' && effect.token === 'freezeRecord'
+        ? [{ type: 'forget', token: 'freezeRecord', key: effect.key }]
         : [effect];
     isCaught({ tamper }, /fenced overtook its record|the guest runs on both hosts/);
   });
 
   it('of a source that reports the VM frozen before its record is durable', () => {
     const tamper = (effect: SourceEffect): readonly SourceEffect[] => {
-      if (effect.type !== 'persist' || effect.token !== 'fence') return [effect];
-      return [{ type: 'send', after: 'fence', message: FROZEN_MESSAGE }, effect];
+      if (effect.type !== 'persist' || effect.token !== 'freezeRecord') return [effect];
+      return [{ type: 'send', after: 'freezeRecord', message: FROZEN_MESSAGE }, effect];
     };
     isCaught({ tamper }, /fenced overtook its record/);
   });

@@ -127,8 +127,8 @@ describe('a non-converging VM with post-copy allowed', () => {
 
   it('reports how to recover if the destination failed before the source saw the commit', () => {
     const world = newWorld();
-    while (world.source.phase !== 'fenced') world.advance(0);
-    const { source, terms: parameters } = world;
+    while (world.source.phase !== 'frozen') world.advance(0);
+    const { source, parameters } = world;
     const failure = { type: 'message', message: { type: 'migrationFailed', error: GONE } } as const;
     const by = { type: 'migrated', migrationId: parameters.migrationId };
     const vm = { owner: 'b', epoch: parameters.epoch, migration: null, by };

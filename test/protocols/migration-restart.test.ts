@@ -21,7 +21,7 @@ function worldIn(phase: string, verify: VerifyMode = 'strict'): MigrationWorld {
   return advanceTo(phase, new MigrationWorld({ verify, pageCount: PAGES, guestKind: 'qemu' }));
 }
 
-const { terms: PARAMETERS } = new MigrationWorld({
+const { parameters: PARAMETERS } = new MigrationWorld({
   verify: 'off',
   pageCount: PAGES,
   guestKind: 'qemu',
@@ -37,7 +37,7 @@ const READY = {
  * messages.
  */
 function receiving(): (input: DestinationInput) => readonly string[] {
-  const begin = { type: 'asked', terms: PARAMETERS } as const;
+  const begin = { type: 'asked', parameters: PARAMETERS } as const;
   const machine = new DestinationMachine({
     migrationId: 'm1',
     self: 'b',
@@ -74,7 +74,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
   });
 
   it('is migrated by the restarted source agent, from any phase before the freeze', () => {
-    for (const phase of ['precopy', 'stopAndCopy', 'awaitLoaded', 'fencing']) {
+    for (const phase of ['precopy', 'stopAndCopy', 'awaitLoaded', 'freezing']) {
       const world = worldIn(phase);
       world.inject('crashSource');
       while (world.advance(0));
@@ -124,7 +124,7 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     const step = receiving();
     const asks = {
       type: 'message',
-      message: { type: 'prepareRequest', terms: PARAMETERS },
+      message: { type: 'prepareRequest', parameters: PARAMETERS },
     } as const;
     step({ type: 'linkDown', error: LOST });
     assert.ok(step({ type: 'linkUp', peerRestarted: true }).includes('discard'));
@@ -184,7 +184,7 @@ describe('a destination whose VM fails to resume', () => {
 describe('a memory copy that restarts from the beginning', () => {
   /** The transfer ids at which the destination listens, and to which its reply sends the source. */
   function secondAttempt(parameters: MigrationParameters) {
-    const begin = { type: 'asked', terms: parameters } as const;
+    const begin = { type: 'asked', parameters } as const;
     const machine = new DestinationMachine({
       migrationId: 'm1',
       self: 'b',
@@ -194,7 +194,7 @@ describe('a memory copy that restarts from the beginning', () => {
     const step = (input: DestinationInput) => machine.step({ ...input, nowUs: 0 });
     step({ type: 'start' });
     step(READY);
-    step({ type: 'message', message: { type: 'prepareRequest', terms: parameters } });
+    step({ type: 'message', message: { type: 'prepareRequest', parameters } });
     const prepare = step({ type: 'discarded', outcome: succeeded(undefined) }).at(-1);
     const [reply] = step(READY).flatMap((each) => (each.type === 'send' ? [each.message] : []));
     assert.ok(prepare?.type === 'prepareIncoming');
@@ -203,7 +203,7 @@ describe('a memory copy that restarts from the beginning', () => {
       parameters,
       attemptNumberOf(reply.outcome.value),
     ).transferId;
-    return { listensAt: prepare.terms.transferId, sendsTo };
+    return { listensAt: prepare.parameters.transferId, sendsTo };
   }
 
   it('gets a transfer id that no chunk of the abandoned copy has', () => {

@@ -84,7 +84,7 @@ test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only wh
     assert.ok(copiedPages <= first.directRefusedPages, `${copiedPages} pages were copied`);
     await ask<RoundReport>((done) => outgoing.round(done));
     await ask<RoundReport>((done) => outgoing.stopAndCopy(done));
-    await ask<void>((done) => outgoing.fence(done));
+    await ask<void>((done) => outgoing.freezeForSwitchover(done));
     await ask<void>((done) => incoming.loaded(done));
     const [source, target] = [pair.source.counters().rdma, pair.target.counters().rdma];
     console.log(`guest: ${JSON.stringify(target)}`);

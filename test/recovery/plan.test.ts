@@ -252,7 +252,7 @@ it('a removed host with the longest log can recover the cluster, which keeps the
   const { survivors, voters, absent } = applyForcedRecovery(machine, [c, a], PARAMETERS);
   assert.deepEqual([survivors, voters, absent], [['a', 'c'], ['a'], ['b', 'd', 'e']]);
   assert.equal(machine.get('vm')?.owner, 'd');
-  assert.equal(machine.hosts.get('c')?.seat, 'none');
+  assert.equal(machine.hosts.get('c')?.role, 'none');
 });
 
 it('a removed host does not recover the cluster alone, or if a member has the same log', () => {

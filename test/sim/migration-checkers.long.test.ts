@@ -124,7 +124,7 @@ test('a nonce counter that is too short is caught when it wraps around', () => {
 });
 
 test('a VM that is never resumed is reported as stuck, not as lost', () => {
-  assertCaught('progress', MemoryGuest.prototype, 'unfence', () => {
+  assertCaught('progress', MemoryGuest.prototype, 'unfreeze', () => {
     return function (this: MemoryGuest, done) {
       this.pause(done);
     };

@@ -187,7 +187,7 @@ export const CLAIM_RULES: CoreRules = {
   'a-source-asks-before-it-resumes': (fresh) => {
     const fixture = fresh();
     fixture.accepts(fixture.ran('/disk'));
-    const options = { terms: fixture.run, isFrozenProcessGone: false };
+    const options = { parameters: fixture.run, isFrozenProcessGone: false };
     fixture.accepts(fixture.switchOver());
     const source = {
       vmHistory: fixture.log.histories.get(fixture.vm),

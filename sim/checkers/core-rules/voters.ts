@@ -13,7 +13,7 @@ import { type CoreFixture, type CoreRules, OWNER, SELF, THIRD } from './fixture.
 
 const COMMIT_INDEX = 1_000;
 
-/** Makes the stage's three hosts the only members with a seat, and all of them voters. */
+/** Makes the stage's three hosts the only voters, and leaves no learner. */
 function reseat(fixture: CoreFixture): void {
   fixture.log.hosts.restrictVotersTo([SELF, OWNER, THIRD]);
 }
@@ -26,15 +26,9 @@ interface Progress {
 
 /** What `SELF` would do next as the leader of Raft's present configuration. */
 function leaderOf({ log }: CoreFixture): (progress?: Progress) => string {
-  const members = log.hosts
-    .list()
-    .filter(({ seat: replicaIdentity }) => replicaIdentity !== 'none');
+  const members = log.hosts.list().filter(({ role }) => role !== 'none');
   const idsOf = (wanted: string) =>
-    new Set(
-      members.flatMap(({ seat: replicaIdentity, number }) =>
-        replicaIdentity === wanted ? number : [],
-      ),
-    );
+    new Set(members.flatMap(({ role, number }) => (role === wanted ? number : [])));
   const [voters, learners] = [idsOf('voter'), idsOf('learner')];
   const configuration = { voters, learners, votersOutgoing: new Set() };
   return ({ silent = [], matchIndex = COMMIT_INDEX, configurationIndex = 0 } = {}) => {
@@ -56,7 +50,9 @@ function leaderOf({ log }: CoreFixture): (progress?: Progress) => string {
       1,
     );
     if (step.type === 'changeConfiguration') return step.mode;
-    return step.type === 'propose' && step.command.type === 'seat' ? step.command.seat : step.type;
+    return step.type === 'propose' && step.command.type === 'setRole'
+      ? step.command.role
+      : step.type;
   };
 }
 
@@ -66,7 +62,7 @@ export const VOTER_RULES: CoreRules = {
     const host = 'learner';
     reseat(fixture);
     fixture.accepts({ type: 'join', host });
-    fixture.accepts({ type: 'seat', host, seat: 'learner', replaces: null });
+    fixture.accepts({ type: 'setRole', host, role: 'learner', replaces: null });
     const next = leaderOf(fixture);
     const expect = (step: string, progress: Progress = {}): void =>
       fixture.expect(
@@ -78,11 +74,11 @@ export const VOTER_RULES: CoreRules = {
     expect('wait', { silent: [OWNER, THIRD] });
     expect('wait', { matchIndex: 1 });
     expect('wait', { configurationIndex: COMMIT_INDEX + 1 });
-    fixture.accepts({ type: 'seat', host, seat: 'none', replaces: null });
+    fixture.accepts({ type: 'setRole', host, role: 'none', replaces: null });
     fixture.accepts({
-      type: 'seat',
+      type: 'setRole',
       host,
-      seat: 'learner',
+      role: 'learner',
       replaces: { host: OWNER, isFenced: false },
     });
     expect('none');

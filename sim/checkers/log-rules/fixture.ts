@@ -62,7 +62,7 @@ export class LogFixture {
   switchOver(prepare: Command<'prepare'> = this.prepare()): Command<'commit'> {
     const { migrationId, to: host } = prepare;
     this.accepts(prepare);
-    this.accepts({ type: 'fence', ...this.run, inFavourOf: migrationId });
+    this.accepts({ type: 'attestFreeze', ...this.run, inFavourOf: migrationId });
     return { type: 'commit', ...this.run, migrationId, host };
   }
 

@@ -6,7 +6,7 @@ import { buildStartNonce, directoryIdOf } from '../../../src/protocols/ownership
 import { BYSTANDER, type LogRules, NEWCOMER } from './fixture.ts';
 
 const DISMISS = { type: 'dismiss', host: NEWCOMER, isFenced: false } as const;
-const SET_ROLE_COMMAND = { type: 'seat', host: NEWCOMER, replaces: null } as const;
+const SET_ROLE_COMMAND = { type: 'setRole', host: NEWCOMER, replaces: null } as const;
 
 export const HOST_RULES: LogRules = {
   'a-host-with-a-process-stays': (fixture) => {
@@ -33,7 +33,7 @@ export const HOST_RULES: LogRules = {
     fixture.accepts(DISMISS);
     fixture.refuses(claim);
     fixture.refuses(fixture.prepare());
-    fixture.refuses({ ...SET_ROLE_COMMAND, seat: 'learner' });
+    fixture.refuses({ ...SET_ROLE_COMMAND, role: 'learner' });
     fixture.accepts({ type: 'join', host: NEWCOMER });
     fixture.expect(
       !numbers.includes(hosts.hostNumberOf(NEWCOMER) ?? 0),
@@ -41,10 +41,10 @@ export const HOST_RULES: LogRules = {
     );
   },
   'voters-change-in-order': (fixture) => {
-    fixture.refuses({ ...SET_ROLE_COMMAND, seat: 'voter' });
+    fixture.refuses({ ...SET_ROLE_COMMAND, role: 'voter' });
     for (const role of ['learner', 'voter'] as const)
-      fixture.accepts({ ...SET_ROLE_COMMAND, seat: role });
-    fixture.refuses({ ...SET_ROLE_COMMAND, seat: 'none' });
+      fixture.accepts({ ...SET_ROLE_COMMAND, role });
+    fixture.refuses({ ...SET_ROLE_COMMAND, role: 'none' });
     fixture.accepts({ type: 'join', host: NEWCOMER });
     fixture.expect(
       fixture.log.hosts.voters().includes(NEWCOMER),
@@ -56,7 +56,7 @@ export const HOST_RULES: LogRules = {
   },
   'a-replacement-takes-the-vote': (fixture) => {
     for (const role of ['learner', 'voter'] as const)
-      fixture.accepts({ ...SET_ROLE_COMMAND, seat: role });
+      fixture.accepts({ ...SET_ROLE_COMMAND, role });
     const successor = {
       ...SET_ROLE_COMMAND,
       host: BYSTANDER,
@@ -64,14 +64,14 @@ export const HOST_RULES: LogRules = {
     };
     fixture.refuses({
       ...successor,
-      seat: 'learner',
+      role: 'learner',
       replaces: { host: 'stranger', isFenced: true },
     });
-    fixture.accepts({ ...successor, seat: 'learner' });
+    fixture.accepts({ ...successor, role: 'learner' });
     const commit = fixture.switchOver();
-    fixture.refuses({ ...successor, seat: 'voter' });
+    fixture.refuses({ ...successor, role: 'voter' });
     fixture.accepts({ ...commit, type: 'abort', reason: '' });
-    fixture.accepts({ ...successor, seat: 'voter' });
+    fixture.accepts({ ...successor, role: 'voter' });
     fixture.expect(!fixture.log.hosts.has(NEWCOMER), 'a voter and its replacement both vote');
   },
   'only-a-sound-motion-counts': (fixture) => {
@@ -95,7 +95,7 @@ export const HOST_RULES: LogRules = {
         type: 'consent',
         era: eraVoting.era.number,
         host,
-        motion: proposal,
+        proposal,
         atMs: 0,
         why: '',
       } as const;
@@ -106,9 +106,9 @@ export const HOST_RULES: LogRules = {
     const commit = fixture.switchOver();
     fixture.refuses(consentTo('pbft', NEWCOMER));
     fixture.accepts({ ...commit, type: 'abort', reason: '' });
-    fixture.accepts({ ...SET_ROLE_COMMAND, seat: 'learner' });
+    fixture.accepts({ ...SET_ROLE_COMMAND, role: 'learner' });
     fixture.refuses(consentTo(other));
-    fixture.accepts({ ...SET_ROLE_COMMAND, seat: 'none' });
+    fixture.accepts({ ...SET_ROLE_COMMAND, role: 'none' });
     if (!fixture.isPbft) {
       if (hosts.voters().length < PBFT_MEMBERS_MIN) fixture.refuses(consentTo(other));
       return;
@@ -144,7 +144,7 @@ export const HOST_RULES: LogRules = {
     const voters = hosts.voters();
     for (const host of voters) fixture.accepts({ type: 'withdraw', era, host });
     const proposal = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
-    const consent = { type: 'consent', era, motion: proposal, atMs: 0, why: '' } as const;
+    const consent = { type: 'consent', era, proposal, atMs: 0, why: '' } as const;
     const [host = '', ...others] = voters.slice(0, pbftQuorumOf(voters.length));
     for (const other of [...others, ...others]) fixture.accepts({ ...consent, host: other });
     fixture.refuses({ ...consent, host: NEWCOMER });

@@ -127,8 +127,13 @@ export const OWNER_RULES: LogRules = {
     if (!fixture.isPbft) return;
     const { migrationId } = fixture.prepare();
     fixture.accepts(fixture.prepare());
-    fixture.refuses({ type: 'fence', ...fixture.run, host: NEWCOMER, inFavourOf: migrationId });
-    fixture.refuses({ type: 'fence', ...fixture.run, inFavourOf: 'another migration' });
+    fixture.refuses({
+      type: 'attestFreeze',
+      ...fixture.run,
+      host: NEWCOMER,
+      inFavourOf: migrationId,
+    });
+    fixture.refuses({ type: 'attestFreeze', ...fixture.run, inFavourOf: 'another migration' });
     fixture.refuses({ type: 'commit', ...fixture.run, host: NEWCOMER, migrationId });
   },
   'pbft-claims-need-voters': (fixture) => {

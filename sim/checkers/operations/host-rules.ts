@@ -21,7 +21,7 @@ export function watchHostRules(site: Site): void {
     // With epoch 0, the command only asks who owns the VM.
     if (command.type === 'unregister' && command.epoch > 0)
       judge('gone-first', host, stillRuns(site, host, command));
-    if (command.type === 'dismiss' || (command.type === 'seat' && command.seat === 'learner'))
+    if (command.type === 'dismiss' || (command.type === 'setRole' && command.role === 'learner'))
       judge('keeps-quorum', host, risksQuorum(site, host, command));
     if (command.type !== 'claim') return;
     judge('no-old-copy', host, revivesCopy(site, host, command));
@@ -78,7 +78,7 @@ function exceedsOrders(
 function risksQuorum(
   { agents }: Site,
   host: SimHost,
-  command: Proposal<'dismiss' | 'seat'>,
+  command: Proposal<'dismiss' | 'setRole'>,
 ): string | null {
   const node = agents.node(host);
   if (node === null) return null;
@@ -86,7 +86,7 @@ function risksQuorum(
   const isReached = (name: string): boolean =>
     node.members().some((each) => each.host === name && each.connected !== false);
   const [added, removed] =
-    command.type === 'seat' ? [[command.host], command.replaces] : [[], command];
+    command.type === 'setRole' ? [[command.host], command.replaces] : [[], command];
   if (!added.every(isReached)) return `gives a vote to ${command.host}, which it cannot reach`;
   if (removed?.isFenced && isReached(removed.host) && machine.vmsOnHost(removed.host).length > 0)
     return `removes ${removed.host} as fenced, which answers and has VMs`;

@@ -32,7 +32,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     retryOrphanCleanup: () => hypervisor.retryOrphanCleanup(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
     findQemu: host.findQemu,
-    notes: host.notes,
+    records: host.records,
     findUnmetNeeds: host.findUnmetNeeds,
     checkXml: host.checkXml,
     checkFilesAllowed: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),

@@ -70,7 +70,10 @@ export class LibvirtMachine {
           ),
       },
       hook: { preserveImageOwners: () => {} },
-      notes: openDomainRecords(storageOf(guests.host).records, `${dataDirOf(guests.host)}/domains`),
+      records: openDomainRecords(
+        storageOf(guests.host).records,
+        `${dataDirOf(guests.host)}/domains`,
+      ),
       snapshots: this.#snapshots(),
       streams: this.#streams(),
       ram: simDomainRam(this),

@@ -24,7 +24,7 @@ export function checkReclaims<G extends Guest>(guest: G, qemu: SimQemu): G {
         done(outcome);
       });
   const open = guest.openOutgoing.bind(guest);
-  guest.unfence = checked(guest.unfence.bind(guest));
+  guest.unfreeze = checked(guest.unfreeze.bind(guest));
   guest.openOutgoing = (options, done) =>
     open(options, (opened) => {
       if (opened.ok) opened.value.abort = checked(opened.value.abort.bind(opened.value));

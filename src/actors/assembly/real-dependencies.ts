@@ -85,7 +85,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
       machine: { ...machine, hypervisor: canRunDomains() ? ['libvirt'] : [] },
       probe,
     }),
-    rdmaUnavailableReason: rdmaUnavailableReason,
+    rdmaUnavailableReason,
     sharedCgroupReason: whyVmSharesAgentCgroup,
     figures: createHostFiguresReader(() => committableWithHugePagesBytes({ memoryOvercommit })),
   };

@@ -22,7 +22,7 @@ export function recoveredView({
   for (const { reference } of unresponsive)
     view.unresponsivePidByVm.set(reference.name, reference.pid);
   const migrations = [
-    ...incoming.map(({ record }) => record.terms),
+    ...incoming.map(({ record }) => record.parameters),
     ...[...arrivals, ...frozenMigrations].map(({ record }) => record),
   ];
   view.hasListedRecoveredVms = () =>

@@ -237,7 +237,7 @@ function spawnActors(
     if (actor.tell({ type: 'removed', done }) !== 'accepted') done();
   };
   log.killVmsExcept = (vmsToKeep) =>
-    void actor.tell({ type: 'removed', vmsToKeep: vmsToKeep, done: () => {} });
+    void actor.tell({ type: 'removed', vmsToKeep, done: () => {} });
   const node = actor as ActorRef<LinkReport>;
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(onDemandLinks.routes))

@@ -129,9 +129,9 @@ export function membersOf({
     for (const host of hostsNeededBy(each)) vms.get(host)?.push(each.vm);
   }
   return hosts.map(
-    ({ host, seat, address }): GroupMember => ({
+    ({ host, role, address }): GroupMember => ({
       host,
-      vote: seat === 'voter' ? 'yes' : seat === 'learner' ? 'joining' : 'no',
+      vote: role === 'voter' ? 'yes' : role === 'learner' ? 'joining' : 'no',
       address: address || null,
       connected: host === self ? null : isConnected(host),
       health: healthOf(host),
@@ -279,7 +279,7 @@ class GroupChangeActor {
       waitedUs <
       CHANGE_TIMEOUT_US + STATE_COPY_TIMEOUT_US_PER_MIB * this.#estimateCopiedStateMib(change)
     ) {
-      return context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
+      return context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     }
     this.#failTimedOutChange(change, Math.round(waitedUs / 1e6), context);
   }
@@ -320,7 +320,7 @@ class GroupChangeActor {
     }
     const host = newcomerOf(change);
     const { ownership } = this.#options;
-    const withdrawCommand = { type: 'seat', host, seat: 'none', replaces: null } as const;
+    const withdrawCommand = { type: 'setRole', host, role: 'none', replaces: null } as const;
     context.effect(() => ownership.propose(withdrawCommand, null, () => {}));
     const what = `"${host}" did not catch up with the cluster's log within ${seconds} s, so it was not made a voter`;
     const hint = `Run "dwcp status" on ${host} to see why, then try again.`;
@@ -419,7 +419,7 @@ function commandOf(change: MembershipChange): HostCommand {
   const isFenced = change.type !== 'add' && change.hostIsFenced === true;
   if (change.type === 'remove') return { type: 'dismiss', host: change.host, isFenced };
   const replaces = change.type === 'replace' ? { host: change.host, isFenced } : null;
-  return { type: 'seat', host: newcomerOf(change), seat: 'learner', replaces };
+  return { type: 'setRole', host: newcomerOf(change), role: 'learner', replaces };
 }
 
 function busyErrorFor({ type, host }: MembershipChange | JoinRequest): DwcpError {

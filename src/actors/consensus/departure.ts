@@ -74,7 +74,7 @@ class DepartureActor {
       return context.effect(() => log.cleanUpBeforeLeaving(() => this.#halt(decision)));
     }
     if (!facts.isDismissed && !log.isLeaving) return;
-    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
+    context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
   }
 
   #halt(decision: DepartureDecision): void {

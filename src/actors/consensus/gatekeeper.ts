@@ -208,7 +208,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
     const { hosts } = log.machine;
     const consensusMembers = hosts
       .list()
-      .flatMap(({ host, seat }) => (seat === 'none' ? [] : host));
+      .flatMap(({ host, role }) => (role === 'none' ? [] : host));
     const formerVoters = this.#knownIntroduction.starts.map(({ host }) => host);
     this.#currentAndFormerVoters = [
       ...new Set([...hosts.initialVoters, ...consensusMembers, ...formerVoters]),

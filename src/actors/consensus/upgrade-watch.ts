@@ -66,7 +66,7 @@ export class UpgradeWatch {
     const { host, log } = this.#dependencies;
     const { hosts, eraVoting, upgrade } = log.machine;
     if (!log.hasCaughtUp || eraVoting.passedProposal !== null) return false;
-    if (hosts.get(host)?.seat !== 'voter' || upgrade.hostsBlockingUpgrade().length > 0)
+    if (hosts.get(host)?.role !== 'voter' || upgrade.hostsBlockingUpgrade().length > 0)
       return false;
     // Wait until no removed host is still a voter. It may run an older release, and the upgrade
     // would cut its links while its vote is still needed.

@@ -1,5 +1,5 @@
 /**
- * A "motion" is a proposal to change the cluster's consensus engine or voters. This file builds one
+ * A proposal changes the cluster's consensus engine or voters. This file builds one
  * from an operator's request, checks it, and formats it as a `dwcp group` command.
  */
 import type { GroupChange } from '../../ports/group/group.ts';
@@ -104,7 +104,7 @@ export function refusalOfProposal(
     const vmsWithLastCopy = removes.isFenced ? [] : machine.vmsWithLastCopyOn(removes.host);
     if (vmsWithLastCopy.length > 0) return hostHoldsLastCopiesError(removes.host, vmsWithLastCopy);
   }
-  const learner = hosts.list().find(({ seat }) => seat === 'learner');
+  const learner = hosts.list().find(({ role }) => role === 'learner');
   if (learner !== undefined) {
     return new DwcpError(
       'ERR_DWCP_LIMIT',
@@ -161,6 +161,6 @@ export function consentMissingError(
     .filter((voter) => !supportingVotes.some(({ host }) => host === voter));
   const what = `more voters must approve this cluster change: the consent of ${self} is recorded, but the change has only ${supportingVotes.length} of the ${eraVoting.votesNeeded} that it needs`;
   return new DwcpError('ERR_DWCP_CONSENT', what, {
-    hint: `On ${eraVoting.votesNeeded - supportingVotes.length} of ${undecidedVoters.join(', ')} run: dwcp group ${describeProposal(supportingVotes[0].motion)}`,
+    hint: `On ${eraVoting.votesNeeded - supportingVotes.length} of ${undecidedVoters.join(', ')} run: dwcp group ${describeProposal(supportingVotes[0].proposal)}`,
   });
 }

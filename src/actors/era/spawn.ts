@@ -108,9 +108,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     log,
     new SignedRunAttestations({ ...options, log }),
   );
-  const eraTransition = actors.spawn(
-    eraTransitionActor({ ...options, log, engineSwitch: engineSwitch }),
-  );
+  const eraTransition = actors.spawn(eraTransitionActor({ ...options, log, engineSwitch }));
   const keyExchange = actors.spawn(keyExchangeActor({ ...options, log }));
   const steward = actors.spawn(
     stewardActor({

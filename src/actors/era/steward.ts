@@ -212,7 +212,7 @@ class Steward {
     const { host, pbft } = this.#options;
     const onAnswer = context.completion<void>((outcome) => ({ type: 'answered', outcome }));
     this.#propose(
-      { type: 'consent', era, host, why, atMs: pbft.dateMs(), motion: { ...draft, voterKeys } },
+      { type: 'consent', era, host, why, atMs: pbft.dateMs(), proposal: { ...draft, voterKeys } },
       onAnswer,
     );
     this.#pollOwnRemoval(context);
@@ -257,7 +257,7 @@ class Steward {
       );
     }
     if (context.nowUs() >= deadlineUs) return this.#end(failed(changeTimeoutError()));
-    context.setTimer('look', context.nowUs() + POLL_INTERVAL_US, { type: 'poll' });
+    context.setTimer('poll', context.nowUs() + POLL_INTERVAL_US, { type: 'poll' });
   }
 
   #end(outcome: Outcome<void>): void {

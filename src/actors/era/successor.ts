@@ -153,7 +153,7 @@ class EraTransitionActor {
       core: new EraSuccession({
         self,
         eraConfiguration,
-        inheritedState: inheritedState,
+        inheritedState,
         signer,
         digest,
       }),

@@ -118,7 +118,7 @@ export class VerifyingOwnership implements Ownership {
     const { era, votesByProposal, votesNeeded: needed } = this.#log.machine.eraVoting;
     const { engine, number, sinceMs, why } = era;
     const proposals = votesByProposal.map((supportingVotes) => ({
-      what: describeProposal(supportingVotes[0].motion),
+      what: describeProposal(supportingVotes[0].proposal),
       by: supportingVotes.map(({ host }) => host),
       needed,
     }));
@@ -146,7 +146,11 @@ export class VerifyingOwnership implements Ownership {
     const inFavourOf = migration.migrationId;
     if (!this.#frozenMigrationIds.includes(inFavourOf)) return;
     this.#frozenMigrationIds = this.#frozenMigrationIds.filter((id) => id !== inFavourOf);
-    this.#inner.propose({ type: 'fence', vm, epoch, host: owner, inFavourOf }, null, () => {});
+    this.#inner.propose(
+      { type: 'attestFreeze', vm, epoch, host: owner, inFavourOf },
+      null,
+      () => {},
+    );
   }
 
   #retryUnblockedCommits(): void {

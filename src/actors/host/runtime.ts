@@ -8,7 +8,7 @@ import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions }
  * differs between production (the nact library) and the simulator.
  */
 export interface Waker {
-  /** Schedules a call of the actor's `Cell.turn`. That call is never made synchronously. */
+  /** Schedules a call of the actor's `Cell.runTurn`. That call is never made synchronously. */
   wake(): void;
   /** Called once the actor has stopped, to release its scheduling resources. */
   remove(): void;

@@ -265,7 +265,7 @@ export class Link {
     this.#scheduleStreamCheck(context.nowUs() + FIRST_STREAM_TIMEOUT_US, session, context);
     if (!agreement.features.includes(MODES_FEATURE)) return;
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
-    this.#modeController.begin({ bulk, streams, takeRttSampleUs: takeRttSampleUs }, context);
+    this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
   }
 
   #onStreamJoin(join: StreamJoin, context: LinkContext): void {
@@ -281,7 +281,7 @@ export class Link {
   }
 
   #scheduleStreamCheck(atUs: number, session: LinkSession, context: LinkContext): void {
-    context.setTimer('look', atUs, { type: 'pollStreams', session: session.number });
+    context.setTimer('poll', atUs, { type: 'pollStreams', session: session.number });
   }
 
   /**

@@ -129,7 +129,7 @@ export class LinkModeController {
     this.#peerModeView = null;
     context.cancelTimer('mode');
     context.cancelTimer('mode-late');
-    context.cancelTimer('mode-look');
+    context.cancelTimer('mode-poll');
     this.#isModeAdoptionPollDone = true;
     this.codecSelector.sessionEnded();
     this.#run({ type: 'linkLost', nowUs: context.nowUs() }, context);
@@ -316,14 +316,14 @@ export class LinkModeController {
       this.#modeAppliedAtUs = nowUs;
       this.#isSwitchStallReported = false;
       this.#isModeAdoptionPollDone = false;
-      context.setTimer('mode-look', nowUs + MODE_ADOPTION_POLL_INTERVAL_US, {
+      context.setTimer('mode-poll', nowUs + MODE_ADOPTION_POLL_INTERVAL_US, {
         type: 'mode',
         what: 'poll',
       });
     } else if (type === 'rolledBack') {
       this.#governor.onModeChanged(nowUs, change.from, change.forced);
       this.#governor.onChangeFailed(nowUs);
-      context.cancelTimer('mode-look');
+      context.cancelTimer('mode-poll');
       this.#isModeAdoptionPollDone = true;
     }
     if (type !== 'inForce') context.cancelTimer('mode-late');
@@ -345,7 +345,7 @@ export class LinkModeController {
     if (shouldContinue) {
       // Poll idle links slowly, since an overloaded host may switch the mode of all links at once.
       context.setTimer(
-        'mode-look',
+        'mode-poll',
         nowUs + (isIdle ? IDLE_SAMPLE_INTERVAL_US : MODE_ADOPTION_POLL_INTERVAL_US),
         {
           type: 'mode',

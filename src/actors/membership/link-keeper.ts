@@ -125,7 +125,7 @@ export class LinkKeeper {
     const atUs = isAwaitingPlacementLinks
       ? nowUs + PLACEMENT_LINK_POLL_US
       : firstAlignedTickUs(nowUs, LINK_REVIEW_INTERVAL_US);
-    context.setTimer('look', atUs, { type: 'poll' });
+    context.setTimer('poll', atUs, { type: 'poll' });
   }
 
   #step(input: LinkLeaseInput, context: Context): void {

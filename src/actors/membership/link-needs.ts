@@ -49,7 +49,7 @@ export class LinkNeeds {
   get isConsensusMember(): boolean {
     const { self, log } = this.#dependencies;
     return (
-      (log.machine.hosts.get(self)?.seat ?? 'none') !== 'none' || log.status?.vote === 'needed'
+      (log.machine.hosts.get(self)?.role ?? 'none') !== 'none' || log.status?.vote === 'needed'
     );
   }
 
@@ -147,7 +147,7 @@ export class LinkNeeds {
     if (this.#cachedLogFeederHosts !== null) return this.#cachedLogFeederHosts;
     const nonVoters = log.machine.hosts
       .list()
-      .filter(({ seat }) => seat === 'none')
+      .filter(({ role }) => role === 'none')
       .sort((a, b) => a.number - b.number)
       .map(({ host }) => host);
     this.#cachedLogFeederHosts = logFeedersOf(self, {
@@ -169,7 +169,7 @@ export class LinkNeeds {
     if (storedVoters.length > 0) return storedVoters;
     const consensusMembers = hosts
       .list()
-      .flatMap(({ host, seat }) => (seat === 'none' ? [] : [host]));
+      .flatMap(({ host, role }) => (role === 'none' ? [] : [host]));
     return [
       ...consensusMembers,
       ...(log.status?.voters ?? []).filter((host) => hosts.wasDismissed(host)),

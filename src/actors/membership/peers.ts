@@ -104,7 +104,7 @@ export class PeerBook {
   }
 
   setTransport(transport: ActorRef<TransportMessage>, ownAddress: HostPort): void {
-    this.#listeningTransport = { transport, ownAddress: ownAddress };
+    this.#listeningTransport = { transport, ownAddress };
     for (const { id } of this.opened()) this.#addToTransport(id);
   }
 
@@ -166,7 +166,7 @@ export class PeerBook {
 
   /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
   updateHosts(hosts: readonly GroupHost[], wasDismissed: (host: string) => boolean): void {
-    const changedHosts = hosts.filter(({ host: id, address, seat }) => {
+    const changedHosts = hosts.filter(({ host: id, address, role }) => {
       // The log has an empty address for a host that has not announced one.
       const knownAddress = addressForm.read(address) ?? this.#learnedPeers.get(id);
       return (
@@ -175,7 +175,7 @@ export class PeerBook {
           id,
           host: knownAddress.host,
           port: knownAddress.port,
-          isSeated: seat !== 'none',
+          isSeated: role !== 'none',
         })
       );
     });

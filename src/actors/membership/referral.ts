@@ -15,8 +15,8 @@ export function voterReferralFor(
   { self, log, peers, view }: LinkNeedsDependencies,
 ): dwcp.ILinkCall | null {
   const { hosts } = log.machine;
-  if (hosts.get(self)?.seat !== 'none' || hosts.get(peer) !== null) return null;
-  const voters = peers.list().filter(({ id }) => hosts.get(id)?.seat === 'voter');
+  if (hosts.get(self)?.role !== 'none' || hosts.get(peer) !== null) return null;
+  const voters = peers.list().filter(({ id }) => hosts.get(id)?.role === 'voter');
   const voter =
     voters.find(({ id }) => view.links.has(id)) ??
     voters.find(({ id }) => (view.unhealthyHosts.get(id) ?? 'alive') === 'alive');

@@ -239,9 +239,9 @@ export class DestinationSession {
       case 'abandonProgram':
         return context.effect(() => this.#embedderPreparation.end());
       case 'prepareIncoming':
-        return this.#prepare(effect.terms, context);
+        return this.#prepare(effect.parameters, context);
       case 'resumeIncoming':
-        return this.#resumeIncoming(effect.terms, context);
+        return this.#resumeIncoming(effect.parameters, context);
       case 'hashReceived': {
         const { firstPage, pageCount, key } = effect;
         const done = context.completion<Uint8Array>((outcome) =>

@@ -23,7 +23,7 @@ export function preflight(
   isCutoverRecheck: boolean,
   done: Completion<void>,
 ): void {
-  const { guest, terms: parameters } = options;
+  const { guest, parameters } = options;
   const { verify, disks = [], launchJson, allowPostcopy } = parameters;
   if (guest === null) return done(failed(sourceGoneError(parameters.guestName)));
   const check = (): void =>
@@ -45,7 +45,7 @@ export function preflight(
  * while this migration may still commit.
  */
 function forgetEarlierSwitchovers(
-  { storage, terms: parameters }: SourceSessionOptions,
+  { storage, parameters }: SourceSessionOptions,
   done: Completion<unknown>,
 ): void {
   function* steps(): Steps<void> {
@@ -80,13 +80,7 @@ export function recheckIncoming(incoming: IncomingGuest, done: Completion<void>)
 /** Takes a measure to make pre-copy converge. */
 export function applyConvergenceMeasure(
   measure: ConvergenceMeasure,
-  {
-    outgoing,
-    link,
-    terms: parameters,
-    asked,
-    to,
-  }: SourceSessionOptions & { outgoing: OutgoingMigration },
+  { outgoing, link, parameters, asked, to }: SourceSessionOptions & { outgoing: OutgoingMigration },
   done: Completion<void>,
   context: Pick<ActorContext<unknown>, 'effect'>,
 ): void {
@@ -105,7 +99,7 @@ export function applyConvergenceMeasure(
 
 /** Completes the freeze only once the destination has the VM's shared volumes, as far as it can tell. */
 export function checkVolumesAfterFreeze(
-  { volumes, to, terms: parameters }: SourceSessionOptions,
+  { volumes, to, parameters }: SourceSessionOptions,
   done: Completion<void>,
 ): Completion<void> {
   return (freezeOutcome) =>
@@ -115,10 +109,10 @@ export function checkVolumesAfterFreeze(
 }
 
 export function unfreeze(
-  { guest, terms: parameters }: SourceSessionOptions,
+  { guest, parameters }: SourceSessionOptions,
   done: Completion<void>,
 ): void {
-  if (guest !== null) return guest.unfence(done);
+  if (guest !== null) return guest.unfreeze(done);
   done(failed(sourceGoneError(parameters.guestName)));
 }
 
@@ -181,7 +175,7 @@ export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): voi
       onNotRunning();
     });
   finishIfRunningElse(() =>
-    guest.unfence((unfreezeOutcome) => {
+    guest.unfreeze((unfreezeOutcome) => {
       if (unfreezeOutcome.ok) return done(succeeded(guest));
       finishIfRunningElse(() => done(unfreezeOutcome));
     }),
@@ -194,7 +188,7 @@ export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): voi
  */
 export function runPostcopy(
   outgoing: OutgoingMigration | null,
-  { guest, terms: parameters, from }: SourceSessionOptions,
+  { guest, parameters, from }: SourceSessionOptions,
   done: Completion<void>,
 ): void {
   if (outgoing?.postcopy !== undefined) return outgoing.postcopy(done);

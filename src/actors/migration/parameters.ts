@@ -1,5 +1,5 @@
 /**
- * Builds a migration's terms (the parameters that both hosts agree on) from the operator's options,
+ * Builds a migration's parameters, which both hosts agree on, from the operator's options,
  * the VM's description and the host's defaults.
  */
 import type { MigrateOptions } from '../../api.ts';

@@ -97,15 +97,15 @@ const PUBLIC_PHASE_OF_SOURCE: Readonly<Record<SourcePhase, MigrationPhase>> = {
   stopAndCopy: 'stopAndCopy',
   awaitLoaded: 'stopAndCopy',
   strictVerify: 'verifying',
-  fencing: 'committing',
-  fencePersisting: 'committing',
-  fenced: 'committing',
+  freezing: 'committing',
+  persistingFreeze: 'committing',
+  frozen: 'committing',
   outcomeUnknown: 'outcomeUnknown',
   committed: 'committing',
   unconfirmed: 'outcomeUnknown',
   switching: 'postcopy',
   postcopy: 'postcopy',
-  unfencing: 'failed',
+  unfreezing: 'failed',
   verifying: 'verifying',
   releasing: 'verifying',
   settling: 'verifying',
@@ -127,7 +127,7 @@ export function publicPhase(phase: SourcePhase, failure: DwcpError | null): Migr
 /** The steps of a switchover that usually take a few milliseconds of the downtime. */
 const BRIEF_SWITCHOVER_PHASES: ReadonlySet<SourcePhase> = new Set([
   'awaitLoaded',
-  'fencePersisting',
+  'persistingFreeze',
 ]);
 
 /** False if a step of the source can wait for the next periodic status, as a brief one can. */

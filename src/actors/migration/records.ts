@@ -39,7 +39,8 @@ export function encodeRecordValue(record: MigrationRecord): Uint8Array {
 
 function toStoredValue(record: MigrationRecord): object {
   if (record.kind !== 'incoming' && record.kind !== 'outgoing') return record.value;
-  const value = { ...record.value, terms: encodeParameters(record.value.terms) };
+  const { parameters, ...rest } = record.value;
+  const value = { ...rest, terms: encodeParameters(parameters) };
   if (record.kind === 'incoming' || record.value.asked === undefined) return value;
   return { ...value, asked: pickKnownMigrateOptions(record.value.asked) };
 }
@@ -49,7 +50,7 @@ export function decodeIncoming(record: StoredRecord): IncomingMigrationRecord {
   const from = text(record, fields, 'from');
   return {
     from,
-    terms: decodeStoredParameters(record, fields),
+    parameters: decodeStoredParameters(record, fields),
     reference: readGuestReference(record, fields),
   };
 }
@@ -62,7 +63,7 @@ export function decodeOutgoing(record: StoredRecord): OutgoingMigrationRecord {
   const limit = fields['maxBandwidth'] as number | undefined;
   return {
     to,
-    terms: decodeStoredParameters(record, fields),
+    parameters: decodeStoredParameters(record, fields),
     reference: readGuestReference(record, fields),
     ...asked,
     ...(limit !== undefined && { maxBandwidth: validateBandwidth(limit) }),

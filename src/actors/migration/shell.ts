@@ -83,8 +83,8 @@ export class MigrationEffectRunner<M> {
   readonly #dependencies: SessionDependencies;
   readonly #completedStoreTokens = new Set<string>();
   link: SessionLink | null;
-  /** At the destination, the incoming VM, whose remarks go along with the replies. */
-  incoming: Pick<IncomingGuest, 'remarks'> | null = null;
+  /** At the destination, the incoming VM, whose warnings go along with the replies. */
+  incoming: Pick<IncomingGuest, 'warnings'> | null = null;
 
   constructor(migrationId: string, link: SessionLink | null, dependencies: SessionDependencies) {
     this.migrationId = migrationId;
@@ -151,7 +151,7 @@ export class MigrationEffectRunner<M> {
           context.effect(() => this.#dependencies.ownership.recordFreeze?.(this.migrationId));
         }
         const envelope = encodeMessage(this.migrationId, effect.message);
-        addWarnings(envelope, this.incoming?.remarks ?? null);
+        addWarnings(envelope, this.incoming?.warnings ?? null);
         if (envelope.resumed)
           envelope.resumed.word =
             this.#dependencies.ownership.runAttestations?.sign(this.migrationId) ?? null;

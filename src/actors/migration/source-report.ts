@@ -32,7 +32,7 @@ import type { SourceSessionOptions, SourceSessionResult } from './source-options
 /** The phases in which the VM runs again on one of the hosts, so that the downtime is over. */
 const PHASES_AFTER_DOWNTIME: ReadonlySet<SourcePhase> = new Set([
   'postcopy',
-  'unfencing',
+  'unfreezing',
   'verifying',
   'releasing',
   'settling',
@@ -59,7 +59,7 @@ export class SourceReportBuilder {
     this.#options = options;
     this.#machine = machine;
     this.#startedAtUs = nowUs;
-    this.receivedWarnings = new ReceivedWarnings(options.terms.launchJson, options.to);
+    this.receivedWarnings = new ReceivedWarnings(options.parameters.launchJson, options.to);
   }
 
   onOpened(outgoing: OutgoingMigration): void {
@@ -101,7 +101,7 @@ export class SourceReportBuilder {
     bulk: BulkLink | undefined,
     nowUs: number,
   ): MigrationReceipt {
-    const { terms: parameters, from, to } = this.#options;
+    const { parameters, from, to } = this.#options;
     return {
       migrationId: parameters.migrationId,
       guest: parameters.guestName,
@@ -147,7 +147,7 @@ export class SourceReportBuilder {
   }
 
   status(sessionResult: SourceSessionResult | null, nowUs: number): SessionStatus {
-    const { terms: parameters, from, to } = this.#options;
+    const { parameters, from, to } = this.#options;
     const { indexedBytes: _, referencedBytes: __, ...transfer } = this.#transferCounters;
     const result = sessionResult?.result ?? null;
     const isFailure = result !== null && result.type !== 'moved';
@@ -179,7 +179,7 @@ export class SourceReportBuilder {
   #holdStatus(): HoldStatus | null {
     const { phase, hold, predictedDowntimeMs: downtimeMs } = this.#machine;
     if (hold === null || phase === 'aborting') return null;
-    const { cutoverAt = null } = this.#options.terms;
+    const { cutoverAt = null } = this.#options.parameters;
     const isCuttingOver = !hold.phases.is('holding');
     const isHolding = phase === 'precopy' && hold.isHeld && hold.downtimeMs !== null;
     return {

@@ -88,7 +88,7 @@ export class SourceSession {
   #isDestinationAtLimit = false;
 
   constructor(options: SourceSessionOptions, context: Context) {
-    const { terms: parameters, from, link, isRestoredFrozen, isResumedPrecopy } = options;
+    const { parameters, from, link, isRestoredFrozen, isResumedPrecopy } = options;
     this.#options = options;
     this.#effectRunner = new MigrationEffectRunner(parameters.migrationId, link, options);
     const history = options.ownership.history(parameters.guestName);
@@ -119,7 +119,9 @@ export class SourceSession {
   receive(message: SourceMessage, context: Context): void {
     if (!this.#isFinished) this.#syncOwnershipHistory(context);
     if (this.#isFinished) {
-      const fail = failUnreadRequests(() => migrationEndedError(this.#options.terms.migrationId));
+      const fail = failUnreadRequests(() =>
+        migrationEndedError(this.#options.parameters.migrationId),
+      );
       return context.effect(() => fail(message));
     }
     switch (message.type) {
@@ -161,7 +163,7 @@ export class SourceSession {
    * every message, so that a reply from the log is never judged against an outdated history.
    */
   #syncOwnershipHistory(context: Context): void {
-    const history = this.#options.ownership.history(this.#options.terms.guestName);
+    const history = this.#options.ownership.history(this.#options.parameters.guestName);
     if (history === this.#ownershipHistory) return;
     this.#ownershipHistory = history;
     this.#step({ type: 'history', history }, context);
@@ -182,7 +184,7 @@ export class SourceSession {
   #cancel({ reason, done }: SessionCommand & { type: 'cancel' }, context: Context): void {
     if (this.#machine.isPastNoReturn) {
       return context.effect(() =>
-        done(failed(tooLateToCancelError(this.#options.terms.migrationId))),
+        done(failed(tooLateToCancelError(this.#options.parameters.migrationId))),
       );
     }
     this.#step({ type: 'cancel', reason }, context);
@@ -214,7 +216,7 @@ export class SourceSession {
       data: piece.data ?? EMPTY_BYTES,
     });
     if (data === null) {
-      const error = returnPathGapError(this.#options.terms.guestName, this.#options.to);
+      const error = returnPathGapError(this.#options.parameters.guestName, this.#options.to);
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
@@ -225,7 +227,7 @@ export class SourceSession {
   #acknowledgeReturnBytes(context: Context): void {
     const bytes = this.#returnPathReceiver?.deliveredBytes ?? 0;
     if (bytes === 0) return;
-    const { migrationId } = this.#options.terms;
+    const { migrationId } = this.#options.parameters;
     const path = sessionPath(migrationId);
     const returnTaken = { migrationId, bytes };
     context.effect(() => this.#effectRunner.sendEnvelope({ from: path, to: path, returnTaken }));
@@ -283,7 +285,7 @@ export class SourceSession {
       }
       case 'askReceived': {
         const { firstPage, pageCount } = effect;
-        const { migrationId } = this.#options.terms;
+        const { migrationId } = this.#options.parameters;
         const key = outgoing?.holdKey ?? EMPTY_BYTES;
         const message = { type: 'heldRequest', firstPage, pageCount, key } as const;
         return context.effect(() =>
@@ -328,12 +330,12 @@ export class SourceSession {
       }
       case 'storage':
         return context.effect(() => this.#options.guest?.handover?.[effect.step]());
-      case 'fence': {
-        const onFrozen = checkVolumesAfterFreeze(this.#options, done('fence'));
-        return context.effect(() => requireOpened(outgoing).fence(onFrozen));
+      case 'freezeForSwitchover': {
+        const onFrozen = checkVolumesAfterFreeze(this.#options, done('freezeForSwitchover'));
+        return context.effect(() => requireOpened(outgoing).freezeForSwitchover(onFrozen));
       }
       case 'stopForPostcopy': {
-        const onFrozen = checkVolumesAfterFreeze(this.#options, done('fence'));
+        const onFrozen = checkVolumesAfterFreeze(this.#options, done('freezeForSwitchover'));
         return context.effect(() => stopForPostcopy(requireOpened(outgoing), onFrozen));
       }
       case 'postcopy': {
@@ -354,8 +356,8 @@ export class SourceSession {
         this.#returnPathReceiver = null;
         return context.effect(() => requireOpened(outgoing).abort(aborted));
       }
-      case 'unfence': {
-        const onUnfrozen = done('unfence');
+      case 'unfreeze': {
+        const onUnfrozen = done('unfreeze');
         return context.effect(() => unfreeze(this.#options, onUnfrozen));
       }
       case 'destroySource': {
@@ -383,7 +385,7 @@ export class SourceSession {
   ): void {
     const { guest } = this.#options;
     const parameters = parametersForAttempt(
-      this.#options.terms,
+      this.#options.parameters,
       attemptNumberOf(negotiatedOptions.endpoint),
     );
     const link = this.#effectRunner.link;
@@ -419,13 +421,13 @@ export class SourceSession {
     if (result.type !== 'moved') this.#cutovers.answer(failed(result.error), context);
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);
-    const { migrationId } = this.#options.terms;
+    const { migrationId } = this.#options.parameters;
     this.#effectRunner.link?.link.tell({ type: 'release', migrationId });
     const bulk = this.#effectRunner.link?.bulk;
     const receipt =
       result.type === 'moved' ? this.#report.receipt(result.verification, bulk, nowUs) : null;
     const willRequeue = result.type === 'stayed' && this.#willRequeue(result.error);
-    const sessionResult = { result, receipt, willRequeue: willRequeue };
+    const sessionResult = { result, receipt, willRequeue };
     const status = this.#report.status(sessionResult, nowUs);
     if (!willRequeue) context.effect(() => this.#options.publish(status));
     context.effect(() => this.#options.finished(succeeded(sessionResult)));

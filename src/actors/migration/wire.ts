@@ -48,7 +48,7 @@ export function encodeMessage(migrationId: string, message: MigrationMessage): d
   return { from: path, to: path, traceId, ...encodePayload(migrationId, message) };
 }
 
-/** Adds the destination's remarks to those of its messages that carry them. */
+/** Adds the destination's warnings to those of its messages that carry them. */
 export function addWarnings(
   envelope: dwcp.IEnvelope,
   migrationWarnings: MigrationWarnings | null,
@@ -62,7 +62,7 @@ export function addWarnings(
 function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
   switch (message.type) {
     case 'prepareRequest': {
-      return { prepareRequest: encodeParameters(message.terms) };
+      return { prepareRequest: encodeParameters(message.parameters) };
     }
     case 'prepareReply': {
       const { outcome, usesDigestKey = false, canRecheck = null } = message;
@@ -189,7 +189,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   if (envelope.prepareRequest) {
     return {
       type: 'prepareRequest',
-      terms: decodeParameters(migrationId, envelope.prepareRequest),
+      parameters: decodeParameters(migrationId, envelope.prepareRequest),
     };
   }
   if (envelope.prepareReply) return decodePrepareReply(envelope.prepareReply);

@@ -68,7 +68,7 @@ export class BandwidthTable {
     const configuredBytesPerSec = this.#configuredLimit(peer);
     this.#links.setMaxBandwidth(peer, {
       bytesPerSec,
-      configuredBytesPerSec: configuredBytesPerSec,
+      configuredBytesPerSec,
     });
   }
 

@@ -288,7 +288,7 @@ export class GuestTable {
     managed.needsResume = managed.migrationId !== null;
     if (managed.needsResume) return;
     context.effect(() =>
-      guest.unfence((outcome) => {
+      guest.unfreeze((outcome) => {
         if (!outcome.ok) reportFault(this.#options, outcome.error);
       }),
     );

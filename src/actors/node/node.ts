@@ -366,7 +366,7 @@ export class NodeState {
       guestKind: reference.kind,
     };
     const spec = {
-      terms: parameters,
+      parameters,
       to,
       guest,
       reference,
@@ -384,7 +384,7 @@ export class NodeState {
     { record, guest }: RecoveredNodeState['incoming'][number],
     context: NodeContext,
   ): void {
-    const { from, terms: parameters } = record;
+    const { from, parameters } = record;
     const { migrationId } = parameters;
     const begin = { type: 'partial', record } as const;
     this.#sessions.spawnDestination({ migrationId, from, begin, recoveredGuest: guest }, context);
@@ -397,7 +397,7 @@ export class NodeState {
   ): void {
     const { maxBandwidth } = record.asked ?? record;
     const limit = maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
-    this.#bandwidth.setMigrationLimit(record.terms.migrationId, record.to, limit);
+    this.#bandwidth.setMigrationLimit(record.parameters.migrationId, record.to, limit);
     this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);
   }
 

@@ -124,7 +124,7 @@ export class OperatorCommands {
       options.profile ?? (flags.evaluateAndRecord('encoding-v3', migrationId) ? 'v3' : 'v1');
     const requestedOptions = { ...options, profile };
     sessions.spawnSource(
-      { terms: parameters, to, guest, reference, asked: requestedOptions, mayWait },
+      { parameters, to, guest, reference, asked: requestedOptions, mayWait },
       context,
       done,
     );

@@ -210,7 +210,7 @@ class RecoveryRun {
    * obsolete if the VM has since fully arrived or its process is gone.
    */
   *#recoverIncomingMigration(record: IncomingMigrationRecord): Steps<void> {
-    const { reference, terms: parameters } = record;
+    const { reference, parameters } = record;
     const { guests, arrivals } = this.#records;
     const hasFullyArrived = [...guests, ...arrivals].some((whole) => {
       return isSameProcess(whole.reference, reference);
@@ -232,7 +232,7 @@ class RecoveryRun {
    * gone, or was already frozen for switchover (it has a `fence/` record).
    */
   *#recoverOutgoingMigration(record: OutgoingMigrationRecord): Steps<void> {
-    const { reference, terms: parameters } = record;
+    const { reference, parameters } = record;
     const { guestName, migrationId } = parameters;
     const guest = this.#guests.get(guestName)?.guest ?? null;
     const isSameVmRunning = guest !== null && isSameProcess(guest.reference, reference);

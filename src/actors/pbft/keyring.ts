@@ -98,7 +98,7 @@ function keyringOf({
   };
   let knownVoters = initialVoters;
   return {
-    ownVoterKey: ownVoterKey,
+    ownVoterKey,
     get initialVoters() {
       return knownVoters;
     },

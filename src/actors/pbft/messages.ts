@@ -5,7 +5,7 @@ import type { ReplicaCommand } from '../consensus/messages.ts';
 
 export type PbftReplicaMessage =
   | ReplicaCommand
-  | { readonly type: 'timer'; readonly id: TimerId | 'introduce' | 'patience' }
+  | { readonly type: 'timer'; readonly id: TimerId | 'introduce' | 'deadlines' }
   /** The result of a signing, verification or disk write that the PBFT state machine asked for. */
   | { readonly type: 'input'; readonly input: Outcome<Input> }
   /**

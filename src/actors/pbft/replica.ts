@@ -281,14 +281,14 @@ class PbftReplica {
   #watchDeadlines(context: Context): void {
     if (this.#isDeadlineTimerSet) return;
     this.#isDeadlineTimerSet = true;
-    const message = { type: 'timer', id: 'patience' } as const;
-    context.setTimer('patience', context.nowUs() + DEADLINE_POLL_INTERVAL_US, message);
+    const message = { type: 'timer', id: 'deadlines' } as const;
+    context.setTimer('deadlines', context.nowUs() + DEADLINE_POLL_INTERVAL_US, message);
   }
 
   #onTimer(id: MessageOf<'timer'>['id'], context: Context): void {
     if (id === 'introduce')
       return this.#runningPbft === null ? this.#broadcastVoterKeys(context) : undefined;
-    if (id !== 'patience') return this.#step({ type: 'timer', id }, context);
+    if (id !== 'deadlines') return this.#step({ type: 'timer', id }, context);
     this.#isDeadlineTimerSet = false;
     const why = this.#runningPbft?.pbft.status().stuckReason ?? null;
     this.#proposals.expire(context.nowUs(), () =>

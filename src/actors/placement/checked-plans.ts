@@ -24,7 +24,7 @@ import type { DryRunRequest, PlacementMessage } from './wire.ts';
 export type PlanCheckMessage =
   | { readonly type: 'checksLate'; readonly id: string }
   | {
-      readonly type: 'moveChecked';
+      readonly type: 'migrationChecked';
       readonly planner: string;
       readonly order: DryRunRequest;
       readonly report: DryRunReport;
@@ -93,7 +93,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
 
   onDryRunRequest(planner: string, order: DryRunRequest, context: Context<M>): void {
     const { self, node, ownership, random } = this.#dependencies;
-    const messageFields = { type: 'moveChecked', planner, order } as const;
+    const messageFields = { type: 'migrationChecked', planner, order } as const;
     if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
       const report = { type: 'refused', problem: untrustedPeerProblem(self) } as const;
       return this.receive({ ...messageFields, report }, context);

@@ -89,7 +89,7 @@ export function forecastActor(
   forecasts: LinkForecasts,
 ): SpawnOptions<LinkForecasts, SampleMessage> {
   const scheduleSample = (context: ActorContext<SampleMessage>): void =>
-    context.setTimer('look', nextAlignedTickUs(context.nowUs(), LINK_SAMPLE_INTERVAL_US), {
+    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), LINK_SAMPLE_INTERVAL_US), {
       type: 'poll',
     });
   return {

@@ -56,9 +56,7 @@ export class MigrationOrderExecutor {
           ({ guest, side, hold }) => guest === vm && side === 'source' && hold !== null,
         ) ?? {};
         const predatesAgentStart = view.recoveredMigrationIds.has(migrationId);
-        return hold === null
-          ? undefined
-          : { ...hold, migrationId, to, predatesAgentStart: predatesAgentStart };
+        return hold === null ? undefined : { ...hold, migrationId, to, predatesAgentStart };
       },
       verificationProblemOf: (vm) => {
         const receipt = this.#lastOutgoingReceiptOf(vm);

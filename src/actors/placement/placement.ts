@@ -167,7 +167,7 @@ class PlacementActor {
     this.#options = options;
     this.#hosts = new HostTable({
       peers,
-      ownFacts: ownFacts,
+      ownFacts,
       rules,
       drains,
       isShuttingDown: (host) => options.view.hostRecordOf(host)?.shutdown !== undefined,
@@ -222,7 +222,7 @@ class PlacementActor {
         this.#isSolving = false;
         return this.#check(event, context);
       case 'checksLate':
-      case 'moveChecked':
+      case 'migrationChecked':
         return this.#planChecker.receive(event, context);
       case 'planStored': {
         const { plan, outcome, done } = event;

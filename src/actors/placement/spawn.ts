@@ -65,7 +65,7 @@ export function spawnPlacement(
     plans,
     history,
     rates,
-    readCapacity: readCapacity,
+    readCapacity,
     probe,
   };
   // The configuration may still list a host that was removed or replaced.

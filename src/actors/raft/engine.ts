@@ -45,7 +45,7 @@ export const raftEngine: Engine<RaftDependencies> = (dependencies, eraMembership
     namesakeReplicaNumber,
     replicaIdentity,
   } = eraMembership;
-  const voters = first.hosts.list().filter((host) => host.seat === 'voter');
+  const voters = first.hosts.list().filter((host) => host.role === 'voter');
   const ownHostEntry =
     replicaIdentity ??
     voters.find(
@@ -136,7 +136,7 @@ function spawnOwnReplica(
   if (carrier === undefined) return spawn(options.send);
   const isClusterMember = (peer: string): boolean => options.log.machine.hosts.get(peer) !== null;
   return new SnapshotCourier(
-    { group, send: options.send, report, log: log.log, carrier, isClusterMember: isClusterMember },
+    { group, send: options.send, report, log: log.log, carrier, isClusterMember },
     spawn,
   );
 }
@@ -189,7 +189,7 @@ class NonVotingHost {
     const { machine } = this.#options.log;
     const { hosts } = machine;
     const ownHostEntry = hosts.get(this.#options.host);
-    if (this.#hasReplica || ownHostEntry === null || ownHostEntry.seat === 'none') return;
+    if (this.#hasReplica || ownHostEntry === null || ownHostEntry.role === 'none') return;
     if (ownHostEntry.number === this.#options.namesakeReplicaNumber) return;
     // Wait until the log has recorded the current start of this agent. Before that, the promotion
     // may be meant for an earlier data directory of this host that has since been wiped.
@@ -222,7 +222,7 @@ class NonVotingHost {
     const hooks = this.#options.log.createNextReplicaHooks(
       this.#initialVoters,
       ({ hosts }) =>
-        hosts.get(host)?.seat === 'voter' && hosts.hostNumberOf(host) === replicaIdentity.number,
+        hosts.get(host)?.role === 'voter' && hosts.hostNumberOf(host) === replicaIdentity.number,
       () => this.#options.actors.stop(this.member.promoteLearner()),
     );
     const replica = spawnOwnReplica(

@@ -21,7 +21,7 @@ export type ReplicaInternalMessage =
   | { readonly type: 'resume' }
   | { readonly type: 'timer'; readonly id: TimerId }
   /** Makes the leader check that the Raft configuration matches the cluster's list of hosts. */
-  | { readonly type: 'seats' }
+  | { readonly type: 'reconfigure' }
   | {
       readonly type: 'written';
       readonly write: RaftWrite;

@@ -46,7 +46,7 @@ export class ReplicaNumbers {
   isVoterOrLearner(id: number): boolean {
     if (this.#hosts === null || this.#reportedHostByNumber.has(id)) return true;
     const host = this.#hosts.hostOf(id);
-    return host !== null && this.#hosts.get(host)?.seat !== 'none';
+    return host !== null && this.#hosts.get(host)?.role !== 'none';
   }
 
   /**
@@ -70,7 +70,7 @@ export class ReplicaNumbers {
 
   members(): readonly string[] {
     const hosts = this.#hosts?.list() ?? [];
-    return hosts.filter(({ seat }) => seat !== 'none').map(({ host }) => host);
+    return hosts.filter(({ role }) => role !== 'none').map(({ host }) => host);
   }
 
   /**
@@ -80,7 +80,7 @@ export class ReplicaNumbers {
   buildHostsMessage(group: string, appliedIndex: number): dwcp.IEnvelope | null {
     const table = this.#hosts;
     if (table === null || table.isInInitialState) return null;
-    const hosts = table.list().filter(({ seat }) => seat !== 'none');
+    const hosts = table.list().filter(({ role }) => role !== 'none');
     const path = replicaActorPath(group);
     return { from: path, to: path, raftHosts: { group, appliedIndex, hosts: [...hosts] } };
   }

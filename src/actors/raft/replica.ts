@@ -201,7 +201,7 @@ class Replica {
   }
 
   #onInternalMessage(
-    message: MessageOf<'flush' | 'tick' | 'resume' | 'timer' | 'seats' | 'written' | 'input'>,
+    message: MessageOf<'flush' | 'tick' | 'resume' | 'timer' | 'reconfigure' | 'written' | 'input'>,
     context: ReplicaContext,
   ): void {
     switch (message.type) {
@@ -213,7 +213,7 @@ class Replica {
         return this.#machine.resume();
       case 'timer':
         return this.#step({ type: 'timer', id: message.id });
-      case 'seats':
+      case 'reconfigure':
         return this.#reconfigure(context);
       case 'written':
         return this.#onWritten(message);
@@ -486,14 +486,16 @@ class Replica {
 
   #scheduleReconfiguration(): void {
     if (this.#reconfigurer === null || this.#leader !== this.#id) return;
-    this.#currentContext.setTimer('seats', this.#currentContext.nowUs(), { type: 'seats' });
+    this.#currentContext.setTimer('reconfigure', this.#currentContext.nowUs(), {
+      type: 'reconfigure',
+    });
   }
 
   #reconfigure(context: ReplicaContext): void {
     const { input = null, nextCheckUs = null } =
       this.#reconfigurer?.planNextStep(context.nowUs()) ?? {};
     if (input !== null) this.#step(input);
-    if (nextCheckUs !== null) context.setTimer('seats', nextCheckUs, { type: 'seats' });
+    if (nextCheckUs !== null) context.setTimer('reconfigure', nextCheckUs, { type: 'reconfigure' });
   }
 
   #sendHostNumbers(peers: readonly string[]): void {
@@ -596,7 +598,7 @@ class Replica {
     this.#phase = 'halted';
     this.#leader = null;
     this.#haltReason = `this host's consensus service has stopped: ${reason}`;
-    for (const timer of ['election', 'heartbeat', 'tick', 'seats'])
+    for (const timer of ['election', 'heartbeat', 'tick', 'reconfigure'])
       this.#currentContext.cancelTimer(timer);
     this.#failPendingRequests(haltedError(this.#haltReason));
     const { group, report } = this.#options;

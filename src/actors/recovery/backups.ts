@@ -55,9 +55,9 @@ export class Backups {
   take(done: Completion<Backup>): void {
     this.takeBackupInParts((taken) => {
       if (!taken.ok) return done(taken);
-      const { parts: dependencies, ...rest } = taken.value;
+      const { parts, ...rest } = taken.value;
       // Unlike `join`, this copies nothing until the text is used.
-      done(succeeded({ text: dependencies.reduce((text, part) => text + part, ''), ...rest }));
+      done(succeeded({ text: parts.reduce((text, part) => text + part, ''), ...rest }));
     });
   }
 

@@ -162,7 +162,7 @@ class Recoverer {
     for (const effect of inquiry.step(input)) {
       if (effect.type === 'ask') this.#send(effect.peer, { id }, context);
       else if (effect.type === 'schedulePoll')
-        context.setTimer('look', effect.atUs, { type: 'poll' });
+        context.setTimer('poll', effect.atUs, { type: 'poll' });
       else if (effect.type === 'giveUp')
         this.#end(failed(unresponsiveHostsError(effect.silent)), context);
       else this.#decideRecovery(order, effect.answers, context);

@@ -68,7 +68,7 @@ class Rejoiner {
   receive({ type }: Message, context: ActorContext<Message>): void {
     if (type === 'poll') return this.#poll(context);
     if (this.#phases.is('done')) return;
-    context.setTimer('look', context.nowUs() + REJOIN_POLL_INTERVAL_US, { type: 'poll' });
+    context.setTimer('poll', context.nowUs() + REJOIN_POLL_INTERVAL_US, { type: 'poll' });
   }
 
   #poll(context: ActorContext<Message>): void {
@@ -95,7 +95,7 @@ class Rejoiner {
     if (this.#phases.is('joining') && log.hasCaughtUp) this.#phases.enter('voting');
     if (!this.#phases.is('voting')) return context.effect(skipRound);
     const needsAnotherVoter = voters.length < VOTER_COUNT_TARGET || voters.length % 2 === 0;
-    if (isRaft && needsAnotherVoter && hosts.get(host)?.seat !== 'voter') {
+    if (isRaft && needsAnotherVoter && hosts.get(host)?.role !== 'voter') {
       const message = { type: 'change', change: { type: 'add', host }, done } as const;
       return context.effect(() => void (changes.tell(message) === 'accepted' || skipRound()));
     }

@@ -141,7 +141,7 @@ export class Relay {
   ): void {
     const relayedConnection = new RelayedConnection({
       local,
-      isInitiator: isInitiator,
+      isInitiator,
       transferId: connectionRef.connection,
       onSentAll: () => tellSelfInput({ type: 'sentAll', ...connectionRef }, context),
       onBroken: (reason) => tellSelfInput({ type: 'broke', ...connectionRef, reason }, context),

@@ -32,7 +32,7 @@ export function rolloutActor(
       flag,
       revision,
       rollout,
-      isDecidingHost: isDecidingHost,
+      isDecidingHost,
       nowUs,
     })) {
       // If the log rejects the decision, the next review makes it again.
@@ -42,7 +42,7 @@ export function rolloutActor(
   };
   const reviewFlags = (core: RolloutCore, context: ActorContext<RolloutMessage>): RolloutCore => {
     for (const flag of FEATURE_FLAGS) review(core, flag, context.nowUs());
-    context.setTimer('look', firstAlignedTickUs(context.nowUs(), ROLLOUT_REVIEW_INTERVAL_US), {
+    context.setTimer('poll', firstAlignedTickUs(context.nowUs(), ROLLOUT_REVIEW_INTERVAL_US), {
       type: 'poll',
     });
     return core;

@@ -184,7 +184,7 @@ export class VmAdopter {
         return guestOf(run).kill((outcome) => step({ type: 'killed', outcome }));
       case 'detach':
         return guestOf(run).detach();
-      case 'dropOffNote':
+      case 'dropOffRecord':
         return offRecords.drop(name);
       case 'unregister':
         return this.#unregister(name, effect.epoch);

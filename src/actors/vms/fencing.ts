@@ -165,5 +165,5 @@ function scheduleCommandPoll(context: Context): void {
 }
 
 function schedulePoll(context: Context): void {
-  context.setTimer('look', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
+  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), { type: 'poll' });
 }

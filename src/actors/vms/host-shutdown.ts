@@ -89,7 +89,7 @@ class ShutdownActor {
   #poll(context: Context): ShutdownInput {
     const { view, adoption } = this.#dependencies;
     const nowUs = context.nowUs();
-    context.setTimer('look', nowUs + POLL_INTERVAL_US, { type: 'poll' });
+    context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     const managedVms = [...view.guests.values()].map(
       ({ name, state }): LocalVm => ({
         name,

@@ -118,7 +118,7 @@ export class VmSubsystem implements StartChecks {
       knowledge,
       failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
       catchUpLog: () => this.#definitions.catchUp(() => {}),
-      publishStartBlocker: publishStartBlocker,
+      publishStartBlocker,
     });
     const settings = {
       vms: dependencies.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
@@ -126,9 +126,7 @@ export class VmSubsystem implements StartChecks {
     };
     const unlistedDomains = (): readonly string[] =>
       domains.unlistedRunningDomains(dependencies.view.guests);
-    this.shutdown = host.spawn(
-      shutdownActor({ ...dependencies, settings, unlistedDomains: unlistedDomains }),
-    );
+    this.shutdown = host.spawn(shutdownActor({ ...dependencies, settings, unlistedDomains }));
     const run = this.run.bind(this);
     this.#restartActor =
       endReports &&
@@ -138,7 +136,7 @@ export class VmSubsystem implements StartChecks {
           knowledge,
           endReports,
           run,
-          publishStartBlocker: publishStartBlocker,
+          publishStartBlocker,
         }),
       );
     if (ports.domains === undefined) return;

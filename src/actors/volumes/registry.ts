@@ -263,7 +263,7 @@ export class VolumeRegistry {
     return {
       revision,
       nextRefreshAtUs: 0,
-      volumesByFile: volumesByFile,
+      volumesByFile,
       localIdByFile: new Map(),
       sampleSummaryByChain: new Map(),
       provenShared: new Set(provenShared),

@@ -93,7 +93,7 @@ export function thisHost(): DoctorHost {
     whyHugeTmpfsFails: hugeTmpfsProblem,
     rdmaPorts,
     aesGcmLibraries,
-    whyCgroupFreezeFails: whyCgroupFreezeFails,
+    whyCgroupFreezeFails,
   };
 }
 

@@ -54,7 +54,7 @@ export class Domain implements DomainQemu {
   }
 
   get record(): DomainRecord {
-    return this.host.notes.read(this.id.name) ?? this.id;
+    return this.host.records.read(this.id.name) ?? this.id;
   }
 
   /** Rises with whatever may have changed the domain's state. Null while events could be missed. */

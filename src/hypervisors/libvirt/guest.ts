@@ -147,7 +147,7 @@ export class DomainGuest implements Guest {
     );
   }
 
-  unfence(done: Completion<void>): void {
+  unfreeze(done: Completion<void>): void {
     this.#runSerialized(this.#finishOrUndoMigration(false), done);
   }
 
@@ -341,7 +341,7 @@ export class DomainGuest implements Guest {
       liveXmlAtDescribe:
         last !== null && last.xml === options.launch?.['xml'] ? last.liveXml : null,
       streamReason: this.memory?.reason ?? NO_DIRECT_PATH_REASON,
-      reclaim: (done) => this.unfence(done),
+      reclaim: (done) => this.unfreeze(done),
       destroySource: (done) => this.destroySource(done),
     };
     const openDeviceMigration: DeviceStateMigrationOpener = (openCarrier, done) =>
@@ -362,7 +362,7 @@ export class DomainGuest implements Guest {
   *#stopManaging(): Steps<void> {
     yield* this.#finishOrUndoMigration(false);
     yield* restoreSnapshots(this.#domain);
-    this.#domain.host.notes.remove(this.reference.name);
+    this.#domain.host.records.remove(this.reference.name);
     this.#domain.detach();
   }
 

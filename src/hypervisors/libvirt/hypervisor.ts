@@ -68,11 +68,11 @@ export class LibvirtHypervisor implements Hypervisor {
   /** Replaces the shared disks of an attached domain. Throws when the disk is full. */
   declareSharedDisks(id: DomainId, sharedDisks: readonly string[]): void {
     const host = this.#host;
-    const record = host.notes.read(id.name);
+    const record = host.records.read(id.name);
     if (record === null && sharedDisks.length === 0) return;
     // The operator may have deleted a damaged note, which the agent has yet to replace.
     const isRecordDeleted = (): boolean =>
-      !host.notes.readErrorOf(id.name) && host.findQemu(id.name, id.uuid) !== null;
+      !host.records.readErrorOf(id.name) && host.findQemu(id.name, id.uuid) !== null;
     if (record !== null || isRecordDeleted()) updateRecord(host, record ?? id, { sharedDisks });
   }
 
@@ -81,7 +81,7 @@ export class LibvirtHypervisor implements Hypervisor {
     const domain = new Domain(this.#host, reference as DomainReference);
     if (domain.exitError() !== null) return this.#host.later(() => done(succeeded(null)));
     // The note may tell of a migration that has to be completed or undone.
-    const problem = this.#host.notes.readErrorOf(reference.name);
+    const problem = this.#host.records.readErrorOf(reference.name);
     if (problem) return this.#host.later(() => done(failed(problem)));
     attempt(() => refreshDomainRecord(domain));
     this.#host.later(() => done(succeeded(new DomainGuest(domain))));
@@ -120,17 +120,17 @@ export class LibvirtHypervisor implements Hypervisor {
       const xml = parseXml(yield* call<string>((done) => libvirt.xml(id, 0, done)));
       yield* restrictRestoredRamFileAccess(host.ram, libvirt, { id, pid: qemu.pid, live: xml });
       // Damaged content is usual after a power loss, but a failed read may hide an intact note.
-      const problem = host.notes.readErrorOf(name);
+      const problem = host.records.readErrorOf(name);
       if (problem?.errno) throw problem;
       // A note of this very QEMU tells of a migration that must still be completed or undone.
       let assumedMigration: Partial<DomainRecord> = {};
-      if (host.notes.read(name)?.pid !== qemu.pid) {
+      if (host.records.read(name)?.pid !== qemu.pid) {
         // A frozen QEMU cannot be asked, and only a migration freezes it.
         const wasMigrating = problem !== null || host.process(qemu).isFrozen();
         if (wasMigrating || (yield* ignoresSharedRam(libvirt, id)))
           assumedMigration = ASSUMED_MIGRATION_RECORD;
         yield* endJob(host, name, null);
-        host.notes.remove(name);
+        host.records.remove(name);
       }
       updateRecord(host, id, { ...assumedMigration, sharedDisks, pid: qemu.pid });
       return new DomainGuest(new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(xml))));
@@ -157,7 +157,7 @@ export class LibvirtHypervisor implements Hypervisor {
     const { live, definition } = this.#admitIncomingXml(description);
     yield* validateSnapshots(this.#host, description);
     const ram = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
-    const warnings = withMetadataSupportConfirmed(ram.remarks, description);
+    const warnings = withMetadataSupportConfirmed(ram.warnings, description);
     const admissionWarnings = yield* checkHostNeedsAtArrival(
       this.#host,
       live,

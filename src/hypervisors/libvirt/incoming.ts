@@ -66,7 +66,7 @@ interface PreparedDomain {
   readonly cookie: string;
   /** The disks that the destination may read memory pages from. They have passed the allow list. */
   readonly files: readonly string[];
-  readonly remarks: MigrationWarnings;
+  readonly warnings: MigrationWarnings;
 }
 
 export function* prepareDomain(
@@ -76,7 +76,7 @@ export function* prepareDomain(
     definition,
     snapshots,
   }: { readonly definition: XmlElement; readonly snapshots: readonly Snapshot[] },
-  { liveDomain, sharedRamChange, remarks: warnings }: RamChoiceWithWarnings,
+  { liveDomain, sharedRamChange, warnings }: RamChoiceWithWarnings,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
   const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = readDomainLaunch(launch);
@@ -125,7 +125,7 @@ export function* prepareDomain(
       memory,
       cookie: cookieText(replyCookie),
       files: uncopiedFiles(liveDomain, options.description),
-      remarks: withMetadataSupportConfirmed(warnings, options.description),
+      warnings: withMetadataSupportConfirmed(warnings, options.description),
     });
   } catch (error) {
     memory?.close();
@@ -134,7 +134,7 @@ export function* prepareDomain(
       job.connection.finishMigration(name, MIGRATE_FLAGS.live, true, done),
     );
     yield* endJob(host, name, job);
-    host.notes.remove(name);
+    host.records.remove(name);
     host.snapshots.remove(uuid);
     throw error;
   } finally {
@@ -167,7 +167,7 @@ export function refuseIfDomainActive(host: DomainHost, name: string): void {
 export class DomainIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
   readonly reference: GuestReference;
-  readonly remarks: MigrationWarnings;
+  readonly warnings: MigrationWarnings;
   readonly #domain: Domain;
   readonly #guest: DomainGuest;
   readonly #options: IncomingOptions;
@@ -188,11 +188,11 @@ export class DomainIncoming implements IncomingGuest {
   constructor(
     domain: Domain,
     options: IncomingOptions,
-    { socket, memory, cookie, files, remarks: warnings }: PreparedDomain,
+    { socket, memory, cookie, files, warnings }: PreparedDomain,
   ) {
     const { streams } = domain.host;
     this.reference = domain.reference;
-    this.remarks = warnings;
+    this.warnings = warnings;
     this.#domain = domain;
     this.#guest = new DomainGuest(domain, memory !== null);
     this.#options = options;
@@ -263,7 +263,7 @@ export class DomainIncoming implements IncomingGuest {
 
   resume(done: Completion<Guest>): void {
     this.#saveReceivedPageDigests();
-    this.#guest.unfence((resumed) => {
+    this.#guest.unfreeze((resumed) => {
       this.#close();
       done(resumed.ok ? succeeded(this.#guest) : resumed);
     });

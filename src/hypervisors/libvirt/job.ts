@@ -47,7 +47,7 @@ export class MigrationJob {
 
   /** Without a keeper, this agent's end would leave libvirtd waiting for the frozen QEMU. */
   replaceDeadKeeper(host: DomainHost, domain: DomainId): void {
-    const recordedKeeper = host.notes.read(domain.name)?.keeper;
+    const recordedKeeper = host.records.read(domain.name)?.keeper;
     if (this.#isStartingKeeper || this.#isEnded || this.connectionLossError !== null) return;
     if (recordedKeeper === undefined || host.process(recordedKeeper).isAlive()) return;
     this.#isStartingKeeper = true;
@@ -69,7 +69,7 @@ export class MigrationJob {
 /** Ends the domain's job, also one of an earlier agent. Its QEMU must not be frozen. */
 export function* endJob(host: DomainHost, name: string, job: MigrationJob | null): Steps<void> {
   job?.end();
-  const keeper = host.notes.read(name)?.keeper;
+  const keeper = host.records.read(name)?.keeper;
   if (keeper !== undefined) yield* call<void>((done) => host.process(keeper).kill(done));
 }
 
@@ -88,12 +88,12 @@ export function* endAllJobs(host: DomainHost, name: string): Steps<void> {
 }
 
 export function updateRecord(
-  { notes, hook }: DomainHost,
+  { records, hook }: DomainHost,
   { name, uuid }: DomainId,
   changes: Partial<DomainRecord>,
 ): void {
-  const record = { ...notes.read(name), ...changes, name, uuid };
+  const record = { ...records.read(name), ...changes, name, uuid };
   const { sharedDisks, sharedImages = [] } = record;
   if (sharedDisks !== undefined) hook.preserveImageOwners(uuid, [...sharedDisks, ...sharedImages]);
-  notes.write(record);
+  records.write(record);
 }

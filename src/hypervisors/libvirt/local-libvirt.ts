@@ -42,7 +42,7 @@ export interface LocalLibvirtDependencies
   readonly hook: DomainHook;
   readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: DomainHost['findQemu'];
-  readonly notes: Pick<DomainHost['notes'], 'read'>;
+  readonly records: Pick<DomainHost['records'], 'read'>;
   readonly watchStart?: DomainHost['watchStart'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
@@ -92,7 +92,7 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved, wasActiveAtDaemonStop, clock, overlays, notes } = this.#dependencies;
+    const { isSaved, wasActiveAtDaemonStop, clock, overlays, records } = this.#dependencies;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
     const mayExist = attempt(
       () => this.isPresent() || wasActiveAtDaemonStop(name) || isSaved(name),
@@ -106,7 +106,7 @@ export class HostLibvirt implements LocalLibvirt {
       const domain = outcome.ok ? outcome.value : null;
       attempt(() => overlays?.search(name, domain?.isActive ? writableFilesOfSpec(domain) : []));
       if (!domain?.isActive) return done(outcome);
-      const record = notes.read(name);
+      const record = records.read(name);
       const recordedSharedDisks = record === null ? undefined : (record.sharedDisks ?? []);
       done(succeeded({ ...domain, overlays: found, recordedSharedDisks }));
     };

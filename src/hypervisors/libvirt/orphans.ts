@@ -9,7 +9,7 @@ import { removeDomain } from './removal.ts';
 export class DomainOrphans {
   readonly #host: DomainHost;
   #socketPathsToKeep: ReadonlySet<string> = new Set();
-  /** The notes whose clean-up failed in a review. */
+  /** The records whose clean-up failed in a review. */
   readonly #failedCleanUps: DomainRecord[] = [];
 
   constructor(host: DomainHost) {
@@ -20,15 +20,18 @@ export class DomainOrphans {
   *removeAll(keep: ReadonlySet<string>): Steps<readonly string[]> {
     this.#socketPathsToKeep = keep;
     const removed: string[] = [];
-    for (const record of this.#host.notes.all())
+    for (const record of this.#host.records.all())
       removed.push(...(yield* this.#removeIfOrphan(record)));
     return removed;
   }
 
-  /** Catches up on the domains whose notes were unreadable at the start, until that succeeds. */
+  /** Catches up on the domains whose records were unreadable at the start, until that succeeds. */
   review(): void {
-    const { notes, clock } = this.#host;
-    for (const record of [...this.#failedCleanUps.splice(0), ...notes.takeNewlyReadableRecords()]) {
+    const { records, clock } = this.#host;
+    for (const record of [
+      ...this.#failedCleanUps.splice(0),
+      ...records.takeNewlyReadableRecords(),
+    ]) {
       runSteps(clock, this.#removeIfUnchanged(record), (removed) => {
         if (!removed.ok) this.#failedCleanUps.push(record);
       });
@@ -37,10 +40,10 @@ export class DomainOrphans {
 
   /** A note that has changed belongs to this agent, and may be that of a migration in progress. */
   *#removeIfUnchanged(record: DomainRecord): Steps<void> {
-    const { notes } = this.#host;
-    const problem = notes.readErrorOf(record.name);
+    const { records } = this.#host;
+    const problem = records.readErrorOf(record.name);
     if (problem !== null) throw problem;
-    if (isDeepStrictEqual(notes.read(record.name), record)) yield* this.#removeIfOrphan(record);
+    if (isDeepStrictEqual(records.read(record.name), record)) yield* this.#removeIfOrphan(record);
   }
 
   *#removeIfOrphan(record: DomainRecord): Steps<readonly string[]> {
@@ -49,7 +52,7 @@ export class DomainOrphans {
     if (qemu === null) {
       // Only the log can tell whether the domain has left. If not, it may have saved memory here.
       yield* endJob(host, record.name, null);
-      host.notes.remove(record.name);
+      host.records.remove(record.name);
       return [];
     }
     const reference = domainReferenceOf(record, qemu, 0);

@@ -200,8 +200,8 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#request({ type: 'stopAndCopy' }, done);
   }
 
-  fence(done: Completion<void>): void {
-    this.#request({ type: 'fence' }, done);
+  freezeForSwitchover(done: Completion<void>): void {
+    this.#request({ type: 'freezeForSwitchover' }, done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {

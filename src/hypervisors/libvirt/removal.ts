@@ -42,7 +42,7 @@ export function* removeDomain(domain: Domain, isKnownMigrationSource = false): S
   if (host.findQemu(id.name) === null) {
     if (hasSnapshotsOnPeer) host.snapshots.remove(id.uuid);
     yield* endJob(host, id.name, domain.job);
-    if (!isMigrationSource || (yield* undefine(domain))) host.notes.remove(id.name);
+    if (!isMigrationSource || (yield* undefine(domain))) host.records.remove(id.name);
   }
   domain.detach();
 }

@@ -82,7 +82,7 @@ export class MemoryGuest implements Guest {
    * Resumes a guest that was frozen for switchover. A timeout does not count as failure, because a
    * guest that is starved of CPU reads the command later and still resumes.
    */
-  unfence(done: Completion<void>): void {
+  unfreeze(done: Completion<void>): void {
     const answered: Completion<unknown> = (outcome) => {
       if (outcome.ok) return done(succeeded(undefined));
       // The guest answers commands in order, so a reply to `isRunning` shows that it has resumed.

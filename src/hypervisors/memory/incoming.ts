@@ -160,7 +160,7 @@ export class MemoryIncoming implements IncomingGuest {
 
   resume(done: Completion<Guest>): void {
     this.#hasVmResumed = true;
-    this.#guest.unfence((outcome) => done(outcome.ok ? succeeded(this.#guest) : outcome));
+    this.#guest.unfreeze((outcome) => done(outcome.ok ? succeeded(this.#guest) : outcome));
   }
 
   detach(): void {

@@ -73,7 +73,7 @@ export class MemoryOutgoing implements OutgoingMigration {
     });
   }
 
-  fence(done: Completion<void>): void {
+  freezeForSwitchover(done: Completion<void>): void {
     const isStopped = this.#process.isFrozen();
     const { name } = this.#guest.reference;
     this.#process.host.later(() =>
@@ -101,7 +101,7 @@ export class MemoryOutgoing implements OutgoingMigration {
 
   abort(done: Completion<void>): void {
     this.#rounds.close();
-    this.#guest.unfence(done);
+    this.#guest.unfreeze(done);
   }
 
   destroySource(done: Completion<void>): void {

@@ -1,4 +1,4 @@
-/** What the libvirt driver needs of its host: libvirtd, processes, notes and QEMU's stream. */
+/** What the libvirt driver needs of its host: libvirtd, processes, records and QEMU's stream. */
 
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
@@ -27,7 +27,7 @@ export interface DomainHost {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: HookState;
-  readonly notes: DomainRecords;
+  readonly records: DomainRecords;
   readonly snapshots: SnapshotStore;
   /** Absent in simulations. */
   readonly switchPorts?: SwitchPorts;
@@ -120,7 +120,9 @@ export interface IncomingDomainRecord {
 /** Notes outlive the agent, but need not outlive the host. */
 export interface DomainRecords {
   all(): readonly DomainRecord[];
-  /** The notes that `all` could not read, each once: when it is readable, unless it was replaced. */
+  /**
+   * The records that `all` could not read, each once: when it is readable, unless it was replaced.
+   */
   takeNewlyReadableRecords(): readonly DomainRecord[];
   read(name: string): DomainRecord | null;
   /** Why a note that exists cannot be read, or null. */

@@ -45,7 +45,7 @@ export type ConsensusRole = 'none' | 'learner' | 'voter';
 export interface GroupHost {
   readonly host: string;
   readonly number: number;
-  readonly seat: ConsensusRole;
+  readonly role: ConsensusRole;
   /** The `host:port` of the host's control listener, as the host announced it; empty until then. */
   readonly address: string;
   /** The voter whose place this learner takes. */
@@ -72,9 +72,9 @@ export type HostCommand =
    * has caught up. Either can demote a learner. A voter stays a voter until it is dismissed.
    */
   | {
-      readonly type: 'seat';
+      readonly type: 'setRole';
       readonly host: string;
-      readonly seat: ConsensusRole;
+      readonly role: ConsensusRole;
       readonly replaces: ReplacedHost | null;
     }
   /**
@@ -122,7 +122,7 @@ export interface EraProposal extends Pick<Era, 'engine' | 'voterKeys'> {
  */
 export interface EraProposalConsent {
   readonly host: string;
-  readonly motion: EraProposal;
+  readonly proposal: EraProposal;
   readonly atMs: number;
   readonly why: string;
 }
@@ -141,16 +141,16 @@ export type EraCommand =
  */
 export interface Attestation {
   /**
-   * `fence`: the owner states that it froze the VM for a migration's switchover. `vouch`: a voter
-   * states that the VM's owner is powered off.
+   * `attestFreeze`: the owner states that it froze the VM for a migration's switchover. `vouch`: a
+   * voter states that the VM's owner is powered off.
    */
-  readonly type: 'fence' | 'vouch';
+  readonly type: 'attestFreeze' | 'vouch';
   readonly vm: string;
   readonly epoch: number;
   readonly host: string;
   /**
-   * For `fence`, the id of the migration that may commit. For `vouch`, the host that may take over
-   * the VM.
+   * For `attestFreeze`, the id of the migration that may commit. For `vouch`, the host that may
+   * take over the VM.
    */
   readonly inFavourOf: string;
 }

@@ -45,7 +45,7 @@ export class AuthorCheckingApplication implements SignedCommandApplication {
 /** The only host that may submit this command, or null if no single host may. */
 function requiredAuthorOf(command: OwnershipCommand): string | null {
   const { type } = command;
-  if (type === 'seat' || type === 'dismiss') return null;
+  if (type === 'setRole' || type === 'dismiss') return null;
   return command.type === 'prepare' ? command.from : command.host;
 }
 

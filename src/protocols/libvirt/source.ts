@@ -60,7 +60,7 @@ const TRANSITIONS: Transitions<Phase> = {
 
 export type DomainSourceTag = Phase | ThrottleTag | 'watch' | 'sample' | 'lift';
 type Tag = DomainSourceTag;
-type PendingRequest = 'round' | 'stopAndCopy' | 'fence';
+type PendingRequest = 'round' | 'stopAndCopy' | 'freezeForSwitchover';
 
 export type DomainSourceInput =
   | { readonly type: PendingRequest | 'close' }
@@ -108,7 +108,7 @@ export class DomainSource {
     switch (input.type) {
       case 'round':
       case 'stopAndCopy':
-      case 'fence':
+      case 'freezeForSwitchover':
         return this.#beginRequest(input.type, input.nowUs);
       case 'throttle':
         return this.#throttle.set(input.percent);
@@ -139,7 +139,8 @@ export class DomainSource {
   #beginRequest(request: PendingRequest, nowUs: number): Effects {
     if (this.#failure !== null) return [requestFailed(request, this.#failure)];
     this.#pendingRequest = request;
-    if (request === 'fence') return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
+    if (request === 'freezeForSwitchover')
+      return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
     this.#rounds.begin(nowUs);
     if (this.#phases.is('ready'))
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
@@ -230,7 +231,7 @@ export class DomainSource {
         if ((answer as DomainState).state !== 'paused')
           return this.#fail(vmStillRunningError(this.#vm));
         this.#pendingRequest = null;
-        return this.#enter('frozen', requestSucceeded('fence'));
+        return this.#enter('frozen', requestSucceeded('freezeForSwitchover'));
     }
   }
 

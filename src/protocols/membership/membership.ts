@@ -141,7 +141,7 @@ export class Membership {
         this.#gossipSelfAlive();
         break;
       case 'timer':
-        if (input.timer === 'news') this.#sendGossip();
+        if (input.timer === 'gossip') this.#sendGossip();
         else this.#onProbeTimer();
         break;
     }
@@ -502,7 +502,7 @@ export class Membership {
     if (this.#isGossipScheduled || this.#gossipQueue.isEmpty) return;
     this.#isGossipScheduled = true;
     const atUs = this.#nowUs + GOSSIP_INTERVAL_US;
-    this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
+    this.#effects.push({ type: 'setTimer', timer: 'gossip', atUs });
   }
 
   #sendGossip(): void {
@@ -511,7 +511,7 @@ export class Membership {
     }
     this.#isGossipScheduled = !this.#gossipQueue.isEmpty;
     const atUs = this.#nowUs + GOSSIP_INTERVAL_US;
-    if (this.#isGossipScheduled) this.#effects.push({ type: 'setTimer', timer: 'news', atUs });
+    if (this.#isGossipScheduled) this.#effects.push({ type: 'setTimer', timer: 'gossip', atUs });
   }
 
   /** Anti-entropy: if the digests keep differing, an update was lost, so exchange full tables. */

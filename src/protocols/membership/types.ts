@@ -63,7 +63,7 @@ export type MembershipInput = {
   | { readonly type: 'timer'; readonly timer: MembershipTimer }
 );
 
-export type MembershipTimer = 'probe' | 'news';
+export type MembershipTimer = 'probe' | 'gossip';
 
 export type MembershipEffect =
   /** The message may be lost. */

@@ -42,7 +42,7 @@ export type ChannelInput =
   /** The peer has turned out not to be in the cluster, so no link will come up. */
   | { readonly type: 'noMember' }
   | { readonly type: 'frame'; readonly frame: Uint8Array }
-  /** Due every `TICK_US` while `isWaiting`. */
+  /** Due every `CHANNEL_TICK_US` while `isWaiting`. */
   | { readonly type: 'tick' };
 
 export type ChannelEffect =

@@ -184,7 +184,7 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
 function start(state: DestinationState): void {
   assert(state.phase === 'idle', 'a migration starts once');
   const { startCause } = state.options;
-  if (startCause.type === 'asked') return prepareIncomingVm(state, startCause.terms);
+  if (startCause.type === 'asked') return prepareIncomingVm(state, startCause.parameters);
   if (startCause.type === 'partial') return restorePartlyReceivedVm(state, startCause.record);
   restoreFromArrivalRecord(state, startCause.record, startCause.isAlive);
 }

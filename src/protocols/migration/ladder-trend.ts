@@ -65,7 +65,7 @@ export class DirtyTrendTracker {
     const recentMinDirtyBytes = Math.min(...this.#recentDirtyBytes);
     const isNearRecentMinDirty = remainingBytes <= recentMinDirtyBytes * DIRTY_DIP_TOLERANCE_FACTOR;
     return {
-      recentMinDirtyBytes: recentMinDirtyBytes,
+      recentMinDirtyBytes,
       dirtyBytesAtLastProgress: this.#dirtyBytesAtLastProgress,
       stalledRounds: this.#stalledRounds,
       hasFailedToShrink:

@@ -234,7 +234,7 @@ export class ConvergenceLadder {
     }
     const help = this.#remainingMeasures.shift();
     if (help !== undefined) {
-      this.#pendingMeasure = { help, stalledDecision: stalledDecision, decideAgain };
+      this.#pendingMeasure = { help, stalledDecision, decideAgain };
       return {
         action: 'help',
         help,

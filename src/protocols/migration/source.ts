@@ -323,7 +323,7 @@ function onOutgoingFailed(state: SourceState, error: DwcpError): void {
 function onPeerFailed(state: SourceState, error: DwcpError): void {
   state.hasNeverRunAtDestination ||= provesNeverRanAtDestination(state, error);
   switch (state.phase) {
-    case 'fenced':
+    case 'frozen':
       return enterOutcomeUnknown(state, error);
     case 'committed':
     case 'unconfirmed':
@@ -347,15 +347,15 @@ function onOperationDone(
   if (operation !== state.pendingOperation) return;
   state.pendingOperation = null;
   if (operation === 'flushStorage') return onStorageFlushed(state, outcome);
-  if (operation === 'fence') return onGuestFrozen(state, outcome);
+  if (operation === 'freezeForSwitchover') return onGuestFrozen(state, outcome);
   if (operation === 'postcopy') return onPostcopyDone(state, outcome);
   onSourceDestroyedOrResumed(state, operation, outcome);
 }
 
 function onRecordStored(state: SourceState, token: string, outcome: Outcome<void>): void {
-  if (token === 'fence') return onFreezeRecordStored(state, outcome);
+  if (token === 'freezeRecord') return onFreezeRecordStored(state, outcome);
   if (token === 'outdated') return onCopyMarkedOutdated(state, outcome);
-  if (token === 'forgetFence') return onFreezeRecordDeleted(state, outcome);
+  if (token === 'forgetFreeze') return onFreezeRecordDeleted(state, outcome);
 }
 
 function onLinkUp(state: SourceState, peerRestarted: boolean): void {
@@ -374,7 +374,7 @@ function onLinkUp(state: SourceState, peerRestarted: boolean): void {
 function onLinkDown(state: SourceState, error: DwcpError, isRefusal: boolean): void {
   state.linkIsUp = false;
   state.wasDisconnectedAfterFreeze ||= state.isPastNoReturn;
-  if (state.phase === 'fenced') return enterOutcomeUnknown(state, error);
+  if (state.phase === 'frozen') return enterOutcomeUnknown(state, error);
   if (state.phase === 'committed') return enterResumeUnconfirmed(state, error.message);
   if (state.phase === 'verifying') return onVerificationFailed(state, error);
   abandonAdmissionRecheck(state, error);
@@ -396,7 +396,7 @@ function onTimer(state: SourceState, id: string): void {
   if (id === 'loaded' && state.phase === 'awaitLoaded') {
     return abortUnlessIrreversible(
       state,
-      timeoutError(`${to} did not load "${state.options.terms.guestName}" in time`),
+      timeoutError(`${to} did not load "${state.options.parameters.guestName}" in time`),
     );
   }
   if (id === 'recheck')

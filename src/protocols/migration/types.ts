@@ -2,7 +2,7 @@
  * The messages, records, effects and inputs that the source and the destination share.
  *
  * - Source: apply `prepare`, send PrepareRequest, copy in rounds, send Copied, freeze the VM, write
- *   the fence record, send Fenced.
+ *   the freeze record, send Fenced.
  * - Destination: send PrepareReply, send Loaded, write the arrival record, apply `commit`, resume
  *   the VM, send Resumed.
  *
@@ -95,13 +95,13 @@ export interface MigrationParameters {
 }
 
 export type MigrationMessage =
-  | { readonly type: 'prepareRequest'; readonly terms: MigrationParameters }
+  | { readonly type: 'prepareRequest'; readonly parameters: MigrationParameters }
   | {
       readonly type: 'prepareReply';
       readonly outcome: Outcome<IncomingEndpoint>;
       /**
-       * The destination uses `terms.digestKey` for its page digests. An older release ignores the
-       * key.
+       * The destination uses `parameters.digestKey` for its page digests. An older release ignores
+       * the key.
        */
       readonly usesDigestKey?: true;
       /**
@@ -234,18 +234,18 @@ export interface ArrivalRecord {
  */
 export interface IncomingMigrationRecord {
   readonly from: string;
-  readonly terms: MigrationParameters;
+  readonly parameters: MigrationParameters;
   readonly reference: GuestReference;
 }
 
 /** `outgoing/<migrationId>` at the source: lets a restarted agent continue the rounds. */
 export interface OutgoingMigrationRecord {
   readonly to: string;
-  readonly terms: MigrationParameters;
+  readonly parameters: MigrationParameters;
   readonly reference: GuestReference;
   /**
-   * The migration's options, with its latest bandwidth limit. Earlier releases stored them only
-   * for a held migration, or not at all. In every release, only `terms` says whether it is held.
+   * The migration's options, with its latest bandwidth limit. Earlier releases stored them only for
+   * a held migration, or not at all. In every release, only `parameters` says whether it is held.
    */
   readonly asked?: MigrateOptions;
   /**

@@ -11,7 +11,7 @@ export const WARNING_LENGTH_MAX = 400;
 
 type LaunchData = Readonly<Record<string, unknown>>;
 
-/** The remarks of one host. */
+/** The warnings of one host. */
 export class WarningCollector {
   readonly #warnings = new Set<string>();
   readonly #resultNoteByTopic = new Map<string, string>();
@@ -37,7 +37,10 @@ export class WarningCollector {
     this.#destinationRequirements.push({ term, what, otherwise: actionIfUnsupported });
   }
 
-  /** Destination: confirms those of the source's expectations that are among the `knownKeys` terms. */
+  /**
+   * Destination: confirms those of the source's expectations that are among the `knownKeys`
+   * parameters.
+   */
   confirmSupportedRequirements(launch: LaunchData, knownKeys: readonly string[]): void {
     const requiredKeys = new Set(parseDestinationRequirements(launch).map(({ term }) => term));
     this.#supportedRequirementKeys = knownKeys.filter((term) => requiredKeys.has(term));
@@ -70,7 +73,7 @@ export class WarningCollector {
   }
 }
 
-/** Bounds and cleans a peer's remarks. */
+/** Bounds and cleans a peer's warnings. */
 export function sanitizeWarnings(
   received: { readonly [K in keyof MigrationWarnings]?: unknown } | null,
 ): MigrationWarnings {

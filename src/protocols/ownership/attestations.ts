@@ -33,7 +33,7 @@ export class Attestations {
     const { type, vm, epoch, host, inFavourOf } = attestation;
     if (state === null) return 'unknownVm';
     if (state.epoch !== epoch) return 'otherEpoch';
-    if (type === 'fence') {
+    if (type === 'attestFreeze') {
       if (state.owner !== host) return 'otherOwner';
       if (state.migration?.migrationId !== inFavourOf) return 'otherMigration';
     } else {
@@ -61,7 +61,7 @@ export class Attestations {
   }
 
   isFreezeAttested(vm: string, migrationId: string): boolean {
-    return this.#listAttesters('fence', vm, migrationId).length > 0;
+    return this.#listAttesters('attestFreeze', vm, migrationId).length > 0;
   }
 
   /**
@@ -86,13 +86,13 @@ export class Attestations {
 
   write(writer: ByteWriter): void {
     writer.list(this.#attestations, (each) =>
-      writeAttestation(writer.byte(each.type === 'fence' ? 1 : 0), each),
+      writeAttestation(writer.byte(each.type === 'attestFreeze' ? 1 : 0), each),
     );
   }
 
   read(reader: ByteReader): void {
     this.#attestations = reader.list(() =>
-      readAttestation(reader, reader.flag() ? 'fence' : 'vouch'),
+      readAttestation(reader, reader.flag() ? 'attestFreeze' : 'vouch'),
     );
   }
 }

@@ -29,10 +29,10 @@ const COMMAND_TYPES = [
   'claim',
   'begin',
   'join',
-  'seat',
+  'setRole',
   'dismiss',
   'locate',
-  'fence',
+  'attestFreeze',
   'vouch',
   'consent',
   'withdraw',
@@ -107,15 +107,15 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writer.name(command.host).finish();
     case 'locate':
       return writer.name(command.host).name(command.address).finish();
-    case 'seat':
-      writeRoleChange(writer.name(command.host), command.seat, command.replaces);
+    case 'setRole':
+      writeRoleChange(writer.name(command.host), command.role, command.replaces);
       return writer.finish();
     case 'dismiss':
       return writer
         .name(command.host)
         .byte(command.isFenced ? 1 : 0)
         .finish();
-    case 'fence':
+    case 'attestFreeze':
     case 'vouch':
       return writeAttestation(writer, command).finish();
     case 'consent':
@@ -183,11 +183,11 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, host: readName() };
     case 'locate':
       return { type, host: readName(), address: readName() };
-    case 'seat':
+    case 'setRole':
       return { type, host: readName(), ...readRoleChange(reader) };
     case 'dismiss':
       return { type, host: readName(), isFenced: reader.flag() };
-    case 'fence':
+    case 'attestFreeze':
     case 'vouch':
       return readAttestation(reader, type);
     case 'consent':
@@ -293,11 +293,11 @@ export function writeRoleChange(
 }
 
 export function readRoleChange(reader: ByteReader): {
-  readonly seat: ConsensusRole;
+  readonly role: ConsensusRole;
   readonly replaces: ReplacedHost | null;
 } {
   return {
-    seat: CONSENSUS_ROLES[reader.byte()] ?? reader.markMalformed('none'),
+    role: CONSENSUS_ROLES[reader.byte()] ?? reader.markMalformed('none'),
     replaces: reader.optional(() => ({ host: reader.name(), isFenced: reader.flag() })),
   };
 }

@@ -30,7 +30,7 @@ export function readEra(reader: ByteReader): Era {
 
 export function writeConsent(
   writer: ByteWriter,
-  { host, atMs, why, motion: proposal }: EraProposalConsent,
+  { host, atMs, why, proposal }: EraProposalConsent,
 ): ByteWriter {
   return writeProposal(writer.name(host).number(atMs).text(why), proposal);
 }
@@ -40,7 +40,7 @@ export function readConsent(reader: ByteReader): EraProposalConsent {
     host: reader.name(),
     atMs: reader.number(),
     why: reader.name(),
-    motion: readProposal(reader),
+    proposal: readProposal(reader),
   };
 }
 

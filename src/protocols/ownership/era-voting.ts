@@ -1,7 +1,7 @@
 /**
  * Tracks the cluster's current era (a period with one log under one consensus engine) and the
- * votes, called consents, for a proposal (motion) to start the next era. Under Raft one vote passes
- * a motion; under PBFT it takes a quorum. The deciding vote is the last entry of its era: nothing
+ * votes, called consents, for a proposal to start the next era. Under Raft one vote passes
+ * a proposal; under PBFT it takes a quorum. The deciding vote is the last entry of its era: nothing
  * changes the state after it, so all hosts start the next era from identical bytes.
  */
 
@@ -63,7 +63,7 @@ export class EraVoting {
    * the current log. Null until one has.
    */
   get passedProposal(): EraProposal | null {
-    return this.#decidingVote?.motion ?? null;
+    return this.#decidingVote?.proposal ?? null;
   }
 
   get votesByProposal(): readonly ProposalVotes[] {
@@ -104,7 +104,7 @@ export class EraVoting {
    */
   beginNextEra(): void {
     if (this.#decidingVote === null) return;
-    const { motion: proposal, atMs: sinceMs, why } = this.#decidingVote;
+    const { proposal, atMs: sinceMs, why } = this.#decidingVote;
     const { engine, voterKeys } = proposal;
     this.#hosts.applyVoterChange(proposal);
     this.#era = { number: this.#era.number + 1, engine, sinceMs, why, voterKeys };
@@ -118,14 +118,14 @@ export class EraVoting {
   }
 
   #refusal(
-    { host, motion: proposal }: EraProposalConsent,
+    { host, proposal }: EraProposalConsent,
     isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
     const { engine, adds, removes, voterKeys } = proposal;
     const hosts = this.#hosts.list();
     const voters = this.#hosts.voters();
     if (this.#era.engine === 'pbft' && !voters.includes(host)) return 'otherSeat';
-    if (hosts.some(({ seat: role }) => role === 'learner')) return 'otherSeat';
+    if (hosts.some(({ role }) => role === 'learner')) return 'otherSeat';
     if (removes?.isFenced === false && isHostInUse(removes.host)) return 'hostInUse';
     // A proposal must change either the consensus engine or PBFT's membership, not both. Raft needs
     // no such proposal, because it changes membership within its log.
@@ -147,8 +147,8 @@ export class EraVoting {
   #tallyVotes(consents: readonly EraProposalConsent[]): void {
     const votesByProposal: ProposalVotes[] = [];
     for (const consent of consents) {
-      const proposalVotes = votesByProposal.find(([{ motion: proposal }]) =>
-        isSameProposal(proposal, consent.motion),
+      const proposalVotes = votesByProposal.find(([{ proposal }]) =>
+        isSameProposal(proposal, consent.proposal),
       );
       if (proposalVotes === undefined) votesByProposal.push([consent]);
       else proposalVotes.push(consent);

@@ -3,7 +3,7 @@
  * consensus engine, and whether it votes. The engine's own configuration follows this table, never
  * the other way round.
  *
- * A host's role is called its seat. A host joins with the seat `none`, and may then become a
+ * A host joins with the role `none`, and may then become a
  * `learner` and a `voter`. `dismiss` removes a host whatever its role.
  */
 
@@ -29,7 +29,7 @@ export function initialVoterNumbers(initialVoters: readonly string[]): ReadonlyM
 }
 
 function newVoterRecord(host: string, number: number): GroupHost {
-  return { host, number, address: '', seat: 'voter', replaces: null };
+  return { host, number, address: '', role: 'voter', replaces: null };
 }
 
 export class HostTable {
@@ -82,7 +82,7 @@ export class HostTable {
 
   /** The names of the voting hosts, sorted. */
   voters(): readonly string[] {
-    return this.list().flatMap(({ host, seat: role }) => (role === 'voter' ? host : []));
+    return this.list().flatMap(({ host, role }) => (role === 'voter' ? host : []));
   }
 
   /** The host with this number, even if recently dismissed. Null for an unknown number. */
@@ -107,7 +107,7 @@ export class HostTable {
         return this.#join(command.host);
       case 'locate':
         return this.#setAddress(command);
-      case 'seat':
+      case 'setRole':
         return this.#setRole(command, isHostInUse);
       case 'dismiss':
         return this.#dismiss(command, isHostInUse);
@@ -123,7 +123,7 @@ export class HostTable {
     if (adds !== null) {
       this.#join(adds);
       const added = this.get(adds);
-      if (added !== null) this.#set({ ...added, seat: 'voter' });
+      if (added !== null) this.#set({ ...added, role: 'voter' });
     }
     if (removes !== null) this.#remove(removes.host);
   }
@@ -133,7 +133,7 @@ export class HostTable {
     for (const hostRecord of this.list()) {
       this.#set({
         ...hostRecord,
-        seat: voters.includes(hostRecord.host) ? 'voter' : 'none',
+        role: voters.includes(hostRecord.host) ? 'voter' : 'none',
         replaces: null,
       });
     }
@@ -142,7 +142,7 @@ export class HostTable {
   /** Makes the host a member if it is none, even beyond the limit, which a forced recovery ignores. */
   admit(host: string): void {
     if (this.#hosts.has(host)) return;
-    this.#set({ ...newVoterRecord(host, this.#nextHostNumber), seat: 'none' });
+    this.#set({ ...newVoterRecord(host, this.#nextHostNumber), role: 'none' });
     this.#nextHostNumber += 1;
   }
 
@@ -160,17 +160,17 @@ export class HostTable {
   }
 
   #setRole(
-    { host, seat: role, replaces }: HostCommand & { type: 'seat' },
+    { host, role, replaces }: HostCommand & { type: 'setRole' },
     isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
     const hostRecord = this.#hosts.get(host);
     if (hostRecord === undefined) return 'unknownHost';
-    if (hostRecord.seat === role || hostRecord.seat === 'voter') {
-      return role === 'none' && hostRecord.seat === 'voter' ? 'otherSeat' : null;
+    if (hostRecord.role === role || hostRecord.role === 'voter') {
+      return role === 'none' && hostRecord.role === 'voter' ? 'otherSeat' : null;
     }
     if (role === 'voter') return this.#promoteToVoter(hostRecord, isHostInUse);
-    if (replaces !== null && this.#hosts.get(replaces.host)?.seat !== 'voter') return 'unknownHost';
-    this.#set({ ...hostRecord, seat: role, replaces: role === 'learner' ? replaces : null });
+    if (replaces !== null && this.#hosts.get(replaces.host)?.role !== 'voter') return 'unknownHost';
+    this.#set({ ...hostRecord, role, replaces: role === 'learner' ? replaces : null });
     return null;
   }
 
@@ -182,13 +182,13 @@ export class HostTable {
     host: GroupHost,
     isHostInUse: (host: string) => boolean,
   ): OwnershipRefusal | null {
-    if (host.seat !== 'learner') return 'otherSeat';
+    if (host.role !== 'learner') return 'otherSeat';
     const { replaces } = host;
     if (replaces !== null && this.#hosts.has(replaces.host)) {
       if (!replaces.isFenced && isHostInUse(replaces.host)) return 'hostInUse';
       this.#remove(replaces.host);
     }
-    this.#set({ ...host, seat: 'voter', replaces: null });
+    this.#set({ ...host, role: 'voter', replaces: null });
     return null;
   }
 
@@ -198,7 +198,7 @@ export class HostTable {
   ): OwnershipRefusal | null {
     const hostRecord = this.#hosts.get(host);
     if (hostRecord === undefined) return null;
-    if (hostRecord.seat === 'voter' && this.voters().length === 1) return 'lastVoter';
+    if (hostRecord.role === 'voter' && this.voters().length === 1) return 'lastVoter';
     if (!isFenced && isHostInUse(host)) return 'hostInUse';
     this.#remove(host);
     return null;
@@ -245,7 +245,7 @@ export class HostTable {
   write(writer: ByteWriter): void {
     const hosts = this.list();
     writer.number(this.#nextHostNumber).number(hosts.length);
-    for (const { host, number, address, seat: role, replaces } of hosts) {
+    for (const { host, number, address, role, replaces } of hosts) {
       writeRoleChange(writer.name(host).number(number).name(address), role, replaces);
     }
     writer.byte(this.#dismissedHosts.length);

@@ -211,7 +211,7 @@ export class OwnershipMachine implements Application {
         return okOrRefusalAnswer(
           this.eraVoting.apply(command, (host) => this.isHostNeededByVm(host)),
         );
-      case 'fence':
+      case 'attestFreeze':
       case 'vouch':
         return okOrRefusalAnswer(this.attestations.apply(command, this.get(command.vm)));
       case 'put':
@@ -484,7 +484,7 @@ function requiresFormat3(command: OwnershipCommand): boolean {
 }
 
 const HOST_COMMAND_TYPES: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([
-  ...(['join', 'locate', 'seat', 'dismiss'] as const),
+  ...(['join', 'locate', 'setRole', 'dismiss'] as const),
 ]);
 
 function isHostCommand(command: OwnershipCommand): command is HostCommand {

@@ -69,7 +69,7 @@ function armOf(migrations: readonly MigrationObservation[], isOn: boolean): Expe
   return {
     count: armMigrations.length,
     failed: armMigrations.length - msPerGibSamples.length,
-    msPerGibSamples: msPerGibSamples,
+    msPerGibSamples,
   };
 }
 

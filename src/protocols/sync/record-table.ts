@@ -64,7 +64,7 @@ export class RecordTable {
     const previousRow = this.#rows.get(host);
     const hostHash = previousRow?.hostHash ?? nameHash(host, 0) >>> 2;
     const fingerprint = hashNameAndCount(host, version) | 0;
-    this.#rows.set(host, { record, hostHash: hostHash, fingerprint });
+    this.#rows.set(host, { record, hostHash, fingerprint });
     this.#addToBucketChecksum(hostHash, fingerprint - (previousRow?.fingerprint ?? 0));
   }
 

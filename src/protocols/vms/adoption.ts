@@ -57,7 +57,7 @@ export type AdoptEffect =
    */
   | { readonly type: 'recheck'; readonly wasPrepared: boolean }
   /** The process could not be killed, so this host no longer knows that the VM is off. */
-  | { readonly type: 'dropOffNote' }
+  | { readonly type: 'dropOffRecord' }
   | { readonly type: 'manage' | 'unregister'; readonly epoch: number }
   | { readonly type: 'finish'; readonly outcome: Outcome<string> };
 
@@ -205,7 +205,7 @@ export class Adopt {
     );
     if (killed.ok) return this.#rollBackAndFail(this.#failure);
     const error = processLeftRunningError(this.#openedGuest, this.#failure, killed.error);
-    return [{ type: 'dropOffNote' }, { type: 'detach' }, ...this.#finish(failed(error))];
+    return [{ type: 'dropOffRecord' }, { type: 'detach' }, ...this.#finish(failed(error))];
   }
 
   #rollBackAndFail(error: DwcpError): Effects {

@@ -228,7 +228,7 @@ function replaySegments(
     commit,
     snapshot,
     compacted,
-    lastLostPosition: lastLostPosition,
+    lastLostPosition,
   };
   const entries = log.entries(oldest.file);
   const isTailDamaged = damage !== null;

@@ -70,7 +70,7 @@ test('freezing a VM adds no log entry under Raft, but is logged if the cluster s
   assert.equal(queue.length, 0);
   const voterKeys = initialVoters.map((host, at) => simulatedVoterKey(host, at));
   const proposal = { engine: 'pbft', adds: null, removes: null, voterKeys } as const;
-  log.machine.apply({ type: 'consent', era: 1, host: 'c', motion: proposal, atMs: 1, why: '' });
+  log.machine.apply({ type: 'consent', era: 1, host: 'c', proposal, atMs: 1, why: '' });
   log.beginEra({ initialVoters, stateAfterLastEntry: log.machine.encode() });
   commit();
   assert.deepEqual(run(), ['b']);

@@ -121,7 +121,7 @@ export class SimulatedHypervisor implements Hypervisor {
       state: (done) => this.#answer(done, copy.state === 'killed' ? 'paused' : copy.state),
       workload: (done) => this.#answer(done, null),
       preflight: (_options, done) => this.#answer(done, undefined),
-      unfence: (done) => become('running', done),
+      unfreeze: (done) => become('running', done),
       openOutgoing: (_options, done) => this.#answer(done, this.#outgoing(copy, become)),
       kill: (done) => become('killed', done),
       detach: () => {},
@@ -158,7 +158,7 @@ export class SimulatedHypervisor implements Hypervisor {
         copy.state = 'paused';
         this.#answer(done, { ...report, sentPages: 0, stopped: true });
       },
-      fence: (done) => become('fenced', done),
+      freezeForSwitchover: (done) => become('fenced', done),
       digests: (_firstPage, pageCount, done) =>
         this.#answer(done, [{ pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) }]),
       abort: (done) => become('running', done),

@@ -38,7 +38,7 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
 
   const wrapGuest = (guest: Guest): Guest =>
     watch(guest, reach, {
-      unfence: () => ['guest.unfence'],
+      unfreeze: () => ['guest.unfreeze'],
       kill: () => ['guest.kill'],
       resumeIncoming: () => ['resumeIncoming', wrapIncoming],
       openOutgoing: () => [
@@ -47,7 +47,7 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
           watch(outgoing as object, reach, {
             round: () => ['round', undefined, outgoingRecorded],
             stopAndCopy: () => ['stopAndCopy'],
-            fence: () => ['fence'],
+            freezeForSwitchover: () => ['freeze'],
             stopForPostcopy: () => ['stopForPostcopy'],
             postcopy: () => ['postcopy'],
             digests: () => ['outgoing.digests'],

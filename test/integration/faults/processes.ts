@@ -15,7 +15,7 @@ export function guestProcesses(program: string): readonly FoundProcess[] {
     if (!Number.isInteger(pid)) return [];
     try {
       const args = readFileSync(`/proc/${pid}/cmdline`, 'utf8').split('\0');
-      return args.some((arg) => basename(arg).startsWith(program)) ? [{ pid, args: args }] : [];
+      return args.some((arg) => basename(arg).startsWith(program)) ? [{ pid, args }] : [];
     } catch {
       return []; // The process has exited meanwhile.
     }

@@ -36,7 +36,7 @@ class Log {
       type: 'consent',
       era: 1,
       host,
-      motion: proposal,
+      proposal,
       atMs: 7,
       why: 'so',
     });
@@ -46,7 +46,7 @@ class Log {
 test('a destination can commit a migration only after the source itself has recorded its freeze for that migration', () => {
   const log = new Log();
   const attestFreeze = (author: string, host: string, inFavourOf: string) =>
-    log.propose(author, { type: 'fence', ...VM, host, inFavourOf });
+    log.propose(author, { type: 'attestFreeze', ...VM, host, inFavourOf });
   const commit = () => log.propose('b', { type: 'commit', ...VM, migrationId: 'm2', host: 'b' });
   log.propose('a', { type: 'prepare', ...VM, migrationId: 'm1', from: 'a', to: 'b' });
   assert.equal(attestFreeze('a', 'a', 'm1'), 'ok');

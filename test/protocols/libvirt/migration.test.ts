@@ -56,7 +56,10 @@ test("a domain is never frozen for switchover before libvirt's Perform phase has
   const { next, answer } = performing('round');
   assert.deepEqual(answer('watch', PAUSED), ['setReading', 'round true']);
   assert.deepEqual(next({ type: 'stopAndCopy' }), []);
-  assert.throws(() => next({ type: 'fence' }), /may not go from performing to freezing/);
+  assert.throws(
+    () => next({ type: 'freezeForSwitchover' }),
+    /may not go from performing to freezing/,
+  );
 });
 
 test("a domain counts as frozen only if the migration job's connection then reports it paused", () => {
@@ -67,9 +70,9 @@ test("a domain counts as frozen only if the migration job's connection then repo
   ] as const) {
     const { next, answer } = performing('stopAndCopy');
     assert.deepEqual(answer('performing'), ['performed', 'stopAndCopy true']);
-    assert.deepEqual(next({ type: 'fence' }), ['freeze']);
+    assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['freeze']);
     assert.deepEqual(answer('freezing'), ['readState']);
-    assert.deepEqual(answer('confirming', state), [`fence ${isFrozen}`]);
+    assert.deepEqual(answer('confirming', state), [`freezeForSwitchover ${isFrozen}`]);
   }
 });
 
@@ -77,7 +80,7 @@ test("a domain is not frozen for switchover if its migration job is lost after l
   const { next, answer } = performing('stopAndCopy');
   answer('performing');
   assert.deepEqual(next({ type: 'broke', error: DOWN }), ['fail']);
-  assert.deepEqual(next({ type: 'fence' }), ['fence false']);
+  assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['freezeForSwitchover false']);
 });
 
 test('a copy round ends once QEMU has begun its next pass over RAM and the link has delivered its queued data', () => {

@@ -69,7 +69,7 @@ export class DestinationSide {
   receive(message: MigrationMessage): void {
     if (this.machine !== null) return this.step({ type: 'message', message });
     if (message.type === 'prepareRequest') {
-      this.#begin({ type: 'asked', terms: message.terms });
+      this.#begin({ type: 'asked', parameters: message.parameters });
       return this.step({ type: 'applied', vm: this.#world.log.get('destination') });
     }
     this.#answerWithoutSession(message);
@@ -130,7 +130,7 @@ export class DestinationSide {
       case 'load':
         if (this.#isEarly) return stream.whenWhole((outcome) => step({ type: 'loaded', outcome }));
         return later('loads', () => {
-          const { attempts, terms: parameters } = this.#world;
+          const { attempts, parameters } = this.#world;
           if (parameters.guestKind === 'qemu' && attempts.streamed !== attempts.prepared) {
             guest.violations.push('a QEMU loaded a stream that was begun for another');
           }

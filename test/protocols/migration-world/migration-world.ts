@@ -42,7 +42,7 @@ export class MigrationWorld {
     destination: new Map(),
   };
   readonly trace: string[] = [];
-  readonly terms: MigrationParameters;
+  readonly parameters: MigrationParameters;
   readonly log: OwnershipLog;
   wasClaimed = false;
   #hasQuorum = true;
@@ -63,7 +63,7 @@ export class MigrationWorld {
   readonly #destination: DestinationSide;
 
   constructor(options: WorldOptions) {
-    this.terms = {
+    this.parameters = {
       migrationId: 'm1',
       guestName: 'vm',
       guestKind: options.guestKind ?? (options.postcopy === true ? 'qemu' : 'memory'),

@@ -62,7 +62,7 @@ export class SourceSide {
       this.machine = this.#newMachine(isFrozen);
       return this.step({ type: 'start' });
     }
-    this.settledBy ??= 'crash before the fence';
+    this.settledBy ??= 'crash before the freeze';
     // Without a record, `fenced` was never sent. The source keeps the guest if the log confirms
     // that it is still the owner.
     if (isAlive) this.#confirmGuest();
@@ -81,11 +81,11 @@ export class SourceSide {
   }
 
   #newMachine(isRestored: boolean): SourceMachine {
-    const { records, terms: parameters, linkIsUp } = this.#world;
+    const { records, parameters, linkIsUp } = this.#world;
     this.#isResumed = !isRestored && records.source.has('outgoing/m1');
     const freezeRecord = records.source.get('fence/m1')?.value as FreezeRecord | undefined;
     return new SourceMachine({
-      terms: isRestored ? { ...parameters, verify: 'off' } : parameters,
+      parameters: isRestored ? { ...parameters, verify: 'off' } : parameters,
       isPostcopy: isRestored && (freezeRecord?.postcopy ?? false),
       self: 'a',
       to: 'b',
@@ -115,8 +115,9 @@ export class SourceSide {
     const { guest, log, stream } = this.#world;
     const later = (what: string, run: () => void): void =>
       this.#world.agenda.later('source host', `source ${what}`, run);
-    const done = (operation: 'fence' | 'abortGuest' | 'unfence' | 'destroySource'): void =>
-      this.step({ type: 'done', operation, outcome: succeeded(undefined) });
+    const done = (
+      operation: 'freezeForSwitchover' | 'abortGuest' | 'unfreeze' | 'destroySource',
+    ): void => this.step({ type: 'done', operation, outcome: succeeded(undefined) });
     const left = (outcome: Outcome<void>): void =>
       this.step({ type: 'done', operation: 'postcopy', outcome });
     const last = { sentPages: 100, remainingBytes: 0, elapsedUs: 1000, stopped: false };
@@ -172,15 +173,19 @@ export class SourceSide {
         }
         return later('starts post-copy', () => stream.start(left));
       case 'stopForPostcopy':
-      case 'fence':
+      case 'freezeForSwitchover':
         return later('fences', () => {
-          const { attempts, loadedAttempt, terms: parameters } = this.#world;
+          const { attempts, loadedAttempt, parameters } = this.#world;
           const isReported = this.#hasWritten || loadedAttempt === attempts.prepared;
-          if (effect.type === 'fence' && parameters.guestKind === 'qemu' && !isReported) {
+          if (
+            effect.type === 'freezeForSwitchover' &&
+            parameters.guestKind === 'qemu' &&
+            !isReported
+          ) {
             guest.violations.push('a QEMU was frozen before it had said all');
           }
           guest.set('source', 'stopped');
-          done('fence');
+          done('freezeForSwitchover');
         });
       case 'digests': {
         const { firstPage, pageCount } = effect;
@@ -192,7 +197,7 @@ export class SourceSide {
         return later('digests', () => this.step({ type: 'digests', firstPage, outcome }));
       }
       case 'abortGuest':
-      case 'unfence':
+      case 'unfreeze':
         return later(effect.type, () => {
           const isAlive = guest.copies.source !== 'killed';
           if (isAlive) guest.set('source', 'running');

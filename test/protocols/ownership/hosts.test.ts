@@ -5,13 +5,13 @@ import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/c
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 
 const learner = (host: string, replaces: string | null = null): OwnershipCommand => ({
-  type: 'seat',
+  type: 'setRole',
   host,
-  seat: 'learner',
+  role: 'learner',
   replaces: replaces === null ? null : { host: replaces, isFenced: false },
 });
 const vote = (host: string): OwnershipCommand => {
-  return { type: 'seat', host, seat: 'voter', replaces: null };
+  return { type: 'setRole', host, role: 'voter', replaces: null };
 };
 const dismiss = (host: string, isFenced = false): OwnershipCommand => {
   return { type: 'dismiss', host, isFenced };
@@ -35,7 +35,7 @@ function refusal(machine: OwnershipMachine, command: OwnershipCommand): string |
 function describeRoles({ hosts }: OwnershipMachine): string {
   return hosts
     .list()
-    .map(({ host, number, seat }) => `${host}${number} ${seat}`)
+    .map(({ host, number, role }) => `${host}${number} ${role}`)
     .join(', ');
 }
 

@@ -56,7 +56,7 @@ test('an upgrade on behalf of another host, or after the end of an era, is treat
   assertIgnored(wary, (bytes) => new AuthorCheckingApplication(wary).execute(bytes, 'b'));
   const proposal = { engine: 'raft', voterKeys: [], adds: null, removes: null } as const;
   for (const host of INITIAL_VOTERS)
-    wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', motion: proposal });
+    wary.apply({ type: 'consent', era: 1, host, atMs: 0, why: '', proposal });
   assert.notEqual(wary.eraVoting.passedProposal, null);
   assertIgnored(wary);
 });

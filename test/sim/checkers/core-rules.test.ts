@@ -14,7 +14,7 @@ const BUGS: Record<string, readonly Bug[]> = {
   'fencing protocols/vms/host-fencer': [
     ['fencing-waits', 'fencingDueUs: this.#nextAttemptUs()', 'fencingDueUs: 0'],
     ['fencing-spares', 'cluster?.isOutvoted'],
-    ['a-return-ends-fencing', 'log().bootOf(host)?.bootCount !== bootCount'],
+    ['a-return-ends-fencing', 'log().lastBootOf(host)?.bootCount !== bootCount'],
     ['only-success-is-proof', 'if (!outcome.ok)', 'if (false)'],
     ['a-proof-covers-one-run', '.filter((entry) => entry.owner === owner)', ''],
   ],
@@ -50,7 +50,7 @@ const BUGS: Record<string, readonly Bug[]> = {
   'starts protocols/vms/restart/loop': [
     ['only-wanted-vms-restart', '!knowledge.hasProcess(vm)', 'true'],
     ['one-host-restarts', '&& hasNoDeadOwner', ''],
-    ['a-crash-loop-ends', 'crashes >= CRASHES_PER_WINDOW_MAX'],
+    ['a-crash-loop-ends', 'recentCrashCount >= CRASHES_PER_WINDOW_MAX'],
   ],
   'images protocols/vmm/disks/records': [
     ['marks-follow-the-image', "state !== 'here'", "state === 'arriving'"],

@@ -55,7 +55,7 @@ const BUGS: Record<string, Bug> = {
   'a-new-run-inherits-no-drives': ({ log }) => {
     log.histories.markImagesUnreported = () => {};
   },
-  'pbft-commits-need-the-source': misreads('fence', ({ run }) => ({ host: run.host })),
+  'pbft-commits-need-the-source': misreads('attestFreeze', ({ run }) => ({ host: run.host })),
   'pbft-claims-need-voters': ({ log }) => {
     log.attestations.forget = () => {};
   },
@@ -73,10 +73,10 @@ const BUGS: Record<string, Bug> = {
   'a-removed-host-gets-nothing': ({ log }) => {
     log.hosts.has = () => true;
   },
-  'voters-change-in-order': misreads('seat', (_, { seat }) =>
-    seat === 'none' ? { seat: 'voter' } : {},
+  'voters-change-in-order': misreads('setRole', (_, { role }) =>
+    role === 'none' ? { role: 'voter' } : {},
   ),
-  'a-replacement-takes-the-vote': misreads('seat', () => ({ replaces: null })),
+  'a-replacement-takes-the-vote': misreads('setRole', () => ({ replaces: null })),
   'no-cloned-directories': misreads('begin', (_, { bootCount }) => ({ bootCount: bootCount + 1 })),
   'only-a-quorum-leaves-pbft': misreads('consent', ({ log }) => ({
     era: log.eraVoting.era.number,

@@ -176,7 +176,7 @@ export class MigrationInbox {
     const { admission, sessions } = this.#dependencies;
     const refusal = admission.refusalToReceive(parameters, peer);
     if (refusal !== null) return this.#refuse(peer, migrationId, refusal, context);
-    const begin = { type: 'asked', terms: parameters } as const;
+    const begin = { type: 'asked', parameters } as const;
     sessions.spawnDestination({ migrationId, from: peer, begin, recoveredGuest: null }, context);
   }
 
@@ -203,5 +203,5 @@ function tryDecodeParameters(
   const decoded = decodeMessage(id, { prepareRequest });
   if (!decoded.ok) return decoded;
   assert(decoded.value?.type === 'prepareRequest', 'a request decodes as a request');
-  return succeeded(decoded.value.terms);
+  return succeeded(decoded.value.parameters);
 }

@@ -178,7 +178,7 @@ export class SessionTable {
   }
 
   spawnSource(spec: SourceSpec, context: NodeContext, done: MigrationSession['done'] = null): void {
-    const { migrationId, guestName } = spec.terms;
+    const { migrationId, guestName } = spec.parameters;
     this.releaseReservedSlot(migrationIdOfAttempt(migrationId));
     if (spec.isResumedPrecopy)
       this.#options.view.recoveredMigrationIds.add(migrationIdOfAttempt(migrationId));
@@ -214,8 +214,8 @@ export class SessionTable {
       isResumedPrecopy: spec.isResumedPrecopy ?? false,
       frozenCopyState: () => session?.copy ?? 'unknown',
       holdStage: () => session?.holdStage ?? null,
-      heldTransferCount: heldMigrationTransferCount(spec.terms),
-      transfers: countTransfers(spec.terms, 'source'),
+      heldTransferCount: heldMigrationTransferCount(spec.parameters),
+      transfers: countTransfers(spec.parameters, 'source'),
       done,
     });
   }
@@ -223,7 +223,7 @@ export class SessionTable {
   spawnDestination(spec: DestinationSpec, context: NodeContext): void {
     const { migrationId, from, begin } = spec;
     const { id, hypervisors } = this.#options;
-    const kind = begin.type === 'asked' ? begin.terms.guestKind : begin.record.reference.kind;
+    const kind = begin.type === 'asked' ? begin.parameters.guestKind : begin.record.reference.kind;
     const { guestName } = vmNameAndEpoch(begin);
     const hypervisor: Hypervisor | null = hypervisors.get(kind) ?? null;
     const received = context.completion<{ guest: Guest; epoch: number; state: GuestState }>(
@@ -345,8 +345,10 @@ export class SessionTable {
   }
 }
 
-/** A migration that was recovered after its switchover has no terms, and copies no more disks. */
+/**
+ * A migration that was recovered after its switchover has no parameters, and copies no more disks.
+ */
 function initialParameters(begin: DestinationSpec['begin']): Parameters<typeof countTransfers>[0] {
-  if (begin.type === 'asked') return begin.terms;
-  return 'terms' in begin.record ? begin.record.terms : {};
+  if (begin.type === 'asked') return begin.parameters;
+  return 'parameters' in begin.record ? begin.record.parameters : {};
 }

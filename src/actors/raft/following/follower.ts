@@ -380,7 +380,7 @@ class Follower {
 
   #status(): ReplicaStatus {
     const { self, application } = this.#options;
-    const voters = application.hosts.list().filter(({ seat }) => seat === 'voter');
+    const voters = application.hosts.list().filter(({ role }) => role === 'voter');
     const appliedIndex = this.#machine?.appliedIndex ?? 0;
     const { leader = null, term = 0, commit = 0 } = this.#lastFeedHeader ?? {};
     return {

@@ -191,7 +191,7 @@ class DomainWatcher {
 }
 
 function schedulePoll(context: Context): void {
-  context.setTimer('look', nextAlignedTickUs(context.nowUs(), DOMAIN_POLL_INTERVAL_US), {
+  context.setTimer('poll', nextAlignedTickUs(context.nowUs(), DOMAIN_POLL_INTERVAL_US), {
     type: 'poll',
   });
 }

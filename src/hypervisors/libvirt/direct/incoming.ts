@@ -26,7 +26,7 @@ type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find
 type AdmittedXml = Pick<ArrivalRamFacts, 'liveDomain' | 'definition'>;
 
 export interface RamChoiceWithWarnings extends ArrivalRamChoice {
-  readonly remarks: MigrationWarnings;
+  readonly warnings: MigrationWarnings;
 }
 
 /** Chooses the RAM of a host's arriving domains, and never promises the same space twice. */
@@ -55,7 +55,7 @@ export class IncomingRamAllocator {
       honoured: [],
       ...(leavesDirectPath && { streamReason: 'its RAM is not shared at the destination' }),
     };
-    return { ...chosen, remarks: warnings };
+    return { ...chosen, warnings };
   }
 
   /** Chooses the RAM, and reserves its space while `start` starts the QEMU. */

@@ -128,8 +128,8 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     this.#request({ type: 'stopAndCopy' }, done);
   }
 
-  fence(done: Completion<void>): void {
-    this.#openedDeviceStateMigration.fence(done);
+  freezeForSwitchover(done: Completion<void>): void {
+    this.#openedDeviceStateMigration.freezeForSwitchover(done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {

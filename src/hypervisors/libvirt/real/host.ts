@@ -52,7 +52,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
     clock: systemClock(),
     daemon,
     hook: new RealHook(socket, dataDir, daemon),
-    notes: openDomainRecords(REAL_RECORD_FILES, join(dataDir, 'domains')),
+    records: openDomainRecords(REAL_RECORD_FILES, join(dataDir, 'domains')),
     snapshots: openSnapshotStore(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
     streams: realDomainStreams(runDirectory),

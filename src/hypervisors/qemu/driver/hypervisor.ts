@@ -120,7 +120,7 @@ export class QemuHypervisor implements Hypervisor {
     if (
       canReceiveBeforeLaunch(dataPathOptions, {
         mayFillRamEarly: mayFillRamBeforeLaunch,
-        needsQemuAtOnce: needsQemuAtOnce,
+        needsQemuAtOnce,
       })
     ) {
       return launcher.defer(() => receiveBeforeLaunch(dependencies, done));

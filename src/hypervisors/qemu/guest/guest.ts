@@ -150,7 +150,7 @@ export class QemuGuest implements Guest {
     this.#run(this.#preflight(options), done);
   }
 
-  unfence(done: Completion<void>): void {
+  unfreeze(done: Completion<void>): void {
     this.#run(this.#unfreeze(), done);
   }
 

@@ -122,7 +122,7 @@ export class QemuIncoming implements IncomingQemu {
     return this.#qemu.guest.process;
   }
 
-  get remarks(): MigrationWarnings | null {
+  get warnings(): MigrationWarnings | null {
     return this.#dependencies.slot.warnings ?? null;
   }
 
@@ -194,7 +194,7 @@ export class QemuIncoming implements IncomingQemu {
 
   #inputForLostQemu(type: 'exited' | 'droppedStream'): ArrivalInput {
     const { canFeedReplacement, hasBegun = false } = this.#transfers.feeder;
-    return { type, canFeedReplacement: canFeedReplacement, hasStreamBegun: hasBegun };
+    return { type, canFeedReplacement, hasStreamBegun: hasBegun };
   }
 
   #onReceiveEvent(event: ByteReceiveEvent): void {

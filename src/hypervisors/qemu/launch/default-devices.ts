@@ -12,7 +12,9 @@ const CDROM_REPLACING_DRIVERS = /^(?:ide|scsi)-(?:cd|hd)$/;
 /** Sets a property to its default, and so does nothing else. */
 const SUPPRESS_DEFAULT_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.share-rw=off' };
 
-/** Adds what gives `options` the default devices of `configuredDrives`, with which the VM was started. */
+/**
+ * Adds what gives `options` the default devices of `startupOptions`, with which the VM was started.
+ */
 export function withDefaultDevices(
   options: readonly CommandOption[],
   startupOptions: readonly CommandOption[],

@@ -18,7 +18,10 @@ import { withPortableTaps } from '../network/tap-options.ts';
 import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
 import { asTpmParameters, type TpmParameters } from '../tpm/parameters.ts';
 
-/** The terms that a source may expect (`WarningCollector.expect`), and that this release acts on. */
+/**
+ * The parameters that a source may expect (`WarningCollector.expectDestinationSupport`), and that
+ * this release acts on.
+ */
 export const SUPPORTED_SOURCE_EXPECTATIONS: readonly string[] = [
   // One on each line.
   ATTACHMENTS_SUPPORT_KEY,

@@ -85,7 +85,7 @@ export class RealQemuGuest extends QemuGuest {
         process,
         clock,
         host,
-        processDisks: processDisks,
+        processDisks,
         description,
       }),
     });

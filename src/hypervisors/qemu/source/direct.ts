@@ -106,8 +106,8 @@ export class DirectOutgoing implements OutgoingMigration {
    * Freezes the QEMU process for switchover. The device state must already be at the destination,
    * because a frozen QEMU cannot send it.
    */
-  fence(done: Completion<void>): void {
-    this.#runner.request({ type: 'fence' }, done);
+  freezeForSwitchover(done: Completion<void>): void {
+    this.#runner.request({ type: 'freezeForSwitchover' }, done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {

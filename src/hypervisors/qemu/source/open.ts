@@ -152,7 +152,7 @@ function* openStream(
   const { mayThrottle = false, mayPostcopy = false, digestKey } = context.options;
   try {
     const controlsSwitchover = path.route !== 'whole';
-    const features = { controlsSwitchover: controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
+    const features = { controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
     yield* dialogueSteps(process, prepareStreamMigration(context.settings, features));
     yield* dialogueSteps(
       process,
@@ -194,7 +194,7 @@ function* openDirect(context: OpenOutgoingContext, isPeerEmpty: boolean): Steps<
     yield* dialogueSteps(process, enableBitmapMigration(confirmedBitmapsOf(context.options), true));
     dependencies = {
       ...(yield* checkAndRecordRunState(context, false)),
-      mayRunNestedGuest: mayRunNestedGuest,
+      mayRunNestedGuest,
     };
   } catch (error) {
     yield* closeUnusedTracking(pendingTrackedRam);

@@ -112,8 +112,8 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.request({ type: 'stopAndCopy', nowUs: this.#dependencies.vm.clock.nowUs() }, done);
   }
 
-  fence(done: Completion<void>): void {
-    this.#runner.request({ type: 'fence' }, done);
+  freezeForSwitchover(done: Completion<void>): void {
+    this.#runner.request({ type: 'freezeForSwitchover' }, done);
   }
 
   stopForPostcopy(done: Completion<void>): void {

@@ -189,7 +189,7 @@ export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
   const region = mapRam(files);
   try {
     const tracker = withOpenFiles(files, (ranges) =>
-      trackExternalProcess({ pid, ranges, usesKvm: usesKvm }),
+      trackExternalProcess({ pid, ranges, usesKvm }),
     );
     return { region, tracker };
   } catch (error) {

@@ -41,7 +41,7 @@ export class DiskSender {
       disk,
       offer,
       epoch: lane.epoch,
-      canSendPageReferences: canSendPageReferences,
+      canSendPageReferences,
     });
     const perform = (effect: CopyEffect): void => this.#perform(effect);
     this.#runner = new StateMachineRunner({

@@ -150,8 +150,8 @@ export class IncomingWithDisks implements IncomingGuest {
     this.#runner.send({ type: 'start' });
   }
 
-  get remarks(): MigrationWarnings | null {
-    return this.#dependencies.memory.remarks ?? null;
+  get warnings(): MigrationWarnings | null {
+    return this.#dependencies.memory.warnings ?? null;
   }
 
   get reference(): GuestReference {

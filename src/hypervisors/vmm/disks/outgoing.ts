@@ -115,9 +115,9 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#runner.send({ type: 'stopAndCopy' });
   }
 
-  fence(done: Completion<void>): void {
+  freezeForSwitchover(done: Completion<void>): void {
     this.#onFrozen = done;
-    this.#runner.send({ type: 'fence' });
+    this.#runner.send({ type: 'freezeForSwitchover' });
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
@@ -202,7 +202,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
         return;
       case 'report':
         return this.#onRoundReport(effect.outcome);
-      case 'fenced':
+      case 'frozen':
         return this.#onFrozen(effect.outcome);
       case 'aborted':
         for (const done of this.#abortCallbacks.splice(0)) done(effect.outcome);

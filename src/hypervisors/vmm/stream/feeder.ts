@@ -69,7 +69,7 @@ export class QemuFeeder implements Feeder {
     this.#qemuTarget = openQemuTarget(
       {
         listenPath,
-        qemuSocketPath: qemuSocketPath,
+        qemuSocketPath,
         pid: this.acceptsSeparatePages ? pid() : null,
         ramPages,
         digestKey,
@@ -115,10 +115,14 @@ export class QemuFeeder implements Feeder {
     return this.#controlStream.counters().wireBytes > 0;
   }
 
-  replace(qemuPath: string): void {
+  replace(qemuSocketPath: string): void {
     this.#markQemuLost();
     if (
-      replaceTargetQemu(this.#qemuTarget, qemuPath, this.acceptsSeparatePages ? this.#pid() : null)
+      replaceTargetQemu(
+        this.#qemuTarget,
+        qemuSocketPath,
+        this.acceptsSeparatePages ? this.#pid() : null,
+      )
     )
       return;
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', 'the destination QEMU died as its stream began', {

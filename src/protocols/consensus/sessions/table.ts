@@ -131,7 +131,7 @@ export class SessionTable {
         const sequence = reader.number();
         answers.set(sequence, reader.bytes(reader.number()));
       }
-      sessions.set(id, { id, lastUsedIndex: lastUsedIndex, answeredThrough, answers });
+      sessions.set(id, { id, lastUsedIndex, answeredThrough, answers });
     }
     assert(reader.isAtEnd, 'a session table has no trailing bytes');
     this.#sessions = sessions;

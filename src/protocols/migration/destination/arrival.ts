@@ -30,7 +30,7 @@ export function prepareIncomingVm(state: DestinationState, parameters: Migration
   state.enterPhase('preparing', 'reserving memory for the VM');
   askEmbedderThenOpenIncoming(state, {
     type: 'prepareIncoming',
-    terms: parametersForAttempt(parameters, state.startOverCount),
+    parameters: parametersForAttempt(parameters, state.startOverCount),
   });
 }
 
@@ -48,7 +48,7 @@ export function onEmbedderPrepareDone(state: DestinationState, outcome: Outcome<
 
 export function onIncomingPrepared(state: DestinationState, outcome: Outcome<PreparedGuest>): void {
   state.pendingOperation = null;
-  const { terms: parameters } = state;
+  const { parameters } = state;
   // When continuing an interrupted migration, the partly received VM still exists on this host, so
   // a failure must also discard it.
   const hasReceivedPages = state.isReattaching && state.keepsPagesOnInterruption;

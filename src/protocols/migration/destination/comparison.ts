@@ -38,7 +38,7 @@ export function onDigestBlock(state: DestinationState, block: DigestBlock): void
   compareNextBlock(state);
 }
 
-function isDiskBlock({ terms: parameters }: DestinationState, { firstPage }: DigestBlock): boolean {
+function isDiskBlock({ parameters }: DestinationState, { firstPage }: DigestBlock): boolean {
   return parameters !== null && firstPage >= memoryPageCountOf(parameters);
 }
 
@@ -67,7 +67,7 @@ export function onLocalDigestsRead(
     isDiskBlock(state, block),
   );
   if (!outcome.ok) return onDigestError(state, outcome.error);
-  const usesKeyedDigests = state.terms?.digestKey !== undefined;
+  const usesKeyedDigests = state.parameters?.digestKey !== undefined;
   const { firstDifferentPages } = state;
   const uncomparedRuns = [...block.digests];
   const pagesRead = totalPageCount(outcome.value);

@@ -32,7 +32,7 @@ export function onIncomingFailed(state: DestinationState, error: DwcpError): voi
   // A transfer that failed because its link broke is not fatal: the source may reattach or restart
   // it. QEMU may report the lost stream first, under another error code.
   const isUnreachableError = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  const canReattach = state.terms !== null && keepsPagesOnAgentRestart(state.terms);
+  const canReattach = state.parameters !== null && keepsPagesOnAgentRestart(state.parameters);
   if (state.isLinkInterrupted && (isUnreachableError || !canReattach)) return onTransferLost(state);
   failBeforeCommit(state, error);
 }
@@ -50,8 +50,8 @@ export function onSourceAborted(state: DestinationState, code: string, reason: s
  * destination proposes the commit.
  */
 export function beginDiscardingIncomingVm(state: DestinationState, reason: string): void {
-  if (state.terms?.isHeld && state.canAbortUnilaterally)
-    proposeAbortOfHeldMigration(state, state.terms);
+  if (state.parameters?.isHeld && state.canAbortUnilaterally)
+    proposeAbortOfHeldMigration(state, state.parameters);
   state.isDiscardRequested = true;
   state.emit({ type: 'cancelTimer', id: 'grace' });
   state.logDecision('discarding', reason);

@@ -62,7 +62,9 @@ export function onReconnectGraceExpired(state: DestinationState): void {
 export function onReattachRequest(state: DestinationState): void {
   // Fail if the source wants to continue a transfer whose received data this host has lost.
   const needsReplacementProcess =
-    canReuseReceivedMemory(state) && state.terms !== null && !keepsPagesOnAgentRestart(state.terms);
+    canReuseReceivedMemory(state) &&
+    state.parameters !== null &&
+    !keepsPagesOnAgentRestart(state.parameters);
   if ((state.phase === 'preparing' || needsReplacementProcess) && state.needsReattach) {
     const what = `the data received for "${state.guestName}" was lost while the link was down`;
     return failBeforeCommit(
@@ -92,7 +94,7 @@ export function onOwnershipApplied(state: DestinationState, vm: VmOwnership | nu
   const isPreparedInLog = vm?.migration?.migrationId === state.options.migrationId;
   if (isPreparedInLog) state.hasSeenPrepareEntry = true;
   // The `prepare` entry of a held migration may be compacted away before a restarted host sees it.
-  const hasNewerEpoch = state.terms?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
+  const hasNewerEpoch = state.parameters?.isHeld === true && vm !== null && vm.epoch >= state.epoch;
   if (
     isPreparedInLog ||
     !(state.hasSeenPrepareEntry || hasNewerEpoch) ||

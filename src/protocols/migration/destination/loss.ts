@@ -9,7 +9,7 @@ import type { DestinationState } from './state.ts';
 export function onTransferLost(state: DestinationState): void {
   state.needsReattach = true;
   const canKeepReceivedPages =
-    (state.terms !== null && keepsPagesOnAgentRestart(state.terms)) ||
+    (state.parameters !== null && keepsPagesOnAgentRestart(state.parameters)) ||
     canReuseReceivedMemory(state);
   if (!canKeepReceivedPages) discardVmForStartOver(state);
 }

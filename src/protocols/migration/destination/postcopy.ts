@@ -11,7 +11,7 @@ import type { DestinationState } from './state.ts';
  * Whether the source may switch over by post-copy now: memory is still being received, and the
  * migration was prepared with post-copy allowed.
  */
-export function canSwitchToPostcopy({ phase, terms: parameters }: DestinationState): boolean {
+export function canSwitchToPostcopy({ phase, parameters }: DestinationState): boolean {
   return phase === 'receiving' && (parameters?.allowPostcopy ?? false);
 }
 

@@ -41,7 +41,7 @@ export function restorePartlyReceivedVm(
  * process as an orphan.
  */
 export function recordIncomingMigration(state: DestinationState, reference: GuestReference): void {
-  const { terms: parameters } = state;
+  const { parameters } = state;
   const isRecorded = state.hasIncomingRecord && state.guestReference?.pid === reference.pid;
   state.guestReference = reference;
   if (
@@ -53,14 +53,14 @@ export function recordIncomingMigration(state: DestinationState, reference: Gues
     return;
   state.hasIncomingRecord = true;
   const { from, migrationId } = state.options;
-  const record = { kind: 'incoming', value: { from, terms: parameters, reference } } as const;
+  const record = { kind: 'incoming', value: { from, parameters, reference } } as const;
   const key = recordKey('incoming', migrationId);
   state.emit({ type: 'persist', token: 'incoming', key, record });
 }
 
 /** The source asks to continue after a restart of either agent. */
 export function reattachAfterRestart(state: DestinationState): void {
-  const { terms: parameters } = state;
+  const { parameters } = state;
   const isAlreadyReattaching = state.isReattaching && state.pendingOperation === 'prepareIncoming';
   const isReceivingOrLoaded =
     state.phase === 'receiving' || state.phase === 'loaded' || isAlreadyReattaching;
@@ -86,7 +86,7 @@ export function resumeIncoming(state: DestinationState, parameters: MigrationPar
   state.isReattaching = true;
   askEmbedderThenOpenIncoming(state, {
     type: 'resumeIncoming',
-    terms: parametersForAttempt(parameters, state.startOverCount),
+    parameters: parametersForAttempt(parameters, state.startOverCount),
   });
 }
 
@@ -99,8 +99,8 @@ export function hashReceivedPages(
   const isValidRequest =
     pageCount > 0 &&
     pageCount <= PAGES_PER_HASH_REQUEST &&
-    state.terms !== null &&
-    firstPage + pageCount <= memoryPageCountOf(state.terms) &&
+    state.parameters !== null &&
+    firstPage + pageCount <= memoryPageCountOf(state.parameters) &&
     key.length === PAGE_HASH_KEY_BYTES &&
     // Allow twice the source's limit on pending requests, because requests from before a broken
     // link may still be in progress.

@@ -14,7 +14,7 @@ import type { DestinationState } from './state.ts';
 /** Handles a repeated `prepareRequest` for a migration that is already in progress here. */
 export function onRepeatedPrepareRequest(state: DestinationState): void {
   if (state.phase === 'discarding') return onReattachRequest(state);
-  const { terms: parameters } = state;
+  const { parameters } = state;
   if (!state.canAbortUnilaterally || parameters === null || keepsPagesOnAgentRestart(parameters))
     return;
   state.isLinkInterrupted = false;
@@ -38,11 +38,11 @@ export function onPreviousAttemptRemoved(state: DestinationState, outcome: Outco
 }
 
 function beginNextAttemptIfReady(state: DestinationState): void {
-  if (!state.isStartOverRequested || state.pendingOperation !== null || state.terms === null)
+  if (!state.isStartOverRequested || state.pendingOperation !== null || state.parameters === null)
     return;
   state.isStartOverRequested = false;
   // A source without a digest key is of an older release, which knows one transfer id only. It
   // starts over only after the link has closed, so nothing of its first copy is left.
-  if (state.terms.digestKey !== undefined) state.startOverCount += 1;
-  prepareIncomingVm(state, state.terms);
+  if (state.parameters.digestKey !== undefined) state.startOverCount += 1;
+  prepareIncomingVm(state, state.parameters);
 }

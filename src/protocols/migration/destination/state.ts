@@ -29,7 +29,7 @@ const PHASES_BEFORE_FREEZE: ReadonlySet<DestinationPhase> = new Set([
  */
 export function initialParameters(begin: DestinationStartCause): MigrationParameters | null {
   if (begin.type === 'arrived') return null;
-  return begin.type === 'asked' ? begin.terms : begin.record.terms;
+  return begin.type === 'asked' ? begin.parameters : begin.record.parameters;
 }
 
 export function vmNameAndEpoch(begin: DestinationStartCause): {
@@ -37,7 +37,7 @@ export function vmNameAndEpoch(begin: DestinationStartCause): {
   readonly epoch: number;
 } {
   if (begin.type === 'arrived') return begin.record;
-  return begin.type === 'asked' ? begin.terms : begin.record.terms;
+  return begin.type === 'asked' ? begin.parameters : begin.record.parameters;
 }
 
 export class DestinationState {
@@ -70,7 +70,7 @@ export class DestinationState {
   hasSeenPrepareEntry = false;
 
   // Recovery from an agent restart
-  readonly terms: MigrationParameters | null;
+  readonly parameters: MigrationParameters | null;
   hasIncomingRecord = false;
   /** The pages received so far are kept if the transfer is interrupted, so that it can continue. */
   keepsPagesOnInterruption = false;
@@ -143,7 +143,7 @@ export class DestinationState {
     const { startCause } = options;
     const parameters = initialParameters(startCause);
     const { guestName, epoch } = vmNameAndEpoch(startCause);
-    this.terms = parameters;
+    this.parameters = parameters;
     this.guestName = guestName;
     this.epoch = epoch;
     this.pageCount = parameters === null ? 0 : pageCountOf(parameters);

@@ -62,9 +62,9 @@ export type DestinationInput =
   | { readonly type: 'cancel' };
 
 export type OpenIncomingEffect =
-  | { readonly type: 'prepareIncoming'; readonly terms: MigrationParameters }
+  | { readonly type: 'prepareIncoming'; readonly parameters: MigrationParameters }
   /** Continues a partly received VM over the current link. Answered with `prepared`. */
-  | { readonly type: 'resumeIncoming'; readonly terms: MigrationParameters };
+  | { readonly type: 'resumeIncoming'; readonly parameters: MigrationParameters };
 
 export type DestinationEffect =
   | CommonEffect
@@ -106,7 +106,7 @@ export interface DestinationOptions {
 }
 
 export type DestinationStartCause =
-  | { readonly type: 'asked'; readonly terms: MigrationParameters }
+  | { readonly type: 'asked'; readonly parameters: MigrationParameters }
   /**
    * An earlier agent process died after the source had frozen the VM, but before the migration
    * finished. `isAlive` says whether the VM's process here survived.

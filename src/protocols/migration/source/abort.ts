@@ -12,7 +12,7 @@ import { deleteOutgoingRecord } from './outgoing-record.ts';
 import type { SourceState } from './state.ts';
 
 export function cancelMigration(state: SourceState, reason?: DwcpError): void {
-  const what = `the migration of "${state.options.terms.guestName}" was cancelled`;
+  const what = `the migration of "${state.options.parameters.guestName}" was cancelled`;
   abortUnlessIrreversible(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
   // The VM's process has exited, so the error must not say that it keeps running.
   if (reason?.code === 'ERR_DWCP_GUEST_FAILED' && state.pendingAbortError !== null)
@@ -36,7 +36,7 @@ export function abortUnlessIrreversible(state: SourceState, error: DwcpError): v
 export function onPeerAborted(state: SourceState, error: DwcpError): void {
   if (state.pendingAbortError?.code !== 'ERR_DWCP_PROTOCOL')
     return abortUnlessIrreversible(state, error);
-  state.failure = withVmLocationHint(error, state.options.terms.guestName);
+  state.failure = withVmLocationHint(error, state.options.parameters.guestName);
 }
 
 /**
@@ -48,7 +48,7 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
   assert(!state.isPastNoReturn, 'nothing is aborted after fenced was sent');
   if (state.pendingAbortError !== null) return;
   state.pendingAbortError = error;
-  state.failure = withVmLocationHint(error, state.options.terms.guestName);
+  state.failure = withVmLocationHint(error, state.options.parameters.guestName);
   for (const id of ['propose', 'prepare', 'loaded', 'verify', 'grace']) state.cancelTimer(id);
   if (state.isPrepareProposed)
     state.emit({ type: 'proposeUntilApplied', command: buildAbortCommand(state, error) });
@@ -57,10 +57,10 @@ export function beginAbort(state: SourceState, error: DwcpError, shouldNotifyPee
   }
   const hasOperationInFlight =
     state.pendingOperation === 'openOutgoing' ||
-    state.pendingOperation === 'fence' ||
+    state.pendingOperation === 'freezeForSwitchover' ||
     state.pendingOperation === 'digests' ||
-    state.pendingOperation === 'unfence' ||
-    state.pendingOperation === 'persistFence';
+    state.pendingOperation === 'unfreeze' ||
+    state.pendingOperation === 'persistFreeze';
   state.logDecision('giving up', error.message);
   state.enterPhase('aborting', error.message);
   if (!hasOperationInFlight) abortAndResumeVm(state);
@@ -92,6 +92,6 @@ export function abortAndResumeVm(state: SourceState): void {
  */
 export function deleteMigrationRecords(state: SourceState): void {
   deleteOutgoingRecord(state);
-  const key = recordKey('fence', state.options.terms.migrationId);
-  state.emit({ type: 'forget', token: 'forgetFence', key });
+  const key = recordKey('fence', state.options.parameters.migrationId);
+  state.emit({ type: 'forget', token: 'forgetFreeze', key });
 }

@@ -22,7 +22,7 @@ export function needsResumeOrDiscardChoice({
 }: SourceState): boolean {
   if (vmHistory === null || mayResumeFrozenCopy || hasNeverRunAtDestination || isFrozenProcessGone)
     return false;
-  const hasResumedHere = vmHistory.ranEpoch > options.terms.epoch;
+  const hasResumedHere = vmHistory.ranEpoch > options.parameters.epoch;
   const hasDisks =
     vmHistory.unreportedOn !== null || vmHistory.images.some(({ drive }) => drive !== null);
   return hasDisks && !hasResumedHere;
@@ -38,7 +38,7 @@ export function provesNeverRanAtDestination(state: SourceState, { code }: DwcpEr
 }
 
 export function awaitResumeOrDiscardChoice(state: SourceState): void {
-  const error = frozenCopyUndecidedError(state.options.terms.guestName);
+  const error = frozenCopyUndecidedError(state.options.parameters.guestName);
   state.awaitsResumeOrDiscardChoice = true;
   state.isCommitted = false;
   state.failure = error;

@@ -23,7 +23,7 @@ export function awaitPeerResumeConfirmation(state: SourceState): void {
 }
 
 export function enterResumeUnconfirmed(state: SourceState, why: string): void {
-  const { terms: parameters, to } = state.options;
+  const { parameters, to } = state.options;
   const { guestName, epoch } = parameters;
   const message = `${to} owns "${guestName}" now, but has not confirmed that it runs there: ${why} (epoch ${epoch})`;
   const hint = `The VM's process on the source stays paused until ${to} answers. If you are certain that ${to} is dead or powered off, run: dwcp vm claim ${shellQuote(guestName)} --host-is-fenced --from ${to}`;

@@ -26,11 +26,11 @@ export function onPeerStartProgress(state: SourceState): void {
   state.peerStartSlowSinceUs ??= state.nowUs;
   if (state.nowUs - state.peerStartSlowSinceUs > SLOW_PROCESS_WAIT_MS_MAX * 1000) return;
   if (state.phase === 'preparing') state.progressText = WAITING_FOR_START_TEXT;
-  state.setTimer('prepare', prepareTimeoutUs(state.options.terms));
+  state.setTimer('prepare', prepareTimeoutUs(state.options.parameters));
 }
 
 export function prepareTimeoutError({
-  options: { to, terms: parameters },
+  options: { to, parameters },
   peerStartSlowSinceUs,
 }: SourceState): DwcpError {
   if (peerStartSlowSinceUs === null)

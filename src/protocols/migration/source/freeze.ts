@@ -14,7 +14,7 @@ const STORAGE_FLUSH_TIMEOUT_US = 30_000_000;
 export function freezeForSwitchover(state: SourceState): void {
   state.cancelTimer('verify');
   if (!state.storageHandover.flushes) return freezeVmProcess(state);
-  state.enterPhase('fencing', 'flushing cached writes to shared storage');
+  state.enterPhase('freezing', 'flushing cached writes to shared storage');
   state.pendingOperation = 'flushStorage';
   state.setTimer('flush', STORAGE_FLUSH_TIMEOUT_US);
   state.emit({ type: 'flushStorage' });
@@ -27,9 +27,9 @@ export function onStorageFlushed(state: SourceState, outcome: Outcome<void>): vo
 }
 
 function freezeVmProcess(state: SourceState): void {
-  state.enterPhase('fencing', 'freezing the VM for switchover');
-  state.pendingOperation = 'fence';
-  state.emit({ type: 'fence' });
+  state.enterPhase('freezing', 'freezing the VM for switchover');
+  state.pendingOperation = 'freezeForSwitchover';
+  state.emit({ type: 'freezeForSwitchover' });
 }
 
 export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void {
@@ -42,18 +42,18 @@ export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void 
 }
 
 export function buildFreezeRecord({ options, isPostcopy: postcopy }: SourceState): FreezeRecord {
-  const { terms: parameters, to, reference } = options;
+  const { parameters, to, reference } = options;
   const { migrationId, guestName, epoch } = parameters;
   return { reference, migrationId, guestName, to, epoch, postcopy };
 }
 
 function storeFreezeRecord(state: SourceState): void {
-  const { migrationId } = state.options.terms;
-  state.enterPhase('fencePersisting', 'recording the switchover on disk');
-  state.pendingOperation = 'persistFence';
+  const { migrationId } = state.options.parameters;
+  state.enterPhase('persistingFreeze', 'recording the switchover on disk');
+  state.pendingOperation = 'persistFreeze';
   state.emit({
     type: 'persist',
-    token: 'fence',
+    token: 'freezeRecord',
     key: recordKey('fence', migrationId),
     record: { kind: 'fence', value: buildFreezeRecord(state) },
   });
@@ -61,8 +61,8 @@ function storeFreezeRecord(state: SourceState): void {
 
 export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>): void {
   assert(
-    state.phase === 'fencePersisting' || state.phase === 'aborting',
-    'the fence is persisted once',
+    state.phase === 'persistingFreeze' || state.phase === 'aborting',
+    'the freeze record is persisted once',
   );
   state.pendingOperation = null;
   // The migration was cancelled or failed while the freeze of the VM was being recorded on disk.
@@ -80,8 +80,8 @@ export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>)
  * return: from now on the source may resume the VM only if the replicated log says so.
  */
 export function announceVmFrozen(state: SourceState): void {
-  state.enterPhase('fenced', 'waiting for the destination to commit the change of owner');
-  const { epoch } = state.options.terms;
+  state.enterPhase('frozen', 'waiting for the destination to commit the change of owner');
+  const { epoch } = state.options.parameters;
   const { staysPaused, isPostcopy: postcopy } = state;
   const message = {
     type: 'fenced',
@@ -89,7 +89,7 @@ export function announceVmFrozen(state: SourceState): void {
     postcopy,
     ...(staysPaused ? { staysPaused } : {}),
   } as const;
-  state.emit({ type: 'send', after: 'fence', message });
+  state.emit({ type: 'send', after: 'freezeRecord', message });
   // Wait for the commit. If the destination is still loading the VM, allow extra time, up to the
   // downtime limit.
   const peerLoadExtraTimeoutUs = state.hasPeerLoadedVm

@@ -82,7 +82,7 @@ export function resetDowntimePrediction(state: SourceState): void {
 
 export function cutOverIfDue(state: SourceState, wallMs: number): void {
   const { hold } = state;
-  const { cutoverAt = Number.POSITIVE_INFINITY } = state.options.terms;
+  const { cutoverAt = Number.POSITIVE_INFINITY } = state.options.parameters;
   if (hold === null || !hold.phases.is('holding') || state.predictedDowntimeMs === null) return;
   if (wallMs >= cutoverAt && state.nowUs >= hold.cutoverRetryAtUs) onCutoverRequested(state);
 }
@@ -90,7 +90,7 @@ export function cutOverIfDue(state: SourceState, wallMs: number): void {
 /** Handles a request to cut over. It is answered by the effect `cutoverAnswered`. */
 export function onCutoverRequested(state: SourceState): void {
   const { hold } = state;
-  const { migrationId } = state.options.terms;
+  const { migrationId } = state.options.parameters;
   if (hold === null) return answerCutoverRequest(state, failed(notHeldError(migrationId)));
   if (state.pendingAbortError !== null)
     return answerCutoverRequest(state, failed(state.pendingAbortError));
@@ -188,7 +188,7 @@ function recordFailedCutover(
   hold: HeldMigrationState,
   cause: DwcpError,
 ): DwcpError {
-  const { guestName, migrationId } = state.options.terms;
+  const { guestName, migrationId } = state.options.parameters;
   const locationHint = `"${guestName}" stays at the source, and migration ${migrationId} is still held.`;
   const hint = cause.hint === null ? locationHint : `${locationHint} ${cause.hint}`;
   hold.phases.enter('holding');
@@ -213,7 +213,7 @@ function answerCutoverRequest(state: SourceState, outcome: Outcome<void>): void 
 export function onOwnershipAppliedWhileHeld(state: SourceState, vm: VmOwnership | null): void {
   const { hold } = state;
   if (hold === null || hold.isConfirmingInLog || !COPYING_PHASES.has(state.phase)) return;
-  if (vm?.migration?.migrationId === state.options.terms.migrationId) return;
+  if (vm?.migration?.migrationId === state.options.parameters.migrationId) return;
   hold.isConfirmingInLog = true;
   state.emit({
     type: 'propose',

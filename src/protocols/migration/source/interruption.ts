@@ -27,8 +27,8 @@ const PHASES_SURVIVING_LINK_OUTAGE: ReadonlySet<SourcePhase> = new Set([
   'reattaching',
   'stopAndCopy',
   'awaitLoaded',
-  'fencing',
-  'fencePersisting',
+  'freezing',
+  'persistingFreeze',
 ]);
 
 /**
@@ -37,8 +37,8 @@ const PHASES_SURVIVING_LINK_OUTAGE: ReadonlySet<SourcePhase> = new Set([
  */
 const PHASES_AFTER_FINAL_COPY: ReadonlySet<SourcePhase> = new Set([
   'awaitLoaded',
-  'fencing',
-  'fencePersisting',
+  'freezing',
+  'persistingFreeze',
 ]);
 
 /** The time that a peer with a revoked certificate gets to reconnect with a new certificate. */
@@ -109,7 +109,7 @@ export function onLinkRestored(state: SourceState, peerRestarted: boolean): void
   state.logDecision('resumed', `the link was down for ${formatSeconds(linkOutageMs)} s`);
   state.send({ type: 'reattach' });
   if (PHASES_AFTER_FINAL_COPY.has(state.phase)) state.send({ type: 'copied' });
-  if (state.phase === 'fencePersisting' && state.isFreezeRecordDurable) announceVmFrozen(state);
+  if (state.phase === 'persistingFreeze' && state.isFreezeRecordDurable) announceVmFrozen(state);
   if (state.phase === 'precopy' && state.pendingOperation === null) startNextRound(state);
 }
 
@@ -122,7 +122,9 @@ function canWaitForLink({ phase, isReattaching }: SourceState): boolean {
  * long.
  */
 function canSurviveAgentRestart({ phase, options }: SourceState): boolean {
-  return survivesAgentRestart(options.terms) && (phase === 'precopy' || phase === 'reattaching');
+  return (
+    survivesAgentRestart(options.parameters) && (phase === 'precopy' || phase === 'reattaching')
+  );
 }
 
 /**
@@ -139,7 +141,7 @@ export function tryRecoverFromTransferError(state: SourceState, error: DwcpError
   }
   if (state.linkOutage === null || !canSurviveAgentRestart(state)) return false;
   const isUnreachableError = error.code === 'ERR_DWCP_PEER_UNREACHABLE';
-  if (!isUnreachableError && keepsPagesOnAgentRestart(state.options.terms)) return false;
+  if (!isUnreachableError && keepsPagesOnAgentRestart(state.options.parameters)) return false;
   state.isTransferLost = true;
   return true;
 }
@@ -153,7 +155,7 @@ export function describeLinkOutage(state: SourceState, nowUs: number): string | 
 
 function reconnectGraceMs(state: SourceState): number {
   const awaitsNewCertificate = state.linkOutage?.error.code === 'ERR_DWCP_IDENTITY';
-  const { resumeGraceMs: configuredGraceMs } = state.options.terms;
+  const { resumeGraceMs: configuredGraceMs } = state.options.parameters;
   const resumeGraceMs = awaitsNewCertificate
     ? Math.min(configuredGraceMs, CERTIFICATE_RENEWAL_GRACE_MS)
     : configuredGraceMs;

@@ -5,7 +5,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import type { SourceState } from './state.ts';
 
 export function buildPrepareCommand(state: SourceState): OwnershipCommand {
-  const { terms: parameters, self, to } = state.options;
+  const { parameters, self, to } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
   const prepare = { type: 'prepare', vm, epoch: epoch - 1, migrationId, from: self, to } as const;
   // Hosts on the older log format cannot decode `copiesDisks`, so set it only if the cluster has
@@ -15,7 +15,7 @@ export function buildPrepareCommand(state: SourceState): OwnershipCommand {
 }
 
 export function buildAbortCommand(state: SourceState, { message }: DwcpError): OwnershipCommand {
-  const { terms: parameters, self } = state.options;
+  const { parameters, self } = state.options;
   const { guestName: vm, epoch, migrationId } = parameters;
   const reason = message.slice(0, REASON_LENGTH_MAX);
   return { type: 'abort', vm, epoch: epoch - 1, migrationId, host: self, reason };
@@ -28,7 +28,7 @@ export function prepareRefusedError(
   state: SourceState,
   { code, vm }: OwnershipAnswer & { ok: false },
 ): DwcpError {
-  const { guestName } = state.options.terms;
+  const { guestName } = state.options.parameters;
   if (code === 'migrationPrepared') {
     const otherMigrationId = vm?.migration?.migrationId ?? 'another migration';
     return new DwcpError(

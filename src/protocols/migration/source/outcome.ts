@@ -63,8 +63,8 @@ export function onFrozenCopyExited(state: SourceState): void {
  * answer says who owns the VM.
  */
 export function enterOutcomeUnknown(state: SourceState, cause: DwcpError): void {
-  if (state.phase !== 'fenced' && state.phase !== 'idle') return;
-  const { terms: parameters, to } = state.options;
+  if (state.phase !== 'frozen' && state.phase !== 'idle') return;
+  const { parameters, to } = state.options;
   state.abortCause = cause;
   state.cancelTimer('outcome');
   const message = `"${parameters.guestName}" is paused for the switchover to ${to}, and ${cause.message}`;
@@ -101,7 +101,7 @@ export function onAbortApplied(state: SourceState, outcome: Outcome<OwnershipAns
   if (vm?.owner !== state.options.self) return onOwnershipLost(state, vm);
   if (isStillPreparedInLog(state, vm)) return state.setTimer('ask', OUTCOME_QUERY_RETRY_US);
   if (isDestinationMissingPages(state)) return onOwnershipLost(state, vm);
-  const { epoch } = state.options.terms;
+  const { epoch } = state.options.parameters;
   if (isEpochFromRecovery(vm) && !state.hasPeerResumedVm) {
     // The log may have lost the commit, so only the operator can know that this copy is current.
     const needsNoOperatorChoice =
@@ -163,7 +163,7 @@ export function onPeerResumed(state: SourceState, hasAllPages: boolean): void {
  */
 export function onHistoryChanged(state: SourceState, history: VmHistory | null): void {
   state.vmHistory = history;
-  const hasRunAtDestination = history?.ranEpoch === state.options.terms.epoch;
+  const hasRunAtDestination = history?.ranEpoch === state.options.parameters.epoch;
   if (hasRunAtDestination && isAwaitingOutcome(state) && !state.hasPeerResumedVm)
     onPeerResumed(state, false);
 }
@@ -182,7 +182,7 @@ function recordPeerResumed(state: SourceState, hasAllPages: boolean): void {
   // Compare the two hosts' memory only if the hypervisor's outgoing migration is still open. After
   // an agent restart it is not, and nothing can read the frozen VM's memory.
   if (
-    isVerifiedAfterResume({ ...state.options.terms, verify: state.verifyMode }) &&
+    isVerifiedAfterResume({ ...state.options.parameters, verify: state.verifyMode }) &&
     state.isOutgoingOpen
   )
     return startVerification(state);
@@ -193,7 +193,7 @@ export function onSwitchoverOutcomeTimeout(state: SourceState): void {
   const { to } = state.options;
   if (state.phase === 'switching' || state.phase === 'postcopy')
     return keepQueryingDestination(state);
-  if (state.phase === 'fenced') {
+  if (state.phase === 'frozen') {
     return enterOutcomeUnknown(
       state,
       new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `${to} did not take the VM over in time`),
@@ -217,7 +217,7 @@ export function onClaimedByOperator(state: SourceState, operator: string): void 
   if (needsResumeOrDiscardChoice(state)) return awaitResumeOrDiscardChoice(state);
   state.failure = new DwcpError(
     'ERR_DWCP_CANCELLED',
-    `the migration of "${state.options.terms.guestName}" ended because an operator gave the VM back to the source host with "dwcp vm claim" (claimed by ${operator})`,
+    `the migration of "${state.options.parameters.guestName}" ended because an operator gave the VM back to the source host with "dwcp vm claim" (claimed by ${operator})`,
     {
       hint: 'The VM runs at the source again.',
     },
@@ -232,7 +232,7 @@ function onAborted(state: SourceState): void {
     new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'the destination aborted the migration');
   state.logDecision('abort', message);
   state.failure = new DwcpError(code, `the migration was aborted: ${message}`, {
-    hint: `"${state.options.terms.guestName}" runs at the source again; start the migration again.`,
+    hint: `"${state.options.parameters.guestName}" runs at the source again; start the migration again.`,
   });
   resumeFrozenVm(state);
 }
@@ -241,10 +241,10 @@ function resumeFrozenVm(state: SourceState): void {
   state.isCommitted = false;
   state.awaitsResumeOrDiscardChoice = false;
   state.cancelTimer('outcome');
-  state.enterPhase('unfencing', state.failure?.message ?? 'the migration was aborted');
+  state.enterPhase('unfreezing', state.failure?.message ?? 'the migration was aborted');
   // If the hypervisor's migration is still open, resume the VM by aborting it, which also undoes
   // the changes made for the final copy.
-  state.pendingOperation = state.isOutgoingOpen ? 'abortGuest' : 'unfence';
+  state.pendingOperation = state.isOutgoingOpen ? 'abortGuest' : 'unfreeze';
   state.emit({ type: state.pendingOperation });
 }
 
@@ -253,7 +253,7 @@ function resumeFrozenVm(state: SourceState): void {
  * migrated further, been stopped, or been given to another host by an operator.
  */
 function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
-  const { guestName, epoch } = state.options.terms;
+  const { guestName, epoch } = state.options.parameters;
   const ownerText = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
   state.logDecision('lost', ownerText);
   if (isDestinationMissingPages(state)) {
@@ -290,7 +290,7 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
  * run elsewhere since it was frozen here, so the state here is stale.
  */
 function destroyOutdatedCopy(state: SourceState): void {
-  const what = `the paused process of "${state.options.terms.guestName}" that a migration left on this host was killed: the VM ran, or may have run, on another host after the pause, so the memory of that process cannot be trusted`;
+  const what = `the paused process of "${state.options.parameters.guestName}" that a migration left on this host was killed: the VM ran, or may have run, on another host after the pause, so the memory of that process cannot be trusted`;
   state.logDecision('lost', what);
   state.isVmLostOrReassigned = true;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
@@ -303,7 +303,7 @@ function destroyOutdatedCopy(state: SourceState): void {
 
 function isAwaitingOutcome({ phase }: SourceState): boolean {
   return (
-    phase === 'fenced' ||
+    phase === 'frozen' ||
     phase === 'outcomeUnknown' ||
     phase === 'committed' ||
     phase === 'unconfirmed' ||
@@ -319,9 +319,9 @@ function isAwaitingPeerResume({ phase }: SourceState): boolean {
 
 /** Whether this migration gave the VM its current owner. */
 function isOwnedThroughThisMigration(state: SourceState, vm: VmOwnership | null): boolean {
-  return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.terms.migrationId;
+  return vm?.by.type === 'migrated' && vm.by.migrationId === state.options.parameters.migrationId;
 }
 
 function isStillPreparedInLog(state: SourceState, vm: VmOwnership | null): boolean {
-  return vm?.migration?.migrationId === state.options.terms.migrationId;
+  return vm?.migration?.migrationId === state.options.parameters.migrationId;
 }

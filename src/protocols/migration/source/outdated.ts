@@ -16,7 +16,7 @@ export function recordFrozenCopyOutdated(state: SourceState): void {
   state.emit({
     type: 'persist',
     token: 'outdated',
-    key: recordKey('fence', state.options.terms.migrationId),
+    key: recordKey('fence', state.options.parameters.migrationId),
     record: { kind: 'fence', value: { ...buildFreezeRecord(state), isOutdated: true } },
   });
 }

@@ -6,7 +6,7 @@ import { recordKey, survivesAgentRestart } from '../types.ts';
 import type { SourceState } from './state.ts';
 
 export function recordOutgoingMigration(state: SourceState): void {
-  if (!survivesAgentRestart(state.options.terms) || state.hasOutgoingRecord) return;
+  if (!survivesAgentRestart(state.options.parameters) || state.hasOutgoingRecord) return;
   state.hasOutgoingRecord = true;
   persistOutgoingRecord(state);
 }
@@ -23,7 +23,7 @@ export function deleteOutgoingRecord(state: SourceState): void {
 }
 
 function persistOutgoingRecord(state: SourceState): void {
-  const { terms, to, reference, asked } = state.options;
+  const { parameters, to, reference, asked } = state.options;
   const maxBandwidth = state.bandwidthOverrideBytesPerSec;
   const limit = maxBandwidth === null ? {} : { maxBandwidth };
   const options = asked === undefined ? limit : { asked: { ...asked, ...limit } };
@@ -31,10 +31,10 @@ function persistOutgoingRecord(state: SourceState): void {
     type: 'persist',
     token: 'outgoing',
     key: outgoingRecordKey(state),
-    record: { kind: 'outgoing', value: { reference, to, terms, ...options } },
+    record: { kind: 'outgoing', value: { reference, to, parameters, ...options } },
   });
 }
 
 function outgoingRecordKey(state: SourceState): string {
-  return recordKey('outgoing', state.options.terms.migrationId);
+  return recordKey('outgoing', state.options.parameters.migrationId);
 }

@@ -1,11 +1,11 @@
 /**
  * Post-copy, the last resort when pre-copy does not converge: the VM runs on the destination before
- * all of its memory is there. The pause, the fence record and the commit happen as in any
+ * all of its memory is there. The pause, the freeze record and the commit happen as in any
  * migration, and only then does QEMU start post-copy. After that no abort is possible, and losing
  * either host loses the VM. The source QEMU only serves pages, and is killed once the last page has
  * arrived.
  *
- * Phases: precopy, fencing, fencePersisting, fenced, switching, postcopy, releasing.
+ * Phases: precopy, freezing, persistingFreeze, frozen, switching, postcopy, releasing.
  */
 import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import {
@@ -25,9 +25,9 @@ import type { SourceState } from './state.ts';
 export function pauseForPostcopy(state: SourceState, reason: string): void {
   state.isPostcopy = true;
   state.vmPausedAtUs = state.nowUs;
-  state.enterPhase('fencing', reason);
+  state.enterPhase('freezing', reason);
   setReconnectGraceTimer(state);
-  state.pendingOperation = 'fence';
+  state.pendingOperation = 'freezeForSwitchover';
   state.emit({ type: 'stopForPostcopy' });
 }
 
@@ -83,7 +83,7 @@ export function onPostcopyBroken(state: SourceState, error: DwcpError): void {
   }
   if (state.phase !== 'postcopy' || completeIfDestinationHasAllPages(state)) return;
   state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
-  const { terms: parameters, to } = state.options;
+  const { parameters, to } = state.options;
   const message = `post-copy was interrupted, so "${parameters.guestName}" runs at ${to} without all of its memory: ${error.message}`;
   const hint =
     'The missing pages are in the paused source process, which is kept. Keep both hosts up and restore the link between them: if either host fails, the VM is lost.';
@@ -119,7 +119,7 @@ export function keepQueryingDestination(state: SourceState): void {
  * destination may have received them all, but has not said so when asked.
  */
 function failPostcopyAfterSourceExit(state: SourceState): void {
-  const { terms: parameters, to } = state.options;
+  const { parameters, to } = state.options;
   const what = `the source process of "${parameters.guestName}" ended during post-copy, and it is unknown whether all of its memory had reached ${to}`;
   state.failure = new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
     hint: `If the VM hangs on ${to}, stop it and start it again from its disks.`,

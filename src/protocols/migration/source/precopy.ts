@@ -68,10 +68,10 @@ export function onPrepareApplied(state: SourceState, outcome: Outcome<OwnershipA
 }
 
 function askDestinationToPrepare(state: SourceState): void {
-  const { terms: parameters, to } = state.options;
+  const { parameters, to } = state.options;
   if (!state.linkIsUp) return beginAbort(state, peerUnreachableError(to), false);
   state.enterPhase('preparing', 'waiting for the destination to prepare');
-  state.send({ type: 'prepareRequest', terms: parameters });
+  state.send({ type: 'prepareRequest', parameters });
   state.setTimer('prepare', prepareTimeoutUs(parameters));
 }
 
@@ -91,11 +91,11 @@ export function onPrepareReply(
   if (!outcome.ok) return beginAbort(state, outcome.error, state.isReattaching);
   if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
   state.peerHasPagesOfEarlierAttempt =
-    keepsPagesOnAgentRestart(state.options.terms) || outcome.value['holdsPages'] === true;
+    keepsPagesOnAgentRestart(state.options.parameters) || outcome.value['holdsPages'] === true;
   if (state.hold !== null) state.hold.canPeerRecheckAdmission = canRecheck === true;
   state.isPeerProcessStarting = outcome.value['isStarting'] === true;
   state.peerStartSlowSinceUs = null;
-  state.digestKey = usesDigestKey ? (state.options.terms.digestKey ?? null) : null;
+  state.digestKey = usesDigestKey ? (state.options.parameters.digestKey ?? null) : null;
   state.sendsMemoryDigestRuns = takesDigestRuns === true;
   state.sendsDiskDigestRuns = takesDiskRuns === true;
   if (state.digestKey === null) state.logDecision('unkeyed', crcFallbackMessage(state.options.to));
@@ -133,7 +133,7 @@ export function onOutgoingOpened(
   if (state.hold !== null && noDirectPathReason !== null) {
     return beginAbort(
       state,
-      cannotHoldMigrationError(state.options.terms.guestName, noDirectPathReason),
+      cannotHoldMigrationError(state.options.parameters.guestName, noDirectPathReason),
       true,
     );
   }
@@ -154,7 +154,7 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
       ? undefined
       : beginAbort(state, outcome.error, true);
   }
-  const { terms: parameters } = state.options;
+  const { parameters } = state.options;
   const { sentPages, remainingBytes, elapsedUs, stopped, scanUs = 0 } = outcome.value;
   state.round += 1;
   const wasRoundInterrupted = state.isRoundInterrupted;

@@ -54,8 +54,8 @@ export function onRepeatedPrepareApplied(
   // Resume the VM, which the previous agent process may have left paused. That is safe, because the
   // replicated log has just confirmed that this host owns it.
   state.enterPhase('reattaching', 'the agent restarted, continuing the migration');
-  state.pendingOperation = 'unfence';
-  state.emit({ type: 'unfence' });
+  state.pendingOperation = 'unfreeze';
+  state.emit({ type: 'unfreeze' });
 }
 
 /**
@@ -95,7 +95,7 @@ export function reopenTransfer(state: SourceState): void {
 }
 
 function isResumingGuest({ pendingOperation }: SourceState): boolean {
-  return pendingOperation === 'abortGuest' || pendingOperation === 'unfence';
+  return pendingOperation === 'abortGuest' || pendingOperation === 'unfreeze';
 }
 
 /** Called once the VM runs again and the old outgoing transfer is closed. */
@@ -112,11 +112,11 @@ function askToReattach(state: SourceState): void {
   state.hashesComparedCount = 0;
   state.pagesAlreadyAtPeer = 0;
   state.uncomparedHashBlocks = [];
-  const { terms: parameters } = state.options;
+  const { parameters } = state.options;
   state.send(
     keepsPagesOnAgentRestart(parameters)
       ? { type: 'reattachAfterRestart' }
-      : { type: 'prepareRequest', terms: parameters },
+      : { type: 'prepareRequest', parameters },
   );
   state.setTimer('prepare', prepareTimeoutUs(parameters));
 }
@@ -128,7 +128,7 @@ function askToReattach(state: SourceState): void {
  */
 export function requestPeerPageHashes(state: SourceState): void {
   state.setTimer('prepare', PREPARE_TIMEOUT_US);
-  const pageCount = memoryPageCountOf(state.options.terms);
+  const pageCount = memoryPageCountOf(state.options.parameters);
   while (
     state.hashesRequestedCount < pageCount &&
     state.hashesRequestedCount - state.hashesReceivedCount <
@@ -160,7 +160,7 @@ export function onPeerPageHashes(
   if (state.phase !== 'reattaching' || firstPage !== state.hashesReceivedCount) return;
   const pages = Math.min(
     PAGES_PER_HASH_REQUEST,
-    memoryPageCountOf(state.options.terms) - firstPage,
+    memoryPageCountOf(state.options.parameters) - firstPage,
   );
   if (firstPage >= state.hashesRequestedCount || hashes.length !== pages * PAGE_HASH_BYTES) {
     const what = `${state.options.to} sent page hashes that were not requested`;
@@ -186,7 +186,7 @@ export function onPeerPageHashesCompared(state: SourceState, outcome: Outcome<nu
   if (state.pendingOperation !== 'compareReceived') return;
   state.pendingOperation = null;
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
-  const pageCount = memoryPageCountOf(state.options.terms);
+  const pageCount = memoryPageCountOf(state.options.parameters);
   const remainingPages = pageCount - state.hashesComparedCount;
   state.hashesComparedCount += Math.min(PAGES_PER_HASH_REQUEST, remainingPages);
   state.pagesAlreadyAtPeer += outcome.value;

@@ -10,7 +10,7 @@ export function startNextRound(state: SourceState): void {
   // Even the first round must wait, because QEMU may end it with the switchover.
   state.storageReadyAtUs ??= state.nowUs + state.storageHandover.slowForUs;
   const waitUs = state.storageReadyAtUs - state.nowUs;
-  if (waitUs > 0 && state.options.terms.maxDowntimeMs <= CEPH_LOCK_STALL_MS) {
+  if (waitUs > 0 && state.options.parameters.maxDowntimeMs <= CEPH_LOCK_STALL_MS) {
     state.pendingOperation = 'awaitStorage';
     state.progressText = `waiting ${Math.ceil(waitUs / 1e6)} s for Ceph to forget the VM's previous process, which would stall its disk for 5 s`;
     return state.setTimer('storage', waitUs);

@@ -44,11 +44,11 @@ function emitDestroySource(state: SourceState): void {
 /** Called when the source VM has been destroyed or resumed. */
 export function onSourceDestroyedOrResumed(
   state: SourceState,
-  operation: Exclude<OperationWithoutResult, 'flushStorage' | 'fence' | 'postcopy'>,
+  operation: Exclude<OperationWithoutResult, 'flushStorage' | 'freezeForSwitchover' | 'postcopy'>,
   outcome: Outcome<void>,
 ): void {
   if (state.phase === 'reattaching') return onVmResumedForReattach(state, outcome);
-  if (state.pendingAbortError !== null && operation === 'unfence') return abortAndResumeVm(state);
+  if (state.pendingAbortError !== null && operation === 'unfreeze') return abortAndResumeVm(state);
   if (!outcome.ok) {
     // The VM is left as it is. Its record is kept, so a restarted agent tries again.
     state.logDecision(`${operation} failed`, outcome.error.message);
@@ -61,7 +61,7 @@ export function onSourceDestroyedOrResumed(
   // frozen for this migration second. After a crash in between, the remaining record lets the agent
   // finish the clean-up. In the other order, the agent would believe that it still runs the dead
   // VM.
-  const key = recordKey('guest', state.options.terms.guestName);
+  const key = recordKey('guest', state.options.parameters.guestName);
   state.emit({ type: 'forget', token: 'forgetGuest', key });
   deleteMigrationRecords(state);
 }

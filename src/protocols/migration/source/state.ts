@@ -40,7 +40,7 @@ export const PREPARE_TIMEOUT_US = 60_000_000;
  */
 const LIBVIRT_PREPARE_TIMEOUT_US = 300_000_000;
 
-export function prepareTimeoutUs({ guestKind }: SourceOptions['terms']): number {
+export function prepareTimeoutUs({ guestKind }: SourceOptions['parameters']): number {
   return guestKind === 'libvirt' ? LIBVIRT_PREPARE_TIMEOUT_US : PREPARE_TIMEOUT_US;
 }
 
@@ -53,7 +53,7 @@ export class SourceState {
   nowUs = 0;
   linkIsUp: boolean;
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
-  pendingOperation: SourceOperation | 'persistFence' | 'awaitStorage' | 'linger' | null = null;
+  pendingOperation: SourceOperation | 'persistFreeze' | 'awaitStorage' | 'linger' | null = null;
   storageHandover: StorageHandoverSteps = NO_STORAGE_HANDOVER;
   storageReadyAtUs: number | null = null;
   /**
@@ -240,7 +240,7 @@ export class SourceState {
     this.isPostcopy = options.isPostcopy ?? false;
     this.hasPeerResumedVm = options.isOutdated ?? false;
     this.copyOutdatedMarkStatus = this.hasPeerResumedVm ? 'written' : 'none';
-    const { terms: parameters, asked } = options;
+    const { parameters, asked } = options;
     this.verifyMode = parameters.verify;
     this.hold = parameters.isHeld ? new HeldMigrationState() : null;
     this.convergenceLadder = new ConvergenceLadder({

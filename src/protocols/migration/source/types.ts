@@ -27,13 +27,13 @@ export type SourcePhase =
   | 'stopAndCopy'
   | 'awaitLoaded'
   | 'strictVerify'
-  | 'fencing'
-  | 'fencePersisting'
+  | 'freezing'
+  | 'persistingFreeze'
   /**
    * The destination was told that the VM is frozen, and may commit at any time: the point of no
    * return.
    */
-  | 'fenced'
+  | 'frozen'
   /**
    * This host has proposed to abort the migration, while the destination may have proposed to
    * commit it. It is not yet known which of the two reached the replicated log first.
@@ -56,7 +56,7 @@ export type SourcePhase =
   | 'switching'
   /** The VM runs at the destination, and its missing pages exist only here. */
   | 'postcopy'
-  | 'unfencing'
+  | 'unfreezing'
   | 'verifying'
   | 'releasing'
   | 'settling'
@@ -64,13 +64,13 @@ export type SourcePhase =
   | 'finished';
 
 export const IRREVERSIBLE_PHASES: ReadonlySet<SourcePhase> = new Set([
-  'fenced',
+  'frozen',
   'outcomeUnknown',
   'committed',
   'unconfirmed',
   'switching',
   'postcopy',
-  'unfencing',
+  'unfreezing',
   'verifying',
   'releasing',
   'settling',
@@ -84,10 +84,10 @@ export type SourceOperation =
   | 'round'
   | 'help'
   | 'stopAndCopy'
-  | 'fence'
+  | 'freezeForSwitchover'
   | 'digests'
   | 'abortGuest'
-  | 'unfence'
+  | 'unfreeze'
   | 'postcopy'
   | 'destroySource';
 
@@ -101,9 +101,9 @@ export const NO_STORAGE_HANDOVER: StorageHandoverSteps = {
 /** Operations that complete without a value. */
 export type OperationWithoutResult =
   | 'flushStorage'
-  | 'fence'
+  | 'freezeForSwitchover'
   | 'abortGuest'
-  | 'unfence'
+  | 'unfreeze'
   | 'postcopy'
   | 'destroySource';
 
@@ -197,10 +197,10 @@ export type SourceEffect =
    */
   | { readonly type: 'help'; readonly help: ConvergenceMeasure }
   | { readonly type: 'stopAndCopy' }
-  | { readonly type: 'fence' }
+  | { readonly type: 'freezeForSwitchover' }
   /**
    * Pauses the VM for post-copy, without freezing its process. The result arrives as the input
-   * `done` with the operation `fence`.
+   * `done` with the operation `freezeForSwitchover`.
    */
   | { readonly type: 'stopForPostcopy' }
   /**
@@ -210,7 +210,7 @@ export type SourceEffect =
   | { readonly type: 'postcopy' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'abortGuest' }
-  | { readonly type: 'unfence' }
+  | { readonly type: 'unfreeze' }
   | { readonly type: 'destroySource' }
   | { readonly type: 'finished'; readonly result: SourceResult };
 
@@ -248,7 +248,7 @@ export interface PageComparisonResult {
  * Describes a migration to its source. Built from an operator's request or from a stored record.
  */
 export interface SourceMigrationSpec {
-  readonly terms: MigrationParameters;
+  readonly parameters: MigrationParameters;
   readonly to: string;
   readonly reference: FreezeRecord['reference'];
   /**

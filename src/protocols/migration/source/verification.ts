@@ -46,10 +46,7 @@ const COMPARISON_DOWNTIME_FRACTION = 0.5;
  * Whether the default verification fits into the downtime. Used for VMs whose memory cannot be
  * verified after the switchover.
  */
-export function mayVerifyBeforeSwitchover({
-  terms: parameters,
-  asked,
-}: SourceMigrationSpec): boolean {
+export function mayVerifyBeforeSwitchover({ parameters, asked }: SourceMigrationSpec): boolean {
   const comparisonDurationMs = parameters.memoryBytes / COMPARED_BYTES_PER_MS;
   const fitsDowntime =
     comparisonDurationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
@@ -167,7 +164,7 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
     state,
     new DwcpError(
       'ERR_DWCP_VERIFY_FAILED',
-      `memory verification of "${state.options.terms.guestName}" failed: ${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
+      `memory verification of "${state.options.parameters.guestName}" failed: ${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
       {
         hint: `The copy on ${state.options.to} is corrupt, which means faulty RAM or a bug. Test the memory of both hosts, and report a bug if it is sound.`,
       },
@@ -182,7 +179,7 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
  */
 function logFirstDifference(state: SourceState, region: number, result: VerifyResult): void {
   const { disk = null, firstPage = 0 } = state.regions[region] ?? {};
-  const { terms: parameters, to } = state.options;
+  const { parameters, to } = state.options;
   const [from, end] = [state.comparedPages, result.comparedPages];
   const page = result.firstDifferent.find((each) => each >= from && each < end);
   // The destination names only the first few differing pages of the whole VM. If none of them is in

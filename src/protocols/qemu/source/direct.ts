@@ -89,7 +89,7 @@ const TRANSITIONS: Transitions<Phase> = {
 export type DirectTag = Phase | ThrottleTag | 'migrate' | 'sideCheck' | 'watch' | 'whyEnded';
 
 export type DirectInput =
-  | { readonly type: 'stopAndCopy' | 'fence' | 'close' }
+  | { readonly type: 'stopAndCopy' | 'freezeForSwitchover' | 'close' }
   | { readonly type: 'throttle'; readonly percent: number }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
@@ -158,7 +158,7 @@ export class DirectSource {
           ...this.#sendCommand('checking', 'query-status'),
           this.#startConcurrentCheck('checkUnchanged'),
         ];
-      case 'fence':
+      case 'freezeForSwitchover':
         return [
           ...this.#sendCommand('confirming', 'query-status'),
           ...this.#checkUnchangedAtFreeze(),
@@ -243,7 +243,7 @@ export class DirectSource {
           : this.#afterConcurrentCheck();
       case 'freezing':
         this.#phases.enter('frozen');
-        return [requestSucceeded('fence')];
+        return [requestSucceeded('freezeForSwitchover')];
       default:
         return this.#afterConcurrentCheck();
     }
@@ -287,7 +287,7 @@ export class DirectSource {
     ];
   }
 
-  /** With copied disks, the fence is the first sign here that QEMU has inactivated them. */
+  /** With copied disks, the freeze is the first sign here that QEMU has inactivated them. */
   #checkUnchangedAtFreeze(): Effects {
     return this.#options.copiesDisks ? [this.#startConcurrentCheck('checkUnchanged')] : [];
   }
@@ -342,7 +342,9 @@ export class DirectSource {
   }
 
   #fail(error: DwcpError): Effects {
-    const request = this.#phases.is('confirming', 'freezing') ? 'fence' : 'stopAndCopy';
+    const request = this.#phases.is('confirming', 'freezing')
+      ? 'freezeForSwitchover'
+      : 'stopAndCopy';
     this.#phases.enter('failed');
     this.#awaitsConcurrentCheck = false;
     return [CANCEL_HANG_POLL_TIMER, requestFailed(request, error)];

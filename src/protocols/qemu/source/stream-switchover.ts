@@ -81,7 +81,7 @@ type Effects = readonly (ProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverT
 export class StreamSwitchover {
   readonly #vm: string;
   readonly #phases: PhaseMachine<SwitchoverPhase>;
-  #pendingRequest: 'stopAndCopy' | 'stopForPostcopy' | 'fence' = 'stopAndCopy';
+  #pendingRequest: 'stopAndCopy' | 'stopForPostcopy' | 'freezeForSwitchover' = 'stopAndCopy';
   #isPausedByOperator: boolean;
   #waitsForPause: boolean;
 
@@ -139,7 +139,7 @@ export class StreamSwitchover {
   }
 
   freeze(): Effects {
-    this.#pendingRequest = 'fence';
+    this.#pendingRequest = 'freezeForSwitchover';
     return this.#sendCommand('reconfirming', 'query-status');
   }
 
@@ -192,10 +192,12 @@ export class StreamSwitchover {
         this.#phases.enter('comparing');
         return [{ type: 'checkUnchanged', tag: 'comparing' }];
       case 'comparing':
-        return this.#pendingRequest === 'fence' ? this.#freeze() : this.#enterReadyForPostcopy();
+        return this.#pendingRequest === 'freezeForSwitchover'
+          ? this.#freeze()
+          : this.#enterReadyForPostcopy();
       default:
         this.#phases.enter('frozen');
-        return [requestSucceeded('fence')];
+        return [requestSucceeded('freezeForSwitchover')];
     }
   }
 

@@ -47,7 +47,15 @@ export type StreamTag =
 
 export type StreamInput =
   | { readonly type: 'round' | 'stopAndCopy'; readonly nowUs: number }
-  | { readonly type: 'opened' | 'fence' | 'stopForPostcopy' | 'postcopy' | 'carried' | 'close' }
+  | {
+      readonly type:
+        | 'opened'
+        | 'freezeForSwitchover'
+        | 'stopForPostcopy'
+        | 'postcopy'
+        | 'carried'
+        | 'close';
+    }
   | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
   | {
       readonly type: 'linkChecked';
@@ -114,7 +122,7 @@ export class StreamSource {
         return [{ type: 'setReading', isReading: true }, ...this.#switchover.pause(input.type)];
       case 'stopForPostcopy':
         return this.#switchover.pause(input.type);
-      case 'fence':
+      case 'freezeForSwitchover':
         return [CANCEL_PROGRESS_POLL_TIMER, ...this.#switchover.freeze()];
       case 'postcopy':
         assert(this.#switchover.phase === 'readyForPostcopy', 'post-copy follows the pause');

@@ -41,7 +41,7 @@ export function nextReconfiguration(
     });
   const changes = changesToMatchHosts(hosts, raft);
   if (changes.length > 0) return stepForChanges(hosts, changes, isAlive);
-  const learners = hosts.filter(({ seat: role }) => role === 'learner');
+  const learners = hosts.filter(({ role }) => role === 'learner');
   if (learners.length === 0) return { type: 'settled' };
   for (const learner of learners) {
     const command = nextRoleChange(learner, machine, raft, isAlive);
@@ -68,9 +68,7 @@ function changesToMatchHosts(
 ): readonly ConfigurationChange[] {
   const { voters, learners } = configuration;
   const roleById = new Map(
-    hosts
-      .filter(({ seat: role }) => role !== 'none')
-      .map(({ number, seat: role }) => [number, role]),
+    hosts.filter(({ role }) => role !== 'none').map(({ number, role }) => [number, role]),
   );
   const changes: ConfigurationChange[] = [];
   for (const [id, role] of roleById) {
@@ -98,14 +96,14 @@ function nextRoleChange(
     return null;
   const isReplacedHostNeeded =
     replaces !== null && !replaces.isFenced && machine.isHostNeededByVm(replaces.host);
-  if (isReplacedHostNeeded) return { type: 'seat', host, seat: 'none', replaces: null };
+  if (isReplacedHostNeeded) return { type: 'setRole', host, role: 'none', replaces: null };
   const voters = voterNumbersOf(machine.hosts.list()).filter(
     (voter) => replaces === null || voter !== machine.hosts.hostNumberOf(replaces.host),
   );
   if (!hasMajority([...voters, number], isAlive)) return null;
-  return { type: 'seat', host, seat: 'voter', replaces: null };
+  return { type: 'setRole', host, role: 'voter', replaces: null };
 }
 
 function voterNumbersOf(hosts: readonly GroupHost[]): readonly number[] {
-  return hosts.filter(({ seat: role }) => role === 'voter').map(({ number }) => number);
+  return hosts.filter(({ role }) => role === 'voter').map(({ number }) => number);
 }

@@ -59,7 +59,7 @@ export function compactLog(state: ReplicaState): void {
   state.configurations.compact(throughIndex);
   state.emit({
     type: 'compact',
-    throughIndex: throughIndex,
+    throughIndex,
     throughTerm,
     snapshotIndex: snapshot.index,
   });

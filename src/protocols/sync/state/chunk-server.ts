@@ -44,7 +44,7 @@ export class ChunkServer {
     else if (this.#requests.size < QUEUED_REQUESTS_MAX)
       this.#requests.set(id, {
         peer,
-        chunkRequest: chunkRequest,
+        chunkRequest,
         lastRequestedAtUs: requestedUs,
         transfer: null,
       });

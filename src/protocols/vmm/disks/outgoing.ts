@@ -69,7 +69,7 @@ const PHASES_AFTER_COPY = [...FAILURE_PHASES, 'resuming', 'cleaning', 'aborted']
 
 /** An abort's answers have their own tag, because answers to the aborted work may still arrive. */
 export type OutgoingTag = 'work' | 'memory' | 'poll' | 'abort';
-export type OutgoingRequest = 'round' | 'stopAndCopy' | 'fence' | 'abort';
+export type OutgoingRequest = 'round' | 'stopAndCopy' | 'freezeForSwitchover' | 'abort';
 export type OutgoingInput = { readonly type: OutgoingRequest | 'close' };
 
 export type OutgoingEffect =
@@ -83,7 +83,7 @@ export type OutgoingEffect =
   | { readonly type: 'startDeduplication' | 'stopDeduplication' | 'closeTransfers' }
   /** Answers a `round` or `stopAndCopy` request with the statistics of the RAM transfer. */
   | { readonly type: 'report'; readonly outcome: Outcome<RoundReport> }
-  | { readonly type: 'fenced' | 'aborted'; readonly outcome: Outcome<void> };
+  | { readonly type: 'frozen' | 'aborted'; readonly outcome: Outcome<void> };
 
 type Input = OutgoingInput | ProcessInput<OutgoingTag>;
 type Effects = readonly (OutgoingEffect | ProcessEffect<OutgoingTag>)[];
@@ -102,7 +102,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   readonly #destinationHashesImage: boolean;
   readonly #controlsSwitchover: boolean;
   /** The type of effect that will answer the caller's pending request; null if none is pending. */
-  #pendingAnswer: 'report' | 'fenced' | null = null;
+  #pendingAnswer: 'report' | 'frozen' | null = null;
   #memoryReport: RoundReport | null = null;
   #areDiskPassesWritten = false;
   #abortOutcome: Outcome<void> = succeeded(undefined);
@@ -137,8 +137,8 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
           { type: 'stopDeduplication' },
           memoryMigrationEffect('stopAndCopy'),
         );
-      case 'fence':
-        this.#pendingAnswer = 'fenced';
+      case 'freezeForSwitchover':
+        this.#pendingAnswer = 'frozen';
         return this.#startDiskTask('checkingAllSent', 'checkAllSent');
       case 'close':
         return this.#fail(migrationEndedError());
@@ -186,12 +186,12 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
       case 'awaitingWritten':
         return this.#report('copied');
       case 'checkingAllSent':
-        return this.#enter('freezing', memoryMigrationEffect('fence'));
+        return this.#enter('freezing', memoryMigrationEffect('freezeForSwitchover'));
       case 'freezing':
         return this.#enter('recordingDeparture', { type: 'recordDeparture', tag: 'work' });
       default:
         this.#pendingAnswer = null;
-        return this.#enter('departed', { type: 'fenced', outcome: succeeded(undefined) });
+        return this.#enter('departed', { type: 'frozen', outcome: succeeded(undefined) });
     }
   }
 
@@ -258,7 +258,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
   #refuse({ type }: Input): Effects {
     const outcome = failed<never>(migrationEndedError());
     if (type === 'round' || type === 'stopAndCopy') return [{ type: 'report', outcome }];
-    return type === 'fence' ? [{ type: 'fenced', outcome }] : [];
+    return type === 'freezeForSwitchover' ? [{ type: 'frozen', outcome }] : [];
   }
 
   /**

@@ -15,7 +15,7 @@ export type Request =
   | 'round'
   | 'throttle'
   | 'stopAndCopy'
-  | 'fence'
+  | 'freezeForSwitchover'
   | 'stopForPostcopy'
   | 'postcopy';
 

@@ -84,7 +84,7 @@ function layoutOf(snapshot: Snapshot, headerBytes: number, seed: number): Snapsh
   const receivedByteCountOffset = roundUpToSector(headerBytes);
   return {
     snapshot,
-    receivedByteCountOffset: receivedByteCountOffset,
+    receivedByteCountOffset,
     dataOffset: receivedByteCountOffset + SECTOR_BYTES,
     crcSeed: seed,
   };

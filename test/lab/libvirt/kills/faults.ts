@@ -18,7 +18,7 @@ export interface Fault {
 const STEPS: Readonly<Record<Side, readonly string[]>> = {
   source: [
     ...['before openOutgoing', 'before round', 'after round', 'before stopAndCopy'],
-    ...['after stopAndCopy', 'after fence', 'after put fence', 'after send fenced'],
+    ...['after stopAndCopy', 'after freeze', 'after put fence', 'after send fenced'],
     'before destroySource',
   ],
   destination: [

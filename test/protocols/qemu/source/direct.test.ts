@@ -31,7 +31,7 @@ function inLastRound(hasDisks = false): DirectSourceBench {
 
 function freezingSource(): DirectSourceBench {
   const bench = inLastRound().answer('checkRamLeftOut').answer('lastRound');
-  return bench.answer('migrate-continue').send({ type: 'fence' });
+  return bench.answer('migrate-continue').send({ type: 'freezeForSwitchover' });
 }
 
 test('the last scan waits for QEMU to pause, and the device state is sent after the last pages', () => {
@@ -39,14 +39,20 @@ test('the last scan waits for QEMU to pause, and the device state is sent after 
   assert.deepEqual(inLastRound().answer('checkRamLeftOut').pending, ['lastRound']);
   assert.deepEqual(inLastRound().answer('lastRound').pending, ['checkRamLeftOut']);
   const bench = freezingSource().status('finish-migrate').answer('checkUnchanged').answer('freeze');
-  assert.deepEqual(bench.results, ['stopAndCopy ok', 'fence ok']);
+  assert.deepEqual(bench.results, ['stopAndCopy ok', 'freezeForSwitchover ok']);
 });
 
 test('when disks are copied, QEMU stays in pre-switchover after the last round, and a changed drive fails the freeze', () => {
   const bench = inLastRound(true).answer('checkRamLeftOut').answer('lastRound');
   assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok']]);
-  bench.send({ type: 'fence' }).status('finish-migrate').answer('checkUnchanged', CHANGED);
-  assert.deepEqual([bench.pending, bench.results.at(-1)], [[], 'fence ERR_DWCP_GUEST_STATE']);
+  bench
+    .send({ type: 'freezeForSwitchover' })
+    .status('finish-migrate')
+    .answer('checkUnchanged', CHANGED);
+  assert.deepEqual(
+    [bench.pending, bench.results.at(-1)],
+    [[], 'freezeForSwitchover ERR_DWCP_GUEST_STATE'],
+  );
 });
 
 test('a VM that the operator had paused is marked to stay paused at the destination', () => {
@@ -64,7 +70,10 @@ test('a VM is not frozen for switchover if it was modified, is running, or was r
     freezingSource().answer('checkUnchanged').status('running'),
     freezingSource().status('finish-migrate').event('RESUME').answer('checkUnchanged'),
   ]) {
-    assert.deepEqual([bench.pending, bench.results.at(-1)], [[], 'fence ERR_DWCP_GUEST_STATE']);
+    assert.deepEqual(
+      [bench.pending, bench.results.at(-1)],
+      [[], 'freezeForSwitchover ERR_DWCP_GUEST_STATE'],
+    );
   }
 });
 

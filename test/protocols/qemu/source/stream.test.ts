@@ -42,10 +42,13 @@ function inPostcopy(): Stream {
 }
 
 test('the switchover records the pause cause, pauses the VM, checks that it is paused and unmodified, then freezes it', () => {
-  const bench = paused().send({ type: 'fence' }).status('finish-migrate');
+  const bench = paused().send({ type: 'freezeForSwitchover' }).status('finish-migrate');
   assert.deepEqual(bench.pending, ['checkUnchanged']);
   bench.answer('checkUnchanged').answer('freeze');
-  assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ok', 'fence ok']]);
+  assert.deepEqual(
+    [bench.pending, bench.results],
+    [[], ['stopAndCopy ok', 'freezeForSwitchover ok']],
+  );
 });
 
 test('a VM is not paused if the pause cause cannot be recorded, or after an abort', () => {
@@ -90,9 +93,15 @@ test('if a QEMU that switches over only on a pause does so before the agent paus
 });
 
 test('a VM that runs, or has run again, is not frozen for switchover', () => {
-  const expected = ['stopAndCopy ok', 'fence ERR_DWCP_GUEST_STATE'];
-  assert.deepEqual(paused().send({ type: 'fence' }).status('running').results, expected);
-  const resumed = paused().send({ type: 'fence' }).status('finish-migrate').event('RESUME');
+  const expected = ['stopAndCopy ok', 'freezeForSwitchover ERR_DWCP_GUEST_STATE'];
+  assert.deepEqual(
+    paused().send({ type: 'freezeForSwitchover' }).status('running').results,
+    expected,
+  );
+  const resumed = paused()
+    .send({ type: 'freezeForSwitchover' })
+    .status('finish-migrate')
+    .event('RESUME');
   assert.deepEqual([resumed.answer('checkUnchanged').pending, resumed.results], [[], expected]);
 });
 
