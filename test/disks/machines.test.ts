@@ -207,8 +207,8 @@ describe("the source's disk state machine", () => {
 
   it('reports the VM as frozen only after its images are marked stale', () => {
     for (const [recordOutcome, last] of [
-      [OK, 'fenced ok'],
-      [FULL, 'fenced ERR_DWCP_STORAGE'],
+      [OK, 'frozen ok'],
+      [FULL, 'frozen ERR_DWCP_STORAGE'],
     ] as const) {
       const { answer } = freezing();
       assert.deepEqual(answer('memory'), ['recordDeparture']);
@@ -221,7 +221,7 @@ describe("the source's disk state machine", () => {
     assert.deepEqual(ask('abort'), [
       'closeTransfers',
       'revokeDeparture',
-      'fenced ERR_DWCP_CANCELLED',
+      'frozen ERR_DWCP_CANCELLED',
     ]);
     assert.deepEqual(answer('memory'), []);
     assert.deepEqual(

@@ -48,7 +48,7 @@ describe('a link failure before the source reports the VM frozen', () => {
       }
       assert.deepEqual(
         [...held].sort(),
-        ['awaitLoaded', 'persistingFreeze', 'freezing', 'opening', 'precopy', 'stopAndCopy'],
+        ['awaitLoaded', 'freezing', 'opening', 'persistingFreeze', 'precopy', 'stopAndCopy'],
         'every phase was cut',
       );
     });
