@@ -6,7 +6,7 @@ const list = process.env['DWCP_TEST_COSTS'];
 const file = process.argv[1] ?? '';
 const TICKS_PER_SECOND = 100;
 
-if (list !== undefined && file.endsWith('.test.js')) {
+if (list !== undefined && /\.test\.m?js$/.test(file)) {
   process.once('exit', () => {
     // Fields 14 to 17 of proc(5), indexed from after the command name: the CPU time of the process
     // and of its reaped children.

@@ -8,8 +8,9 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { groupByProcess } from './test-groups.mjs';
 import { countUnlistedSkips } from './test-skips.mjs';
 
 /** The budget is processor time, which load hardly changes. A slow machine may need three times as much. */
@@ -71,6 +72,7 @@ const limitMs = files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/apparm
   : 1_200_000;
 // Node 20 parses these at the start of every process, and no quick test downloads with Node.
 if (isQuick) delete process.env['NODE_EXTRA_CA_CERTS'];
+const programs = isQuick ? groupByProcess(root, files, folder) : files;
 const result = spawnSync(
   process.execPath,
   // The timeout ends a failed test file that left sockets open, which would otherwise hang CI.
@@ -82,7 +84,7 @@ const result = spawnSync(
     ...['--test-reporter=spec', '--test-reporter-destination=stdout'],
     ...['--test-reporter=./scripts/test-skips.mjs', `--test-reporter-destination=${skips}`],
     ...(name === null ? [] : [`--test-name-pattern=${literally(name)}`]),
-    ...[`--test-timeout=${limitMs}`, ...files],
+    ...[`--test-timeout=${limitMs}`, ...programs],
   ],
   { stdio: 'inherit', cwd: root, env: { ...process.env, DWCP_TEST_COSTS: costs } },
 );
@@ -108,10 +110,14 @@ function reportCosts() {
   const sum = measured.reduce((total, { seconds }) => total + seconds, 0);
   const dearest = measured
     .slice(0, 5)
-    .map(({ file, seconds }) => `${seconds.toFixed(0)} s ${file}`);
+    .map(
+      ({ file, seconds }) =>
+        `${seconds.toFixed(0)} s ${files.includes(file) ? file : basename(file)}`,
+    );
   console.log(`processor time: ${sum.toFixed(0)} s; most in ${dearest.join(', ')}`);
   const long = measured.filter(
-    ({ file, seconds }) => !isLongFile(file) && seconds > QUICK_SECONDS_MAX * SLOW_MACHINE,
+    ({ file, seconds }) =>
+      files.includes(file) && !isLongFile(file) && seconds > QUICK_SECONDS_MAX * SLOW_MACHINE,
   );
   for (const { file, seconds } of long) {
     const path = file.replace(/^dist\//, '').replace(/\.js$/, '.ts');

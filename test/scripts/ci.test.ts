@@ -25,6 +25,7 @@ function checkoutWith(files: Readonly<Record<string, string>>): string {
     '.ci',
     'scripts/test.mjs',
     'scripts/test-cost.mjs',
+    'scripts/test-groups.mjs',
     'scripts/test-skips.mjs',
   ]) {
     cpSync(join(checkout, path), join(root, path), { recursive: true });
@@ -246,6 +247,22 @@ test('a skipped test fails the run unless the list of allowed skips has its name
   );
   assert.equal(unlisted.status, 1);
   assert.deepEqual(unlisted.said.match(/(?<=NOT RUN: ")[^"]+/g), tests);
+});
+
+test('quick simulator tests share a process unless they use it, and a failure among them fails the run', () => {
+  const testFile = (name: string, body: string) => ({
+    [`test/sim/${name}.test.ts`]: '',
+    [`dist/test/sim/${name}.test.js`]: `globalThis.loaded = (globalThis.loaded ?? '') + '${name}';
+      require('node:test')('loaded ' + loaded, () => { ${body} });`,
+  });
+  const root = checkoutWith({
+    ...testFile('a', 'throw new Error()'),
+    ...testFile('b', ''),
+    ...testFile('c', 'process.umask(0)'),
+  });
+  const { status, said: output } = run(root, [process.execPath, 'scripts/test.mjs', '--quick']);
+  assert.equal(status, 1);
+  for (const result of [/✖ loaded a /, /✔ loaded ab /, /✔ loaded c /]) assert.match(output, result);
 });
 
 test('every long test runs in the CI gate, unless full-only.json assigns it to the full run', () => {
