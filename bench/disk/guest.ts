@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { rawDiskArguments } from '../../src/lab/demo-disk.ts';
-import type { LinuxGuest } from '../../src/lab/linux-guest.ts';
+import type { LinuxGuestCommandLine } from '../../src/lab/linux-guest.ts';
 import type { Wan } from '../../src/lab/wan/wan.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { WriteSpan, WriteWatch } from './write-watch.ts';
@@ -13,7 +13,7 @@ export interface DiskPlan extends Pick<Wan, 'addresses' | 'enter'> {
   readonly arm: Arm;
   /** Both hosts see the image, so only memory moves. */
   readonly isShared: boolean;
-  readonly guest: LinuxGuest;
+  readonly guest: LinuxGuestCommandLine;
   /** A directory that only this run uses. The file `image` is also private to the run. */
   readonly directory: string;
   readonly image: string;

@@ -1,10 +1,10 @@
 /** What a scenario can configure about its simulated agents, and the defaults. */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { BASE_PROTOCOLS } from '../../src/actors/assembly/spawn.ts';
-import type { Protocol } from '../../src/actors/protocols.ts';
+import type { PeerProtocol } from '../../src/actors/protocols.ts';
 import type { LinkModeRules, StartNodeOptions } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
-import type { VmPorts } from '../../src/ports/vms.ts';
+import type { VmHostServices } from '../../src/ports/vms.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import type { GuestWorld } from '../hypervisor/host-guests.ts';
 import type { LibvirtMachine } from '../hypervisor/libvirt/host.ts';
@@ -24,7 +24,7 @@ export interface AgentOptions {
   /** Rules for switching link modes. They react quickly, so that a run sees many switches. */
   readonly modeRules: Partial<LinkModeRules>;
   /** The protocols that a host's agent speaks. Default: the shipped protocols. */
-  readonly protocols: (host: SimHost) => readonly Protocol[];
+  readonly protocols: (host: SimHost) => readonly PeerProtocol[];
   /** The cluster's initial voters. The other hosts join later. Empty means all hosts. */
   readonly voters: readonly string[];
   /** Further group options for a host's configuration. */
@@ -38,7 +38,7 @@ export interface AgentOptions {
   /** The largest cluster that keeps a full mesh of links. Default: the product's limit. */
   readonly meshHostsMax?: number;
   /** How a host opens defined VMs and runs its fencing command. Default: it does neither. */
-  readonly vms: (host: SimHost) => VmPorts;
+  readonly vms: (host: SimHost) => VmHostServices;
   /** Default: QEMU has no faults. */
   readonly allowsQemuFault: AllowsFault;
   /** With `off`, all hosts trust the network. Default `on`. */

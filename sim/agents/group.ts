@@ -5,7 +5,7 @@
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
-import { beginBoot } from '../../src/actors/consensus/owner-records.ts';
+import { recordAgentBoot } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
 import type { ReplicaOptions } from '../../src/actors/raft/options.ts';
 import { SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
@@ -92,7 +92,7 @@ export class SimGroup {
     const random = randomOf(host);
     const storage = new DiskStorage(host.disk);
     const isOver = (): boolean => host.incarnation !== incarnation;
-    beginBoot({ host: host.name, storage, random, voters: this.#names }, (boot) => {
+    recordAgentBoot({ host: host.name, storage, random, voters: this.#names }, (boot) => {
       if (isOver()) return;
       if (!boot.ok) return this.#onFailure(host, boot.error);
       const identity = { group: GROUP, replica: host.index + 1 };

@@ -5,7 +5,7 @@ import { whenRecoveredVmsListed } from '../../src/actors/assembly/recovered-view
 import type { RunningNode } from '../../src/actors/assembly/running-node.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { RestartNeededError } from '../../src/actors/consensus/cluster-errors.ts';
-import type { Protocol } from '../../src/actors/protocols.ts';
+import type { PeerProtocol } from '../../src/actors/protocols.ts';
 import { type DwcpNode, NODE_DEFAULTS } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
@@ -147,7 +147,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     return this.agents.world.hosts.find((host) => this.node(host)?.group().leader === host.name);
   }
 
-  #assemble(host: SimHost): readonly Protocol[] {
+  #assemble(host: SimHost): readonly PeerProtocol[] {
     const given = this.#options.actors;
     const actors =
       (typeof given === 'function' ? given(host.name, this.#observer.fakes) : given) ?? [];

@@ -2,7 +2,7 @@
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { DomainHandle } from '../../src/ports/domains.ts';
 import type { Guest, GuestHandle } from '../../src/ports/hypervisor.ts';
-import type { VmPorts } from '../../src/ports/vms.ts';
+import type { VmHostServices } from '../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import type { SimAgents } from '../agents/agents.ts';
@@ -80,7 +80,7 @@ export class ClusterGuests {
     return { kind: 'memory', name, check, open };
   }
 
-  vmPorts(host: SimHost, powerCycle: (target: SimHost) => void): VmPorts {
+  vmPorts(host: SimHost, powerCycle: (target: SimHost) => void): VmHostServices {
     return {
       ...NO_VM_PORTS,
       bootId: String(this.#agents.powerLosses.get(host) ?? 0),

@@ -3,7 +3,7 @@
 import type { DwcpNode } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
-import type { CallWatcher } from '../../src/util/open-calls.ts';
+import type { PendingCallObserver } from '../../src/util/open-calls.ts';
 import type { SimEventLoop } from '../event-loop/event-loop.ts';
 import { after } from '../event-loop/timers.ts';
 import type { SimHost } from '../world/host.ts';
@@ -98,7 +98,7 @@ export class Observer<Fakes> {
    * A crash ends the callers on its own host. The observer lives on, so its calls on that host's node
    * must fail, as those of a real operator would.
    */
-  watchCalls(host: SimHost): CallWatcher['onBegin'] {
+  watchCalls(host: SimHost): PendingCallObserver['onBegin'] {
     const { incarnation } = host;
     const open: ((error: DwcpError) => void)[] = [];
     const isDown = (): DwcpError =>

@@ -1,7 +1,7 @@
 /** Simulates `MemoryProcess` for the product's memory guest. Every answer has a random delay. */
 import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
-import type { MemoryProcess, PageHost } from '../../src/ports/memory-process.ts';
+import type { MemoryProcess, PageOperations } from '../../src/ports/memory-process.ts';
 import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
 import type { GuestProcess } from './guest-process.ts';
 import { type HostGuests, processGoneError, requireAlive } from './host-guests.ts';
@@ -17,7 +17,7 @@ export class SimMemoryProcess implements MemoryProcess {
   readonly reference: GuestReference;
   readonly sizeBytes: number;
   readonly architecture = 'simulated';
-  readonly host: PageHost;
+  readonly host: PageOperations;
   readonly #guests: HostGuests;
   readonly #process: GuestProcess;
   /** Commands on the control socket, oldest first. */

@@ -1,7 +1,7 @@
-/** The simulated implementation of `PageHost`. */
+/** The simulated implementation of `PageOperations`. */
 
 import { PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
-import type { PageHost } from '../../src/ports/memory-process.ts';
+import type { PageOperations } from '../../src/ports/memory-process.ts';
 import { attempt } from '../../src/util/steps.ts';
 import type { GuestProcess } from './guest-process.ts';
 import type { GuestWorld, HostGuests } from './host-guests.ts';
@@ -9,7 +9,7 @@ import { SimPageSet, type SimRegion } from './memory.ts';
 
 const TURN_US = [1, 600] as const;
 
-export function simPageHost(guests: HostGuests, process: () => GuestProcess): PageHost {
+export function simPageHost(guests: HostGuests, process: () => GuestProcess): PageOperations {
   return {
     nowUs: () => guests.host.clock.nowUs(),
     later: (run) => guests.later(TURN_US, run),

@@ -29,7 +29,7 @@ interface OutgoingCall {
   readonly onProgress?: (() => void) | undefined;
 }
 
-export type CallsMessage =
+export type PeerCallsMessage =
   | PeerEvent
   | OutgoingCall
   | { readonly type: 'late'; readonly id: string }
@@ -42,7 +42,7 @@ export type CallsMessage =
       readonly outcome: Outcome<unknown>;
     };
 
-export interface CallDependencies {
+export interface PeerCallDependencies {
   readonly send: (peer: string, body: Uint8Array) => void;
   /** Handles a peer's request, which has not been validated yet. */
   readonly serve: (request: unknown, done: Completion<unknown>) => void;
@@ -54,7 +54,7 @@ interface ProgressSubscriber {
   readonly vm: unknown;
 }
 
-type Context = ActorContext<CallsMessage>;
+type Context = ActorContext<PeerCallsMessage>;
 
 /**
  * How long to wait for a peer's answer or report of progress. It is longer than the peer waits for a
@@ -64,8 +64,8 @@ const ANSWER_TIMEOUT_MS = 25_000;
 const PENDING_CALLS_MAX = 1_024;
 
 export function peerCallActor(
-  dependencies: CallDependencies,
-): SpawnOptions<PeerCallActor, CallsMessage> {
+  dependencies: PeerCallDependencies,
+): SpawnOptions<PeerCallActor, PeerCallsMessage> {
   return {
     name: 'vms',
     mailboxLimit: PENDING_CALLS_MAX,
@@ -78,17 +78,17 @@ export function peerCallActor(
 }
 
 class PeerCallActor {
-  readonly #dependencies: CallDependencies;
+  readonly #dependencies: PeerCallDependencies;
   readonly #pendingCalls = new Map<string, OutgoingCall & { readonly sentUs: number }>();
   /** The calls being served whose callers take reports of progress, by peer and id. */
   readonly #progressSubscribers = new Map<string, ProgressSubscriber>();
   #incomingCallCount = 0;
 
-  constructor(dependencies: CallDependencies) {
+  constructor(dependencies: PeerCallDependencies) {
     this.#dependencies = dependencies;
   }
 
-  receive(message: CallsMessage, context: Context): void {
+  receive(message: PeerCallsMessage, context: Context): void {
     switch (message.type) {
       case 'call':
         return this.#call(message, context);

@@ -2,13 +2,13 @@
 import { DIGEST_KEY_BYTES } from '../ports/memory.ts';
 import type { Random } from '../ports/random.ts';
 
-export interface MigrationIds {
+export interface MigrationAndTransferIds {
   readonly migrationId: string;
   /** `migrationId` as a number, which identifies the migration in the native transfer code. */
   readonly transferId: number;
 }
 
-export function newMigrationIds(random: Random): MigrationIds {
+export function newMigrationIds(random: Random): MigrationAndTransferIds {
   const hex = randomHex(random, 6);
   return { migrationId: hex, transferId: Number.parseInt(hex, 16) };
 }

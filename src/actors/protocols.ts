@@ -13,7 +13,7 @@ import type { ActorHost, ActorRef } from './host/system.ts';
 import type { PeerEvent } from './router.ts';
 import type { NodeView } from './view/view.ts';
 
-export interface Protocol {
+export interface PeerProtocol {
   /**
    * The first segment of the destination path in this protocol's messages, by which they are routed
    * to its actor.

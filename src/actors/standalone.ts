@@ -16,14 +16,14 @@ import { createNativeBulkTransport } from '../transports/native-bulk.ts';
 import { createTlsControlTransport } from '../transports/tls-control.ts';
 import { type Completion, DwcpError, failed } from '../util/errors.ts';
 import { toPromise } from '../util/promised.ts';
-import type { ReadPoint, ReplicaCommand, ReplicaStatus } from './consensus/messages.ts';
+import type { AppliedReadIndex, ReplicaCommand, ReplicaStatus } from './consensus/messages.ts';
 import { createNactHost } from './host/nact-host.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
 import type { LinkReport } from './link/reports.ts';
 import { type ListeningPorts, type PeerOptions, spawnLinks } from './link/spawn.ts';
 import { discardingActor, PeerLinks, Router } from './router.ts';
 
-export interface StandaloneOptions {
+export interface StandaloneReplicaOptions {
   readonly identity: NodeIdentity;
   /** The other members. */
   readonly peers: readonly PeerOptions[];
@@ -34,7 +34,7 @@ export interface StandaloneOptions {
   readonly onFatal?: (error: Error) => void;
 }
 
-export interface StandaloneDependencies {
+export interface StandaloneReplicaDependencies {
   readonly host: ActorHost;
   readonly disk: Disk;
   /**
@@ -50,14 +50,14 @@ export interface StandaloneDependencies {
 export interface StandaloneMember {
   readonly ports: ListeningPorts;
   propose(command: Uint8Array, timeoutMs: number | null): Promise<Uint8Array>;
-  read(guarantee: ReadGuarantee, timeoutMs: number | null): Promise<ReadPoint>;
+  read(guarantee: ReadGuarantee, timeoutMs: number | null): Promise<AppliedReadIndex>;
   status(): Promise<ReplicaStatus>;
   stop(): Promise<void>;
 }
 
 export async function startStandalone(
-  options: StandaloneOptions,
-  spawn: (dependencies: StandaloneDependencies) => Promise<ActorRef<ReplicaCommand>>,
+  options: StandaloneReplicaOptions,
+  spawn: (dependencies: StandaloneReplicaDependencies) => Promise<ActorRef<ReplicaCommand>>,
 ): Promise<StandaloneMember> {
   const { dataDir, identity, peers, onFatal } = options;
   await mkdir(dataDir, { recursive: true, mode: 0o700 });
@@ -86,7 +86,7 @@ export async function startStandalone(
 
 function connect(
   host: ActorHost,
-  { identity, peers, listen }: StandaloneOptions,
+  { identity, peers, listen }: StandaloneReplicaOptions,
   report: ActorRef<LinkReport>,
 ): Promise<ListeningPorts> {
   return toPromise((done) => {

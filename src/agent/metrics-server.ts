@@ -40,7 +40,7 @@ export async function startMetricsServer(
   const metrics = collectAgentMetrics(node, logger);
   const page = new WebUi(node, options);
   let hasWarned = false;
-  const isHostRefused = ({ headers, socket }: IncomingMessage): boolean => {
+  const isHostHeaderRefused = ({ headers, socket }: IncomingMessage): boolean => {
     if (isAllowedHostHeader(headers.host, socket.localAddress, hosts)) return false;
     if (hosts.length > 0) return true;
     // `metrics.hosts` is not configured, so only warn about the unknown Host header. Refusing the
@@ -56,7 +56,7 @@ export async function startMetricsServer(
   const server = createServer((request, response) => {
     if (page.answer(request, response)) return;
     const path = (request.url ?? '/').split('?')[0];
-    if (isHostRefused(request))
+    if (isHostHeaderRefused(request))
       response.writeHead(400).end('add this host name to metrics.hosts\n');
     else if (path === '/health') answerHealth(node, response);
     else if (path === '/ready') answerReady(node, response);

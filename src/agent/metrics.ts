@@ -43,7 +43,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addExpirySeries(registry, node);
   addPlacementSeries(registry, node.placement);
   addCacheSeries(registry, node);
-  addEngineSeries(registry, node);
+  addNativeEngineSeries(registry, node);
   addRunningMigrationSeries(registry, node);
   addFlagSeries(registry, node);
   mirrorGaugesAsCounters(registry);
@@ -287,7 +287,7 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
   );
 }
 
-function addEngineSeries(registry: Registry, node: DwcpNode): void {
+function addNativeEngineSeries(registry: Registry, node: DwcpNode): void {
   const lockSeconds: Counter = new Counter({
     name: 'dwcp_engine_lock_seconds_total',
     help: "Time under the data plane's one lock. At a rate near 1, more threads do not help.",

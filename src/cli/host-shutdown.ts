@@ -133,8 +133,8 @@ function followShutdown(
 }
 
 function isAgentUnreachable(error: unknown): boolean {
-  const codes = ['ERR_DWCP_PEER_UNREACHABLE', 'ERR_DWCP_TIMEOUT', 'ERR_DWCP_CLOSED'];
-  return error instanceof DwcpError && codes.includes(error.code);
+  const unreachableCodes = ['ERR_DWCP_PEER_UNREACHABLE', 'ERR_DWCP_TIMEOUT', 'ERR_DWCP_CLOSED'];
+  return error instanceof DwcpError && unreachableCodes.includes(error.code);
 }
 
 function hasEnded({ exitCode, signalCode }: ChildProcess): boolean {

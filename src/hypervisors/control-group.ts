@@ -4,7 +4,7 @@
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { isManagedBySystemd, requestScope } from './systemd-scope.ts';
+import { requestScope, wasBootedWithSystemd } from './systemd-scope.ts';
 import { allPids } from './vmm/find-process.ts';
 
 /** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
@@ -30,7 +30,7 @@ export function moveOutOfAgentCgroup(pid: number, done: () => void): void {
     lastCgroupMoveProblem = cgroupPathOf('self') === '/' ? null : problem;
     done();
   };
-  if (isManagedBySystemd()) enterSystemdScope(pid, finish);
+  if (wasBootedWithSystemd()) enterSystemdScope(pid, finish);
   else enterGuestCgroup(pid, finish);
 }
 

@@ -4,24 +4,24 @@
  * copy. That nearly halves both the faults and the second round.
  */
 import type { PageSet, TrackedSlice } from '../ports/memory.ts';
-import type { PageHost } from '../ports/memory-process.ts';
+import type { PageOperations } from '../ports/memory-process.ts';
 import { type Completion, succeeded } from '../util/errors.ts';
 
-export interface SlicedMemory {
-  readonly host: Pick<PageHost, 'createPageSet' | 'nowUs'>;
+export interface SliceTrackedMemory {
+  readonly host: Pick<PageOperations, 'createPageSet' | 'nowUs'>;
   readonly pageCount: number;
   readonly trackNextSlice: (into: PageSet, done: Completion<TrackedSlice>) => void;
 }
 
 export class FirstRoundSlices {
-  readonly #memory: SlicedMemory;
+  readonly #memory: SliceTrackedMemory;
   /** When the tracking of each slice began. */
   readonly #sliceTrackingStartsUs: number[] = [];
   #remainingPages: number;
   #skippedPages = 0;
   #isPreparingSlice = false;
 
-  constructor(memory: SlicedMemory) {
+  constructor(memory: SliceTrackedMemory) {
     this.#memory = memory;
     this.#remainingPages = memory.pageCount;
   }

@@ -27,11 +27,11 @@ let reservedBytes = 0;
  * the reservation.
  */
 export function reserveMemory(bytes: number): () => void {
-  let outstandingBytes = bytes;
-  reservedBytes += outstandingBytes;
+  let unreleasedBytes = bytes;
+  reservedBytes += unreleasedBytes;
   return () => {
-    reservedBytes -= outstandingBytes;
-    outstandingBytes = 0;
+    reservedBytes -= unreleasedBytes;
+    unreleasedBytes = 0;
   };
 }
 

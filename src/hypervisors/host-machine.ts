@@ -5,7 +5,7 @@
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { QemuBinary, QemuCapabilities, QemuProbe } from '../ports/vmm/host.ts';
+import type { QemuBinary, QemuCapabilities, QemuCapabilityProbe } from '../ports/vmm/host.ts';
 import { completeFromPromise } from '../util/promised.ts';
 import { hostCpuFeatures } from './qemu/cpu/host-cpu.ts';
 
@@ -26,7 +26,7 @@ export function hostArchitectureAndCpus(): QemuCapabilities['machine'] {
 }
 
 /** Probes QEMU's capabilities once, at the first call of `ask`. */
-export function createQemuCapabilityProbe(qemu: QemuBinary): QemuProbe {
+export function createQemuCapabilityProbe(qemu: QemuBinary): QemuCapabilityProbe {
   let offer: QemuCapabilities = { machine: {}, cpuFeatures: {} };
   let pendingProbe: Promise<void> | null = null;
   const ask = async (): Promise<void> => {

@@ -34,10 +34,13 @@ export async function requireMounts(
   for (const path of new Set(findAbsolutePaths(settings, host))) {
     const mountPoint = await resolvePathUntil(
       path,
-      async (currentPath) =>
-        missingMounts.has(currentPath) && !(await triggerAutomount(currentPath, host)),
+      async (pathSoFar) =>
+        missingMounts.has(pathSoFar) && !(await triggerAutomount(pathSoFar, host)),
     );
-    if (missingMounts.has(mountPoint) && !isMounted(fileSystemTypesByMount(host).get(mountPoint)))
+    if (
+      missingMounts.has(mountPoint) &&
+      !isRealMountType(fileSystemTypesByMount(host).get(mountPoint))
+    )
       throw notMountedError(vm, path, mountPoint, missingMounts.get(mountPoint) ?? '');
   }
 }
@@ -108,11 +111,11 @@ async function findMissingMounts(
     typesByMountPoint.get(currentPath) === 'autofs';
   const missingMounts = new Map<string, string>();
   for (const [mountPoint, remedy] of expected) {
-    if (isMounted(typesByMountPoint.get(mountPoint))) continue;
+    if (isRealMountType(typesByMountPoint.get(mountPoint))) continue;
     const realMountPoint = await resolvePathUntil(mountPoint, isAutomount);
     // What is mounted below an automount, as in /net, comes up on its use or not at all.
     if (
-      !isMounted(typesByMountPoint.get(realMountPoint)) &&
+      !isRealMountType(typesByMountPoint.get(realMountPoint)) &&
       !resolve(mountPoint).startsWith(`${realMountPoint}/`)
     )
       missingMounts.set(realMountPoint, remedy);
@@ -120,7 +123,7 @@ async function findMissingMounts(
   return missingMounts;
 }
 
-function isMounted(type: string | undefined): boolean {
+function isRealMountType(type: string | undefined): boolean {
   return type !== undefined && type !== 'autofs';
 }
 
@@ -130,7 +133,7 @@ async function triggerAutomount(mountPoint: string, host: HostFiles): Promise<bo
     const limit = { timeout: AUTOMOUNT_TIMEOUT_MS, killSignal: 'SIGKILL' } as const;
     await new Promise((ended) => execFile('stat', [`${mountPoint}/.`], limit, ended));
   }
-  return isMounted(fileSystemTypesByMount(host).get(mountPoint));
+  return isRealMountType(fileSystemTypesByMount(host).get(mountPoint));
 }
 
 /** Resolves a path that need not exist, but only as far as the first place where it `shouldStopAt`. */

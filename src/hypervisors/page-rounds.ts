@@ -14,7 +14,7 @@ import {
   type PageSet,
   type Region,
 } from '../ports/memory.ts';
-import type { PageHost } from '../ports/memory-process.ts';
+import type { PageOperations } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
@@ -29,7 +29,7 @@ const SLOW_SCAN_THRESHOLD_US = 20_000;
 
 export interface DirtyTrackedMemory {
   readonly guestName: string;
-  readonly host: PageHost;
+  readonly host: PageOperations;
   readonly region: Region;
   readonly tracker: DirtyTracker;
   /**
@@ -65,7 +65,7 @@ interface Round {
 export class PageRounds {
   readonly holdKey: Uint8Array;
   readonly #digestKey: DigestKey;
-  readonly #host: PageHost;
+  readonly #host: PageOperations;
   readonly #memory: DirtyTrackedMemory;
   readonly #dirtyPages: PageSet;
   readonly #sender: PageSender;
@@ -154,21 +154,21 @@ export class PageRounds {
 
   close(): void {
     if (this.#isClosed) return;
-    this.#stop();
+    this.#closeAndStopTracking();
     this.#memory.tracker.close();
   }
 
   /** As `close`, but the tracker is closed only after `kill`, when that costs nothing. */
   closeAndKill(kill: (done: Completion<void>) => void, done: Completion<void>): void {
     if (this.#isClosed) return kill(done);
-    this.#stop();
+    this.#closeAndStopTracking();
     kill((killed) => {
       this.#memory.tracker.close();
       done(killed);
     });
   }
 
-  #stop(): void {
+  #closeAndStopTracking(): void {
     this.#isClosed = true;
     this.#sender.close();
     this.#memory.tracker.stop?.();

@@ -81,9 +81,9 @@ export function allThreadsStopped(identity: ProcessIdentity): boolean {
   if (mainThreadStat !== null && mainThreadStat.state !== 'T' && !hasEnded(mainThreadStat))
     return false;
   const threads = threadsOf(identity);
-  const cannotRunVm = ({ stat, isCeph }: Thread): boolean =>
+  const isStoppedOrCephThread = ({ stat, isCeph }: Thread): boolean =>
     isCeph || (stat !== null && (stat.state === 'T' || hasEnded(stat)));
-  return threads.length > 0 && threads.every(cannotRunVm);
+  return threads.length > 0 && threads.every(isStoppedOrCephThread);
 }
 
 /** The ids of the threads that Ceph's client libraries have started in a process. */
@@ -121,7 +121,7 @@ function threadsOf(identity: ProcessIdentity): readonly Thread[] {
  * tracer could resume it.
  */
 export function freeze(identity: ProcessIdentity, done: Completion<void>): void {
-  cancelThaw(identity);
+  cancelThawRetry(identity);
   const tracer = tracerPidOf(identity.pid);
   if (tracer !== null) {
     const what = `the VM's process ${identity.pid} cannot be paused for the switchover: process ${tracer} traces it`;
@@ -155,7 +155,7 @@ function tracerPidOf(pid: number): string | null {
  * the kernel answers. A later `freeze` or `kill` cancels it.
  */
 export function thaw(identity: ProcessIdentity): void {
-  cancelThaw(identity);
+  cancelThawRetry(identity);
   if (signal(identity, 'SIGCONT') !== 'unknown') return;
   thawRetryTimers.set(
     processKeyOf(identity),
@@ -163,7 +163,7 @@ export function thaw(identity: ProcessIdentity): void {
   );
 }
 
-function cancelThaw(identity: ProcessIdentity): void {
+function cancelThawRetry(identity: ProcessIdentity): void {
   clearTimeout(thawRetryTimers.get(processKeyOf(identity)));
   thawRetryTimers.delete(processKeyOf(identity));
 }
@@ -178,7 +178,7 @@ export function kill(
   done: Completion<void>,
   onProgress?: OnProgress,
 ): void {
-  cancelThaw(identity);
+  cancelThawRetry(identity);
   signal(identity, 'SIGKILL');
   let isOverdue = false;
   const onOverdue = (): void => {

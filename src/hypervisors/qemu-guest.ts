@@ -27,7 +27,7 @@ import { readMonitors } from './qemu/monitors.ts';
 import { parseDefinedTaps } from './qemu/network/defined-taps.ts';
 import { PendingCommands } from './qemu/network/pending-commands.ts';
 import { type ArgsAndDescriptors, VmNetworks } from './qemu/network/vm-networks.ts';
-import { QemuRecords } from './qemu/run-directory.ts';
+import { QemuRunDirectories } from './qemu/run-directory.ts';
 import {
   checkDefinedVmFilesAllowed,
   checkIncomingVmFilesAllowed,
@@ -35,7 +35,7 @@ import {
 import { checkDestination } from './qemu/startup/dry-run.ts';
 import { type ProvisionedStartOptions, provisionAndLaunch } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
-import { killRunProcesses, type ManageOptions, manageQemu } from './qemu/startup/managed.ts';
+import { killRunProcesses, type ManageQemuOptions, manageQemu } from './qemu/startup/managed.ts';
 import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { readCommandLine } from './vmm/command-line.ts';
@@ -139,7 +139,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   if (!('qmpPath' in options)) return handle;
   const declareAgain: NonNullable<GuestHandle['declareAgain']> = ({ dataDir, pid }) => {
     if (socketListenerPid(options.qmpPath) !== pid) return false;
-    const runningQemu = QemuRecords.in(dataDir)
+    const runningQemu = QemuRunDirectories.in(dataDir)
       .listReadableRecords()
       .find(({ record }) => socketListenerPid(record.qmpPath) === pid);
     runningQemu?.run.writeGuestRecord({ ...runningQemu.record, sharedDisks });
@@ -176,10 +176,10 @@ async function launchManagedQemu(
 async function removeStaleRunDirectories(
   dataDir: string,
   qmpPath: string,
-  keptDirectory: string,
+  currentRunDirectory: string,
 ): Promise<void> {
-  for (const { run, record } of QemuRecords.in(dataDir).listReadableRecords()) {
-    if (run.directory !== keptDirectory && record.qmpPath === qmpPath)
+  for (const { run, record } of QemuRunDirectories.in(dataDir).listReadableRecords()) {
+    if (run.directory !== currentRunDirectory && record.qmpPath === qmpPath)
       await removeRunDirectory(run.directory);
   }
 }
@@ -205,7 +205,7 @@ export function qemuHypervisor(
     clock: systemClock(),
     disks: realDiskHost(host),
     reserved,
-    compareFiles: (description, done) =>
+    compareReadOnlyFiles: (description, done) =>
       completeFromPromise(async () => {
         checkIncomingVmFilesAllowed(host, description);
         await requireHostNeedsMet(filesNeededOnArrival(description), 'migration');
@@ -225,7 +225,7 @@ export function qemuHypervisor(
 function inspectRunningQemu(
   dataDir: string,
   qmpPath: string,
-): Pick<ManageOptions, 'qmpPath' | 'process' | 'args' | 'monitors'> {
+): Pick<ManageQemuOptions, 'qmpPath' | 'process' | 'args' | 'monitors'> {
   const pid = socketListenerPid(qmpPath);
   if (pid !== null) refuseLibvirtQemu(commandLine(pid));
   const process = pid === null ? null : identifyProcess(pid);
@@ -234,7 +234,7 @@ function inspectRunningQemu(
       hint: 'Start QEMU with -qmp unix:PATH,server=on,wait=off and pass the same absolute PATH.',
     });
   }
-  const released = QemuRecords.in(dataDir).find(qmpPath, 'released');
+  const released = QemuRunDirectories.in(dataDir).find(qmpPath, 'released');
   if (released !== null) {
     const { args, monitors = [] } = released.record;
     return { qmpPath, process, args, monitors };

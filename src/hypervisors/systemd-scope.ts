@@ -17,7 +17,7 @@ const SYSTEMD_MANAGER_ARGS = [
 ];
 
 /** Whether the host was booted with systemd, by the same test as sd_booted(3). */
-export function isManagedBySystemd(): boolean {
+export function wasBootedWithSystemd(): boolean {
   return existsSync('/run/systemd/system');
 }
 

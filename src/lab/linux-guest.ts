@@ -16,7 +16,7 @@ const CPU_ARGS_BY_ACCELERATOR = {
   tcg: ['-accel', 'tcg,thread=multi', '-cpu', 'max'],
 } as const;
 
-export interface LinuxGuest {
+export interface LinuxGuestCommandLine {
   readonly qemu: QemuBinary;
   readonly args: readonly string[];
 }
@@ -38,7 +38,7 @@ export interface LinuxGuestOptions {
 export async function prepareDemoLinuxGuest(
   options: LinuxGuestOptions,
   accel: Accelerator = 'tcg',
-): Promise<LinuxGuest> {
+): Promise<LinuxGuestCommandLine> {
   // A guest with a disk fills a smaller share of its RAM with test data, because its kernel needs
   // extra memory.
   const { fillPercent = options.disk ? 10 : 80 } = options;
@@ -61,7 +61,7 @@ export async function prepareLinuxVm(
   memoryBytes: number,
   workload: string,
   accel: Accelerator = 'tcg',
-): Promise<LinuxGuest> {
+): Promise<LinuxGuestCommandLine> {
   const qemu = await fetchDemoQemu();
   const { kernel, initrd } = await runScriptForJson<{
     readonly kernel: string;

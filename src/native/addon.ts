@@ -7,7 +7,7 @@ import { DwcpError } from '../util/errors.ts';
 import type { AesGcmAddon } from './aes-gcm.ts';
 import type { CacheAddon } from './cache.ts';
 import type { CodecAddon } from './codec.ts';
-import type { CoreAddon } from './core.ts';
+import type { DataPlaneCoreAddon } from './core.ts';
 import type { DigestAddon } from './digests.ts';
 import type { DiskAddon } from './disk.ts';
 import type { EngineAddon } from './engine.ts';
@@ -20,7 +20,7 @@ import type { SocketAddon } from './sockets.ts';
 
 type Addon = MemoryAddon &
   EngineAddon &
-  CoreAddon &
+  DataPlaneCoreAddon &
   CodecAddon &
   CacheAddon &
   AesGcmAddon &

@@ -116,7 +116,7 @@ export interface PacingBucket {
 
 type NativeClass<Given extends unknown[], T> = { new (...args: Given): T; readonly prototype: T };
 
-export interface CoreAddon {
+export interface DataPlaneCoreAddon {
   readonly LinkSendCore: NativeClass<[windowBytes: number], LinkSendCore>;
   readonly LinkReceiveCore: NativeClass<[windowBytes: number, pageCount: number], LinkReceiveCore>;
   readonly PageBatches: NativeClass<[pageCount: number], PageBatches>;
@@ -134,13 +134,13 @@ export interface CoreAddon {
   ) => boolean;
 }
 
-export const LinkSendCore: CoreAddon['LinkSendCore'] = addon.LinkSendCore;
-export const LinkReceiveCore: CoreAddon['LinkReceiveCore'] = addon.LinkReceiveCore;
-export const PageBatches: CoreAddon['PageBatches'] = addon.PageBatches;
-export const RefusalLog: CoreAddon['RefusalLog'] = addon.RefusalLog;
-export const HeldPaths: CoreAddon['HeldPaths'] = addon.HeldPaths;
-export const SeenNonces: CoreAddon['SeenNonces'] = addon.SeenNonces;
-export const PacingBucket: CoreAddon['PacingBucket'] = addon.PacingBucket;
-export const mayBase: CoreAddon['mayBase'] = addon.mayBase;
-export const isReplay: CoreAddon['isReplay'] = addon.isReplay;
-export const isStaleCiphertext: CoreAddon['isStaleCiphertext'] = addon.isStaleCiphertext;
+export const LinkSendCore: DataPlaneCoreAddon['LinkSendCore'] = addon.LinkSendCore;
+export const LinkReceiveCore: DataPlaneCoreAddon['LinkReceiveCore'] = addon.LinkReceiveCore;
+export const PageBatches: DataPlaneCoreAddon['PageBatches'] = addon.PageBatches;
+export const RefusalLog: DataPlaneCoreAddon['RefusalLog'] = addon.RefusalLog;
+export const HeldPaths: DataPlaneCoreAddon['HeldPaths'] = addon.HeldPaths;
+export const SeenNonces: DataPlaneCoreAddon['SeenNonces'] = addon.SeenNonces;
+export const PacingBucket: DataPlaneCoreAddon['PacingBucket'] = addon.PacingBucket;
+export const mayBase: DataPlaneCoreAddon['mayBase'] = addon.mayBase;
+export const isReplay: DataPlaneCoreAddon['isReplay'] = addon.isReplay;
+export const isStaleCiphertext: DataPlaneCoreAddon['isStaleCiphertext'] = addon.isStaleCiphertext;

@@ -9,7 +9,7 @@ import type {
   BulkLinkCounters,
   BulkLinkLanes,
   BulkPathStats,
-  BulkTuningProgress,
+  BulkSettingsChangeProgress,
   PageReceiveCounters,
   PageSendCounters,
   ProbeProgress,
@@ -64,12 +64,12 @@ export interface NativeEngine {
   closeStream(stream: number): void;
   openLink(windowBytes: number, chunkBytes: number, isTcpZeroCopy: boolean): number;
   /**
-   * With `keyBytes` 0, frames are unencrypted and carry a CRC. Returns false if open transfers
-   * prevent the change.
+   * With `cipherKeyBytes` 0, frames are unencrypted and carry a CRC. Returns false if open
+   * transfers prevent the change.
    */
   setKeys(
     link: number,
-    keyBytes: number,
+    cipherKeyBytes: number,
     sendSecret: Uint8Array,
     receiveSecret: Uint8Array,
     bytesPerKey: number,
@@ -103,7 +103,7 @@ export interface NativeEngine {
     chunkBytes: number,
     unreadTimeoutMs: number,
   ): string | null;
-  linkTuning(link: number): BulkTuningProgress | null;
+  linkTuning(link: number): BulkSettingsChangeProgress | null;
   pathFacts(link: number, streamsMax: number): BulkPathStats | null;
   linkCounters(link: number): BulkLinkCounters | null;
   linkLanes(link: number): BulkLinkLanes | null;
@@ -215,11 +215,11 @@ export interface EngineAddon {
   ) => NativeEngine;
   readonly FrameEncryptor: new (
     secret: Uint8Array,
-    keyBytes: number,
+    cipherKeyBytes: number,
     bytesPerKey?: number,
     framesPerLaneAndKey?: number,
   ) => FrameEncryptor;
-  readonly FrameOpener: new (secret: Uint8Array, keyBytes: number) => FrameOpener;
+  readonly FrameOpener: new (secret: Uint8Array, cipherKeyBytes: number) => FrameOpener;
 }
 
 export const NativeEngine: EngineAddon['Engine'] = addon.Engine;

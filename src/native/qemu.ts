@@ -12,7 +12,7 @@ export interface QemuAddon {
   readonly QemuSource: new (
     onEvents: (events: readonly QemuSourceEvent[]) => void,
     listenPath: string,
-    controlPath: string,
+    nonPageStreamPath: string,
     blockBytesMin: number,
     leadingRamBlocks: readonly string[],
     stagingBytes: number,
@@ -21,7 +21,7 @@ export interface QemuAddon {
     onEvents: (events: readonly DeviceGateEvent[]) => void,
     listenPath: string,
     forwardSocketPath: string,
-  ) => NativeDeviceGate;
+  ) => NativeDeviceStateGate;
   readonly QemuTarget: new (
     onEvents: (events: readonly QemuTargetEvent[]) => void,
     listenPath: string,
@@ -29,7 +29,7 @@ export interface QemuAddon {
     pid: number,
     ramPages: number,
     digestKey: Uint8Array | null,
-  ) => NativeQemuTarget;
+  ) => NativeQemuFeeder;
   openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion;
 }
 
@@ -91,7 +91,7 @@ export interface QemuSourceOptions {
   /** The socket that QEMU will connect to. */
   readonly listenPath: string;
   /** The socket that takes the rest of QEMU's stream, to be sent to the destination as bytes. */
-  readonly controlPath: string;
+  readonly nonPageStreamPath: string;
   /** The pages of smaller RAM blocks stay in the stream. */
   readonly blockBytesMin: number;
   /** The blocks whose pages are numbered first, whatever their size. */
@@ -101,7 +101,13 @@ export interface QemuSourceOptions {
 }
 
 export function openQemuSource(
-  { listenPath, controlPath, blockBytesMin, leadingRamBlocks, stagingBytes }: QemuSourceOptions,
+  {
+    listenPath,
+    nonPageStreamPath,
+    blockBytesMin,
+    leadingRamBlocks,
+    stagingBytes,
+  }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
@@ -110,7 +116,7 @@ export function openQemuSource(
       new addon.QemuSource(
         onEvents,
         listenPath,
-        controlPath,
+        nonPageStreamPath,
         blockBytesMin,
         leadingRamBlocks,
         stagingBytes,
@@ -140,7 +146,7 @@ export interface QemuTargetEvent {
   readonly message: string;
 }
 
-export interface NativeQemuTarget {
+export interface NativeQemuFeeder {
   /** The RAM blocks whose pages come separately, as one region. Null before the event `pages`. */
   ram(): { readonly region: NativeRegion; readonly blockBytes: readonly number[] } | null;
   /** The sequence number of the last chunk of pages. Valid after the event `ramEnded`. */
@@ -180,7 +186,7 @@ export interface QemuTargetOptions {
  * listens at `qemuSocketPath`.
  */
 export function replaceTargetQemu(
-  target: NativeQemuTarget,
+  target: NativeQemuFeeder,
   qemuSocketPath: string,
   pid: number | null,
 ): boolean {
@@ -189,7 +195,7 @@ export function replaceTargetQemu(
 
 /** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
 export function attachStreamSocket(
-  target: NativeQemuTarget,
+  target: NativeQemuFeeder,
   fd: number,
   ram: { readonly pid: number; readonly address: bigint; readonly memoryBytes: number },
 ): void {
@@ -200,7 +206,7 @@ export function attachStreamSocket(
 export function openQemuTarget(
   { listenPath, qemuSocketPath, pid, ramPages, digestKey }: QemuTargetOptions,
   onEvent: (event: QemuTargetEvent) => void,
-): NativeQemuTarget {
+): NativeQemuFeeder {
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
   const key = digestKeyBytes(digestKey);
   return callNative(
@@ -217,7 +223,7 @@ export interface DeviceGateEvent {
   readonly message: string;
 }
 
-export interface NativeDeviceGate {
+export interface NativeDeviceStateGate {
   /** Forwards the device state. Call it only after the event `paused`. */
   open(): void;
   close(): void;
@@ -233,7 +239,7 @@ export function openDeviceGate(
     forwardSocketPath,
   }: { readonly listenPath: string; readonly forwardSocketPath: string },
   onEvent: (event: DeviceGateEvent) => void,
-): NativeDeviceGate {
+): NativeDeviceStateGate {
   const onEvents = (events: readonly DeviceGateEvent[]): void => events.forEach(onEvent);
   return callNative(() => new addon.DeviceGate(onEvents, listenPath, forwardSocketPath));
 }

@@ -53,7 +53,7 @@ export interface StorageHandover {
 }
 
 /** What a handover needs from the kernel that runs a QEMU. */
-export interface ProcessStorage {
+export interface HandoverStorageControl {
   /** Resolves one of QEMU's file names. */
   resolve(file: string): string;
   /** Writes the host's page cache of these open files to their storage. */

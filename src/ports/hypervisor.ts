@@ -35,8 +35,8 @@ import type {
 import type { QemuSettings } from './vmm/host.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type {
-  PostcopyGuest,
   PostcopySource,
+  PostcopySourceGuest,
   ReturnPathSource,
   StreamDestinationOptions,
   StreamSourceOptions,
@@ -90,7 +90,7 @@ export interface GuestReference {
   readonly socketPath: string;
 }
 
-export interface Guest extends Partial<PostcopyGuest> {
+export interface Guest extends Partial<PostcopySourceGuest> {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   /** How a migration would send the RAM. Null until known; absent if dwcp always copies it itself. */

@@ -37,7 +37,7 @@ export interface LocalConnection {
    * `readFd`, which is `fd` or a result of `tap`. From then on only the transcoder's `fd` may be
    * relayed to the peer. `onBroken` is called at most once.
    */
-  transcode(readFd: number, onBroken: (reason: string) => void): Transcoder;
+  startTranscoder(readFd: number, onBroken: (reason: string) => void): Transcoder;
   close(): void;
 }
 

@@ -14,7 +14,7 @@ export interface PagesToHash {
 }
 
 /** Native operations on a guest's memory. They fail if the memory region has been closed. */
-export interface PageHost {
+export interface PageOperations {
   nowUs(): number;
   /** Runs `run` soon, never inside the call. */
   later(run: () => void): void;
@@ -43,7 +43,7 @@ export interface MemoryProcess {
   readonly reference: GuestReference;
   readonly sizeBytes: number;
   readonly architecture: string;
-  readonly host: PageHost;
+  readonly host: PageOperations;
   isRunning(done: Completion<boolean>): void;
   report(done: Completion<WorkloadReport>): void;
   /**

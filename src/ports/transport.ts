@@ -213,7 +213,7 @@ export interface BulkLink {
    * the errno name from the first socket that rejected a setting; the others are still changed.
    */
   tune(tuning: BulkLinkTuning): string | null;
-  tuning(): BulkTuningProgress;
+  tuning(): BulkSettingsChangeProgress;
   pathFacts(): BulkPathStats;
   counters(): BulkLinkCounters;
   lanes(): BulkLinkLanes;
@@ -279,7 +279,7 @@ export interface BulkLinkTuning {
 }
 
 /** The progress of the last {@link BulkLink.tune}. */
-export interface BulkTuningProgress {
+export interface BulkSettingsChangeProgress {
   readonly chunkBytes: number;
   readonly streams: number;
   /**

@@ -8,7 +8,7 @@ import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { FileFingerprint } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
 import type { OnProgress } from './vmm/progress.ts';
-import type { VolumeHost } from './volumes.ts';
+import type { VolumeInspector } from './volumes.ts';
 
 /** VM definitions, from which any host can start a VM by name. It is `node.vms`. */
 export interface Vms {
@@ -145,11 +145,11 @@ export interface BackingFileFingerprint {
 }
 
 /** The host services that starting a VM and failover need. */
-export interface VmPorts {
+export interface VmHostServices {
   /** Differs after each boot of this host. Without it, no VM is restarted. */
   readonly bootId?: string | undefined;
   /** Absent if a path always means the same volume. */
-  readonly volumes?: VolumeHost;
+  readonly volumes?: VolumeInspector;
   /** Absent if this host can never have libvirt. */
   readonly domains?: LocalLibvirt | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */

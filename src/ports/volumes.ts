@@ -45,13 +45,13 @@ export interface VolumeSamples {
 /** `quick` is for a VM's downtime. */
 export type SampleDepth = 'quick' | 'thorough';
 /** Tokens of one purpose never displace those of the other. */
-export type ProbePurpose = 'log' | 'migration';
+export type ProbeTokenPurpose = 'log' | 'migration';
 
 /**
  * Each call completes with null where the volume is missing, or this agent cannot do that to it.
  * Storage that fails to read gives an error.
  */
-export interface VolumeHost {
+export interface VolumeInspector {
   readonly clock: Clock;
   /** Equal for agents under one kernel and with one set of mounts, as in the demo. */
   readonly machine: string;
@@ -60,15 +60,15 @@ export interface VolumeHost {
    * A cheaper look than `find`, for a regular file. True if the path still leads to `localId`, and
    * the probe, unless it is null, is still valid. False tells nothing.
    */
-  isUnchanged?(file: string, knownFile: KnownFile, done: Completion<boolean>): void;
+  isUnchanged?(file: string, knownFile: RememberedFileIdentity, done: Completion<boolean>): void;
   /** Durably adds a new token beside the file. The volume itself is never written. */
-  writeProbeToken(file: string, purpose: ProbePurpose, done: Completion<string | null>): void;
+  writeProbeToken(file: string, purpose: ProbeTokenPurpose, done: Completion<string | null>): void;
   sample(file: string, depth: SampleDepth, done: Completion<VolumeSamples | null>): void;
   /** The disks and backing files of all domains of this host's libvirt, managed or not. */
   domainFiles?(): readonly DomainFile[];
 }
 
-export interface KnownFile {
+export interface RememberedFileIdentity {
   readonly localId: string;
   readonly probe: string | null;
 }
@@ -78,13 +78,13 @@ export interface DomainFile {
   readonly file: string;
 }
 
-export interface NamedVolume {
+export interface IdentifiedVolume {
   readonly file: string;
   readonly identity: VolumeIdentity;
 }
 
 /** A volume of a migrating VM, as its source sees it. */
-export interface SourceVolume extends NamedVolume {
+export interface SourceVolume extends IdentifiedVolume {
   /** Null unless the destination may need them to judge a target. */
   readonly samples: Pick<VolumeSamples, 'summary' | 'isBlank'> | null;
 }

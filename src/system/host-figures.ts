@@ -49,12 +49,12 @@ function cacheWithBackgroundRefresh(
     return bytes;
   };
   return () => {
-    const lastBytes = bytes ?? keep(runToCompletion(measure()));
-    if (clock.nowUs() < dueAtUs) return lastBytes;
+    const lastMeasuredBytes = bytes ?? keep(runToCompletion(measure()));
+    if (clock.nowUs() < dueAtUs) return lastMeasuredBytes;
     dueAtUs = Number.POSITIVE_INFINITY;
     runSteps(clock, runInSlices(clock, measure()), (measured) => {
-      keep(measured.ok ? measured.value : lastBytes);
+      keep(measured.ok ? measured.value : lastMeasuredBytes);
     });
-    return lastBytes;
+    return lastMeasuredBytes;
   };
 }

@@ -11,25 +11,26 @@ import { descriptorOf } from '../util/socket-descriptor.ts';
 
 export function localConnectionOf(socket: Socket, cache: NativePageCache | null): LocalConnection {
   socket.on('error', () => {});
-  const taps: { inner: Socket; outerFd: number }[] = [];
+  const taps: { inner: Socket; handedOutFd: number }[] = [];
   return {
     get fd() {
       return descriptorOf(socket);
     },
     tap: (direction, inspect, onEnd) => {
-      const [innerFd, outerFd] = socketPair();
+      const [innerFd, handedOutFd] = socketPair();
       const inner = new Socket({ fd: innerFd, allowHalfOpen: true });
-      taps.push({ inner, outerFd });
+      taps.push({ inner, handedOutFd });
       if (direction === 'fromProgram') pipeWithInspection(socket, inner, inspect, onEnd);
       else pipeWithInspection(inner, socket, inspect, onEnd);
-      return outerFd;
+      return handedOutFd;
     },
-    transcode: (readFd, onBroken) => startTranscoder(readFd, descriptorOf(socket), cache, onBroken),
+    startTranscoder: (readFd, onBroken) =>
+      startTranscoder(readFd, descriptorOf(socket), cache, onBroken),
     close: () => {
       socket.destroy();
-      for (const { inner, outerFd } of taps.splice(0)) {
+      for (const { inner, handedOutFd } of taps.splice(0)) {
         inner.destroy();
-        closeSync(outerFd);
+        closeSync(handedOutFd);
       }
     },
   };

@@ -28,14 +28,14 @@ import { createNativeSharedStorage } from './native-storage.ts';
 
 const JOIN_MESSAGE_BYTES_MAX = 256;
 const THREADS_MAX = 64;
-const SMALL_HOST_THREADS = 4;
+const SMALL_HOST_IO_THREADS_MAX = 4;
 /** A thread encrypts or stores about 1 GB/s, so these fill 100 Gbit/s. */
-const LARGE_HOST_THREADS = 16;
+const LARGE_HOST_IO_THREADS_MAX = 16;
 
 /** The default limit on I/O threads, and on encoding threads. A large host keeps half its cores for VMs. */
 export function defaultThreadLimit(cores: number): number {
-  const cappedHalfOfCores = Math.min(Math.floor(cores / 2), LARGE_HOST_THREADS);
-  return Math.max(cappedHalfOfCores, Math.min(cores, SMALL_HOST_THREADS));
+  const cappedHalfOfCores = Math.min(Math.floor(cores / 2), LARGE_HOST_IO_THREADS_MAX);
+  return Math.max(cappedHalfOfCores, Math.min(cores, SMALL_HOST_IO_THREADS_MAX));
 }
 
 export interface NativeBulkOptions {
@@ -64,14 +64,14 @@ class NativeBulkTransport implements BulkTransport {
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();
   readonly #cache: NativeContentCache | null;
-  readonly #hasSharedStorage: boolean;
+  readonly #canUseDiskReferences: boolean;
   #onStream: Listener<BulkStream> = () => {};
   #onRefused: Listener<RefusedConnections> = () => {};
   #isClosed = false;
 
   constructor(threads: number, options: NativeBulkOptions) {
     this.#cache = options.contentCache ?? null;
-    this.#hasSharedStorage = options.diskReferences ?? true;
+    this.#canUseDiskReferences = options.diskReferences ?? true;
     const onEvents = (events: readonly EngineEvent[]): void => {
       for (const event of events) this.#dispatchSafely(event);
     };
@@ -136,7 +136,7 @@ class NativeBulkTransport implements BulkTransport {
       id,
       options.peer,
     );
-    if (this.#hasSharedStorage) link.storage = createNativeSharedStorage(this.#engine, id);
+    if (this.#canUseDiskReferences) link.storage = createNativeSharedStorage(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);
     return link;
   }

@@ -16,7 +16,7 @@ import type {
   BulkLinkLanes,
   BulkLinkTuning,
   BulkPathStats,
-  BulkTuningProgress,
+  BulkSettingsChangeProgress,
   ByteCounters,
   ByteReceiveEvent,
   ByteReceiveOptions,
@@ -145,7 +145,7 @@ export class NativeBulkLink implements BulkLink {
     return this.#engine.tuneLink(this.id, congestionControl, chunkBytes, unreadTimeoutMs);
   }
 
-  tuning(): BulkTuningProgress {
+  tuning(): BulkSettingsChangeProgress {
     return this.#engine.linkTuning(this.id) ?? NO_TUNING_PROGRESS;
   }
 

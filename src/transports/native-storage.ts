@@ -6,10 +6,14 @@ import {
   openSharedDisks,
   type SharedDisksSideOptions,
 } from '../native.ts';
-import type { DiskSecrets, SharedStorage, TransferIdentity } from '../ports/transport.ts';
+import type { BlockHashKeyByFile, SharedStorage, TransferIdentity } from '../ports/transport.ts';
 
 export function createNativeSharedStorage(engine: NativeEngine, link: number): SharedStorage {
-  const share = (name: TransferIdentity, secrets: DiskSecrets, side: SharedDisksSideOptions) => {
+  const share = (
+    name: TransferIdentity,
+    secrets: BlockHashKeyByFile,
+    side: SharedDisksSideOptions,
+  ) => {
     const files = Object.entries(secrets).map(([path, hex]) => ({
       path,
       secret: Buffer.from(hex, 'hex'),

@@ -3,7 +3,7 @@ import { NO_RDMA_COUNTERS } from '../ports/rdma.ts';
 import type {
   BulkLinkCounters,
   BulkPathStats,
-  BulkTuningProgress,
+  BulkSettingsChangeProgress,
   ByteCounters,
   PageSendCounters,
 } from '../ports/transport.ts';
@@ -25,7 +25,7 @@ export const NO_LINK_COUNTERS: BulkLinkCounters = {
   stagingBytes: 0,
 };
 
-export const NO_TUNING_PROGRESS: BulkTuningProgress = {
+export const NO_TUNING_PROGRESS: BulkSettingsChangeProgress = {
   chunkBytes: 0,
   streams: 0,
   effectiveStreams: 0,

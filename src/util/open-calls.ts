@@ -25,17 +25,17 @@ export function validateAbortSignal({ signal }: CallOptions): void {
 }
 
 /** Lets the simulator count errors, and fail the calls that a test made on a crashed host. */
-export interface CallWatcher {
+export interface PendingCallObserver {
   onBegin(fail: (error: DwcpError) => void): void;
   failed(error: unknown): void;
 }
 
 export class PendingCalls {
   readonly #pendingRejectors = new Set<(error: DwcpError) => void>();
-  readonly #watcher: CallWatcher | undefined;
+  readonly #watcher: PendingCallObserver | undefined;
   #closeError: DwcpError | null = null;
 
-  constructor(watcher?: CallWatcher) {
+  constructor(watcher?: PendingCallObserver) {
     this.#watcher = watcher;
   }
 

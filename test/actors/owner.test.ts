@@ -4,7 +4,7 @@ import type { ReplicaHooks } from '../../src/actors/consensus/applied-log.ts';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import {
   type AgentBoot,
-  beginBoot,
+  recordAgentBoot,
   type StoredMembership,
 } from '../../src/actors/consensus/owner-records.ts';
 import { type SpawnedOwner, spawnOwner } from '../../src/actors/consensus/spawn-owner.ts';
@@ -71,7 +71,9 @@ const begin = (
   storage: Storage,
   voters: readonly string[] = VOTERS,
 ): Promise<AgentBoot & StoredMembership> =>
-  toPromise((done) => beginBoot({ host: 'a', storage, random: systemRandom(), voters }, done));
+  toPromise((done) =>
+    recordAgentBoot({ host: 'a', storage, random: systemRandom(), voters }, done),
+  );
 
 async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): Promise<TestOwner> {
   const boot = await begin(storage);

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { dwcp } from '#wire';
-import type { ReadPoint } from '../../src/actors/consensus/messages.ts';
+import type { AppliedReadIndex } from '../../src/actors/consensus/messages.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import {
   answer,
@@ -173,15 +173,15 @@ describe('reads on a replica', () => {
     world.await('the answer', () => answered([proposed]));
     for (const name of world.names) {
       for (const guarantee of kinds) {
-        let outcome: Outcome<ReadPoint> | null = null;
-        const done = (given: Outcome<ReadPoint>): void => {
+        let outcome: Outcome<AppliedReadIndex> | null = null;
+        const done = (given: Outcome<AppliedReadIndex>): void => {
           outcome = given;
           if (guarantee.kind === 'stale') return;
           assert.deepEqual(world.bootOf(name).application.commands, ['x']);
         };
         world.bootOf(name).ref.tell({ type: 'read', guarantee, timeoutMs: 1_000, done });
         world.await('the read', () => outcome !== null);
-        assert.ok((outcome as unknown as Outcome<ReadPoint>).ok);
+        assert.ok((outcome as unknown as Outcome<AppliedReadIndex>).ok);
       }
     }
     world.end();
@@ -189,10 +189,10 @@ describe('reads on a replica', () => {
 
   it('wait for a leader, and time out without a quorum', () => {
     const world = new ReplicaWorld(3);
-    const outcomes: Outcome<ReadPoint>[] = [];
+    const outcomes: Outcome<AppliedReadIndex>[] = [];
     const guarantee = { kind: 'linearizable' } as const;
     const read = (timeoutMs: number | null): void => {
-      const done = (outcome: Outcome<ReadPoint>): void => void outcomes.push(outcome);
+      const done = (outcome: Outcome<AppliedReadIndex>): void => void outcomes.push(outcome);
       world.bootOf('host-0').ref.tell({ type: 'read', guarantee, timeoutMs, done });
     };
     read(null);

@@ -7,7 +7,7 @@ import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import type { TargetEvidence } from '../../src/protocols/volumes/overwrite.ts';
+import type { TargetOverwriteEvidence } from '../../src/protocols/volumes/overwrite.ts';
 import { until } from '../util/until.ts';
 
 export const MIB: number = 2 ** 20;
@@ -41,7 +41,7 @@ export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
 }
 
 /** Evidence that none of the files is in use, as from a source that tells nothing of its volumes. */
-export function unused(files: readonly string[]): ReadonlyMap<string, TargetEvidence> {
+export function unused(files: readonly string[]): ReadonlyMap<string, TargetOverwriteEvidence> {
   const identity = { isDevice: false, issued: [], inode: null, probe: null };
   const found = { identity, probes: [], localId: '', label: '' };
   const evidence = { found, samples: null, sources: [], sourceEpoch: 2, usedAs: null };

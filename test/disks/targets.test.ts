@@ -18,7 +18,7 @@ import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images
 import { withLocalImagePaths } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-cache.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { withoutSizeLimit } from '../../src/hypervisors/vmm/definition.ts';
+import { unwrapSizeLimitedPath } from '../../src/hypervisors/vmm/definition.ts';
 import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/disk-parameters.ts';
 import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { REAL_IMAGE_FILE_OPERATIONS as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
@@ -297,9 +297,9 @@ describe('the arguments of a destination QEMU', () => {
 describe('a disk description', () => {
   it('is reduced from a size-limited json: name to the plain block device path, unless it has an offset', () => {
     const node = { driver: 'raw', size: 512, file: { driver: 'host_device', filename: '/v' } };
-    assert.equal(withoutSizeLimit(`json:${JSON.stringify(node)}`), '/v');
+    assert.equal(unwrapSizeLimitedPath(`json:${JSON.stringify(node)}`), '/v');
     for (const name of [`json:${JSON.stringify({ ...node, offset: 512 })}`, 'json:{', '/a']) {
-      assert.equal(withoutSizeLimit(name), name);
+      assert.equal(unwrapSizeLimitedPath(name), name);
     }
   });
 

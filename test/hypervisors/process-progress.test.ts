@@ -8,7 +8,7 @@ import { watchProgress } from '../../src/hypervisors/process-progress.ts';
 import { dryRunArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
-import type { SlowProcess } from '../../src/ports/vmm/progress.ts';
+import type { SlowProcessReport } from '../../src/ports/vmm/progress.ts';
 import { until } from '../util/until.ts';
 
 const POLL_INTERVAL_MS = 5_000;
@@ -68,7 +68,7 @@ async function slowQemu(t: TestContext) {
     setTimeout(() => {}, 60_000);
     console.log(String(process.pid));`;
   const qemu = { binary: process.execPath, args: ['--eval', program, '--'], env: {} };
-  const reports: SlowProcess[] = [];
+  const reports: SlowProcessReport[] = [];
   const launching = launchQemu(qemu, [], directory, '', [], (report) => reports.push(report));
   const lines = (): string[] => readTextOrEmpty(join(directory, 'log')).split('\n').slice(0, -1);
   await until(() => lines().length > 0, 'it runs');

@@ -9,8 +9,8 @@ import {
 import {
   asDefinition,
   differenceBetween,
+  type LiveVmDefinition,
   type MediumDefinition,
-  type VmDefinition,
 } from '../../src/hypervisors/vmm/definition.ts';
 
 const medium = (file: string, more: Partial<MediumDefinition> = {}): MediumDefinition => ({
@@ -24,7 +24,7 @@ const medium = (file: string, more: Partial<MediumDefinition> = {}): MediumDefin
   ...more,
 });
 
-const VM: VmDefinition = {
+const VM: LiveVmDefinition = {
   machine: 'pc-q35-10.0',
   cpuModel: 'qemu64-x86_64-cpu',
   cpuCount: 1,
@@ -48,7 +48,7 @@ test('a QEMU command line survives parsing and formatting, including escaped com
 });
 
 test('a drive without an id on the command line is matched by the name that QEMU generates for it', () => {
-  const drive = (name: string, file: string | null): VmDefinition['drives'][number] => ({
+  const drive = (name: string, file: string | null): LiveVmDefinition['drives'][number] => ({
     name,
     device: null,
     isRemovable: false,
@@ -57,7 +57,7 @@ test('a drive without an id on the command line is matched by the name that QEMU
   const now = (
     args: string,
     machine: string,
-    ...drives: readonly VmDefinition['drives'][number][]
+    ...drives: readonly LiveVmDefinition['drives'][number][]
   ) => {
     const vm = { ...VM, machine, drives };
     return writeCommandLine(

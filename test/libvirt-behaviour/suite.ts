@@ -56,7 +56,7 @@ export function libvirtBehaviour(fixture: () => Fixture): void {
     async (migration, { source, destination }) => {
       const { domain } = migration;
       for (const libvirt of [migration.near, migration.far]) {
-        await migration.ask<ProcessId>((done) => libvirt.startKeeper(domain.name, done));
+        await migration.ask<ProcessId>((done) => libvirt.startJobKeeper(domain.name, done));
         libvirt.close();
       }
       await migration.fixture.settle();

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import {
   findKeepers,
-  keeperLabel,
-  startKeeper,
+  keeperProcessLabel,
+  startJobKeeper,
 } from '../../src/hypervisors/libvirt/real/keeper.ts';
 import { kill } from '../../src/hypervisors/process-control.ts';
 import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
@@ -29,9 +29,13 @@ test('an agent finds its connection-keeper processes for a domain, and not those
     rmSync(ours, { recursive: true });
   });
   await once(socket, 'connect');
-  const labels = [keeperLabel(ours, 'db'), keeperLabel(ours, 'db 2'), keeperLabel(theirs, 'db')];
+  const labels = [
+    keeperProcessLabel(ours, 'db'),
+    keeperProcessLabel(ours, 'db 2'),
+    keeperProcessLabel(theirs, 'db'),
+  ];
   for (const label of labels)
-    keepers.push(await toPromise<ProcessId>((done) => startKeeper(socket, label, done)));
+    keepers.push(await toPromise<ProcessId>((done) => startJobKeeper(socket, label, done)));
   // A process shows its name and environment only a moment after `spawn` has returned.
   await until(() => labels.every((label) => findKeepers(label).length > 0), 'the keepers run');
   assert.deepEqual(

@@ -7,7 +7,7 @@ import { World } from '../../sim/world/world.ts';
 import { openDomainRecords } from '../../src/hypervisors/libvirt/domain-records.ts';
 import { DomainOrphans } from '../../src/hypervisors/libvirt/orphans.ts';
 import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
-import type { DomainHost } from '../../src/ports/libvirt/host.ts';
+import type { LibvirtDriverHost } from '../../src/ports/libvirt/host.ts';
 import { type Completion, DwcpError, succeeded } from '../../src/util/errors.ts';
 
 const processOf = (pid: number): ProcessId => ({ pid, startTicks: 0 });
@@ -44,7 +44,7 @@ function afterFailedReview() {
       },
     }),
   };
-  const orphans = new DomainOrphans(host as unknown as DomainHost);
+  const orphans = new DomainOrphans(host as unknown as LibvirtDriverHost);
   /** Returns the pids that were killed. */
   const review = (found: typeof qemu): readonly number[] => {
     qemu = found;

@@ -4,7 +4,7 @@ import { execFileSync } from 'node:child_process';
 import { chmodSync, truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { QemuRecords } from '../../src/hypervisors/qemu/run-directory.ts';
+import { QemuRunDirectories } from '../../src/hypervisors/qemu/run-directory.ts';
 import { stderrTail } from '../../src/hypervisors/vmm/launch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ready } from '../util/cluster.ts';
@@ -121,7 +121,7 @@ export class Hosts {
   /** The last stderr lines of each QEMU that printed something and whose directory still exists. */
   stderrTail(): readonly string[] {
     return this.all.flatMap(({ id, dataDir }) => {
-      const runs = QemuRecords.in(dataDir).runs();
+      const runs = QemuRunDirectories.in(dataDir).runs();
       const tails = runs.map(({ directory }) => stderrTail(directory));
       return tails.filter((text) => text !== '').map((text) => `a QEMU of ${id} said: ${text}`);
     });

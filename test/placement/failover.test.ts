@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { Plan } from '../../src/ports/placement.ts';
-import type { VmPorts } from '../../src/ports/vms.ts';
+import type { VmHostServices } from '../../src/ports/vms.ts';
 import { quotaBytes } from '../../src/protocols/ownership/quota.ts';
 import {
   type Completion,
@@ -70,7 +70,7 @@ class Site {
     return this.group.node('b').ownership.get('db')?.owner;
   }
 
-  #ports(host: SimHost): VmPorts {
+  #ports(host: SimHost): VmHostServices {
     return {
       check: () => null,
       lastImageEpoch: () => 0,

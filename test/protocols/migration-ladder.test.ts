@@ -5,7 +5,7 @@ import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { PRECOPY_ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
 import {
   ConvergenceLadder,
-  type ConvergenceMeasure,
+  type ConvergenceRemedy,
   type LadderDecision,
 } from '../../src/protocols/migration/ladder.ts';
 import { DIRTY_DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
@@ -49,14 +49,14 @@ interface Ending {
   /** The time to send the last remainder at the measured rate. */
   readonly neededMs: number;
   readonly ladder: ConvergenceLadder;
-  readonly helps: readonly ConvergenceMeasure[];
+  readonly helps: readonly ConvergenceRemedy[];
 }
 
 const UNSUPPORTED: Outcome<void> = failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'not here'));
 
 function run(trace: Trace): Ending {
   const ladder = new ConvergenceLadder(trace);
-  const helps: ConvergenceMeasure[] = [];
+  const helps: ConvergenceRemedy[] = [];
   const left: number[] = [];
   let wire = trace.wireBytesPerSec;
   let speed = 1;

@@ -12,7 +12,7 @@ import { absentHosts, isEpochFromRecovery } from '../../src/protocols/recovery/r
 import { refusalToRecover } from '../../src/protocols/recovery/refusal.ts';
 import type { Survivor } from '../../src/protocols/recovery/survivors.ts';
 import {
-  markAsUnconfirmed,
+  markDefinitionUnconfirmed,
   unconfirmedStartError,
 } from '../../src/protocols/recovery/unconfirmed.ts';
 import { alone } from '../protocols/raft/scenes.ts';
@@ -22,7 +22,7 @@ const PARAMETERS = {
   identity: 'b'.repeat(32),
   why: 'a test',
   atMs: 1,
-  markUnconfirmed: markAsUnconfirmed,
+  markUnconfirmed: markDefinitionUnconfirmed,
 };
 const ON_DISK = JSON.stringify({ spec: { kind: 'qemu', sharedDisks: ['/san/vm'] } });
 

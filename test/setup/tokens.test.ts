@@ -16,7 +16,7 @@ import {
   redeemJoinToken,
   renewCertificate,
 } from '../../src/identity/online/grants.ts';
-import { AuthorityService, REFUSAL_INTERVAL_MIN_MS } from '../../src/identity/online/service.ts';
+import { AuthorityService, REFUSAL_REPLY_GAP_MIN_MS } from '../../src/identity/online/service.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
 import { signNextCrl } from '../../src/identity/revocation-signing.ts';
 
@@ -83,7 +83,7 @@ test('rejected join tokens are answered one at a time, without delaying a valid 
   const beganMs = performance.now();
   await Promise.all(['one', 'two', 'three', 'four', 'valid'].map(present));
   assert.deepEqual(answers, [undefined, 'unknown', 'unknown', 'unknown', 'unknown']);
-  assert.ok(performance.now() - beganMs > 2 * REFUSAL_INTERVAL_MIN_MS);
+  assert.ok(performance.now() - beganMs > 2 * REFUSAL_REPLY_GAP_MIN_MS);
 });
 
 test("shell completion offers commands, options, choices and the cluster's host and VM names", async () => {

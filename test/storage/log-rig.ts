@@ -17,8 +17,8 @@ export const initialState: Restored = founder([1, 2, 3]);
 export const small: RaftLogOptions = {
   segmentBytes: 3072,
   batchBytes: 4096,
-  growthBytesMin: 1024,
-  growthBytesMax: 4096,
+  segmentGrowthBytesMin: 1024,
+  segmentGrowthBytesMax: 4096,
 };
 
 export const digestOf = (data: Uint8Array): string =>

@@ -21,7 +21,7 @@ import {
 } from './log-rig.ts';
 import { TestDisk } from './test-disk.ts';
 
-const tiny = { ...small, segmentBytes: 1536, growthBytesMin: 512 };
+const tiny = { ...small, segmentBytes: 1536, segmentGrowthBytesMin: 512 };
 
 function openOn(disk: TestDisk, who: typeof identity = identity): Result<OpenLog> {
   return open(disk, () => disk.run(), tiny, who);

@@ -291,7 +291,7 @@ test('a misdirected write is never mistaken for the data that belongs at that po
 test('after a failed sync, reopening the log rewrites data that is only in the page cache', () => {
   // Preallocate enough that the file need not grow, so the sync that fails is that of the batch or
   // the vote.
-  const roomy = { growthBytesMin: 8192 };
+  const roomy = { segmentGrowthBytesMin: 8192 };
   for (let seed = 1; seed <= 20; seed += 1) {
     const [host, run] = simulated(seed);
     const log = opened(open(host.disk, run, roomy));

@@ -21,7 +21,7 @@ import { listDomainDiskFiles } from '../../src/hypervisors/libvirt/real/domain-f
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
-import type { VolumeHost } from '../../src/ports/volumes.ts';
+import type { VolumeInspector } from '../../src/ports/volumes.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -47,7 +47,7 @@ function write(name: string, text: string): void {
 }
 
 /** Only `/shared` is the same on all hosts. */
-function hostOf(name: string): VolumeHost {
+function hostOf(name: string): VolumeInspector {
   const path = (file: string): string => join(root, file.startsWith('/shared') ? '' : name, file);
   return {
     clock: real.clock,

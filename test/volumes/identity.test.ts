@@ -10,7 +10,7 @@ import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import { findVolume, identifyVolumes } from '../../src/hypervisors/vmm/volumes/inspect.ts';
 import { KeyedSerialQueue } from '../../src/hypervisors/vmm/volumes/keyed-serial-queue.ts';
 import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
-import type { FoundVolume, ProbePurpose, VolumeIdentity } from '../../src/ports/volumes.ts';
+import type { FoundVolume, ProbeTokenPurpose, VolumeIdentity } from '../../src/ports/volumes.ts';
 import {
   areComparable,
   compareVolumeIdentity,
@@ -36,7 +36,7 @@ function write(name: string, text = 'data'): string {
   return name;
 }
 
-async function probe(name: string, purpose: ProbePurpose = 'log'): Promise<VolumeIdentity> {
+async function probe(name: string, purpose: ProbeTokenPurpose = 'log'): Promise<VolumeIdentity> {
   return (
     (await run(identifyVolumes(host, [join(root, name)], purpose)))[0]?.identity ?? assert.fail()
   );

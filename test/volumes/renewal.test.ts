@@ -8,7 +8,7 @@ import type { ShelfDependencies } from '../../src/actors/consensus/shelf.ts';
 import { VolumeRegistry } from '../../src/actors/volumes/registry.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
-import type { VolumeHost } from '../../src/ports/volumes.ts';
+import type { VolumeInspector } from '../../src/ports/volumes.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
@@ -25,7 +25,7 @@ function runVm(t: TestContext, isShared: boolean) {
     counts.readings += 1;
     return counts.minutes * 60e6;
   };
-  const host: VolumeHost = {
+  const host: VolumeInspector = {
     ...real,
     clock: { ...real.clock, nowUs },
     find: (path, done) => {

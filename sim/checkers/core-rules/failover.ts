@@ -6,7 +6,7 @@ import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
 import { FENCING_FAILED_CODE } from '../../../src/protocols/vms/host-fencer.ts';
 import {
   AttestFencing,
-  DropCopies,
+  DropHeldCopies,
   FenceForPeer,
   Takeover,
 } from '../../../src/protocols/vms/takeover.ts';
@@ -61,7 +61,7 @@ export const FAILOVER_RULES: CoreRules = {
     const vouched = fixture.perform(new AttestFencing(vm, THIRD, known)).steps;
     fixture.expect(vouched === 'catchUp fenceOwner propose', `a voter's steps are: ${vouched}`);
     fixture.expect(
-      fixture.perform(new DropCopies(vm, known)).steps === '',
+      fixture.perform(new DropHeldCopies(vm, known)).steps === '',
       "a live host's copies are dropped",
     );
     const { steps, actions } = fixture.perform(new Takeover(vm, known));

@@ -142,7 +142,7 @@ export class CoreFixture extends LogFixture {
         return { type: 'surveyed', cluster: this.cluster };
       case 'admit':
       case 'check':
-        return { type: 'admitted', isCertain: true };
+        return { type: 'admitted', hasNoWarnings: true };
       case 'fenceOwner': {
         const { host: owner, epoch } = this.run;
         return {

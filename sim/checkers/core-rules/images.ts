@@ -19,7 +19,7 @@ import {
   undoImageReservation,
 } from '../../../src/protocols/vmm/disks/records.ts';
 import { chooseTargets } from '../../../src/protocols/vmm/disks/targets.ts';
-import type { TargetEvidence } from '../../../src/protocols/volumes/overwrite.ts';
+import type { TargetOverwriteEvidence } from '../../../src/protocols/volumes/overwrite.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { SimRecordFiles } from '../../hypervisor/record-files.ts';
 import { withDisk } from '../../operations/site/catalog.ts';
@@ -43,7 +43,7 @@ const EVIDENCE = {
   samples: null,
   sources: [],
   usedAs: null,
-} as unknown as TargetEvidence;
+} as unknown as TargetOverwriteEvidence;
 
 /** Keeps only what was written durably, as after a power loss. */
 class DurableFiles extends SimRecordFiles {

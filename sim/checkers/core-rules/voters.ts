@@ -6,7 +6,7 @@ import {
   signHandOver,
   verifyCertificate,
 } from '../../../src/protocols/consensus/hand-over.ts';
-import { decideStartVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
+import { decideReplicaStartVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
 import { nextReconfiguration } from '../../../src/protocols/raft/configuration/reconfiguration.ts';
 import { type CoreFixture, type CoreRules, OWNER, SELF, THIRD } from './fixture.ts';
@@ -178,7 +178,7 @@ export const VOTER_RULES: CoreRules = {
       ['halt', { bootCount: 1, nonce: buildStartNonce('emptied', '') }],
       ['abstain', { bootCount: 3, era: era + 1 }],
     ] as const) {
-      const { type } = decideStartVerdict(own, replicaIdentity, [
+      const { type } = decideReplicaStartVerdict(own, replicaIdentity, [
         { peer: OWNER, start: { host: SELF, number: 1, era, ...start, ...seen } },
       ]);
       fixture.expect(type === verdict, `a peer that saw ${JSON.stringify(seen)} leads to ${type}`);

@@ -88,7 +88,11 @@ function risksQuorum(
   const [added, removed] =
     command.type === 'setRole' ? [[command.host], command.replaces] : [[], command];
   if (!added.every(isReached)) return `gives a vote to ${command.host}, which it cannot reach`;
-  if (removed?.isFenced && isReached(removed.host) && machine.vmsOnHost(removed.host).length > 0)
+  if (
+    removed?.isFenced &&
+    isReached(removed.host) &&
+    machine.vmsOwnedOrArrivingOn(removed.host).length > 0
+  )
     return `removes ${removed.host} as fenced, which answers and has VMs`;
   const voters = [
     ...new Set([...machine.hosts.voters().filter((each) => each !== removed?.host), ...added]),

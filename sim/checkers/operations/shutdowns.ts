@@ -17,7 +17,7 @@ export function watchShutdowns(site: Site): void {
   journal.on('agentStarted', (host) => owned.delete(host));
   journal.on('answered', (host, { call: { command }, outcome }) => {
     if (command.type !== 'prepareShutdown' || !outcome.ok) return;
-    const entries = agents.node(host)?.log.machine.vmsOnHost(host.name) ?? [];
+    const entries = agents.node(host)?.log.machine.vmsOwnedOrArrivingOn(host.name) ?? [];
     if (!owned.has(host))
       owned.set(
         host,

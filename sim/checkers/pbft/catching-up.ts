@@ -49,9 +49,9 @@ export class CatchingUp implements Observer {
     const court = this.#court;
     const { member = 0, body } = decodeStatement(court.domain, signed.statement) ?? {};
     if (body?.type !== 'newView') return;
-    const { view, isAwaitingRollbackCheck } = this.#pbft.status();
+    const { view, isCheckingForLostVotes } = this.#pbft.status();
     const mayDropMessage =
-      isAwaitingRollbackCheck || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
+      isCheckingForLostVotes || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
     if (mayDropMessage || body.view <= Math.max(view, this.#provenView)) return;
     const isValid =
       court.isSignatureValid(signatureCheckOf(member, signed)) &&

@@ -6,14 +6,14 @@
 import {
   asDefinition,
   differenceBetween,
-  type VmDefinition,
+  type LiveVmDefinition,
 } from '../../../src/hypervisors/vmm/definition.ts';
 import { pickDiskDescription } from '../../../src/hypervisors/vmm/disk-parameters.ts';
 import { findDisks } from '../../../src/hypervisors/vmm/disks/find-disks.ts';
 import { parseDrives } from '../../../src/hypervisors/vmm/inventory.ts';
 import type { DiskCopyOptions, GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { QemuProcess } from '../../../src/ports/vmm/process.ts';
-import type { DescribedLaunch } from '../../../src/ports/vmm/source-disks.ts';
+import type { LaunchDataAndDisks } from '../../../src/ports/vmm/source-disks.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { call, type Steps } from '../../../src/util/steps.ts';
 import type { HostGuests } from '../host-guests.ts';
@@ -33,7 +33,7 @@ export function* describeDrives(
   process: QemuProcess,
   launch: Launch,
   options: DiskCopyOptions,
-): Steps<DescribedLaunch> {
+): Steps<LaunchDataAndDisks> {
   const vm = yield* readDefinition(process);
   const used = vm.drives.flatMap(({ medium }) => medium?.file ?? []);
   if (used.length === 0) return { launch, disks: [] };
@@ -62,7 +62,7 @@ export function* checkDrivesUnchanged(
   throw new DwcpError('ERR_DWCP_GUEST_STATE', `the VM changed during its migration: ${difference}`);
 }
 
-function* readDefinition(process: QemuProcess): Steps<VmDefinition> {
+function* readDefinition(process: QemuProcess): Steps<LiveVmDefinition> {
   const answer = yield* call((done) => process.execute('query-block', {}, done));
   return { ...MACHINE, drives: parseDrives(answer, '/') };
 }

@@ -2,7 +2,7 @@
  * What stands between the hosts and a shared volume: a write cache on each host that QEMU never
  * flushes, or Ceph's lock, which outlives its holder.
  */
-import type { ProcessStorage } from '../../../src/ports/handover.ts';
+import type { HandoverStorageControl } from '../../../src/ports/handover.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { World } from '../../world/world.ts';
 import type { GuestProcess } from '../guest-process.ts';
@@ -79,7 +79,7 @@ export class VolumeAccess {
 export function simProcessStorage(
   guests: HostGuests,
   processOf: () => GuestProcess,
-): ProcessStorage {
+): HandoverStorageControl {
   const { world, name } = guests.host;
   const refusal = (what: string) => failed<void>(new DwcpError('ERR_DWCP_STORAGE', what));
   return {

@@ -1,5 +1,5 @@
-/** The `VolumeHost` port on a simulated host. */
-import type { FoundVolume, VolumeHost, VolumeSamples } from '../../../src/ports/volumes.ts';
+/** The `VolumeInspector` port on a simulated host. */
+import type { FoundVolume, VolumeInspector, VolumeSamples } from '../../../src/ports/volumes.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { SimImage } from './image.ts';
@@ -7,7 +7,7 @@ import { storageOf } from './storage.ts';
 
 const ANSWER_US = 200;
 
-export function simVolumeHost(host: SimHost): VolumeHost {
+export function simVolumeHost(host: SimHost): VolumeInspector {
   const answer = <T>(
     file: string,
     from: (image: SimImage) => T | null,

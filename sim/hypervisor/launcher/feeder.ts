@@ -4,7 +4,7 @@
  */
 
 import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { Feeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
@@ -22,7 +22,7 @@ interface Socket {
 export class SimFeeder implements Feeder {
   readonly acceptsSeparatePages: boolean;
   readonly #guests: HostGuests;
-  readonly #options: FeederOptions;
+  readonly #options: QemuFeederOptions;
   readonly #receiver: ByteReceiver;
   readonly #records: Frame[] = [];
   #source: Socket | null = null;
@@ -35,7 +35,7 @@ export class SimFeeder implements Feeder {
   #hasRamEnded = false;
   #isClosed = false;
 
-  constructor(guests: HostGuests, options: FeederOptions) {
+  constructor(guests: HostGuests, options: QemuFeederOptions) {
     const { link, transferId, epoch } = options.incoming;
     const connectPath = `${options.qemuSocketPath}.c`;
     this.#guests = guests;
@@ -91,7 +91,7 @@ export class SimFeeder implements Feeder {
     this.#pump();
   }
 
-  fedDigests(): ReturnType<Feeder['fedDigests']> {
+  fedPageDigests(): ReturnType<Feeder['fedPageDigests']> {
     if (!this.#records.some(({ type }) => type === RECORD.devices)) return null;
     const { description, digestKey } = this.#options.incoming;
     const memory = new SimMemory(description.memoryBytes / PAGE_BYTES);

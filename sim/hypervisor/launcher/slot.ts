@@ -6,10 +6,10 @@ import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {
   DestinationSlot,
+  DiskDeduplicationOffer,
   LaunchedQemu,
-  SharedDisksOffer,
 } from '../../../src/ports/qemu/launch.ts';
-import type { Feeder, FeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { Feeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import type { MigrationSettings } from '../../../src/ports/vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
@@ -135,11 +135,11 @@ export class SimSlot implements DestinationSlot {
     return { host, region: new SimRegion(ram) };
   }
 
-  openFeeder(options: FeederOptions): Feeder {
+  openStreamFeeder(options: QemuFeederOptions): Feeder {
     return new SimFeeder(this.#guests, options);
   }
 
-  offerSharedDisks(): SharedDisksOffer {
+  offerSharedDisks(): DiskDeduplicationOffer {
     return { secrets: {}, close: () => {} };
   }
 

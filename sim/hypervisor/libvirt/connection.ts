@@ -226,7 +226,7 @@ export class SimConnection implements LibvirtConnection {
     });
   }
 
-  startKeeper(label: string, done: Completion<ProcessId>): void {
+  startJobKeeper(label: string, done: Completion<ProcessId>): void {
     const kept = this.#isClosed
       ? failed<never>(connectionEndedError())
       : succeeded(this.#keepers.start(this.#client, label));

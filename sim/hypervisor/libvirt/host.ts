@@ -4,9 +4,9 @@ import { openDomainRecords } from '../../../src/hypervisors/libvirt/domain-recor
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
 import type {
-  DomainHost,
   DomainStreams,
   HostProcess,
+  LibvirtDriverHost,
   SnapshotStore,
 } from '../../../src/ports/libvirt/host.ts';
 import { assert } from '../../../src/util/assert.ts';
@@ -57,7 +57,7 @@ export class LibvirtMachine {
     return known;
   }
 
-  ports(): DomainHost {
+  ports(): LibvirtDriverHost {
     const { guests, daemon, keepers } = this;
     return {
       clock: guests.host.clock,
@@ -87,7 +87,7 @@ export class LibvirtMachine {
         this.#qemus.set(qemu.pid, qemu);
         return { pid: qemu.pid, startTicks: qemu.instance };
       },
-      keeperLabel: (name) => name,
+      keeperProcessLabel: (name) => name,
       findKeepers: (label) => keepers.find(label),
       process: ({ pid }) => this.#process(pid),
       later: (work) => guests.later(TURN_US, work),
@@ -149,7 +149,7 @@ export class LibvirtMachine {
         const process = new SimQemuProcess(guests, this.qemu(pid));
         simSourceMemory(guests, process).openDigests(key, done);
       },
-      openFeeder: (options) => new SimFeeder(guests, options),
+      openStreamFeeder: (options) => new SimFeeder(guests, options),
       openDestinationDigests: (pid, { digestKey }) =>
         simRamDigests(guests, () => requireAlive(this.qemu(pid)), digestKey),
     };

@@ -2,7 +2,7 @@
  * The `QemuProcess` port for the QEMU model. An instance does not survive a restart of its agent.
  */
 
-import type { ProcessStorage } from '../../../src/ports/handover.ts';
+import type { HandoverStorageControl } from '../../../src/ports/handover.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../../src/ports/transport.ts';
 import type {
@@ -26,7 +26,7 @@ const EXIT_SEEN_US = [50, 30_000] as const;
 export class SimQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
   readonly qemu: SimQemu;
-  readonly storage: ProcessStorage;
+  readonly storage: HandoverStorageControl;
   hasDeliveredAllEvents = false;
   readonly #guests: HostGuests;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();

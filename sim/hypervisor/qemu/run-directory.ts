@@ -1,13 +1,16 @@
 /** The shipped records of QEMU's run directories, on a simulated host. */
-import { QemuRecords, RunDirectoryRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
+import {
+  QemuRunDirectories,
+  RunDirectoryRecords,
+} from '../../../src/hypervisors/qemu/run-directory.ts';
 import type { SimHost } from '../../world/host.ts';
 import { storageOf } from '../disk/storage.ts';
 import type { GuestProcess } from '../guest-process.ts';
 import { PAGE_BYTES } from '../memory.ts';
 import { dataDirOf } from '../record-files.ts';
 
-export function qemuRecordsOf(host: SimHost): QemuRecords {
-  return new QemuRecords(`${dataDirOf(host)}/qemu-guests`, storageOf(host).records);
+export function qemuRecordsOf(host: SimHost): QemuRunDirectories {
+  return new QemuRunDirectories(`${dataDirOf(host)}/qemu-guests`, storageOf(host).records);
 }
 
 export function runRecordsOf({ simHost, vm, instance }: GuestProcess): RunDirectoryRecords {

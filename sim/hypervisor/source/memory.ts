@@ -3,7 +3,7 @@
 import { passThroughCarrier } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type { SourceMemory } from '../../../src/ports/qemu/guest.ts';
-import type { Carrier, CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../../../src/ports/vmm/carrier.ts';
 import type { RamDigests, TrackedRam } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
@@ -68,7 +68,7 @@ export function pageCarrier(
   guests: HostGuests,
   qemu: SimQemu | null,
   options: CarrierOptions,
-): Carrier {
+): MigrationStreamCarrier {
   const { world } = guests.host;
   const later = (run: () => void): void => guests.later(TRANSFER_DELAY_US, run);
   const whole = passThroughCarrier(options, later);

@@ -1,7 +1,7 @@
 /** The commands of the command line that change something, as data. */
 
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
-import type { MigrationIds } from '../../../src/actors/ids.ts';
+import type { MigrationAndTransferIds } from '../../../src/actors/ids.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -38,7 +38,7 @@ export type Command =
       readonly type: 'migrate';
       readonly vm: string;
       readonly options: MigrateOptions;
-      readonly ids?: MigrationIds;
+      readonly ids?: MigrationAndTransferIds;
     }
   | { readonly type: 'cancel' | 'cutover'; readonly migrationId: string }
   | { readonly type: 'proposePlan'; readonly goal: PlanGoal }

@@ -5,7 +5,7 @@
 
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
-import type { VmPorts, VmSpec } from '../../../src/ports/vms.ts';
+import type { VmHostServices, VmSpec } from '../../../src/ports/vms.ts';
 import { PBFT_MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
 import { checkUnmetNeeds } from '../../../src/protocols/vmm/admission.ts';
 import {
@@ -165,7 +165,7 @@ export class Site {
     return host.random('failing records').chance(FAILING_RECORD_PERMYRIAD);
   }
 
-  #vmPorts(host: SimHost): VmPorts {
+  #vmPorts(host: SimHost): VmHostServices {
     return {
       bootId: `${this.machine(host).powerLosses}`,
       check: () => null,

@@ -3,7 +3,7 @@
  * operator recovers the cluster, claims the VMs and takes the hosts back. Faults go on meanwhile,
  * and so does the other operators' work on VMs.
  */
-import { claimHost } from '../../../src/protocols/recovery/claim-host.ts';
+import { claimAndStartVms } from '../../../src/protocols/recovery/claim-host.ts';
 import type { SimHost } from '../../world/host.ts';
 import { demand, holds } from '../ending/demand.ts';
 import { canCommit, errorTextOf, hostNamedInError } from '../operator/hints.ts';
@@ -154,7 +154,7 @@ function* disturb(op: Operator, survivors: readonly SimHost[]): Script {
 
 function* claimAll(op: Operator, at: SimHost, dead: SimHost): Script {
   const vms = op.site.vms.flatMap(({ name }) => (op.ownerOf(at, name) === dead ? name : []));
-  const steps = claimHost(at.name, vms, ({ host }) => {
+  const steps = claimAndStartVms(at.name, vms, ({ host }) => {
     op.site.world.sometimes('a claim of a whole host restarted a VM', host !== null);
   });
   for (let step = steps.next(); !step.done; ) {

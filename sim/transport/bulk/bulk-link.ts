@@ -8,7 +8,7 @@ import type {
   BulkLinkOptions,
   BulkLinkTuning,
   BulkPathStats,
-  BulkTuningProgress,
+  BulkSettingsChangeProgress,
   ByteReceiveEvent,
   ByteReceiveOptions,
   ByteReceiver,
@@ -161,7 +161,7 @@ export class SimBulkLink implements BulkLink {
     return null;
   }
 
-  tuning(): BulkTuningProgress {
+  tuning(): BulkSettingsChangeProgress {
     return {
       chunkBytes: this.#transferHost.chunkBytes,
       streams: this.#state.streams.length,

@@ -7,17 +7,21 @@ import type { PendingCalls } from '../../util/open-calls.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 import type { VmSubsystem } from '../vms/spawn.ts';
 
-export interface AdminChannel {
+export interface PeerAdminChannel {
   call(host: string, request: unknown): Promise<unknown>;
   /** Sets the handler of other hosts' requests, which have not been validated. */
   serve(handler: (request: unknown) => Promise<unknown>): void;
 }
 
 /** The channel of each running node. */
-export const adminChannels: WeakMap<DwcpNode, AdminChannel> = new WeakMap();
+export const peerAdminChannels: WeakMap<DwcpNode, PeerAdminChannel> = new WeakMap();
 
-export function registerAdminChannel(node: DwcpNode, vms: VmSubsystem, calls: PendingCalls): void {
-  adminChannels.set(node, {
+export function registerPeerAdminChannel(
+  node: DwcpNode,
+  vms: VmSubsystem,
+  calls: PendingCalls,
+): void {
+  peerAdminChannels.set(node, {
     call: (host, admin) => calls.begin((done) => vms.call(host, { admin }, done)),
     serve: (handler) => {
       vms.serveForwardedAdminRequest = (request, done) =>

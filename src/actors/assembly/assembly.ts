@@ -8,7 +8,7 @@ import type { LinkSampleStore } from '../../system/link-samples.ts';
 import { EmbedderServices } from '../embedder/services.ts';
 import type { ActorHost } from '../host/system.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
-import type { Protocol } from '../protocols.ts';
+import type { PeerProtocol } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
 import { StateFacade } from '../sync/state/facade.ts';
 import {
@@ -30,7 +30,7 @@ export interface AssemblyDependencies {
 
 export class NodeAssembly {
   /** Pass these to `spawnNode`. */
-  readonly protocols: readonly Protocol[];
+  readonly protocols: readonly PeerProtocol[];
   readonly #options: AssemblyOptions;
   readonly #dependencies: AssemblyDependencies;
   readonly #stateFacade: StateFacade;
@@ -44,12 +44,12 @@ export class NodeAssembly {
     this.#stateFacade = new StateFacade(dependencies.stateStore);
     this.#flags = new NodeFlags(options.id);
     this.#embedder = new EmbedderServices(options);
-    const localProtocols = [
+    const perNodeProtocols = [
       this.#flags.protocol,
       this.#stateFacade.protocol,
       ...this.#embedder.protocols,
     ];
-    this.protocols = [...BASE_PROTOCOLS, ...localProtocols];
+    this.protocols = [...BASE_PROTOCOLS, ...perNodeProtocols];
   }
 
   start(node: SpawnedNode, dependencies: RunningNodeDependencies): RunningNode {

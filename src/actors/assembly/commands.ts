@@ -40,7 +40,7 @@ import type { GroupChangeMessage } from '../consensus/changes.ts';
 import { validateVmSpec } from '../definitions/definition.ts';
 import { validateGroupChange } from '../era/proposals.ts';
 import type { ActorRef } from '../host/system.ts';
-import { type MigrationIds, newMigrationIds } from '../ids.ts';
+import { type MigrationAndTransferIds, newMigrationIds } from '../ids.ts';
 import { discardResumeConflictError } from '../node/custody/claim-errors.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import { validateGuestName, validateMigrateOptions } from '../options/accept.ts';
@@ -241,7 +241,7 @@ export class NodeCommands {
     vm: string,
     options: MigrateOptions,
     done: Completion<MigrationReceipt>,
-    ids: MigrationIds = newMigrationIds(this.#dependencies.random),
+    ids: MigrationAndTransferIds = newMigrationIds(this.#dependencies.random),
   ): string {
     this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
       type: 'migrate',

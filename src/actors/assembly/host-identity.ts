@@ -16,7 +16,7 @@ export interface HostIdentity {
   reload(): void;
 }
 
-export class IdentityOnDisk implements HostIdentity {
+export class FileBackedHostIdentity implements HostIdentity {
   readonly #credentials: Credentials;
   readonly #sharedCgroupReason: () => string | null;
   #renewal: CredentialRenewal | undefined;

@@ -35,7 +35,7 @@ import { completeFromPromise, toPromise } from '../../util/promised.ts';
 import { runToCompletion } from '../../util/slices.ts';
 import { createPbftDependencies } from '../pbft/open.ts';
 import { realVmPorts } from '../vms/real-ports.ts';
-import type { NodeDependencies, NodePbft, NodeRaftLog } from './start.ts';
+import type { NodeDependencies, NodeRaftLog, PbftStorageAndKeys } from './start.ts';
 
 /** The time limit of the placement solver. Short, because an operator is waiting for the plan. */
 const SOLVER_TIME_LIMIT_SECONDS = 5;
@@ -91,7 +91,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
   };
 }
 
-function createNodePbft(dataDir: string): NodePbft {
+function createNodePbft(dataDir: string): PbftStorageAndKeys {
   const disk = new NodeDisk(dataDir);
   return {
     open: (storage, identity) => createPbftDependencies({ disk, storage, identity }),

@@ -9,7 +9,7 @@ import type { SpawnedNode } from './spawn.ts';
 
 const LOG_CATCH_UP_TIMEOUT_MS = 10_000;
 
-export interface NodeRenewal {
+export interface UnstartedCredentialRenewal {
   /** Drops connections until `start`, because the port opens before the node is complete. */
   readonly service: SharedPortAlpnService;
   start(node: SpawnedNode, reload: () => void): CredentialRenewal;
@@ -19,13 +19,16 @@ export interface NodeRenewal {
 export async function loadRenewal(
   { id, identity, group, logger }: StartNodeOptions,
   credentials: Credentials,
-): Promise<NodeRenewal | null> {
+): Promise<UnstartedCredentialRenewal | null> {
   const { renew, crlFile } = identity;
   if (renew !== true || crlFile === undefined) return null;
   const renewalModule = await import('../../identity/online/renewal.ts');
   const { AUTHORITY_ALPN: protocol } = await import('../../identity/online/exchange.ts');
   let renewal: CredentialRenewal | null = null;
-  const start: NodeRenewal['start'] = ({ ownership, log, peers }, reloadCredentials) => {
+  const start: UnstartedCredentialRenewal['start'] = (
+    { ownership, log, peers },
+    reloadCredentials,
+  ) => {
     renewal = new renewalModule.CredentialRenewal({
       files: { ...identity, crlFile },
       credentials,
@@ -38,7 +41,7 @@ export async function loadRenewal(
         );
         return log.machine.hosts.get(host) !== null;
       },
-      isByzantine: () => log.machine.eraVoting.era.engine === 'pbft',
+      isPbft: () => log.machine.eraVoting.era.engine === 'pbft',
       reloadCredentials,
       log: (level, message) => logger?.[level](message),
     });

@@ -46,7 +46,7 @@ import {
 } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import { type CallOptions, type CallWatcher, PendingCalls } from '../../util/open-calls.ts';
+import { type CallOptions, type PendingCallObserver, PendingCalls } from '../../util/open-calls.ts';
 import { agentUnavailableError } from '../calls.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
@@ -63,7 +63,7 @@ import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import type { StateFacade } from '../sync/state/facade.ts';
 import { peerStatus } from '../view/view.ts';
-import { registerAdminChannel } from './admin-channel.ts';
+import { registerPeerAdminChannel } from './admin-channel.ts';
 import { adoptHandle } from './adopt-handle.ts';
 import type { HostIdentity } from './host-identity.ts';
 import { startMigration } from './migration-session.ts';
@@ -92,7 +92,7 @@ export interface RunningNodeDependencies {
   readonly substituteGuest?: (handle: GuestHandle | DomainHandle) => GuestHandle;
   /** Sees each exception of the embedder's code that the node survives. */
   readonly onException?: (error: DwcpError) => void;
-  readonly callWatcher?: CallWatcher;
+  readonly callWatcher?: PendingCallObserver;
 }
 
 interface Facades {
@@ -135,7 +135,7 @@ export class RunningNode implements DwcpNode {
     this.address = node.ports;
     this.placement = new PlacementFacade(node, dependencies.forecasts, this.#calls);
     this.maintenance = maintenanceFacade(node.commands, this.#calls);
-    registerAdminChannel(this, node.vms, this.#calls);
+    registerPeerAdminChannel(this, node.vms, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.
@@ -168,14 +168,14 @@ export class RunningNode implements DwcpNode {
       view.unhealthyHosts.get(id) === 'dead';
     const isReady = (): boolean =>
       ownership.group().leader !== null && this.#options.peers.every(isLinkUpOrFailed);
-    const polling = new Subscription();
+    const readinessPolling = new Subscription();
     const ready = this.#calls.begin<void>((done) => {
       const readyCheckTriggers = merge(interval(READY_POLL_MS), view.events$).pipe(startWith(null));
-      polling.add(
+      readinessPolling.add(
         readyCheckTriggers.pipe(first(isReady)).subscribe(() => done(succeeded(undefined))),
       );
     }, options);
-    return ready.finally(() => polling.unsubscribe());
+    return ready.finally(() => readinessPolling.unsubscribe());
   }
 
   adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {

@@ -12,7 +12,7 @@ import type { Random } from '../../ports/random.ts';
 import type { Solver } from '../../ports/solver.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
-import type { VmPorts } from '../../ports/vms.ts';
+import type { VmHostServices } from '../../ports/vms.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
@@ -43,7 +43,7 @@ import { upgradeDataDirectory } from '../node/upgrade.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
-import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { hostRecordsProtocol } from '../sync/records.ts';
@@ -56,7 +56,7 @@ import { linksOptions, peerOptionsFor } from './link-options.ts';
 import { withHostRecord } from './members.ts';
 import { recoveredView } from './recovered-view.ts';
 
-export const BASE_PROTOCOLS: readonly Protocol[] = [membershipProtocol, hostRecordsProtocol];
+export const BASE_PROTOCOLS: readonly PeerProtocol[] = [membershipProtocol, hostRecordsProtocol];
 
 /** The node's options, without those that only configure the production I/O implementations. */
 export interface SpawnNodeOptions
@@ -71,7 +71,7 @@ export interface SpawnNodeOptions
    * The protocols to run besides links, migrations and consensus; all of `BASE_PROTOCOLS` when
    * absent.
    */
-  readonly protocols?: readonly Protocol[];
+  readonly protocols?: readonly PeerProtocol[];
   /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
   readonly meshHostsMax?: number | undefined;
 }
@@ -87,7 +87,7 @@ export interface SpawnNodeDependencies extends Pick<ProtocolDependencies, 'notar
   readonly control: ControlTransport;
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
-  readonly vms: VmPorts;
+  readonly vms: VmHostServices;
   /** The optimizer for placement plans. If absent, only the heuristic search is used. */
   readonly solver?: Solver;
   /** Opens this host's Raft log. The replica closes it. */

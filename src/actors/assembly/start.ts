@@ -12,13 +12,13 @@ import type { Random } from '../../ports/random.ts';
 import type { Solver } from '../../ports/solver.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkTransport, ControlTransport } from '../../ports/transport.ts';
-import type { VmPorts } from '../../ports/vms.ts';
+import type { VmHostServices } from '../../ports/vms.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { createLinkSampleStore } from '../../system/link-samples.ts';
 import { lastResolvedAddressOf, resolveHost } from '../../transports/host-names.ts';
-import { FileShelf } from '../../transports/state/file-shelf.ts';
+import { FileStateStore } from '../../transports/state/file-shelf.ts';
 import type { SharedPortAlpnService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
@@ -32,7 +32,7 @@ import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDownActors } from './assembly.ts';
 import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './founder.ts';
-import { IdentityOnDisk } from './host-identity.ts';
+import { FileBackedHostIdentity } from './host-identity.ts';
 import { whenRecoveredVmsListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
@@ -44,7 +44,7 @@ export interface NodeDependencies {
   readonly bulk: BulkTransport;
   readonly hypervisors: Hypervisors;
   /** Creates the I/O interfaces for starting VMs and fencing hosts, from the validated options. */
-  readonly makeVmPorts: (options: StartNodeOptions) => VmPorts;
+  readonly makeVmPorts: (options: StartNodeOptions) => VmHostServices;
   readonly solver: Solver;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
   readonly makeControlTransport: (
@@ -52,7 +52,7 @@ export interface NodeDependencies {
     service?: SharedPortAlpnService,
   ) => ControlTransport;
   readonly makeRaftLog: (dataDir: string) => NodeRaftLog;
-  readonly makePbft: (dataDir: string) => NodePbft;
+  readonly makePbft: (dataDir: string) => PbftStorageAndKeys;
   readonly digest: SnapshotHasher;
   readonly capacity: () => HostCapacity;
   readonly figures: () => HostFigures;
@@ -77,7 +77,7 @@ export interface NodeRaftLog {
  * Opens and closes the storage and signing keys that PBFT consensus needs. Nothing is read or
  * written before `open`.
  */
-export interface NodePbft {
+export interface PbftStorageAndKeys {
   open(storage: Storage, identity: NodeIdentity): PbftDependencies;
   close(): Promise<void>;
 }
@@ -103,11 +103,11 @@ export async function startNodeFrom(
   const raftLog = dependencies.makeRaftLog(options.dataDir);
   const pbft = dependencies.makePbft(options.dataDir);
   let assembly: NodeAssembly | undefined;
-  const stateCarrier = new StateSnapshotCarrier(options.dataDir);
+  const snapshotCarrier = new StateSnapshotCarrier(options.dataDir);
   const halt = new HaltRequestLatch();
   const close = async (): Promise<void> => {
     await (assembly?.close() ?? shutDownActors(host));
-    await stateCarrier.state.close();
+    await snapshotCarrier.state.close();
     dependencies.bulk.close();
     await raftLog.close();
     await pbft.close();
@@ -119,11 +119,11 @@ export async function startNodeFrom(
     const joinOptions = await optionsToJoinFormerPeers(options);
     assembly = new NodeAssembly(options, {
       host,
-      stateStore: new FileShelf(join(options.dataDir, 'state')),
+      stateStore: new FileStateStore(join(options.dataDir, 'state')),
       linkSamples: createLinkSampleStore(join(options.dataDir, 'links')),
     });
     const admitVms = assembly.blockVmArrivals();
-    const protocols = [...assembly.protocols, stateCarrier.state.protocol];
+    const protocols = [...assembly.protocols, snapshotCarrier.state.protocol];
     const node = await toPromise<SpawnedNode>((done) => {
       // If a migrated VM's memory or disks differ from the source's, log that as an error, so that
       // it shows at every log level.
@@ -146,7 +146,7 @@ export async function startNodeFrom(
         wallMs: () => dependencies.clock.wallMs(),
         notary: new CertificateNotary(credentials),
         figures: dependencies.figures,
-        openRaftLog: stateCarrier.serving(raftLog.open),
+        openRaftLog: snapshotCarrier.serving(raftLog.open),
         capacity: dependencies.capacity,
         pbft: pbft.open(storage, credentials.identity),
         onHalt: (error: DwcpError) => halt.ask(error),
@@ -158,7 +158,7 @@ export async function startNodeFrom(
     node.view.credentialsExpireWithin = (ms) => credentialsExpireWithin(credentials, ms);
     keepPeersFileUpdated(options, node);
     dependencies.onSpawned?.(node);
-    const identity = new IdentityOnDisk(credentials, dependencies.sharedCgroupReason);
+    const identity = new FileBackedHostIdentity(credentials, dependencies.sharedCgroupReason);
     const { random, bulk } = dependencies;
     const onStopping = (): void => identity.stopWatching();
     const running = assembly.start(node, { random, bulk, identity, onStopping, close });

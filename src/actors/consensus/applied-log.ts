@@ -6,7 +6,7 @@
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { EngineName, VmOwnership } from '../../ports/ownership/types.ts';
 import type { Application, SnapshotHasher } from '../../protocols/consensus/application.ts';
-import type { LogPoint, StateDigest } from '../../protocols/consensus/digests.ts';
+import type { EraAndIndex, StateDigest } from '../../protocols/consensus/digests.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { LogTail, ReplicaStatus } from './messages.ts';
 
@@ -16,7 +16,7 @@ export interface ReplicaHooks {
   readonly onStatus: (status: ReplicaStatus) => void;
   readonly onApplied: (appliedIndex: number) => void;
   /** Called by an engine that can show the entries beyond those that it has applied. */
-  readonly onTail?: (tail: () => LogTail) => void;
+  readonly registerLogTailReader?: (tail: () => LogTail) => void;
 }
 
 export interface OwnershipReplicaHooks extends ReplicaHooks {
@@ -72,16 +72,16 @@ export class AppliedLog {
   /** Cleanup that a removed host runs before it shuts down. */
   cleanUpBeforeLeaving: (done: () => void) => void = (done) => done();
   /** The hosts whose state digest differs from ours at the same log index. */
-  disagreeingHosts: readonly string[] = [];
+  hostsWithOtherDigest: readonly string[] = [];
   /**
    * Set while this host's replicated state differs from the majority's. Holds the log position of
    * the mismatch, and the VMs that listeners had been told about until then.
    */
-  #divergence: { readonly at: LogPoint; readonly vms: readonly VmOwnership[] } | null = null;
+  #divergence: { readonly at: EraAndIndex; readonly vms: readonly VmOwnership[] } | null = null;
   #hostsVersion = 0;
   #eraStart: EraStart;
   readonly #onUpdate: (status: ReplicaStatus | null) => void;
-  #activeState: LogState | null = null;
+  #activeMachineState: LogState | null = null;
 
   /** `onUpdate` is called after each applied entry and status change of the active state machine. */
   constructor(eraStart: EraStart, onUpdate: (status: ReplicaStatus | null) => void) {
@@ -94,7 +94,7 @@ export class AppliedLog {
   }
 
   /** The position of the last applied entry. */
-  get lastAppliedPoint(): LogPoint {
+  get lastAppliedPoint(): EraAndIndex {
     return { era: this.machine.eraVoting.era.number, index: this.#currentState.appliedIndex };
   }
 
@@ -130,7 +130,7 @@ export class AppliedLog {
    * The log position at which this host's replicated state diverged from the majority's, or null. A
    * diverged host must make no decisions about VMs.
    */
-  get divergedAt(): LogPoint | null {
+  get divergedAt(): EraAndIndex | null {
     return this.#divergence?.at ?? null;
   }
 
@@ -138,15 +138,15 @@ export class AppliedLog {
    * Records where this host's state diverged from the majority's, or null once it agrees again.
    * Listeners hear of no VM changes in between, and are brought up to date afterwards.
    */
-  setDivergedAt(at: LogPoint | null): void {
+  setDivergedAt(at: EraAndIndex | null): void {
     const before = this.#divergence;
     this.#divergence = at === null ? null : { at, vms: this.machine.list() };
     if (before !== null) this.#notifyAllVms(before.vms);
   }
 
   get #currentState(): LogState {
-    this.#activeState ??= this.#begin(this.#eraStart.initialVoters);
-    return this.#activeState;
+    this.#activeMachineState ??= this.#begin(this.#eraStart.initialVoters);
+    return this.#activeMachineState;
   }
 
   /** Hooks for the first replica or follower that applies the log. */
@@ -156,21 +156,22 @@ export class AppliedLog {
 
   /**
    * Creates a second state machine for a new replica and returns its callbacks. It replaces the
-   * active state machine once it has applied at least as much of the log and `mayTakeOver` agrees.
+   * active state machine once it has applied at least as much of the log and `canBecomeActive`
+   * agrees.
    */
   createNextReplicaHooks(
     initialVoters: readonly string[],
-    mayTakeOver: (machine: OwnershipMachine) => boolean,
-    onTakeOver: () => void,
+    canBecomeActive: (machine: OwnershipMachine) => boolean,
+    onReplicaTakeOver: () => void,
   ): OwnershipReplicaHooks {
     const next = this.#begin(initialVoters);
     return this.#hooksOf(next, () => {
       const before = this.#currentState;
       if (before === next || next.appliedIndex < before.appliedIndex) return;
-      if (!mayTakeOver(next.machine)) return;
-      this.#activeState = next;
+      if (!canBecomeActive(next.machine)) return;
+      this.#activeMachineState = next;
       this.#notifyAllVms(before.machine.list());
-      onTakeOver();
+      onReplicaTakeOver();
     });
   }
 
@@ -181,7 +182,7 @@ export class AppliedLog {
   beginEra(eraStart: EraStart): void {
     const before = this.machine;
     this.#eraStart = eraStart;
-    this.#activeState = this.#begin(eraStart.initialVoters);
+    this.#activeMachineState = this.#begin(eraStart.initialVoters);
     this.#hostsVersion = -1;
     this.#notifyAllVms(before.list());
     this.activeStateHooks().onApplied(0);
@@ -217,7 +218,7 @@ export class AppliedLog {
   #begin(initialVoters: readonly string[]): LogState {
     let logState: LogState | undefined;
     const machine = createInitialMachine({ ...this.#eraStart, initialVoters }, (vm, ownership) => {
-      if (this.#activeState === logState) this.#notifyVm(vm, ownership);
+      if (this.#activeMachineState === logState) this.#notifyOwnershipListeners(vm, ownership);
     });
     logState = { machine, appliedIndex: 0, status: null };
     return logState;
@@ -226,7 +227,7 @@ export class AppliedLog {
   #hooksOf(logState: LogState, onApplied: () => void): OwnershipReplicaHooks {
     return {
       application: logState.machine,
-      onTail: (tail) => {
+      registerLogTailReader: (tail) => {
         logState.tail = tail;
       },
       onStatus: (status) => {
@@ -252,11 +253,12 @@ export class AppliedLog {
 
   #notifyAllVms(before: readonly VmOwnership[]): void {
     const { machine } = this.#currentState;
-    for (const { vm } of before) if (machine.get(vm) === null) this.#notifyVm(vm, null);
-    for (const vm of machine.list()) this.#notifyVm(vm.vm, vm);
+    for (const { vm } of before)
+      if (machine.get(vm) === null) this.#notifyOwnershipListeners(vm, null);
+    for (const vm of machine.list()) this.#notifyOwnershipListeners(vm.vm, vm);
   }
 
-  #notifyVm(vm: string, ownership: VmOwnership | null): void {
+  #notifyOwnershipListeners(vm: string, ownership: VmOwnership | null): void {
     if (this.#divergence !== null) return;
     for (const listener of this.ownershipListeners) listener(vm, ownership);
   }

@@ -10,7 +10,7 @@ import {
   DIGEST_EVERY_ENTRIES,
   DigestComparison,
   type DigestEffect,
-  type LogPoint,
+  type EraAndIndex,
   type StateDigest,
 } from '../../protocols/consensus/digests.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
@@ -23,27 +23,29 @@ import type { EngineWiring } from './engine.ts';
 
 export const DIGEST_ACTOR_PATH = 'digest';
 
-export interface AuditorOptions extends Pick<EngineWiring, 'log' | 'send' | 'report'> {
+export interface DivergenceAuditorOptions extends Pick<EngineWiring, 'log' | 'send' | 'report'> {
   readonly host: string;
   readonly storage: Storage;
   readonly digest: SnapshotHasher;
 }
 
-type AuditorMessage =
+type DivergenceAuditorMessage =
   | PeerEvent
   | { readonly type: 'computed'; readonly state: StateDigest }
   | { readonly type: 'applied' }
-  | { readonly type: 'idleDelayElapsed'; readonly idleSincePoint: LogPoint };
+  | { readonly type: 'idleDelayElapsed'; readonly idleSincePoint: EraAndIndex };
 
-type Context = ActorContext<AuditorMessage>;
+type Context = ActorContext<DivergenceAuditorMessage>;
 
 const IDLE_BEFORE_DIGEST_US = 1_000_000;
 
-export function auditorActor(options: AuditorOptions): SpawnOptions<Auditor, AuditorMessage> {
+export function auditorActor(
+  options: DivergenceAuditorOptions,
+): SpawnOptions<DivergenceAuditor, DivergenceAuditorMessage> {
   return {
     name: 'auditor',
     mailboxLimit: 8192,
-    initialState: (context) => new Auditor(options, context),
+    initialState: (context) => new DivergenceAuditor(options, context),
     behavior: (auditor, message, context) => {
       auditor.receive(message, context);
       return auditor;
@@ -51,39 +53,40 @@ export function auditorActor(options: AuditorOptions): SpawnOptions<Auditor, Aud
   };
 }
 
-class Auditor {
-  readonly #options: AuditorOptions;
+class DivergenceAuditor {
+  readonly #options: DivergenceAuditorOptions;
   readonly #comparison: DigestComparison;
   readonly #linkedPeers = new Set<string>();
   /**
    * True from the first newly applied entry until the log is idle again. It avoids sending the
    * actor one `applied` message per entry.
    */
-  #isAwaitingIdle = false;
+  #isAwaitingIdleLog = false;
   /** A large state takes many turns to hash. The indexes that pass meanwhile are not compared. */
   #isHashing = false;
 
-  constructor(options: AuditorOptions, context: Context) {
+  constructor(options: DivergenceAuditorOptions, context: Context) {
     this.#options = options;
     const { host, log } = options;
     this.#comparison = new DigestComparison(host, log.divergedAt);
-    const tell = context.listener<AuditorMessage>((message) => message);
+    const tell = context.listener<DivergenceAuditorMessage>((message) => message);
     const onEntriesApplied = (): void => {
       if (!log.machine.hasReachedFormat3) return;
       // Compute the digest here, because the state may change before the actor handles a message.
       if (log.lastAppliedPoint.index % DIGEST_EVERY_ENTRIES === 0) {
         this.#computeStateDigest((state) => tell({ type: 'computed', state }));
       }
-      if (!this.#isAwaitingIdle) this.#isAwaitingIdle = tell({ type: 'applied' }) === 'accepted';
+      if (!this.#isAwaitingIdleLog)
+        this.#isAwaitingIdleLog = tell({ type: 'applied' }) === 'accepted';
     };
     log.entryListeners.push(onEntriesApplied);
     context.effect(onEntriesApplied);
   }
 
-  receive(message: AuditorMessage, context: Context): void {
+  receive(message: DivergenceAuditorMessage, context: Context): void {
     switch (message.type) {
       case 'applied':
-        return this.#awaitIdle(context);
+        return this.#scheduleIdleDigest(context);
       case 'idleDelayElapsed':
         return this.#onIdleTimer(message.idleSincePoint, context);
       case 'computed':
@@ -98,7 +101,7 @@ class Auditor {
     }
   }
 
-  #awaitIdle(context: Context): void {
+  #scheduleIdleDigest(context: Context): void {
     const idleSincePoint = this.#options.log.lastAppliedPoint;
     context.setTimer('rest', context.nowUs() + IDLE_BEFORE_DIGEST_US, {
       type: 'idleDelayElapsed',
@@ -106,11 +109,11 @@ class Auditor {
     });
   }
 
-  #onIdleTimer(idleSincePoint: LogPoint, context: Context): void {
+  #onIdleTimer(idleSincePoint: EraAndIndex, context: Context): void {
     const { log } = this.#options;
     if (compareLogPoints(log.lastAppliedPoint, idleSincePoint) !== 0 || this.#isHashing)
-      return this.#awaitIdle(context);
-    this.#isAwaitingIdle = false;
+      return this.#scheduleIdleDigest(context);
+    this.#isAwaitingIdleLog = false;
     let deliverDigest = (state: StateDigest): unknown => this.#onDigestComputed(state);
     this.#computeStateDigest((state) => deliverDigest(state));
     // A result that comes in a later turn must be a message.
@@ -157,7 +160,7 @@ class Auditor {
 
   #perform(effects: readonly DigestEffect[]): void {
     const { host, log, report } = this.#options;
-    log.disagreeingHosts = this.#comparison.disagreeingHosts;
+    log.hostsWithOtherDigest = this.#comparison.hostsWithOtherDigest;
     for (const effect of effects) {
       // The agent logs any report with `what: 'different'` at error level.
       if (effect.type === 'mismatch') {
@@ -179,7 +182,7 @@ class Auditor {
    * record is stored on disk, so a restarted agent still refuses VM operations until the states
    * match.
    */
-  #setDivergedAt(at: LogPoint | null): void {
+  #setDivergedAt(at: EraAndIndex | null): void {
     const { log, storage, report } = this.#options;
     log.setDivergedAt(at);
     storeDivergedAt(storage, at, (stored) => {

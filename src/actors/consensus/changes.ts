@@ -96,7 +96,7 @@ const POLL_INTERVAL_US = 50_000;
  * How long to delay a host's removal when it still seems to hold a VM's last copy. The log records
  * a completed migration slightly after the destination starts running the VM.
  */
-const REMOVAL_DELAY_US = 2_000_000;
+const LAST_COPY_REMOVAL_DELAY_US = 2_000_000;
 
 export function spawnGroupChangeActor(
   host: { spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> },
@@ -181,7 +181,11 @@ class GroupChangeActor {
     else if (!this.#isDelayingRemoval && this.#vmsWithLastCopy(change).length > 0) {
       this.#isDelayingRemoval = true;
       const deferredMessage = { ...message, hasWaited: true } as const;
-      return context.setTimer('report', context.nowUs() + REMOVAL_DELAY_US, deferredMessage);
+      return context.setTimer(
+        'report',
+        context.nowUs() + LAST_COPY_REMOVAL_DELAY_US,
+        deferredMessage,
+      );
     }
     const changesVoters =
       change.type === 'add' || change.type === 'remove' || change.type === 'replace';
@@ -202,7 +206,9 @@ class GroupChangeActor {
     const isRemoval = change.type === 'remove' || change.type === 'replace';
     if (!isRemoval || change.hostIsFenced === true) return [];
     const { machine } = this.#options.log;
-    return machine.vmsOnHost(change.host).length > 0 ? [] : machine.vmsWithLastCopyOn(change.host);
+    return machine.vmsOwnedOrArrivingOn(change.host).length > 0
+      ? []
+      : machine.vmsWithLastCopyOn(change.host);
   }
 
   #requestEraChange(change: GroupChange, onChanged: ChangeCompletion): void {

@@ -1,6 +1,6 @@
 /** Errors for hosts that disagree on their cluster or its state. Each includes its remedy. */
 
-import type { LogPoint } from '../../protocols/consensus/digests.ts';
+import type { EraAndIndex } from '../../protocols/consensus/digests.ts';
 import type { IntroducedHost } from '../../protocols/consensus/introduction.ts';
 import type { PeerStartReport } from '../../protocols/consensus/start-verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -78,7 +78,7 @@ export function outdatedDirectoryError(
   });
 }
 
-export function stateDivergedError(host: string, { era, index }: LogPoint): DwcpError {
+export function stateDivergedError(host: string, { era, index }: EraAndIndex): DwcpError {
   const what = `"${host}" refuses VM operations: its copy of the cluster state differs from that of most voters (log entry ${index}, era ${era})`;
   return new DwcpError('ERR_DWCP_CORRUPT', what, {
     hint: 'Its VMs keep running. Restart its agent to reload the state. If the difference remains, see "A host whose state differs" in docs/how-to/recovery.md.',

@@ -1,16 +1,16 @@
 /** Stored records that identify this host's data directory and the cluster that it belongs to. */
 import type { Storage } from '../../ports/storage.ts';
-import type { LogPoint } from '../../protocols/consensus/digests.ts';
-import type { Introduction } from '../../protocols/consensus/introduction.ts';
+import type { EraAndIndex } from '../../protocols/consensus/digests.ts';
+import type { ClusterIntroduction } from '../../protocols/consensus/introduction.ts';
 import type { PastAgentStart } from '../../protocols/consensus/start-verdict.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import { corruptRecordError, encodeJsonRecord, type OwnerRecordReader } from './record-fields.ts';
 
 export interface StoredClusterState {
-  readonly introduction: Introduction;
+  readonly introduction: ClusterIntroduction;
   readonly history: readonly PastAgentStart[];
-  readonly divergedAt: LogPoint | null;
+  readonly divergedAt: EraAndIndex | null;
 }
 
 /** One past start of the agent, as stored on disk. `life` is its boot count. */
@@ -81,7 +81,7 @@ export function storeDirectoryRecord(
 
 export function storeDivergedAt(
   storage: Storage,
-  at: LogPoint | null,
+  at: EraAndIndex | null,
   done: Completion<void>,
 ): void {
   if (at === null) storage.remove(DIVERGED_AT_KEY, done);
@@ -92,10 +92,10 @@ export function storeDivergedAt(
  * Stores this host's introduction (the cluster identity and agent starts that it reports to peers)
  * on disk. Runs one write at a time, and keeps only the newest value while a write is running.
  */
-export class IntroductionStore {
+export class OwnIntroductionStore {
   readonly #storage: Storage;
   readonly #onFailure: (error: DwcpError) => void;
-  #queuedIntroduction: Introduction | null = null;
+  #queuedIntroduction: ClusterIntroduction | null = null;
   #isWriting = false;
 
   constructor(storage: Storage, onFailure: (error: DwcpError) => void) {
@@ -103,7 +103,7 @@ export class IntroductionStore {
     this.#onFailure = onFailure;
   }
 
-  store(introduction: Introduction): void {
+  store(introduction: ClusterIntroduction): void {
     this.#queuedIntroduction = this.#isWriting ? introduction : null;
     if (this.#isWriting) return;
     this.#isWriting = true;

@@ -6,7 +6,7 @@
 import { dwcp } from '#wire';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import {
-  type Introduction,
+  type ClusterIntroduction,
   KNOWN_STARTS_MAX,
   type KnownAgentStart,
 } from '../../protocols/consensus/introduction.ts';
@@ -15,7 +15,7 @@ import { FORMER_IDENTITIES_MAX } from '../../protocols/recovery/record.ts';
 
 const TEXT_LENGTH_MAX = 255;
 
-export function encodeIntroduction(introduction: Introduction): Uint8Array {
+export function encodeIntroduction(introduction: ClusterIntroduction): Uint8Array {
   const { identity, directoryId, starts, formerIdentities = [], exclusion } = introduction;
   const wireStarts = starts.map(({ bootCount, ...start }) => ({ ...start, life: bootCount }));
   const wire = { identity: identity ?? '', directoryId, starts: wireStarts };
@@ -28,7 +28,7 @@ export function encodeIntroduction(introduction: Introduction): Uint8Array {
 }
 
 /** Returns null for malformed input, and for the empty input that an older release sends. */
-export function decodeIntroduction(bytes: Uint8Array): Introduction | null {
+export function decodeIntroduction(bytes: Uint8Array): ClusterIntroduction | null {
   const wire = tryDecode(() => dwcp.Introduction.decode(bytes));
   if (wire === null || wire.directoryId === '' || !isWithinTextLimit(wire.directoryId)) return null;
   const { identity, directoryId } = wire;

@@ -36,11 +36,11 @@ const SHUTDOWN_DELAY_US = 1_000_000;
 
 export function departureActor(
   options: DepartureOptions,
-): SpawnOptions<DepartureActor, DepartureMessage> {
+): SpawnOptions<ClusterDepartureActor, DepartureMessage> {
   return {
     name: 'departure',
     mailboxLimit: 1,
-    initialState: () => new DepartureActor(options),
+    initialState: () => new ClusterDepartureActor(options),
     behavior: (actor, _, context) => {
       actor.check(context);
       return actor;
@@ -48,7 +48,7 @@ export function departureActor(
   };
 }
 
-class DepartureActor {
+class ClusterDepartureActor {
   readonly #options: DepartureOptions;
   #leaderlessSinceUs: number | null = null;
   #leavingSinceUs: number | null = null;

@@ -6,8 +6,8 @@
 import {
   areDifferentClusters,
   areSiblingClusters,
+  type ClusterIntroduction,
   type IntroducedHost,
-  type Introduction,
   isStartOnOtherDirectory,
   isSuccessorCluster,
   type KnownAgentStart,
@@ -15,7 +15,7 @@ import {
   updateIntroduction,
 } from '../../protocols/consensus/introduction.ts';
 import {
-  decideStartVerdict,
+  decideReplicaStartVerdict,
   type OwnStartRecord,
   type PeerStartReport,
   type ReplicaIdentity,
@@ -24,7 +24,7 @@ import { directoryIdOf, LATEST_FORMAT } from '../../protocols/ownership/upgrade.
 import { absentHosts, recoveryRecordOf } from '../../protocols/recovery/record.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
-import type { LinkGuard } from '../link/spawn.ts';
+import type { LinkAdmissionGuard } from '../link/spawn.ts';
 import type { PeerEvent } from '../router.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
@@ -46,8 +46,8 @@ export interface GatekeeperOptions extends Pick<EngineWiring, 'send'> {
    * The cluster's identity and the voters' latest agent starts, as stored before this agent
    * restarted. They are needed at startup, when reading them from the log may lack a quorum.
    */
-  readonly storedIntroduction: Introduction;
-  readonly storeIntroduction: (introduction: Introduction) => void;
+  readonly storedIntroduction: ClusterIntroduction;
+  readonly storeIntroduction: (introduction: ClusterIntroduction) => void;
   /** This host's replica number and the voters it started with, or null if it has no replica. */
   readonly replicaIdentity: () => ReplicaIdentity | null;
   readonly onDirectoryOutdated: (startReport: PeerStartReport) => void;
@@ -71,7 +71,7 @@ const REMEMBERED_PEERS_MAX = 4096;
 /** Keeps the handshake small. An absent host kills any further VMs, as it was declared off. */
 const EXCLUSION_LISTED_VMS_MAX = 200;
 
-export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
+export class Gatekeeper implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   readonly path = '/gatekeeper';
   readonly incarnation = 0;
   readonly #options: GatekeeperOptions;
@@ -82,7 +82,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   readonly #peers = new Map<string, CheckedPeer>();
   readonly #linkedPeers = new Set<string>();
   #log: AppliedLog | null = null;
-  #knownIntroduction: Introduction;
+  #knownIntroduction: ClusterIntroduction;
   /**
    * The current and former voters. For each, this host tells its peers about the most recent start
    * of that voter's agent process that it knows of.
@@ -90,12 +90,12 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   #currentAndFormerVoters: readonly string[] = [];
   #era = 0;
   #mayVote = true;
-  #isExcluded: boolean;
+  #wasExcludedByRecovery: boolean;
 
   constructor(options: GatekeeperOptions) {
     this.#options = options;
     this.#knownIntroduction = options.storedIntroduction;
-    this.#isExcluded = options.isExcluded === true;
+    this.#wasExcludedByRecovery = options.isExcluded === true;
   }
 
   watch(log: AppliedLog): void {
@@ -110,7 +110,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
   }
 
   get mayVote(): boolean {
-    return this.#mayVote && !this.#isExcluded;
+    return this.#mayVote && !this.#wasExcludedByRecovery;
   }
 
   /** Whether the peer runs a current release. Older releases send no introduction message. */
@@ -131,15 +131,15 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
    */
   refusalToStartVm(): DwcpError | null {
     const { host, start } = this.#options;
-    if (this.#isExcluded) return hostExcludedError(host);
+    if (this.#wasExcludedByRecovery) return hostExcludedError(host);
     // Do not refuse until the log has recorded this agent's start. Before that, our copy of the log
     // may simply be behind, and no command can complete anyway.
     if (this.#log?.hasCaughtUp !== true) return null;
     const { machine } = this.#log;
     for (const [peer, { introduction, refusal }] of this.#peers) {
       if (introduction === null) continue;
-      const mayBeSibling = refusal !== null && machine.eraVoting.era.engine === 'raft';
-      if (mayBeSibling && areSiblingClusters(this.#ownIntroduction(), introduction))
+      const mayBeSiblingCluster = refusal !== null && machine.eraVoting.era.engine === 'raft';
+      if (mayBeSiblingCluster && areSiblingClusters(this.#ownIntroduction(), introduction))
         return separatelyRecoveredError(host, peer);
       if (machine.lastBootOf(peer) !== null || knownStartOf(this.#knownIntroduction, peer) !== null)
         continue;
@@ -179,13 +179,13 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
       !isSuccessorCluster(introduction, this.#knownIntroduction)
     )
       return;
-    this.#isExcluded = true;
+    this.#wasExcludedByRecovery = true;
     this.#options.onExcluded?.(introduction.exclusion.ownedVms);
   }
 
   refusalOf(peer: string): DwcpError | null {
     // Otherwise a rejoining host could get the old cluster's state from this one.
-    if (this.#isExcluded) return hostExcludedError(this.#options.host);
+    if (this.#wasExcludedByRecovery) return hostExcludedError(this.#options.host);
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
     const format = this.#log?.machine.upgrade.format ?? 3;
     const isTooOld = introduction && (introduction.format ?? 3) < format;
@@ -299,7 +299,7 @@ export class Gatekeeper implements LinkGuard, ActorRef<PeerEvent> {
         return start === null ? [] : [{ peer, start }];
       },
     );
-    const verdict = decideStartVerdict(own, replicaIdentity(), startReports);
+    const verdict = decideReplicaStartVerdict(own, replicaIdentity(), startReports);
     this.#mayVote = verdict.type === 'vote';
     if (verdict.type === 'halt') onDirectoryOutdated(verdict.startReport);
   }

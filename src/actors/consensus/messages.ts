@@ -40,7 +40,7 @@ export type ReplicaCommand =
       readonly type: 'read';
       readonly guarantee: ReadGuarantee;
       readonly timeoutMs: number | null;
-      readonly done: Completion<ReadPoint>;
+      readonly done: Completion<AppliedReadIndex>;
     }
   /** Leader only, and `to` must be a voter. Completes when `to` leads, or fails with the reason. */
   | { readonly type: 'transferLeadership'; readonly to: string; readonly done: Completion<void> }
@@ -51,7 +51,7 @@ export type ReplicaCommand =
   | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
 
 /** The application has applied at least `index`. */
-export interface ReadPoint {
+export interface AppliedReadIndex {
   readonly index: number;
   /** The guarantee actually provided. A lease read without a valid lease is `linearizable`. */
   readonly guarantee: ReadGuarantee['kind'];

@@ -20,17 +20,17 @@ import type { OwnerMessage } from './owner.ts';
 
 export type ClusterGate = Pick<Gatekeeper, 'identity' | 'hasSentIntroduction' | 'refusalToStartVm'>;
 
-export interface OwnerPortDependencies extends Pick<EngineDependencies, 'host' | 'flags'> {
+export interface LogBackedOwnershipDependencies extends Pick<EngineDependencies, 'host' | 'flags'> {
   readonly log: AppliedLog;
   readonly owner: ActorRef<OwnerMessage>;
   readonly gate?: ClusterGate;
 }
 
-export class OwnerPort implements Ownership {
-  readonly #dependencies: OwnerPortDependencies;
+export class LogBackedOwnership implements Ownership {
+  readonly #dependencies: LogBackedOwnershipDependencies;
   readonly #log: AppliedLog;
 
-  constructor(dependencies: OwnerPortDependencies) {
+  constructor(dependencies: LogBackedOwnershipDependencies) {
     this.#dependencies = dependencies;
     this.#log = dependencies.log;
   }
@@ -46,7 +46,7 @@ export class OwnerPort implements Ownership {
     // state differs from the majority's, or that a peer still belongs to an older cluster that may
     // run the same VMs. Reporting failure is safe, because no VM is started.
     const onAnswer: Completion<OwnershipAnswer> = (outcome) => {
-      const untrustedResultError = this.#untrustedResultError(command);
+      const untrustedResultError = this.#divergedOrSplitClusterError(command);
       done(untrustedResultError === null ? outcome : failed(untrustedResultError));
     };
     const tellResult = this.#dependencies.owner.tell({
@@ -97,14 +97,14 @@ export class OwnerPort implements Ownership {
   }
 
   #clusterView(): ClusterView {
-    const { machine, disagreeingHosts, divergedAt } = this.#log;
+    const { machine, hostsWithOtherDigest, divergedAt } = this.#log;
     const identity = this.#dependencies.gate?.identity ?? machine.upgrade.identity;
     const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStartVm() ?? null;
     return {
       identity,
       upgradeWaitsFor:
         identity === null || this.#log.hasCaughtUp ? machine.upgrade.hostsBlockingUpgrade() : [],
-      disagreeing: disagreeingHosts,
+      disagreeing: hostsWithOtherDigest,
       isOutvoted: divergedAt !== null,
       problem: problem === null ? null : `${problem.message}. ${problem.hint}`,
     };
@@ -115,7 +115,7 @@ export class OwnerPort implements Ownership {
       command.type === 'consent' && this.#log.machine.eraVoting.era.engine === 'raft';
     if (leavesRaft && this.#dependencies.flags?.isOn('pbft') === false)
       return pbftDisabledError(command.host);
-    return this.#untrustedResultError(command);
+    return this.#divergedOrSplitClusterError(command);
   }
 
   /**
@@ -123,7 +123,7 @@ export class OwnerPort implements Ownership {
    * state differs from the majority's, or if the command starts a VM while a peer still belongs to
    * an older cluster of the same hosts, which may be running that VM.
    */
-  #untrustedResultError({ type }: OwnershipCommand): DwcpError | null {
+  #divergedOrSplitClusterError({ type }: OwnershipCommand): DwcpError | null {
     const startsVm = type === 'register' || type === 'claim';
     return (
       this.#divergenceError() ??

@@ -43,7 +43,7 @@ export interface StoredMembership {
    * The log position at which this host joined. Null for an initial voter, and if the host joined
    * under an older release, which did not store it.
    */
-  readonly joinedAt: LogPosition | null;
+  readonly joinedAt: EraLogPosition | null;
   /**
    * This host's replica number, under which its log is stored. Set only if the host became a voter
    * after the cluster was bootstrapped.
@@ -58,7 +58,7 @@ export interface StoredMembership {
   readonly isExcluded: boolean;
 }
 
-export interface LogPosition {
+export interface EraLogPosition {
   readonly era: number;
   readonly index: number;
 }
@@ -80,7 +80,7 @@ export interface StoredReplicaIdentity {
 const INITIAL_VOTERS_KEY = 'owner/founders';
 const JOINED_KEY = 'owner/joined';
 const REPLICA_IDENTITY_KEY = 'owner/seat';
-const DISMISSED_KEY = 'owner/dismissed';
+const HOST_DISMISSED_KEY = 'owner/dismissed';
 const EXCLUDED_KEY = 'owner/excluded';
 export const REJOIN_KEY = 'owner/rejoin';
 const BOOT_KEY = 'owner/life';
@@ -105,7 +105,7 @@ export interface OwnerRecordsOptions {
 }
 
 /** Durably increments the boot count. Fails if this host was removed from its cluster. */
-export function beginBoot(
+export function recordAgentBoot(
   options: OwnerRecordsOptions,
   done: Completion<AgentBoot & StoredMembership>,
 ): void {
@@ -118,7 +118,7 @@ export function beginBoot(
     if (isDismissed) return done(failed(hostRemovedError(host)));
     if (membership.initialVoters === null && voters !== null && !membership.isRejoining) {
       return storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord({ voters }), (stored) => {
-        if (stored.ok) beginBoot(options, done);
+        if (stored.ok) recordAgentBoot(options, done);
         else done(stored);
       });
     }
@@ -142,7 +142,7 @@ export function beginBoot(
  * detects a cloned data directory by its lower count, so a clone must not be able to overtake the
  * original by starting repeatedly.
  */
-export function undoBoot(
+export function rollBackBootCount(
   storage: Storage,
   { bootCount, nonce }: AgentBoot,
   done: Completion<void>,
@@ -171,12 +171,16 @@ export function lockOutOlderReleases(
     const { voters, ...rest } =
       new OwnerRecordReader(listing.value).fields(INITIAL_VOTERS_KEY) ?? {};
     if ((FORMAT_BY_MARKER.get(voters) ?? 0) >= format) return done(succeeded(undefined));
-    const markedRecord = { founders: voters, ...rest, voters: `data format ${format}` };
-    storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord(markedRecord), done);
+    const recordWithFormatMarker = { founders: voters, ...rest, voters: `data format ${format}` };
+    storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord(recordWithFormatMarker), done);
   });
 }
 
-export function storeJoinPosition(storage: Storage, at: LogPosition, done: Completion<void>): void {
+export function storeJoinPosition(
+  storage: Storage,
+  at: EraLogPosition,
+  done: Completion<void>,
+): void {
   storage.put(JOINED_KEY, encodeJsonRecord(at), done);
 }
 
@@ -189,7 +193,7 @@ export function saveReplicaIdentity(
 }
 
 export function storeDismissedMarker(storage: Storage, done: Completion<void>): void {
-  storage.put(DISMISSED_KEY, encodeJsonRecord({}), done);
+  storage.put(HOST_DISMISSED_KEY, encodeJsonRecord({}), done);
 }
 
 export function storeExcludedMarker(storage: Storage, done: Completion<void>): void {
@@ -242,7 +246,7 @@ function parseOwnerState(
         formerIdentity: decodeIntroduction(formerClusterRecord)?.identity ?? null,
       }),
       isExcluded: records.fields(EXCLUDED_KEY) !== null,
-      isDismissed: records.fields(DISMISSED_KEY) !== null,
+      isDismissed: records.fields(HOST_DISMISSED_KEY) !== null,
       cluster: readStoredClusterState(records, () => toHex(random.bytes(DIRECTORY_ID_BYTES))),
     });
   } catch (error) {

@@ -15,7 +15,7 @@ import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { ReplicaCommand } from './messages.ts';
-import { type AgentBoot, hostRemovedError, undoBoot } from './owner-records.ts';
+import { type AgentBoot, hostRemovedError, rollBackBootCount } from './owner-records.ts';
 
 export interface OwnerOptions {
   readonly host: string;
@@ -147,7 +147,7 @@ class OwnerActor {
       case 'superseded':
         return this.#end(clonedDirectoryError(this.#options), context);
       case 'outdated':
-        if (this.#phase === 'beginning') return this.#rollBackBoot(message.error, context);
+        if (this.#phase === 'beginning') return this.#rollBackBootCount(message.error, context);
         return this.#end(message.error, context);
       case 'upgradeDue':
         return this.#proposeFormatUpgrade(message.done, context);
@@ -236,16 +236,18 @@ class OwnerActor {
     context.effect(() => proposal.done(answer));
   }
 
-  /** Retries after `delayUs`, or completes with `fallbackOutcome` if the deadline is too close. */
+  /**
+   * Retries after `delayUs`, or completes with `outcomeIfOutOfTime` if the deadline is too close.
+   */
   #retry(
     proposal: Proposal,
     delayUs: number,
-    fallbackOutcome: Outcome<OwnershipAnswer>,
+    outcomeIfOutOfTime: Outcome<OwnershipAnswer>,
     context: Context,
   ): void {
     const retryAtUs = context.nowUs() + delayUs;
     if (proposal.deadlineUs !== null && retryAtUs + delayUs > proposal.deadlineUs) {
-      return context.effect(() => proposal.done(fallbackOutcome));
+      return context.effect(() => proposal.done(outcomeIfOutOfTime));
     }
     this.#inFlightCount += 1;
     context.setTimer(`again-${proposal.id}`, retryAtUs, { type: 'again', proposal });
@@ -294,13 +296,13 @@ class OwnerActor {
       code === 'clonedDirectory'
         ? clonedDirectoryError(this.#options)
         : hostLimitError(this.#options);
-    this.#rollBackBoot(error, context);
+    this.#rollBackBootCount(error, context);
   }
 
-  #rollBackBoot(error: DwcpError, context: Context): void {
+  #rollBackBootCount(error: DwcpError, context: Context): void {
     const { storage, boot } = this.#options;
-    const onRolledBack = context.completion<void>(() => ({ type: 'rolledBack', error }));
-    context.effect(() => undoBoot(storage, boot, onRolledBack));
+    const onBootRolledBack = context.completion<void>(() => ({ type: 'rolledBack', error }));
+    context.effect(() => rollBackBootCount(storage, boot, onBootRolledBack));
   }
 
   #end(error: DwcpError, context: Context): void {

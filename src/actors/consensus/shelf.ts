@@ -123,7 +123,7 @@ export class Shelf<T> {
 
   #valueOf(document: LoggedDocument): T | null {
     const { values } = this.#parseCache;
-    if (!values.has(document)) values.set(document, this.#parse(document.text));
+    if (!values.has(document)) values.set(document, this.#parseDocument(document.text));
     return values.get(document) ?? null;
   }
 
@@ -191,15 +191,17 @@ export class Shelf<T> {
   #jsonToPropose(key: string, value: T): string {
     const { self, applied } = this.#dependencies;
     const matchingDraft = applied.machine.documents.draftsOf(key).find(({ host, text }) => {
-      const draft = host === self ? null : this.#parse(text ?? '');
+      const draft = host === self ? null : this.#parseDocument(text ?? '');
       return draft !== null && this.#kind.isEquivalentDraft?.(value, draft, host);
     });
     return JSON.stringify(
-      matchingDraft ? this.#parse(matchingDraft.text ?? '') : this.#kind.schema.parse(value),
+      matchingDraft
+        ? this.#parseDocument(matchingDraft.text ?? '')
+        : this.#kind.schema.parse(value),
     );
   }
 
-  #parse(text: string): T | null {
+  #parseDocument(text: string): T | null {
     return this.#kind.schema.safeParse(readJson(text)).data ?? null;
   }
 

@@ -12,11 +12,11 @@ import { type DepartureMessage, type DepartureOptions, departureActor } from './
 import type { EngineDependencies } from './engine.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
-import { type ClusterGate, OwnerPort } from './owner-port.ts';
+import { type ClusterGate, LogBackedOwnership } from './owner-port.ts';
 import {
   type AgentBoot,
+  type EraLogPosition,
   hostRemovedError,
-  type LogPosition,
   storeJoinPosition,
 } from './owner-records.ts';
 import { UpgradeWatch } from './upgrade-watch.ts';
@@ -33,7 +33,7 @@ export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
    */
   readonly isJoined?: boolean;
   readonly isRejoining?: boolean;
-  readonly joinedAt?: LogPosition | null;
+  readonly joinedAt?: EraLogPosition | null;
   /**
    * The initial state of the replicated log. The default is that of a new cluster that uses Raft.
    */
@@ -74,7 +74,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     isHalted = true;
   };
   let departureRef: ActorRef<DepartureMessage> | null = null;
-  const appliedPosition = (): LogPosition => {
+  const appliedPosition = (): EraLogPosition => {
     return { era: log.machine.eraVoting.era.number, index: log.group().appliedIndex };
   };
   // Whether the applied state describes this host rather than an earlier one of the same name. A
@@ -104,9 +104,9 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     if (recordedBoot !== null && recordedBoot.bootCount > boot.bootCount)
       owner?.tell({ type: 'superseded' });
     checkForDeparture();
-    upgradeWatch.check();
+    formatUpgradeWatch.check();
   });
-  const upgradeWatch = new UpgradeWatch({
+  const formatUpgradeWatch = new UpgradeWatch({
     ...options,
     log,
     tellOwner: (message) => owner?.tell(message),
@@ -117,11 +117,11 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const replica = options.spawnReplica(log.activeStateHooks(), log);
   const onAgentStartRecorded = (): void => {
     log.hasCaughtUp = true;
-    upgradeWatch.check();
+    formatUpgradeWatch.check();
   };
   // Runs when the log rejects this host as unknown. If the log records its removal, shut down as a
   // removed host. Otherwise the log may be another cluster's, so halt without killing any VM.
-  const onDismissed = (): void =>
+  const onHostDismissed = (): void =>
     departureFacts().isDismissed ? checkForDeparture() : onHalt(hostRemovedError(host));
   const recordJoin = (done: Completion<void>): void => {
     isJoined = true;
@@ -136,7 +136,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
     storage,
     replica,
     onStartRecorded: onAgentStartRecorded,
-    onDismissed,
+    onDismissed: onHostDismissed,
     onHalt,
   };
   const actor = spawner.spawn(
@@ -144,14 +144,19 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
       ...dependencies,
       isRejoining: options.isRejoining === true,
       storeJoined: recordJoin,
-      expectsFormatUpgrade: () => upgradeWatch.isUpgradeImminent,
+      expectsFormatUpgrade: () => formatUpgradeWatch.isUpgradeImminent,
     }),
   );
   owner = actor;
-  return { ownership: new OwnerPort({ ...options, log, owner: actor }), replica, log, actor };
+  return {
+    ownership: new LogBackedOwnership({ ...options, log, owner: actor }),
+    replica,
+    log,
+    actor,
+  };
 }
 
-function isBefore(one: LogPosition, other: LogPosition): boolean {
+function isBefore(one: EraLogPosition, other: EraLogPosition): boolean {
   return one.era === other.era ? one.index < other.index : one.era < other.era;
 }
 

@@ -52,10 +52,10 @@ function parseWritableDisks(spec: StoredSpec): readonly WritableDisk[] {
 /** The images for which QEMU is told to allow other writers. */
 function shareableImagesOf(args: readonly string[]): readonly string[] {
   const options = readCommandLine(args);
-  const affectedOptions = options
+  const shareableDiskOptions = options
     .filter(({ value }) => SHARED_DISK_PATTERN.test(value ?? ''))
     .flatMap((option) => diskOptionsAffectedBy(option, options));
-  return writableImagesOf(writeCommandLine(affectedOptions));
+  return writableImagesOf(writeCommandLine(shareableDiskOptions));
 }
 
 function diskOptionsAffectedBy(

@@ -1,7 +1,7 @@
 /** The parts of a node that run the embedder's code. Real and simulated nodes share them. */
 import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import { assert } from '../../util/assert.ts';
-import type { Protocol } from '../protocols.ts';
+import type { PeerProtocol } from '../protocols.ts';
 import { EmbedderActors } from './actors/facade.ts';
 import type { EmbedderDependencies } from './dependencies.ts';
 import { EmbedderDocuments } from './documents/facade.ts';
@@ -13,7 +13,7 @@ export type EmbedderApi = Pick<DwcpNode, 'actor' | 'eachVm' | 'documents' | 'ele
 
 export class EmbedderServices {
   /** Pass these to `spawnNode`. */
-  readonly protocols: readonly Protocol[];
+  readonly protocols: readonly PeerProtocol[];
   readonly gate: StartupGate = new StartupGate();
   readonly #actors: EmbedderActors;
   readonly #documents = new EmbedderDocuments();

@@ -27,9 +27,9 @@ export interface ActorOutage {
 
 export class ActorRestartTracker {
   readonly #outages = new Map<string, ActorOutage>();
-  #runningCaller: CallingActorInstance | null = null;
+  #runningInstance: CallingActorInstance | null = null;
   /** By actor: its instance, if that awaits, or has crashed and has no successor yet. */
-  readonly #backgroundCallers = new Map<string, CallingActorInstance>();
+  readonly #awaitingOrCrashedCallers = new Map<string, CallingActorInstance>();
 
   /**
    * Call it when the embedder registers something under a name. Ask the result when that name is
@@ -37,18 +37,20 @@ export class ActorRestartTracker {
    */
   trackNamedRegistration(): SupersededCheck {
     return createSupersededCheck(() =>
-      this.#runningCaller ? [this.#runningCaller] : [...this.#backgroundCallers.values()],
+      this.#runningInstance
+        ? [this.#runningInstance]
+        : [...this.#awaitingOrCrashedCallers.values()],
     );
   }
 
   /** The same for something of which there may be many. A wrong guess would end another's work. */
   trackUnnamedRegistration(): SupersededCheck {
-    return createSupersededCheck(() => (this.#runningCaller ? [this.#runningCaller] : []));
+    return createSupersededCheck(() => (this.#runningInstance ? [this.#runningInstance] : []));
   }
 
   /** The result gives the actor's latest outage, once the instance on the stack has crashed. */
   trackCallerOutage(): () => Readonly<ActorOutage> | undefined {
-    const registrant = this.#runningCaller;
+    const registrant = this.#runningInstance;
     return () => (registrant?.hasEnded ? this.#outages.get(registrant.actor) : undefined);
   }
 
@@ -64,35 +66,35 @@ export class ActorRestartTracker {
   }
 
   run<T>(caller: CallingActorInstance, code: () => T): T {
-    this.#runningCaller = caller;
+    this.#runningInstance = caller;
     try {
       return code();
     } finally {
-      this.#runningCaller = null;
+      this.#runningInstance = null;
     }
   }
 
   isRunning(caller: CallingActorInstance): boolean {
-    return this.#runningCaller === caller;
+    return this.#runningInstance === caller;
   }
 
   addBackgroundCaller(caller: CallingActorInstance): void {
-    this.#backgroundCallers.set(caller.actor, caller);
+    this.#awaitingOrCrashedCallers.set(caller.actor, caller);
   }
 
   removeBackgroundCaller({ actor }: CallingActorInstance): void {
-    this.#backgroundCallers.delete(actor);
+    this.#awaitingOrCrashedCallers.delete(actor);
   }
 }
 
 function createSupersededCheck(
   possibleCallers: () => readonly CallingActorInstance[],
 ): SupersededCheck {
-  const registrants = possibleCallers();
+  const callersAtRegistration = possibleCallers();
   return () =>
     possibleCallers().some(
       (caller) =>
         !caller.hasEnded &&
-        registrants.some(({ actor, hasEnded }) => hasEnded && actor === caller.actor),
+        callersAtRegistration.some(({ actor, hasEnded }) => hasEnded && actor === caller.actor),
     );
 }

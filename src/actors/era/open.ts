@@ -11,7 +11,7 @@ import { createInitialMachine, type EraStart } from '../consensus/applied-log.ts
 import type { Engine, OpenedEngine } from '../consensus/engine.ts';
 import {
   type AgentBoot,
-  beginBoot,
+  recordAgentBoot,
   type StoredMembership,
   type StoredReplicaIdentity,
 } from '../consensus/owner-records.ts';
@@ -60,7 +60,7 @@ export function openGroup(
     const refusal = handOver === undefined && engine === 'pbft' ? tooFewVotersError(voters) : null;
     if (refusal !== null) return done(failed(refusal));
     const isInitialVoter = handOver === undefined && voters.includes(dependencies.host);
-    beginBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, (boot) => {
+    recordAgentBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, (boot) => {
       if (!boot.ok) return done(boot);
       const { initialVoters, replicaIdentity } = boot.value;
       const eraConfiguration = handOver ?? {

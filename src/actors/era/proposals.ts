@@ -97,7 +97,7 @@ export function refusalOfProposal(
   const { removes } = draft;
   if (removes !== null) {
     if (!hosts.has(removes.host)) return unknownHostError(removes.host, 'is not in the cluster');
-    const vms = machine.vmsOnHost(removes.host).map(({ vm }) => vm);
+    const vms = machine.vmsOwnedOrArrivingOn(removes.host).map(({ vm }) => vm);
     if (vms.length > 0 && !removes.isFenced) return hostOwnsVmsError({ host: removes.host, vms });
     if (vms.length > 0 && isReachable(removes.host))
       return hostStillAliveError({ host: removes.host, vms });
@@ -148,7 +148,7 @@ export function refusalOfProposal(
  * Returns an error if the cluster change that `self` agreed to still needs more voters to agree.
  * Otherwise returns null.
  */
-export function consentMissingError(
+export function moreConsentNeededError(
   self: string,
   { eraVoting, hosts }: OwnershipMachine,
 ): DwcpError | null {

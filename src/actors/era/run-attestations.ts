@@ -18,7 +18,7 @@ import {
 } from '../consensus/engine.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 
-interface RunAttestationsOptions
+interface VmRunAttestationOptions
   extends Pick<EngineDependencies, 'digest'>,
     Pick<EngineWiring, 'log' | 'report'> {
   readonly pbft: Pick<PbftDependencies, 'openKeys'>;
@@ -27,11 +27,11 @@ interface RunAttestationsOptions
 const SIGNATURE_DOMAIN = 'dwcp-runs-1';
 
 export class SignedRunAttestations implements RunAttestations {
-  readonly #options: RunAttestationsOptions;
+  readonly #options: VmRunAttestationOptions;
   /** Null until the voting keys have been loaded, which happens once the cluster uses PBFT. */
   #signer: Signer | null = null;
 
-  constructor(options: RunAttestationsOptions) {
+  constructor(options: VmRunAttestationOptions) {
     this.#options = options;
     // Load the signing keys as soon as a log entry is applied under PBFT. Every migration writes
     // log entries before it needs a signature, so loading starts in time.

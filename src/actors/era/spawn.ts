@@ -10,7 +10,7 @@ import type { AppliedLog } from '../consensus/applied-log.ts';
 import { auditorActor, DIGEST_ACTOR_PATH } from '../consensus/auditor.ts';
 import { changeInProgressError } from '../consensus/change-errors.ts';
 import { outdatedDirectoryError } from '../consensus/cluster-errors.ts';
-import { IntroductionStore } from '../consensus/cluster-records.ts';
+import { OwnIntroductionStore } from '../consensus/cluster-records.ts';
 import type { EngineWiring } from '../consensus/engine.ts';
 import { Gatekeeper, INTRODUCTION_ACTOR_PATH } from '../consensus/gatekeeper.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
@@ -18,7 +18,7 @@ import type { OwnerMessage } from '../consensus/owner.ts';
 import { storeExcludedMarker } from '../consensus/owner-records.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { LinkGuard } from '../link/spawn.ts';
+import type { LinkAdmissionGuard } from '../link/spawn.ts';
 import type { PeerEvent } from '../router.ts';
 import { KEY_EXCHANGE_ACTOR_PATH, keyExchangeActor } from './key-exchange.ts';
 import type { EraDependencies, OpenedGroup } from './open.ts';
@@ -40,7 +40,7 @@ export interface SpawnedGroup {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly steward: ActorRef<StewardMessage>;
-  readonly guard: LinkGuard & Pick<Gatekeeper, 'predatesDataFormat3'>;
+  readonly guard: LinkAdmissionGuard & Pick<Gatekeeper, 'predatesDataFormat3'>;
   readonly replica: ActorRef<ReplicaCommand>;
   readonly owner: ActorRef<OwnerMessage>;
   /** Stores `machine` as the first state of the next era, and then has the agent restart. */
@@ -52,7 +52,7 @@ export interface SpawnedGroup {
 export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): SpawnedGroup {
   const { host, boot, era, electionMs, send, report, onHalt } = options;
   const { introduction, history, divergedAt } = boot.cluster;
-  const introductionStore = new IntroductionStore(options.storage, ({ code, message }) =>
+  const introductionStore = new OwnIntroductionStore(options.storage, ({ code, message }) =>
     report({ code }, message),
   );
   let { isExcluded } = boot;

@@ -29,11 +29,11 @@ import { readConvictions } from '../pbft/evidence.ts';
 import type { KeyExchangeMessage } from './key-exchange.ts';
 import type { EraDependencies } from './open.ts';
 import {
-  consentMissingError,
   describeProposal,
   type EraChange,
   hasProposalTakenEffect,
   hostsNeedingKeys,
+  moreConsentNeededError,
   type ProposalDraft,
   proposalDraftOf,
   refusalOfProposal,
@@ -98,14 +98,14 @@ export function stewardActor(options: StewardOptions): SpawnOptions<Steward, Ste
 
 class Steward {
   readonly #options: StewardOptions;
-  readonly #reputation: Reputation;
+  readonly #hostReputations: Reputation;
   #activeChange: ActiveChange | null = null;
   /** Why the last automatic switch to PBFT failed, kept so that each reason is logged only once. */
   #lastPbftSwitchFailure = '';
 
   constructor(options: StewardOptions, context: Context) {
     this.#options = options;
-    this.#reputation = new Reputation(options.quarantineAt);
+    this.#hostReputations = new Reputation(options.quarantineAt);
     const onConvictionsRead = context.completion<Convictions>((outcome) => ({
       type: 'convicted',
       convictions: outcome.ok ? outcome.value : [],
@@ -128,11 +128,11 @@ class Steward {
       case 'pollOwnEnd':
         return this.#pollOwnRemoval(context);
       case 'suspected':
-        this.#reputation.recordSuspicion(message.host, message.reason, context.nowUs());
+        this.#hostReputations.recordSuspicion(message.host, message.reason, context.nowUs());
         return this.#reviewHostTrust(context);
       case 'convicted':
         for (const { accused, offence } of message.convictions)
-          this.#reputation.recordProvenOffence(accused, offence);
+          this.#hostReputations.recordProvenOffence(accused, offence);
         return this.#reviewHostTrust(context);
       case 'review':
         return this.#reviewHostTrust(context);
@@ -247,7 +247,7 @@ class Steward {
     if (this.#activeChange === null) return;
     const { draft, era, deadlineUs } = this.#activeChange;
     const { host, log } = this.#options;
-    const consentError = consentMissingError(host, log.machine);
+    const consentError = moreConsentNeededError(host, log.machine);
     if (consentError !== null) return this.#end(failed(consentError));
     if (log.machine.eraVoting.era.number > era && log.group().leader !== null) {
       return this.#end(
@@ -272,7 +272,7 @@ class Steward {
   #reviewHostTrust(context: Context): void {
     const { host, trust, log, ownership, report } = this.#options;
     const { hosts, eraVoting } = log.machine;
-    const reputations = this.#reputation.list(context.nowUs());
+    const reputations = this.#hostReputations.list(context.nowUs());
     ownership.reputes = reputations.filter((each) => each.host !== host && hosts.has(each.host));
     if (reputations.length === 0 && trust === 'all') return;
     context.setTimer('review', context.nowUs() + TRUST_REVIEW_INTERVAL_US, { type: 'review' });

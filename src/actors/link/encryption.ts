@@ -22,7 +22,7 @@ export function encryptionPolicy(
   return trustedNetwork ? 'off' : cipher;
 }
 
-interface SessionEndpoints {
+interface SessionKeyInputs {
   readonly nodeId: string;
   readonly peer: string;
   /** A secret exported from the TLS session of the control connection between the two hosts. */
@@ -31,7 +31,7 @@ interface SessionEndpoints {
 
 /** Null if neither side wants encryption. The caller wipes the keys after installing them. */
 export function sessionKeys(
-  endpoints: SessionEndpoints,
+  endpoints: SessionKeyInputs,
   { encryption }: LinkAgreement,
 ): BulkKeys | null {
   if (encryption === null) return null;

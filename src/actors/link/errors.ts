@@ -38,7 +38,7 @@ export function protocolViolationError(what: string): DwcpError {
   });
 }
 
-export function unsupportedError(why: string): DwcpError {
+export function codecChangeRefusedError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_UNSUPPORTED', why);
 }
 

@@ -1,6 +1,6 @@
 /**
- * Creates the handshake for each connection to one peer, and checks with the `LinkGuard` that the
- * peer belongs to this cluster.
+ * Creates the handshake for each connection to one peer, and checks with the `LinkAdmissionGuard`
+ * that the peer belongs to this cluster.
  */
 
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';

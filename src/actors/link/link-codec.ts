@@ -65,14 +65,14 @@ export class LinkCodecSelector {
     const probe = this.#bulk?.probe?.(PROBE_BYTES) ?? null;
     if (probe === null) return;
     this.#activeProbe = { probe, startedAtUs: nowUs };
-    this.#schedulePoll(context);
+    this.#scheduleProbePoll(context);
   }
 
-  pollProbe(context: LinkContext): void {
+  pollBandwidthProbe(context: LinkContext): void {
     if (this.#activeProbe === null) return;
     const { probe, startedAtUs } = this.#activeProbe;
     if (!this.#networkRate.onProbeProgress(probe.progress(), startedAtUs, context.nowUs())) {
-      return this.#schedulePoll(context);
+      return this.#scheduleProbePoll(context);
     }
     // Pages wait until the probe is closed, so the first of them already get this choice.
     this.#onRateUpdated(context);
@@ -92,7 +92,7 @@ export class LinkCodecSelector {
     this.#applyCodecPolicy();
   }
 
-  #schedulePoll(context: LinkContext): void {
+  #scheduleProbePoll(context: LinkContext): void {
     context.setTimer('probe', context.nowUs() + PROBE_POLL_US, { type: 'pollProbe' });
   }
 

@@ -25,11 +25,11 @@ import { CONTENT_CACHE_FEATURE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
   bulkPortUnreachableError,
+  codecChangeRefusedError,
   linkLostError,
   noInboundBulkError,
   peerNotReadingError,
   protocolViolationError,
-  unsupportedError,
 } from './errors.ts';
 import { LinkHandshakeFactory, type LinkOptions } from './greeter.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
@@ -128,7 +128,7 @@ export class Link {
       case 'willSend':
         return this.#modeController.codecSelector.probeBeforeTransfer(message.bytes, context);
       case 'pollProbe':
-        return this.#modeController.codecSelector.pollProbe(context);
+        return this.#modeController.codecSelector.pollBandwidthProbe(context);
       case 'mode':
         return this.#modeController.receive(message.what, context);
       case 'dial':
@@ -153,7 +153,7 @@ export class Link {
         return;
       case 'pollStreams':
         if (message.session !== this.#session?.number) return;
-        this.#checkStreams(this.#session, context);
+        this.#reportIfNoBulkStream(this.#session, context);
         return;
       case 'streamGone':
         if (message.session === this.#session?.number) this.#onStreamGone(message.gone, context);
@@ -181,10 +181,10 @@ export class Link {
       if (request !== null && this.#session !== null) {
         this.#send(this.#session, { from: 'link', to: 'link', linkLaneWish: request }, context);
       }
-      return problem === null ? succeeded(undefined) : failed(unsupportedError(problem));
+      return problem === null ? succeeded(undefined) : failed(codecChangeRefusedError(problem));
     }
     if (this.#modeController.codecSelector.forceEncoding(migrationId)) return succeeded(undefined);
-    return failed(unsupportedError('the link already uses adaptive compression'));
+    return failed(codecChangeRefusedError('the link already uses adaptive compression'));
   }
 
   // ---- opening a session ------------------------------------------------------------------------
@@ -288,7 +288,7 @@ export class Link {
    * Periodically checks that the connected peer has at least one bulk data stream, and reports a
    * problem if not. The usual cause is a firewall that blocks the bulk port.
    */
-  #checkStreams(session: LinkSession, context: LinkContext): void {
+  #reportIfNoBulkStream(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
     this.#scheduleStreamCheck(
       nextAlignedTickUs(context.nowUs(), FIRST_STREAM_TIMEOUT_US),

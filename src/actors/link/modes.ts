@@ -43,7 +43,7 @@ export interface LinkModesOptions {
   readonly onBroken: (error: DwcpError, context: LinkContext) => void;
 }
 
-interface ActiveTransport {
+interface MeasuredConnection {
   readonly bulk: BulkLink;
   readonly streams: LinkStreams;
   readonly takeRttSampleUs: () => number | null;
@@ -70,7 +70,7 @@ export class LinkModeController {
   #policy: ModePolicy;
   #settings: LinkSettings;
   #chunkTuner: ChunkTuner;
-  #activeTransport: ActiveTransport | null = null;
+  #activeTransport: MeasuredConnection | null = null;
   #peerModeView: ModePreference | null = null;
   #lastSentModeViewKey: string | null = null;
   #limitBytesPerSec = 0;
@@ -111,7 +111,7 @@ export class LinkModeController {
   }
 
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */
-  begin(activeTransport: ActiveTransport, context: LinkContext): void {
+  begin(activeTransport: MeasuredConnection, context: LinkContext): void {
     this.#activeTransport = activeTransport;
     this.#peerModeView = null;
     this.#lastSentModeViewKey = null;
@@ -180,7 +180,7 @@ export class LinkModeController {
 
   // ---- measuring the network path ---------------------------------------------------------------
 
-  #sampleNetworkPath({ bulk, takeRttSampleUs }: ActiveTransport, context: LinkContext): void {
+  #sampleNetworkPath({ bulk, takeRttSampleUs }: MeasuredConnection, context: LinkContext): void {
     const nowUs = context.nowUs();
     const facts = bulk.pathFacts();
     const limitBytesPerSec = this.#limitBytesPerSec;
@@ -335,7 +335,7 @@ export class LinkModeController {
    * Polls until every stream has carried a chunk under the new settings, or until
    * `MODE_ADOPTION_POLL_TIMEOUT_US`.
    */
-  #poll({ bulk, streams: { isIdle } }: ActiveTransport, context: LinkContext): void {
+  #poll({ bulk, streams: { isIdle } }: MeasuredConnection, context: LinkContext): void {
     const { streams, effectiveStreams, effectiveUs, stallUs } = bulk.tuning();
     const nowUs = context.nowUs();
     const elapsedUs = nowUs - this.#modeAppliedAtUs;

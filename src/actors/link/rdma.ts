@@ -22,7 +22,7 @@ export interface RdmaPlan {
   readonly unavailableReason: string | null;
 }
 
-interface TransportOptions {
+interface TransportChoiceOptions {
   readonly transport?: 'auto' | 'tcp' | 'rdma';
   readonly requireTransport?: boolean;
 }
@@ -32,7 +32,7 @@ interface TransportOptions {
  * `ERR_DWCP_UNSUPPORTED` if RDMA is required and this host has none.
  */
 export function rdmaPlan(
-  { transport = 'auto', requireTransport = false }: TransportOptions,
+  { transport = 'auto', requireTransport = false }: TransportChoiceOptions,
   whyUnavailable: () => string | null,
 ): RdmaPlan | null {
   if (transport === 'tcp') return null;

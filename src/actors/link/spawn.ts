@@ -54,13 +54,13 @@ export interface LinksOptions {
    */
   readonly onUnlinkedPeerDial?: (peer: string) => PeerOptions | null;
   /** If absent, every peer certified by our CA gets a link. */
-  readonly guard?: LinkGuard;
+  readonly guard?: LinkAdmissionGuard;
   /** Called once, with the ports that were opened or with the error. */
   readonly onListening: (outcome: Outcome<ListeningPorts>) => void;
 }
 
 /** Decides which peers may have a link, so that hosts of different clusters never connect. */
-export interface LinkGuard {
+export interface LinkAdmissionGuard {
   /** The bytes that tell a peer, during the link handshake, which cluster this host belongs to. */
   introduction(peer: string): Uint8Array;
   onIntroduction(peer: string, introduction: Uint8Array): void;

@@ -11,7 +11,7 @@ import type {
   MembershipTimer,
 } from '../../protocols/membership/types.ts';
 import type { ActorContext } from '../host/system.ts';
-import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
 import { type HostsChangedMessage, spawnHostWatchingActor } from './actor-body.ts';
 import { decodeMembership, encodeMembership } from './wire.ts';
@@ -24,7 +24,7 @@ type MembershipActorMessage =
 
 type Context = ActorContext<MembershipActorMessage>;
 
-export const membershipProtocol: Protocol = {
+export const membershipProtocol: PeerProtocol = {
   routePrefix: 'membership',
   spawn: (host, dependencies) => {
     const actor = spawnHostWatchingActor<MembershipActorMessage>(

@@ -18,7 +18,7 @@ export interface OnDemandLinksDependencies extends LinkNeedsDependencies {
   readonly routes: Routes;
 }
 
-interface Planner<M> {
+interface PlacementActorHandle<M> {
   readonly actor: ActorRef<M>;
   readonly plans: { readonly isRunning: boolean };
 }
@@ -105,7 +105,7 @@ export class OnDemandLinks {
    * Wraps the placement planner, which considers only hosts that have a link. In a large cluster,
    * where links open on demand, each request waits until the links to candidate hosts are up.
    */
-  serve<M, P extends Planner<M>>(planner: P & Planner<M>): P {
+  serve<M, P extends PlacementActorHandle<M>>(planner: P & PlacementActorHandle<M>): P {
     const { actor, plans } = planner;
     this.#planRunState = plans;
     const tell: ActorRef<M>['tell'] = (message) => {

@@ -35,9 +35,12 @@ export class HostAddressSync {
     const { self, log, ownership, peers } = this.#dependencies;
     const { hosts } = log.machine;
     if (hosts.isInInitialState) return;
-    const isNeeded = (host: string): boolean =>
+    const isStillNeededAsPeer = (host: string): boolean =>
       log.mayNeedVoteOf(host) || wasAbsentFromRecovery(log.machine, host);
-    peers.updateHosts(hosts.list(), (host) => hosts.wasDismissed(host) && !isNeeded(host));
+    peers.updateHosts(
+      hosts.list(),
+      (host) => hosts.wasDismissed(host) && !isStillNeededAsPeer(host),
+    );
     const { own } = peers;
     const ownHostRecord = hosts.get(self);
     if (own === null || ownHostRecord === null || isWildcardAddress(own.host)) return;

@@ -3,7 +3,7 @@ import { dwcp } from '#wire';
 import type { Health, MembershipMessage, MemberUpdate } from '../../protocols/membership/types.ts';
 import { nodeId } from '../../util/input/name.ts';
 
-const PROOF_BYTES_MAX = 8 * 1024;
+const INCARNATION_PROOF_BYTES_MAX = 8 * 1024;
 const HEALTH_BY_WIRE_VALUE: readonly Health[] = ['alive', 'suspect', 'dead'];
 
 export function encodeMembership(message: MembershipMessage): Uint8Array {
@@ -84,7 +84,7 @@ function statementFromWire(wire: dwcp.IMemberStatement): MemberUpdate | null {
 
 /** Copies the bytes, because a subarray would keep its whole frame in memory. */
 function proofFromWire(bytes: Uint8Array | null | undefined): Uint8Array | null {
-  return bytes && bytes.length > 0 && bytes.length <= PROOF_BYTES_MAX
+  return bytes && bytes.length > 0 && bytes.length <= INCARNATION_PROOF_BYTES_MAX
     ? new Uint8Array(bytes)
     : null;
 }

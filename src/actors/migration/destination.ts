@@ -33,7 +33,7 @@ import { DestinationStatusBuilder } from './destination-report.ts';
 import { EmbedderPreparation } from './embedder-preparation.ts';
 import { recheckIncoming, resumeRecoveredGuest } from './guest-operations.ts';
 import { deferUntilDisksWritable } from './handover.ts';
-import { OpenMigrationSide } from './open-side.ts';
+import { MigrationSideDetacher } from './open-side.ts';
 import { guestDescriptionOf } from './parameters.ts';
 import {
   missedQemuStartError,
@@ -66,7 +66,7 @@ export class DestinationSession {
   readonly #options: DestinationSessionOptions;
   readonly #machine: DestinationMachine;
   readonly #effectRunner: MigrationEffectRunner<DestinationMessage>;
-  readonly #migrationSide: OpenMigrationSide;
+  readonly #migrationSide: MigrationSideDetacher;
   readonly #embedderPreparation: EmbedderPreparation;
   #incoming: IncomingGuest | null = null;
   /** The VM process recovered after an agent restart, until `#incoming` takes it over. */
@@ -84,7 +84,7 @@ export class DestinationSession {
     const { migrationId, from, to, begin, link } = options;
     this.#options = options;
     this.#recoveredGuest = options.recoveredGuest;
-    this.#migrationSide = new OpenMigrationSide(options.recoveredGuest);
+    this.#migrationSide = new MigrationSideDetacher(options.recoveredGuest);
     this.#effectRunner = new MigrationEffectRunner(migrationId, link, options);
     this.#embedderPreparation = new EmbedderPreparation(options);
     const { needsPreparation } = this.#embedderPreparation;
@@ -224,7 +224,7 @@ export class DestinationSession {
   }
 
   #step(input: DestinationInput, context: Context): void {
-    if (input.type === 'stored') this.#effectRunner.markDurable(input);
+    if (input.type === 'stored') this.#effectRunner.recordCompletedStore(input);
     const before = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     for (const effect of effects) this.#perform(effect, context);
@@ -241,7 +241,7 @@ export class DestinationSession {
       case 'prepareIncoming':
         return this.#prepare(effect.parameters, context);
       case 'resumeIncoming':
-        return this.#resumeIncoming(effect.parameters, context);
+        return this.#reopenIncoming(effect.parameters, context);
       case 'hashReceived': {
         const { firstPage, pageCount, key } = effect;
         const done = context.completion<Uint8Array>((outcome) =>
@@ -311,7 +311,7 @@ export class DestinationSession {
   }
 
   /** Reopens an interrupted migration. The old receiver is closed first, to stop late writes. */
-  #resumeIncoming(parameters: MigrationParameters, context: Context): void {
+  #reopenIncoming(parameters: MigrationParameters, context: Context): void {
     const done = context.completion<IncomingGuest>((outcome) => ({ type: 'incoming', outcome }));
     const options = this.#incomingOptions(parameters, context);
     const resume = (guest: Guest): void => {

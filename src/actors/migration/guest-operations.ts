@@ -2,7 +2,7 @@
 
 import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
-import type { ConvergenceMeasure } from '../../protocols/migration/ladder.ts';
+import type { ConvergenceRemedy } from '../../protocols/migration/ladder.ts';
 import type { SourceInput } from '../../protocols/migration/source.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
@@ -79,7 +79,7 @@ export function recheckIncoming(incoming: IncomingGuest, done: Completion<void>)
 
 /** Takes a measure to make pre-copy converge. */
 export function applyConvergenceMeasure(
-  measure: ConvergenceMeasure,
+  measure: ConvergenceRemedy,
   { outgoing, link, parameters, asked, to }: SourceSessionOptions & { outgoing: OutgoingMigration },
   done: Completion<void>,
   context: Pick<ActorContext<unknown>, 'effect'>,

@@ -1,6 +1,7 @@
 /**
- * One side of a migration, incoming or outgoing. `OpenMigrationSide` remembers it in order to call `detach`
- * when the node stops, because its sockets and mappings would otherwise keep the process alive.
+ * One side of a migration, incoming or outgoing. `MigrationSideDetacher` remembers it in order to
+ * call `detach` when the node stops, because its sockets and mappings would otherwise keep the
+ * process alive.
  */
 import type { Completion } from '../../util/errors.ts';
 
@@ -8,13 +9,13 @@ interface Detachable {
   detach?(): void;
 }
 
-export class OpenMigrationSide {
-  #detachable: Detachable | null;
+export class MigrationSideDetacher {
+  #sideToDetach: Detachable | null;
   #isDetached = false;
 
   /** `recoveredGuest` is the VM that the session took over after an agent restart. */
   constructor(recoveredGuest: Detachable | null = null) {
-    this.#detachable = recoveredGuest;
+    this.#sideToDetach = recoveredGuest;
   }
 
   /**
@@ -23,7 +24,7 @@ export class OpenMigrationSide {
    */
   opening<E extends Detachable>(done: Completion<E>): Completion<E> {
     return (outcome) => {
-      if (outcome.ok) this.#detachable = outcome.value;
+      if (outcome.ok) this.#sideToDetach = outcome.value;
       if (this.#isDetached) this.detach();
       else done(outcome);
     };
@@ -31,7 +32,7 @@ export class OpenMigrationSide {
 
   detach(): void {
     this.#isDetached = true;
-    this.#detachable?.detach?.();
-    this.#detachable = null;
+    this.#sideToDetach?.detach?.();
+    this.#sideToDetach = null;
   }
 }

@@ -23,7 +23,7 @@ export class OutgoingRecordWrites {
   }
 
   /** The migration's actor has stopped, and will not hear of the open writes. */
-  abandon(): void {
+  completeAllWaiters(): void {
     for (const done of this.#waitersByWrite.splice(0).flat()) done();
   }
 }

@@ -118,7 +118,7 @@ export class MigrationEffectRunner<M> {
     }
   }
 
-  markDurable(input: CommonInput): void {
+  recordCompletedStore(input: CommonInput): void {
     if (input.type === 'stored' && input.outcome.ok) this.#completedStoreTokens.add(input.token);
   }
 

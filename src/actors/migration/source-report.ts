@@ -13,7 +13,7 @@ import type {
 } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
-import { faultOf } from '../view/view.ts';
+import { toMigrationFault } from '../view/view.ts';
 import { mismatchErrorOf, summarizeVerification } from './comparison.ts';
 import { firstRoundBytesOf } from './parameters.ts';
 import {
@@ -71,7 +71,7 @@ export class SourceReportBuilder {
    * Called after each step of the state machine. Records the downtime at the first step after which
    * the VM runs again, on either host.
    */
-  afterStep(nowUs: number): void {
+  recordDowntimeIfOver(nowUs: number): void {
     const { vmPausedAtUs, phase } = this.#machine;
     if (vmPausedAtUs === null || this.#downtimeMs !== 0 || !PHASES_AFTER_DOWNTIME.has(phase))
       return;
@@ -171,7 +171,7 @@ export class SourceReportBuilder {
       etaMs: estimateTimeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
       reason: this.#machine.describeInterruption(nowUs) ?? this.#statusReason(),
       hold: sessionResult === null ? this.#holdStatus() : null,
-      error: faultOf(mismatchError ?? error),
+      error: toMigrationFault(mismatchError ?? error),
       receipt: sessionResult?.receipt ?? null,
     };
   }
@@ -187,7 +187,7 @@ export class SourceReportBuilder {
       downtimeMs,
       cutoverAt,
       isCuttingOver,
-      problem: faultOf(hold.lastCutoverError),
+      problem: toMigrationFault(hold.lastCutoverError),
     };
   }
 

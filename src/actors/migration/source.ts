@@ -41,7 +41,7 @@ import {
 } from './guest-operations.ts';
 import { prepareAndOpenOutgoing } from './handover.ts';
 import { type HeldMigrationStage, holdStageOf, PendingCutovers } from './hold.ts';
-import { OpenMigrationSide } from './open-side.ts';
+import { MigrationSideDetacher } from './open-side.ts';
 import { OutgoingRecordWrites } from './outgoing-record-writes.ts';
 import { needsImmediateStatus } from './progress.ts';
 import { returnPathGapError } from './session-errors.ts';
@@ -77,7 +77,7 @@ export class SourceSession {
    * outgoing migration is open; bytes that arrive then belong to the previous attempt.
    */
   #returnPathReceiver: ReturnPathReceiver | null = null;
-  readonly #migrationSide = new OpenMigrationSide();
+  readonly #migrationSide = new MigrationSideDetacher();
   readonly #report: SourceReportBuilder;
   readonly #cutovers = new PendingCutovers();
   readonly #recordWrites = new OutgoingRecordWrites();
@@ -113,7 +113,7 @@ export class SourceSession {
 
   stopped(): void {
     if (!this.#isFinished) this.#migrationSide.detach();
-    this.#recordWrites.abandon();
+    this.#recordWrites.completeAllWaiters();
   }
 
   receive(message: SourceMessage, context: Context): void {
@@ -246,13 +246,13 @@ export class SourceSession {
   }
 
   #step(input: SourceInput, context: Context): void {
-    if (input.type === 'stored') this.#effectRunner.markDurable(input);
+    if (input.type === 'stored') this.#effectRunner.recordCompletedStore(input);
     if (input.type === 'stored' && input.token === 'outgoing')
       this.#onOutgoingRecordStored(input.outcome, context);
     const previousPhase = this.#machine.phase;
     const effects = this.#machine.step({ ...input, nowUs: context.nowUs() });
     const nextPhase = this.#machine.phase;
-    this.#report.afterStep(context.nowUs());
+    this.#report.recordDowntimeIfOver(context.nowUs());
     for (const effect of effects) this.#perform(effect, context);
     const wasOutdatedMarkStored = input.type === 'stored' && input.token === 'outdated';
     if (
@@ -308,7 +308,7 @@ export class SourceSession {
         this.#publishStatus(context);
         return this.#cutovers.answer(effect.outcome, context);
       case 'help': {
-        const onMeasureApplied = context.completion<void>((outcome) =>
+        const onConvergenceMeasureApplied = context.completion<void>((outcome) =>
           toInputMessage({ type: 'helped', outcome }),
         );
         const dependencies = {
@@ -316,7 +316,12 @@ export class SourceSession {
           outgoing: requireOpened(outgoing),
           link: this.#effectRunner.link,
         };
-        return applyConvergenceMeasure(effect.help, dependencies, onMeasureApplied, context);
+        return applyConvergenceMeasure(
+          effect.help,
+          dependencies,
+          onConvergenceMeasureApplied,
+          context,
+        );
       }
       case 'stopAndCopy': {
         const copied = context.completion<RoundReport>((outcome) =>

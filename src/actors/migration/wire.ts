@@ -206,7 +206,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
     };
   }
   if (envelope.recheck) return { type: 'recheck', serial: envelope.recheck.serial ?? 0 };
-  if (envelope.rechecked) return decodeRechecked(envelope.rechecked);
+  if (envelope.rechecked) return decodeRecheckReply(envelope.rechecked);
   if (envelope.copied) return { type: 'copied' };
   if (envelope.starting) return { type: 'starting' };
   if (envelope.started) return { type: 'started' };
@@ -249,7 +249,7 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   return null;
 }
 
-function decodeRechecked(wire: dwcp.IRechecked): MigrationMessage {
+function decodeRecheckReply(wire: dwcp.IRechecked): MigrationMessage {
   const { serial, errorCode: code, errorMessage, errorHint } = wire;
   const outcome = code
     ? failed(decodePeerError(code, errorMessage, errorHint))

@@ -20,10 +20,10 @@ export class BandwidthTable {
   readonly #limitByMigration = new Map<string, MigrationBandwidthLimit>();
   readonly #cpuBandwidthCapByPeer = new Map<string, number>();
 
-  constructor(view: NodeView, links: LinkTable, defaultBytesPerSec: number) {
+  constructor(view: NodeView, links: LinkTable, defaultLimitBytesPerSec: number) {
     this.#view = view;
     this.#links = links;
-    this.#defaultBytesPerSec = defaultBytesPerSec;
+    this.#defaultBytesPerSec = defaultLimitBytesPerSec;
   }
 
   /** Sets the bandwidth limit for a peer. It is kept across disconnections. */

@@ -28,7 +28,7 @@ import { type NodeActorOptions, reportFault } from './options.ts';
 
 const POLL_INTERVAL_US = 200_000;
 /** For the changes that no event reports, such as a hot-plugged device that blocks migration. */
-const FULL_POLL_INTERVAL_US = 3_000_000;
+const FULL_VM_POLL_INTERVAL_US = 3_000_000;
 /**
  * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
  * and block the command that resumes the VM.
@@ -45,7 +45,7 @@ export class GuestTable {
   readonly #vmRunReporter: VmRunReporter;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
-  #lastPollAtUs = -FULL_POLL_INTERVAL_US;
+  #lastPollAtUs = -FULL_VM_POLL_INTERVAL_US;
 
   constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
     this.#options = options;
@@ -70,7 +70,7 @@ export class GuestTable {
       case 'released':
         return this.#onReleased(message, context);
       case 'recordRemoved':
-        return this.#recordRemoved(message, context);
+        return this.#onRecordRemoved(message, context);
       case 'observed':
         return this.#onStateObserved(message.guest, message.state, message.workload);
       case 'confirmedState':
@@ -174,7 +174,10 @@ export class GuestTable {
     });
   }
 
-  #recordRemoved({ name, epoch, outcome, onReleased }: RecordRemoved, context: NodeContext): void {
+  #onRecordRemoved(
+    { name, epoch, outcome, onReleased }: RecordRemoved,
+    context: NodeContext,
+  ): void {
     const { id: host, ownership } = this.#options;
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
     if (onReleased === undefined) return this.#proposeUntilApplied(unregister, context);
@@ -314,7 +317,7 @@ export class GuestTable {
     this.#lastPollAtUs = nowUs;
     for (const managed of this.#guests.values()) {
       const isFullPollDue =
-        nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_POLL_INTERVAL_US, managed.pollOffsetUs);
+        nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollOffsetUs);
       if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
         this.#pollState(managed.guest, context);
       if (shouldReportImages(managed, this.#options.view))

@@ -25,7 +25,7 @@ import type { ClaimEvent } from './custody/claims.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
 import type { DryRunMessage } from './migrations/dry-run.ts';
 import type { IncomingDryRunResult } from './migrations/inbox.ts';
-import type { SearchResult, UnresponsiveGuest } from './search.ts';
+import type { UnresponsiveGuest, VmSearchResult } from './search.ts';
 
 export interface MigrateCommand {
   readonly type: 'migrate';
@@ -199,8 +199,8 @@ export interface OwnershipConfirmation {
 export type ClaimCommand = Extract<NodeCommand, { readonly type: 'claim' }>;
 
 /** Messages about VMs whose processes did not respond when the node started. */
-export type GuestSearchMessage =
-  | SearchResult
+export type UnresponsiveVmMessage =
+  | VmSearchResult
   | { readonly type: 'searchAgain'; readonly unresponsive: UnresponsiveGuest };
 
 export type OwnershipLogMessage =
@@ -221,7 +221,7 @@ export type OwnershipLogMessage =
   | { readonly type: 'removed'; readonly vmsToKeep?: readonly string[]; readonly done: () => void }
   | { readonly type: 'confirmAgain'; readonly guest: Guest };
 
-export type SessionReport =
+export type MigrationSessionReport =
   | GuestDescribed
   | DryRunMessage
   | IncomingDryRunResult
@@ -250,9 +250,9 @@ export type NodeMessage =
   | UnblockedStopOrRelease
   | GuestMessage
   | OwnershipLogMessage
-  | SessionReport
+  | MigrationSessionReport
   | LinkModeMessage
-  | GuestSearchMessage
+  | UnresponsiveVmMessage
   | { readonly type: 'govern' };
 
 export type NodeContext = ActorContext<NodeMessage>;

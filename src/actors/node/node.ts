@@ -6,7 +6,7 @@ import type { SpawnOptions } from '../host/system.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { PLACEHOLDER_PARAMETERS } from '../migration/parameters.ts';
 import { BandwidthTable } from './bandwidth.ts';
-import { Claims } from './custody/claims.ts';
+import { VmClaimRunner } from './custody/claims.ts';
 import { CpuBandwidthGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
 import { LinkTable } from './links.ts';
@@ -22,7 +22,7 @@ import { OperatorCommands } from './operations.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { NodeOwnership } from './ownership.ts';
 import type { RecoveredNodeState } from './recovery.ts';
-import { type SearchResult, UnresponsiveVmSearch } from './search.ts';
+import { UnresponsiveVmSearch, type VmSearchResult } from './search.ts';
 
 export type { MigrateCommand, NodeMessage } from './messages.ts';
 export type { NodeActorOptions } from './options.ts';
@@ -49,7 +49,7 @@ export class NodeState {
   readonly #sessions: SessionTable;
   readonly #operatorCommands: OperatorCommands;
   readonly #heldMigrations: HeldMigrations;
-  readonly #claims: Claims;
+  readonly #claims: VmClaimRunner;
   readonly #queue: MigrationQueue;
   readonly #dryRuns: DryRuns;
   readonly #inbox: MigrationInbox;
@@ -101,7 +101,7 @@ export class NodeState {
         ? null
         : new CpuBandwidthGovernor(options.cpuBudget, options.view.links, bandwidth, context);
     const tables = { guests, links, sessions, admission };
-    this.#claims = new Claims({ options, ...tables });
+    this.#claims = new VmClaimRunner({ options, ...tables });
     this.#dryRuns = new DryRuns(options, tables);
     this.#inbox = new MigrationInbox(options, { ...tables, dryRuns: this.#dryRuns });
     const { hypervisors, recovery, view } = options;
@@ -235,7 +235,7 @@ export class NodeState {
       case 'sourceFinished':
         return this.#sourceFinished(message, context);
       case 'destinationFinished':
-        return this.#destinationFinished(message);
+        return this.#reportIfIncomingVmFailed(message);
       case 'sessionEnded':
         return this.#sessionEnded(message.migrationId, context);
       default:
@@ -294,7 +294,7 @@ export class NodeState {
   }
 
   /** Reports a fault if an incoming VM's process failed, because an operator may have to act. */
-  #destinationFinished({ outcome }: NodeMessage & { type: 'destinationFinished' }): void {
+  #reportIfIncomingVmFailed({ outcome }: NodeMessage & { type: 'destinationFinished' }): void {
     if (!outcome.ok || outcome.value.type !== 'refused') return;
     const { error } = outcome.value;
     if (error.code === 'ERR_DWCP_GUEST_FAILED') reportFault(this.#options, error);
@@ -330,7 +330,7 @@ export class NodeState {
   }
 
   /** Completes the recovery of a VM that did not respond at startup. */
-  #onUnresponsiveVmSearched(searchResult: SearchResult, context: NodeContext): void {
+  #onUnresponsiveVmSearched(searchResult: VmSearchResult, context: NodeContext): void {
     const { unresponsive } = searchResult;
     const guest = this.#unresponsiveSearch.onSearchResult(searchResult, context);
     if (guest === undefined) return;

@@ -294,7 +294,7 @@ export class NodeOwnership {
   #applyConfirmedOwnership(vm: VmOwnership, context: NodeContext): void {
     this.#unconfirmedRecoveredVms.delete(vm.vm);
     this.#guests.onOwnerConfirmed(vm.vm, vm.epoch, context);
-    this.#markRegistered(vm.vm, context);
+    this.#clearPredatesLogMark(vm.vm, context);
     this.#abortOrphanedMigration(vm, context);
   }
 
@@ -304,7 +304,7 @@ export class NodeOwnership {
     );
   }
 
-  #markRegistered(name: string, context: NodeContext): void {
+  #clearPredatesLogMark(name: string, context: NodeContext): void {
     if (!this.#vmsPredatingLog.delete(name)) return;
     const { log, storage } = this.#options;
     log({ guest: name }, 'registered a VM from an earlier release in the replicated log');

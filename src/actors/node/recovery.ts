@@ -80,12 +80,17 @@ export function recover(
   ends?: VmEndReports,
 ): void {
   function* steps(): Steps<RecoveredNodeState> {
-    return yield* new RecoveryRun(storage, hypervisors, yield* readRecords(storage), ends).run();
+    return yield* new StartupVmRecovery(
+      storage,
+      hypervisors,
+      yield* readRecords(storage),
+      ends,
+    ).run();
   }
   runStepsWithoutClock(steps(), done);
 }
 
-interface RecoveryRecords {
+interface RestartRecoveryRecords {
   readonly frozenMigrations: readonly FreezeRecord[];
   readonly arrivals: readonly ArrivalRecord[];
   readonly guests: readonly ReturnType<typeof decodeGuestRecord>[];
@@ -96,7 +101,7 @@ interface RecoveryRecords {
   readonly off: ReadonlyMap<string, VmOffRecord>;
 }
 
-function* readRecords(storage: Storage): Steps<RecoveryRecords> {
+function* readRecords(storage: Storage): Steps<RestartRecoveryRecords> {
   const list = (kind: string): Steps<readonly StoredRecord[]> =>
     call((done) => storage.list(`${kind}/`, done));
   return {
@@ -111,10 +116,10 @@ function* readRecords(storage: Storage): Steps<RecoveryRecords> {
   };
 }
 
-class RecoveryRun {
+class StartupVmRecovery {
   readonly #storage: Storage;
   readonly #hypervisors: Hypervisors;
-  readonly #records: RecoveryRecords;
+  readonly #records: RestartRecoveryRecords;
   readonly #freezeRecords: readonly FreezeRecord[];
   readonly #frozenGuestNames: ReadonlySet<string>;
   readonly #guests = new Map<string, RecoveredGuest>();
@@ -129,7 +134,7 @@ class RecoveryRun {
   constructor(
     storage: Storage,
     hypervisors: Hypervisors,
-    records: RecoveryRecords,
+    records: RestartRecoveryRecords,
     ends?: VmEndReports,
   ) {
     this.#endReports = ends;
@@ -158,7 +163,7 @@ class RecoveryRun {
     return this.#buildRecoveredState();
   }
 
-  *#recoverGuest({ reference, epoch }: RecoveryRecords['guests'][number]): Steps<void> {
+  *#recoverGuest({ reference, epoch }: RestartRecoveryRecords['guests'][number]): Steps<void> {
     const { name } = reference;
     const found = yield* tryCall<FoundGuest>((done) =>
       findGuest(this.#hypervisors, reference, done),

@@ -25,7 +25,7 @@ export type UnresponsiveGuest =
 /** Null when the guest's process is certainly gone. */
 export type FoundGuest = Guest | null;
 
-export interface SearchResult {
+export interface VmSearchResult {
   readonly type: 'searched';
   readonly unresponsive: UnresponsiveGuest;
   readonly outcome: Outcome<FoundGuest>;
@@ -63,7 +63,7 @@ export class UnresponsiveVmSearch {
    * not respond.
    */
   onSearchResult(
-    { unresponsive, outcome }: SearchResult,
+    { unresponsive, outcome }: VmSearchResult,
     context: NodeContext,
   ): FoundGuest | undefined {
     if (!outcome.ok) {

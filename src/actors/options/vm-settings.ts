@@ -30,11 +30,11 @@ const fenceDevicesValidator: Validator<Readonly<Record<string, FenceDevice>>> = 
     'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }, with quotes around a value such as "1.10"',
   isSecret: true,
   read: (value) => {
-    const byHost = record.read(value);
-    const isValid = Object.entries(byHost ?? {}).every(
+    const fenceDeviceByHost = record.read(value);
+    const isValid = Object.entries(fenceDeviceByHost ?? {}).every(
       ([host, device]) => nodeId.read(host) === host && isFenceDevice(device),
     );
-    return isValid ? (byHost as Readonly<Record<string, FenceDevice>> | null) : null;
+    return isValid ? (fenceDeviceByHost as Readonly<Record<string, FenceDevice>> | null) : null;
   },
 };
 

@@ -44,13 +44,15 @@ export const pbftEngine: Engine<{ readonly pbft: PbftDependencies }> = (
     if (!isMember) return done(succeeded(statusOnlyEngine(dependencies, eraMembership)));
     pbft.openLog(era.number, (log) => {
       done(
-        log.ok ? succeeded(memberEngine(dependencies, eraMembership, keys.value, log.value)) : log,
+        log.ok
+          ? succeeded(createPbftMemberEngine(dependencies, eraMembership, keys.value, log.value))
+          : log,
       );
     });
   });
 };
 
-function memberEngine(
+function createPbftMemberEngine(
   { host, digest, storage }: EngineDependencies,
   { initialVoters, initialState }: EraMembership,
   { tamperMessage, ...keys }: OpenedKeys,

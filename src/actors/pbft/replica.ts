@@ -343,9 +343,10 @@ class PbftReplica {
     for (const effect of pbft.step(input, context.nowUs())) {
       this.#begin(effect, context);
     }
-    const { executed, workingView, stuckReason: why } = pbft.status();
+    const { executed, clusterActiveView, stuckReason: why } = pbft.status();
     if (why !== null && before.stuckReason === null) this.#onClusterStuck(clusterStuckError(why));
-    if (workingView !== before.workingView || why !== before.stuckReason) this.#reportStatus();
+    if (clusterActiveView !== before.clusterActiveView || why !== before.stuckReason)
+      this.#reportStatus();
     if (executed !== before.executed) this.#options.onApplied?.(executed);
   }
 

@@ -3,7 +3,11 @@ import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { DiskStorage } from '../../storage/records.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { toPromise } from '../../util/promised.ts';
-import { type StandaloneMember, type StandaloneOptions, startStandalone } from '../standalone.ts';
+import {
+  type StandaloneMember,
+  type StandaloneReplicaOptions,
+  startStandalone,
+} from '../standalone.ts';
 import { storeEvidence } from './evidence.ts';
 import { refuseKeyringOfOtherCluster } from './keyring.ts';
 import { createPbftDependencies, type MessageTampererFactory } from './open.ts';
@@ -21,7 +25,7 @@ type PassThroughOptionName =
   | 'report';
 
 export interface StartPbftOptions
-  extends StandaloneOptions,
+  extends StandaloneReplicaOptions,
     Pick<PbftReplicaOptions, PassThroughOptionName | 'onEvidence'> {
   /** A hook that makes the replica Byzantine, for demonstrations. */
   readonly tamper?: MessageTampererFactory;

@@ -27,7 +27,7 @@ export interface PbftStatusInputs {
 export function pbftStatus(dependencies: PbftStatusInputs): ReplicaStatus {
   const { group, self, voters, status, missingVoters, haltReason, waiting } = dependencies;
   const problem = haltReason ?? problemOf(dependencies);
-  const term = status?.workingView ?? status?.view ?? 0;
+  const term = status?.clusterActiveView ?? status?.view ?? 0;
   const leader = problem === null ? (voters[primaryOf(term, voters.length) - 1] ?? null) : null;
   const applied = status?.executed ?? 0;
   return {
@@ -61,10 +61,10 @@ function problemOf({
   const quorum = pbftQuorumOf(voters.length);
   if (voters.length - missingVoters.length < quorum)
     return `no quorum: ${unreachableText}, and ${quorum} of ${voters.length} hosts must agree`;
-  if (status.isAwaitingRollbackCheck)
+  if (status.isCheckingForLostVotes)
     return 'this host has restarted, and is checking its last votes with the other voters';
   if (status.stuckReason !== null) return `${CLUSTER_STUCK_TEXT}: ${status.stuckReason}`;
-  return status.workingView === null
+  return status.clusterActiveView === null
     ? `the cluster is choosing a new primary (view ${status.view})`
     : null;
 }

@@ -6,7 +6,7 @@ import type { MoveCheck } from '../../ports/migration.ts';
 import type { PlanGoal } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { type PlannedSteps, planInterruptibly } from '../../protocols/placement/planning.ts';
-import { untrustedPeerProblem } from '../../protocols/placement/plans/orders.ts';
+import { refusedUnderPbftProblem } from '../../protocols/placement/plans/orders.ts';
 import {
   type DryRunReport,
   type DryRunsInput,
@@ -95,7 +95,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     const { self, node, ownership, random } = this.#dependencies;
     const messageFields = { type: 'migrationChecked', planner, order } as const;
     if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
-      const report = { type: 'refused', problem: untrustedPeerProblem(self) } as const;
+      const report = { type: 'refused', problem: refusedUnderPbftProblem(self) } as const;
       return this.receive({ ...messageFields, report }, context);
     }
     const done = context.completion<MoveCheck>((check) => ({

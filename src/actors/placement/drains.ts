@@ -28,21 +28,21 @@ const DRAIN_DOCUMENT_KIND: DocumentKind<Drain> = {
 };
 
 export class Drains {
-  readonly #shelf: Shelf<Drain>;
+  readonly #drainShelf: Shelf<Drain>;
   readonly #dependencies: ShelfDependencies;
 
   constructor(dependencies: ShelfDependencies) {
-    this.#shelf = new Shelf(dependencies, DRAIN_DOCUMENT_KIND);
+    this.#drainShelf = new Shelf(dependencies, DRAIN_DOCUMENT_KIND);
     this.#dependencies = dependencies;
   }
 
   has(host: string): boolean {
-    return this.#shelf.get(host)?.isDrained === true;
+    return this.#drainShelf.get(host)?.isDrained === true;
   }
 
   /** The VMs that `host` had when it was last drained. */
   vmsAtLastDrain(host: string): readonly string[] {
-    return this.#shelf.get(host)?.vms ?? [];
+    return this.#drainShelf.get(host)?.vms ?? [];
   }
 
   drain(host: string, done: Completion<void>): void {
@@ -54,13 +54,13 @@ export class Drains {
       const previousVms = this.has(host) ? this.vmsAtLastDrain(host) : [];
       const owned = machine.list().flatMap(({ vm, owner }) => (owner === host ? vm : []));
       const vms = [...new Set([...previousVms, ...owned])].slice(0, OWNERSHIP_LIMITS.vms);
-      return succeeded({ ...this.#shelf.get(host), isDrained: true, vms });
+      return succeeded({ ...this.#drainShelf.get(host), isDrained: true, vms });
     };
-    this.#shelf.change(host, nextDrainDocument, done);
+    this.#drainShelf.change(host, nextDrainDocument, done);
   }
 
   isWitness(host: string): boolean {
-    return this.#shelf.get(host)?.isWitness === true;
+    return this.#drainShelf.get(host)?.isWitness === true;
   }
 
   markAsWitness(host: string, done: Completion<void>): void {
@@ -72,17 +72,17 @@ export class Drains {
       if (refusal !== null) return failed(refusal);
       return succeeded({ isDrained: true, vms: [], isWitness: true });
     };
-    this.#shelf.change(host, nextDrainDocument, done);
+    this.#drainShelf.change(host, nextDrainDocument, done);
   }
 
   undrain(host: string, done: Completion<void>): void {
     const nextDrainDocument = (): Outcome<Drain | null> => {
-      const drain = this.#shelf.get(host);
+      const drain = this.#drainShelf.get(host);
       if (drain !== null) return succeeded({ vms: drain.vms, isDrained: false });
       const refusal = refusalToDrain(host, this.#dependencies.applied.machine);
       return refusal === null ? succeeded(null) : failed(refusal);
     };
-    this.#shelf.change(host, nextDrainDocument, done);
+    this.#drainShelf.change(host, nextDrainDocument, done);
   }
 }
 

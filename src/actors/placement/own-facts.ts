@@ -2,7 +2,7 @@
 import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
-import type { QemuCapabilities, QemuProbe } from '../../ports/vmm/host.ts';
+import type { QemuCapabilities, QemuCapabilityProbe } from '../../ports/vmm/host.ts';
 import { LIBVIRT_MACHINE_PROPERTY } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
@@ -17,7 +17,7 @@ export interface HostCapacity {
   /** The properties of this host that VMs may require, as in {@link HostFacts}. */
   readonly machine: HostFacts['machine'];
   /** Queries the capabilities of this host's QEMU. Always the same object; absent without QEMU. */
-  readonly probe?: QemuProbe;
+  readonly probe?: QemuCapabilityProbe;
 }
 
 export interface OwnFactsDependencies {
@@ -27,7 +27,7 @@ export interface OwnFactsDependencies {
   readonly migrationsMax: number;
   readonly view: NodeView;
   readonly readCapacity: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
-  readonly probe: QemuProbe | undefined;
+  readonly probe: QemuCapabilityProbe | undefined;
   readonly plans: PlanTable;
   readonly history: MigrationHistory;
   readonly rates: LinkRates;

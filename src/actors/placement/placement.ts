@@ -6,7 +6,7 @@
 import type { Plan, PlanGoal } from '../../ports/placement.ts';
 import type { Solution, Solver } from '../../ports/solver.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
-import type { QemuProbe } from '../../ports/vmm/host.ts';
+import type { QemuCapabilityProbe } from '../../ports/vmm/host.ts';
 import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import { buildExactSolverTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
@@ -90,7 +90,7 @@ export interface PlacementOptions extends OrderExecutorDependencies {
   readonly peers: () => readonly string[];
   readonly ownFacts: (nowUs: number) => HostFacts;
   /** Absent if the host has no QEMU. */
-  readonly probe?: QemuProbe | undefined;
+  readonly probe?: QemuCapabilityProbe | undefined;
   /** If absent, plans come from the heuristic search alone. */
   readonly solver?: Solver | undefined;
   /** Sends a message to a peer. The message is dropped if the link to `peer` is down. */
@@ -160,7 +160,7 @@ class PlacementActor {
    */
   #qemuProbeState: 'unasked' | 'asked' | 'answered' = 'unasked';
   /** The peers whose request for this host's resources waits until QEMU has been queried. */
-  readonly #peersAwaitingFacts = new Set<string>();
+  readonly #peersAwaitingOurFacts = new Set<string>();
 
   constructor(options: PlacementOptions, context: Context) {
     const { peers, ownFacts, rules, drains } = options;
@@ -242,9 +242,9 @@ class PlacementActor {
       }
       case 'probed':
         this.#qemuProbeState = 'answered';
-        for (const peer of this.#peersAwaitingFacts)
+        for (const peer of this.#peersAwaitingOurFacts)
           this.#onMessage(peer, { type: 'hostQuery' }, context);
-        this.#peersAwaitingFacts.clear();
+        this.#peersAwaitingOurFacts.clear();
         return this.#answerWaitingRequests(context);
       case 'beat':
         this.#isTicking = false;
@@ -255,7 +255,7 @@ class PlacementActor {
   #onMessage(peer: string, message: PlacementMessage, context: Context): void {
     switch (message.type) {
       case 'hostQuery': {
-        if (!this.#ensureQemuProbed(context)) return void this.#peersAwaitingFacts.add(peer);
+        if (!this.#ensureQemuProbed(context)) return void this.#peersAwaitingOurFacts.add(peer);
         const facts = this.#options.ownFacts(context.nowUs());
         return context.effect(() => this.#send(peer, { type: 'hostReply', facts }));
       }

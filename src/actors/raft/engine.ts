@@ -62,7 +62,7 @@ export const raftEngine: Engine<RaftDependencies> = (dependencies, eraMembership
   dependencies.openRaftLog(first.eraVoting.era.number, identity, initialState, (opened) => {
     if (!opened.ok) return done(opened);
     const log = opened.value;
-    if (replicaIdentity !== null && !hasVote(log.restored, replicaIdentity.number))
+    if (replicaIdentity !== null && !isVoterInOwnLog(log.restored, replicaIdentity.number))
       return done(succeeded(followerEngine(dependencies, eraMembership, log)));
     const voterEngine: OpenedEngine = {
       replicaNumber: ownHostEntry.number,
@@ -97,7 +97,7 @@ function followerEngine(
 }
 
 /** Whether replica `number` is a voter in the latest configuration of its own log. */
-function hasVote({ snapshot, entries }: Restored, number: number): boolean {
+function isVoterInOwnLog({ snapshot, entries }: Restored, number: number): boolean {
   const latestConfigEntry = entries.findLast((entry) => entry.kind === 'configuration');
   const { voters, votersOutgoing }: Configuration =
     latestConfigEntry?.kind === 'configuration'
@@ -127,7 +127,7 @@ function spawnOwnReplica(
       send,
       report,
       ...hooks,
-      reconfiguration: hooks.application,
+      membershipMachine: hooks.application,
       ...(replicaIdentity === null
         ? {}
         : { number: replicaIdentity.number, numbers: replicaIdentity.hosts }),

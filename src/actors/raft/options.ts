@@ -22,7 +22,7 @@ export interface ReplicaOptions {
    * The state machine whose host table defines the voters. If absent, `members` are the fixed
    * voters.
    */
-  readonly reconfiguration?: OwnershipMachine;
+  readonly membershipMachine?: OwnershipMachine;
   /** Closed when the actor stops. */
   readonly log: OpenedRaftLog;
   readonly digest: SnapshotHasher;
@@ -37,7 +37,7 @@ export interface ReplicaOptions {
   /** Called when the role, term, leader, voters or phase change. */
   readonly onStatus?: (status: ReplicaStatus) => void;
   /** Receives the function that reads the entries which are not applied yet. */
-  readonly onTail?: (tail: () => LogTail) => void;
+  readonly registerLogTailReader?: (tail: () => LogTail) => void;
   /** Called after the application has applied committed entries or restored a snapshot. */
   readonly onApplied?: (appliedIndex: number) => void;
   /** Reports events that an operator should see. */

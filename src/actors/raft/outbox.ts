@@ -25,7 +25,7 @@ export class ReplicaOutbox {
     const delayedAppend = this.#delayedAppends.get(message.to);
     if (delayedAppend !== undefined) {
       this.#delayedAppends.delete(message.to);
-      if (!isSupersededBy(message, delayedAppend)) this.#transmit(delayedAppend);
+      if (!supersedesDelayedAppend(message, delayedAppend)) this.#transmit(delayedAppend);
     }
     const isEmptyAppend = message.type === 'appendRequest' && message.entries.length === 0;
     if (isEmptyAppend) this.#delayedAppends.set(message.to, message);
@@ -41,7 +41,7 @@ export class ReplicaOutbox {
 /**
  * Whether `message` makes the delayed append redundant, as a later append of the same term does.
  */
-function isSupersededBy(message: Message, delayedAppend: AppendRequest): boolean {
+function supersedesDelayedAppend(message: Message, delayedAppend: AppendRequest): boolean {
   return (
     message.type === 'appendRequest' &&
     message.term === delayedAppend.term &&

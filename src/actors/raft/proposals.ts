@@ -10,10 +10,10 @@
  * host installed a snapshot while the command was in flight.
  */
 import {
+  encodeRunCommandAt,
   encodeSessionCommand,
   NONCE_BYTES,
   peekSequence,
-  putRunCommand,
   SESSION_OVERHEAD_BYTES,
 } from '../../protocols/consensus/sessions/command.ts';
 import type { SessionLimits } from '../../protocols/consensus/sessions/table.ts';
@@ -182,7 +182,7 @@ export class ReplicaProposals {
     for (const proposal of taken) {
       sequence += 1;
       const { command } = proposal;
-      putRunCommand(buffer, at, { kind: 'run', session, sequence, answeredThrough, command });
+      encodeRunCommandAt(buffer, at, { kind: 'run', session, sequence, answeredThrough, command });
       const end = at + SESSION_OVERHEAD_BYTES + command.length;
       proposal.data = buffer.subarray(at, end);
       proposal.sentUs = nowUs;

@@ -4,12 +4,12 @@
  */
 import type { Input, ReadGuarantee } from '../../protocols/raft/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import type { ReadPoint } from '../consensus/messages.ts';
+import type { AppliedReadIndex } from '../consensus/messages.ts';
 
 interface WaitingRead {
   readonly guarantee: ReadGuarantee;
   readonly deadlineUs: number | null;
-  readonly done: Completion<ReadPoint>;
+  readonly done: Completion<AppliedReadIndex>;
 }
 
 type ReadInput = Extract<Input, { readonly type: 'read' }>;
@@ -36,7 +36,7 @@ export class ReplicaReads {
   add(
     guarantee: ReadGuarantee,
     deadlineUs: number | null,
-    done: Completion<ReadPoint>,
+    done: Completion<AppliedReadIndex>,
   ): ReadInput | null {
     if (this.count < this.#waitingReadsMax) return this.#submit({ guarantee, deadlineUs, done });
     done(
@@ -57,7 +57,7 @@ export class ReplicaReads {
     return { type: 'read', requestId: this.#lastRequestId, guarantee: read.guarantee };
   }
 
-  ready(requestId: number, point: ReadPoint): void {
+  ready(requestId: number, point: AppliedReadIndex): void {
     const read = this.#pendingReads.get(requestId);
     // The read has timed out in the meantime.
     if (read === undefined) return;

@@ -31,7 +31,7 @@ import { ReplicaOutbox } from './outbox.ts';
 import { deadlineUs, makeNonce, ReplicaProposals } from './proposals.ts';
 import { ReplicaReads } from './reads.ts';
 import { RECONFIGURATION_REQUEST_ID, Reconfigurer } from './reconfigurer.ts';
-import { ReplicaRetirement } from './retirement.ts';
+import { RemovedVoterRetirement } from './retirement.ts';
 import { loadSnapshot, readOrVerifySnapshot, saveSnapshot } from './snapshot-io.ts';
 import { haltedError, ReplicaStatusReporter } from './status.ts';
 import { LeadershipTransfer } from './transfer.ts';
@@ -45,7 +45,7 @@ const MAILBOX_LIMIT = 16_384;
 /** How often timeouts and retries are checked while requests are pending. */
 const TIMEOUT_POLL_INTERVAL_US = 50_000;
 /** Invalid messages are logged once per peer, for at most this many peers. */
-const LOGGED_REFUSALS_MAX = 64;
+const LOGGED_REFUSAL_PEERS_MAX = 64;
 /** The replica number used for a sender that is not a Raft member. No real host has it. */
 const NON_MEMBER_ID = 0;
 
@@ -87,7 +87,7 @@ class Replica {
   readonly #plausibilityGuard: MessagePlausibilityGuard;
   readonly #statusReporter: ReplicaStatusReporter;
   readonly #nonVoterFeed: ReplicaFeed;
-  readonly #retirement: ReplicaRetirement;
+  readonly #voterRetirement: RemovedVoterRetirement;
   /** Drives configuration changes. Null if the membership is fixed. */
   readonly #reconfigurer: Reconfigurer | null;
   readonly #proposalResendDelayUs: number;
@@ -109,8 +109,8 @@ class Replica {
       `the group name is valid, got ${options.group}`,
     );
     this.#options = options;
-    const { reconfiguration } = options;
-    this.#replicaNumbers = new ReplicaNumbers(options.members, reconfiguration?.hosts ?? null);
+    const { membershipMachine } = options;
+    this.#replicaNumbers = new ReplicaNumbers(options.members, membershipMachine?.hosts ?? null);
     this.#replicaNumbers.recordReportedHosts(options.numbers ?? []);
     const id = options.number ?? this.#replicaNumbers.idOf(options.self);
     assert(id !== undefined, `${options.self} is a member of its group`);
@@ -145,16 +145,16 @@ class Replica {
     const restored = { ...log.restored, appliedIndex: snapshot.index };
     const stream = random.stream(`raft ${options.group}`);
     this.#raft = createRaft({ id, restored, random: stream, timing, limits });
-    options.onTail?.(() => this.#machine.unappliedLogTail(this.#raft));
-    this.#retirement = new ReplicaRetirement(options, this.#raft.status);
+    options.registerLogTailReader?.(() => this.#machine.unappliedLogTail(this.#raft));
+    this.#voterRetirement = new RemovedVoterRetirement(options, this.#raft.status);
     const encode = (): ReturnType<ReplicaMachine['encode']> => this.#machine.encode();
     const status = { status: this.#raft.status, leader: () => this.#leaderName() };
     this.#nonVoterFeed = new ReplicaFeed({ ...options, ...status, encode }, snapshot.index);
     const parts = { raft: this.#raft, proposals: this.#proposals, electionUs: timing.electionUs };
     this.#reconfigurer =
-      reconfiguration === undefined
+      membershipMachine === undefined
         ? null
-        : new Reconfigurer({ ...parts, machine: reconfiguration });
+        : new Reconfigurer({ ...parts, machine: membershipMachine });
   }
 
   start(context: ReplicaContext): void {
@@ -214,7 +214,7 @@ class Replica {
       case 'timer':
         return this.#step({ type: 'timer', id: message.id });
       case 'reconfigure':
-        return this.#reconfigure(context);
+        return this.#advanceReconfiguration(context);
       case 'written':
         return this.#onWritten(message);
       case 'input':
@@ -288,14 +288,14 @@ class Replica {
       return this.#refuse(peer, 'its sender is not a member of the cluster');
     }
     if (raftHosts?.group === group) {
-      if (this.#retirement.onRemovalNotice(id, raftHosts)) this.#reportStatus();
+      if (this.#voterRetirement.onRemovalNotice(id, raftHosts)) this.#reportStatus();
       return this.#replicaNumbers.recordReportedHosts(raftHosts.hosts ?? []);
     }
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message);
     const payload = decoded.value;
     if (payload === null) return;
     this.#statusReporter.recordContact(peer, context.nowUs());
-    this.#retirement.release(id);
+    this.#voterRetirement.release(id);
     if (payload.type === 'message') {
       const implausibleReason = this.#plausibilityGuard.whyImplausible(payload.message);
       if (implausibleReason !== null)
@@ -333,7 +333,7 @@ class Replica {
   #refuse(peer: string, why: string): void {
     if (
       this.#peersWithLoggedRefusal.has(peer) ||
-      this.#peersWithLoggedRefusal.size > LOGGED_REFUSALS_MAX
+      this.#peersWithLoggedRefusal.size > LOGGED_REFUSAL_PEERS_MAX
     )
       return;
     this.#peersWithLoggedRefusal.add(peer);
@@ -476,7 +476,7 @@ class Replica {
   #onApplied(index: number): void {
     if (this.#phase === 'running') this.#step({ type: 'applied', index });
     this.#options.onApplied?.(index);
-    if (this.#phase === 'running' && this.#retirement.applied()) this.#reportStatus();
+    if (this.#phase === 'running' && this.#voterRetirement.applied()) this.#reportStatus();
     if (this.#reconfigurer?.takeHostTableChange() !== true) return;
     this.#scheduleReconfiguration();
     this.#sendHostNumbers(this.#replicaNumbers.members());
@@ -491,7 +491,7 @@ class Replica {
     });
   }
 
-  #reconfigure(context: ReplicaContext): void {
+  #advanceReconfiguration(context: ReplicaContext): void {
     const { input = null, nextCheckUs = null } =
       this.#reconfigurer?.planNextStep(context.nowUs()) ?? {};
     if (input !== null) this.#step(input);
@@ -499,13 +499,13 @@ class Replica {
   }
 
   #sendHostNumbers(peers: readonly string[]): void {
-    const hostsMessage = this.#replicaNumbers.buildHostsMessage(
+    const hostNumbersMessage = this.#replicaNumbers.buildHostsMessage(
       this.#options.group,
       this.#machine.appliedIndex,
     );
-    if (hostsMessage === null) return;
+    if (hostNumbersMessage === null) return;
     for (const peer of peers)
-      if (peer !== this.#options.self) this.#options.send(peer, hostsMessage);
+      if (peer !== this.#options.self) this.#options.send(peer, hostNumbersMessage);
   }
 
   // ---- batching, timeouts, halting --------------------------------------------------------------
@@ -582,7 +582,7 @@ class Replica {
     const raft = this.#raft.status();
     const status = this.#statusReporter.status(raft, this.#phase, this.#proposals, context.nowUs());
     const problem = this.#haltReason ?? status.problem;
-    return { ...status, ...this.#retirement.status(raft), problem };
+    return { ...status, ...this.#voterRetirement.status(raft), problem };
   }
 
   #reportStatus(): void {

@@ -10,7 +10,7 @@ import type { ReplicaStatus } from '../consensus/messages.ts';
 import type { ReplicaOptions } from './options.ts';
 import { replicaActorPath } from './wire.ts';
 
-export class ReplicaRetirement {
+export class RemovedVoterRetirement {
   readonly #options: ReplicaOptions;
   readonly #status: () => RaftStatus;
   /** The voters of the last committed configuration that was seen here. */
@@ -55,9 +55,9 @@ export class ReplicaRetirement {
    * message from it, because it may have been offline and missed the notice.
    */
   release(id: number): void {
-    const { reconfiguration, group, send, self } = this.#options;
-    const host = reconfiguration?.hosts.hostOf(id) ?? null;
-    if (host === null || host === self || reconfiguration?.hosts.wasDismissed(host) !== true)
+    const { membershipMachine, group, send, self } = this.#options;
+    const host = membershipMachine?.hosts.hostOf(id) ?? null;
+    if (host === null || host === self || membershipMachine?.hosts.wasDismissed(host) !== true)
       return;
     if (!isRemovalCommitted(this.#status(), id)) return;
     const path = replicaActorPath(group);

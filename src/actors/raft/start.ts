@@ -10,7 +10,11 @@ import { openRaftLog } from '../../storage/raft-log/open.ts';
 import { systemRandom } from '../../system/random.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { toPromise } from '../../util/promised.ts';
-import { type StandaloneMember, type StandaloneOptions, startStandalone } from '../standalone.ts';
+import {
+  type StandaloneMember,
+  type StandaloneReplicaOptions,
+  startStandalone,
+} from '../standalone.ts';
 import type { ReplicaOptions } from './options.ts';
 import { spawnReplica } from './replica.ts';
 
@@ -24,7 +28,7 @@ type PassThroughOptionName =
   | 'report';
 
 export interface StartReplicaOptions
-  extends StandaloneOptions,
+  extends StandaloneReplicaOptions,
     Pick<ReplicaOptions, PassThroughOptionName> {
   /**
    * The state machine to replicate. It must start empty and be changed only by this replica. To see

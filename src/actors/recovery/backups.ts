@@ -3,7 +3,7 @@
 import type { DwcpNode } from '../../api.ts';
 import { COLLECTION_LIMITS } from '../../ports/ownership/collections.ts';
 import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
-import type { VmPorts } from '../../ports/vms.ts';
+import type { VmHostServices } from '../../ports/vms.ts';
 import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
 import { undefinedVmError, upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
@@ -26,7 +26,7 @@ import { createDocument, keyOf, type SavedDocument, savedDocuments } from './sav
 export interface BackupDependencies
   extends ShelfDependencies,
     BackupCodecDependencies,
-    Pick<VmPorts, 'lastImageEpoch'> {
+    Pick<VmHostServices, 'lastImageEpoch'> {
   readonly applied: AppliedLog;
   readonly wallMs: () => number;
   /** The members whose release would start an unconfirmed VM. */

@@ -71,8 +71,8 @@ export class RecoveryCommands {
     const { drains, commands, members } = this.#dependencies;
     const host = outcomeOf(() => validateInput(nodeId, 'the host', input));
     if (!host.ok) return done(host);
-    drains.markAsWitness(host.value, (closed) => {
-      if (!closed.ok) return done(closed);
+    drains.markAsWitness(host.value, (markOutcome) => {
+      if (!markOutcome.ok) return done(markOutcome);
       commands.changeGroup({ type: 'add', host: host.value }, (added) => {
         done(added.ok ? succeeded(members()) : added);
       });

@@ -5,7 +5,7 @@
 import { z } from 'zod';
 import type { Random } from '../../ports/random.ts';
 import type { RecoveryReport } from '../../ports/recovery.ts';
-import { type InquiryInput, SurvivorInquiry } from '../../protocols/recovery/inquiry.ts';
+import { SurvivorInquiry, type SurvivorInquiryInput } from '../../protocols/recovery/inquiry.ts';
 import { applyForcedRecovery } from '../../protocols/recovery/plan.ts';
 import {
   pbftUnsupportedError,
@@ -14,7 +14,7 @@ import {
   unresponsiveHostsError,
 } from '../../protocols/recovery/refusal.ts';
 import type { Survivor } from '../../protocols/recovery/survivors.ts';
-import { markAsUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
+import { markDefinitionUnconfirmed } from '../../protocols/recovery/unconfirmed.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -156,7 +156,7 @@ class Recoverer {
       this.#step({ type: 'answered', survivor: { ...survivor, host } }, context);
   }
 
-  #step(input: InquiryInput, context: Context): void {
+  #step(input: SurvivorInquiryInput, context: Context): void {
     if (this.#activeRecovery === null) return;
     const { id, order, inquiry } = this.#activeRecovery;
     for (const effect of inquiry.step(input)) {
@@ -184,7 +184,7 @@ class Recoverer {
       identity: randomHex(random, 16),
       why,
       atMs: wallMs(),
-      markUnconfirmed: markAsUnconfirmed,
+      markUnconfirmed: markDefinitionUnconfirmed,
     };
     const recovered = applyForcedRecovery(machine, [own, ...answers], parameters);
     const report = succeeded({ ...recovered, isDryRun, lastIndex: own.lastIndex });

@@ -68,8 +68,8 @@ export class RelayedConnection {
       });
     }
     if (isEncoded)
-      this.#transcoder = local.transcode(this.#inspectedOutputFd ?? local.fd, onBroken);
-    const fd = this.#transcoder?.fd ?? (isInitiator ? this.#tapReplies() : local.fd);
+      this.#transcoder = local.startTranscoder(this.#inspectedOutputFd ?? local.fd, onBroken);
+    const fd = this.#transcoder?.fd ?? (isInitiator ? this.#inspectRepliesForStage() : local.fd);
     const transferParameters = {
       transferId,
       epoch: isInitiator ? RETURN_DIRECTION : FORWARD_DIRECTION,
@@ -116,7 +116,7 @@ export class RelayedConnection {
     this.#options.local.close();
   }
 
-  #tapReplies(): number {
+  #inspectRepliesForStage(): number {
     const { local, onBroken } = this.#options;
     const parseStage = createStreamParser(parseNbdHandshake());
     const inspect: DataInspector = (piece, pass) => {

@@ -19,14 +19,14 @@ import { operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import type { PendingCalls } from '../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
 import { rolloutActor } from './actor.ts';
 import { parseFlagRules, parseRolloutOrder } from './forms.ts';
 import { Rollouts } from './rollouts.ts';
 
 export class NodeFlags {
-  readonly protocol: Protocol = {
+  readonly protocol: PeerProtocol = {
     routePrefix: 'rollout',
     spawn: (host, dependencies) => this.#spawn(host, dependencies),
   };

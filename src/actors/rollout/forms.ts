@@ -24,7 +24,7 @@ const SOAK_MS_MAX = 30 * 86_400_000;
 
 const flagSchema = z.enum(FEATURE_FLAGS);
 const phaseSchema = z.enum(ROLLOUT_PHASES);
-const hostSchema = z
+const hostNameSchema = z
   .string()
   .refine((name) => nodeId.read(name) !== null, `expected ${nodeId.allowed}`);
 const countSchema = z
@@ -35,8 +35,8 @@ const text = z.string().max(500);
 
 const flagRuleSchema = z.strictObject({
   enabled: z.boolean(),
-  deny: z.array(hostSchema),
-  allow: z.array(hostSchema),
+  deny: z.array(hostNameSchema),
+  allow: z.array(hostNameSchema),
   percent: z.number().min(0).max(100),
 });
 const flagRulesSchema = z.partialRecord(flagSchema, flagRuleSchema.partial());

@@ -12,7 +12,7 @@ import {
 import { firstAlignedTickUs } from '../../util/beat.ts';
 import type { ActorContext } from '../host/system.ts';
 import { type HostsChangedMessage, spawnHostWatchingActor } from '../membership/actor-body.ts';
-import type { Protocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
 import { buildOwnHostReport, hasChangedSignificantly, isReportImplausible } from './own-report.ts';
 import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './record-wire.ts';
@@ -20,7 +20,7 @@ import { decodeRecords, decodeReport, encodeRecords, encodeReport } from './reco
 type RecordActorMessage = PeerEvent | HostsChangedMessage | { readonly type: 'round' | 'announce' };
 type Context = ActorContext<RecordActorMessage>;
 
-export const hostRecordsProtocol: Protocol = {
+export const hostRecordsProtocol: PeerProtocol = {
   routePrefix: 'records',
   spawn: (host, dependencies) =>
     spawnHostWatchingActor<RecordActorMessage>(

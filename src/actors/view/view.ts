@@ -211,10 +211,10 @@ export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePoli
     chunksCorrupt: counters?.chunksCorrupt ?? 0,
     framesForged: counters?.framesForged ?? 0,
     framesReplayed: counters?.framesReplayed ?? 0,
-    problem: faultOf(problem ?? null),
+    problem: toMigrationFault(problem ?? null),
   };
 }
 
-export function faultOf(error: DwcpError | null): MigrationFault | null {
+export function toMigrationFault(error: DwcpError | null): MigrationFault | null {
   return error && { code: error.code, message: error.message, hint: error.hint };
 }

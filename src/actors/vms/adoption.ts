@@ -51,12 +51,12 @@ export interface AdoptionCandidate extends AdoptedVm {
   readonly onStillPreparing?: () => void;
 }
 
-interface AdoptionRun {
+interface AdoptionInProgress {
   readonly candidate: AdoptionCandidate;
   readonly core: Adopt;
   readonly done: Completion<string>;
   guest: Guest | null;
-  endPreparation?: () => void;
+  endEmbedderPreparation?: () => void;
 }
 
 export class VmAdopter {
@@ -142,23 +142,23 @@ export class VmAdopter {
   ): void {
     const { name, plan, isDomain } = candidate;
     const { checks, offRecords } = this.#dependencies;
-    const onChecked: Completion<void> = (checked) =>
+    const onStartPlanRechecked: Completion<void> = (checked) =>
       checked.ok && isDomain ? offRecords.drop(name, done) : done(checked);
-    if (plan === undefined) onChecked(succeeded(undefined));
-    else checks().recheck(name, plan, wasPrepared, onChecked);
+    if (plan === undefined) onStartPlanRechecked(succeeded(undefined));
+    else checks().recheck(name, plan, wasPrepared, onStartPlanRechecked);
   }
 
-  #step(run: AdoptionRun, input: AdoptInput): void {
+  #step(run: AdoptionInProgress, input: AdoptInput): void {
     for (const effect of run.core.step(input)) this.#perform(run, effect);
   }
 
-  #perform(run: AdoptionRun, effect: AdoptEffect): void {
+  #perform(run: AdoptionInProgress, effect: AdoptEffect): void {
     const { ownership, offRecords, view } = this.#dependencies;
     const { name, onStillPreparing } = run.candidate;
     const step = (input: AdoptInput): void => this.#step(run, input);
     switch (effect.type) {
       case 'prepare':
-        run.endPreparation = view.embedderPreparations.prepare(
+        run.endEmbedderPreparation = view.embedderPreparations.prepare(
           { vm: name, from: null, onWait: onStillPreparing },
           (outcome) => step({ type: 'prepared', outcome }),
         );
@@ -190,7 +190,7 @@ export class VmAdopter {
         return this.#unregister(name, effect.epoch);
       case 'finish':
         this.#vmsBeingAdopted.delete(name);
-        run.endPreparation?.();
+        run.endEmbedderPreparation?.();
         return run.done(effect.outcome);
     }
   }
@@ -241,7 +241,7 @@ export class VmAdopter {
   }
 }
 
-function guestOf({ guest }: AdoptionRun): Guest {
+function guestOf({ guest }: AdoptionInProgress): Guest {
   assert(guest !== null, 'the guest was opened');
   return guest;
 }

@@ -3,7 +3,7 @@
 import { withReplacedImage } from '../../hypervisors/qemu/launch/replace-image.ts';
 import { refusePassthroughTpm, tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
-import type { StoredSpec, VmPorts, VmSpec } from '../../ports/vms.ts';
+import type { StoredSpec, VmHostServices, VmSpec } from '../../ports/vms.ts';
 import {
   type CurrentDisks,
   currentDisks,
@@ -24,7 +24,7 @@ import {
 import type { VolumeRegistry } from '../volumes/registry.ts';
 
 /** What a host knows about where the current disks of VMs are. */
-export interface DiskLocationFacts extends Pick<VmPorts, 'lastImageEpoch'> {
+export interface DiskLocationFacts extends Pick<VmHostServices, 'lastImageEpoch'> {
   /** This host's name. */
   readonly self: string;
   readonly machine: OwnershipMachine;
@@ -149,11 +149,11 @@ export function specWithCurrentImages(
   const hasKnownHost = (file: string): boolean =>
     followed.some(({ declaredFile, image }) => declaredFile === file && image.host !== null);
   // A restored definition also declares the files that its disks had before they migrated.
-  const isUnused = (file: string): boolean =>
+  const isFormerDiskFile = (file: string): boolean =>
     spec.localDisks.some(hasKnownHost) &&
     !writableImagesOf(spec.args).includes(file) &&
     !spec.args.some((arg) => arg.includes(file));
-  if (!spec.localDisks.every((file) => hasKnownHost(file) || isUnused(file)))
+  if (!spec.localDisks.every((file) => hasKnownHost(file) || isFormerDiskFile(file)))
     checkLocalDisksCurrent(vm, definition, host, latestKnownEpoch(vm, host, facts));
   for (const disk of followed) checkTrackedDisk(vm, disk, spec, host, facts.machine);
   const current = followed.reduce(withCurrentImage, spec);

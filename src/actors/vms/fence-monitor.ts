@@ -1,5 +1,5 @@
 /** The actor that tests the fence agents of the other hosts, one at a time. A failure is a warning. */
-import type { VmPorts } from '../../ports/vms.ts';
+import type { VmHostServices } from '../../ports/vms.ts';
 import type { Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
@@ -7,7 +7,7 @@ import type { FencingDependencies } from './fencing.ts';
 
 export interface FenceMonitorDependencies
   extends Pick<FencingDependencies, 'knowledge' | 'settings' | 'warn'> {
-  readonly monitor: NonNullable<VmPorts['checkFenceDevice']>;
+  readonly monitor: NonNullable<VmHostServices['checkFenceDevice']>;
   readonly view: NodeView;
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { VmRules } from '../../ports/placement.ts';
-import type { Fencing, VmPorts } from '../../ports/vms.ts';
+import type { Fencing, VmHostServices } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
 import { HostFencer, type HostFencerInput, hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
@@ -12,7 +12,7 @@ import { nextAlignedTickUs } from '../../util/beat.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 
-export interface FencingDependencies extends Pick<VmPorts, 'fence'> {
+export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
   readonly knowledge: HostKnowledge;
   readonly settings: Required<Fencing>;
   readonly priorityOf: (vm: string) => VmRules['priority'];

@@ -4,7 +4,7 @@
  */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
-import type { VmPorts } from '../../ports/vms.ts';
+import type { VmHostServices } from '../../ports/vms.ts';
 import { absentHosts } from '../../protocols/recovery/record.ts';
 import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
@@ -24,7 +24,7 @@ export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 
   readonly ownership: Ownership;
   readonly view: NodeView;
   readonly adoption: VmAdopter;
-  readonly ports: VmPorts;
+  readonly ports: VmHostServices;
   readonly volumes?: HostVolumes | undefined;
   readonly endReports: VmEndReports | null;
 }

@@ -16,7 +16,7 @@ interface ListingDependencies {
   readonly ownership: Ownership;
 }
 
-export class VmListings {
+export class VmDefinitionReader {
   readonly #dependencies: ListingDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #domains: HostDomains;

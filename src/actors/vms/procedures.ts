@@ -42,7 +42,7 @@ type Context = ActorContext<ProceduresMessage>;
 
 const RUNNING_PROCEDURES_MAX = 4_096;
 
-export function procedureActor(
+export function vmProcedureActor(
   dependencies: ProcedureDependencies,
 ): SpawnOptions<ProcedureActor, ProceduresMessage> {
   return {

@@ -1,6 +1,6 @@
 /**
- * The production implementation of `VmPorts`: real processes, image records and the operator's
- * fencing command.
+ * The production implementation of `VmHostServices`: real processes, image records and the
+ * operator's fencing command.
  */
 
 import type { StartNodeOptions } from '../../api.ts';
@@ -20,14 +20,14 @@ import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';
 import type { GuestHandle } from '../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../ports/vmm/host.ts';
-import type { VmPorts, VmSpec } from '../../ports/vms.ts';
+import type { VmHostServices, VmSpec } from '../../ports/vms.ts';
 import { kernelBootId } from '../../system/boot-id.ts';
 import { checkFenceDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
 import { assert } from '../../util/assert.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 
-export function realVmPorts(options: StartNodeOptions): VmPorts {
+export function realVmPorts(options: StartNodeOptions): VmHostServices {
   const { dataDir, qemu, directUnderKvm, fencing, network = {} } = options;
   const handleFor = (vm: string, spec: VmSpec): GuestHandle =>
     guestHandleOf(vm, spec, qemu ?? DEFAULT_QEMU, network);

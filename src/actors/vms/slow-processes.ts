@@ -1,27 +1,27 @@
 /** Passes on the progress of VMs that are slow to start or to exit on this host. */
 
-import type { SlowProcess } from '../../ports/vmm/progress.ts';
-import type { StoredSpec, VmPorts } from '../../ports/vms.ts';
+import type { SlowProcessReport } from '../../ports/vmm/progress.ts';
+import type { StoredSpec, VmHostServices } from '../../ports/vms.ts';
 import { stillStartingError, VM_STARTING_REASON } from '../../protocols/vms/errors.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import { vmFactsOfSpec } from '../definitions/definition.ts';
 import type { NodeView } from '../view/view.ts';
 
-export interface SlowProcessDependencies {
+export interface SlowProcessTrackerDependencies {
   readonly self: string;
   readonly view: NodeView;
-  readonly ports: Pick<VmPorts, 'watchExitProgress'>;
+  readonly ports: Pick<VmHostServices, 'watchExitProgress'>;
 }
 
 /** Without a process, it is the embedder's program that takes long to prepare for the VM. */
-export type OnSlowStart = (process?: SlowProcess) => void;
+export type OnSlowStart = (process?: SlowProcessReport) => void;
 
 export class SlowProcessTracker {
-  readonly #dependencies: SlowProcessDependencies;
+  readonly #dependencies: SlowProcessTrackerDependencies;
   readonly #reportProgress: (vm: string) => void;
 
-  constructor(dependencies: SlowProcessDependencies, reportProgress: (vm: string) => void) {
+  constructor(dependencies: SlowProcessTrackerDependencies, reportProgress: (vm: string) => void) {
     this.#dependencies = dependencies;
     this.#reportProgress = reportProgress;
   }

@@ -26,7 +26,7 @@ import type {
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
-import { type CallsMessage, noAnswerError, peerCallActor, tellOrFail } from '../calls.ts';
+import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
@@ -41,12 +41,12 @@ import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
 import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
 import { diskLocationFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
-import { VmListings } from './listings.ts';
+import { VmDefinitionReader } from './listings.ts';
 import {
   type PortAction,
   type ProcedureDependencies,
   type ProceduresMessage,
-  procedureActor,
+  vmProcedureActor,
 } from './procedures.ts';
 import { isStartOrStopRequest, parseFenceProof, parseVmRequest } from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
@@ -69,15 +69,15 @@ const DONE_INPUT: VmInput = { type: 'done' };
 export class VmSubsystem implements StartChecks {
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
-  readonly listings: VmListings;
+  readonly listings: VmDefinitionReader;
   readonly shutdown: ActorRef<ShutdownMessage>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
   serveForwardedAdminRequest: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
-    done(failed(noAgentError(this.#dependencies.self)));
+    done(failed(embeddedHostError(this.#dependencies.self)));
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProceduresMessage>;
-  readonly #peerCalls: ActorRef<CallsMessage>;
+  readonly #peerCalls: ActorRef<PeerCallsMessage>;
   readonly #fencing: ActorRef<FencingMessage>;
   readonly #restartActor: ActorRef<RestartMessage> | null;
   readonly #slowProcessTracker: SlowProcessTracker;
@@ -97,9 +97,9 @@ export class VmSubsystem implements StartChecks {
         tellOrFail(dependencies.node, { type: 'release', guestName, done }, done),
     });
     this.knowledge = hostKnowledge(dependencies, this.#definitions, this.domains.domainKnowledge);
-    this.listings = new VmListings(dependencies, this.#definitions, this.domains);
+    this.listings = new VmDefinitionReader(dependencies, this.#definitions, this.domains);
     this.#procedures = host.spawn(
-      procedureActor({
+      vmProcedureActor({
         perform: (...args) => this.#perform(...args),
         onLogChange: (listener) => ownership.onChange(listener),
         audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
@@ -245,8 +245,13 @@ export class VmSubsystem implements StartChecks {
         );
       }
       case 'prepare': {
-        const prepare = (onWait: OnSlowStart, prepared: Completion<void>): void =>
-          registerCleanUp(view.embedderPreparations.prepare({ vm, from: null, onWait }, prepared));
+        const prepare = (onStillPreparing: OnSlowStart, prepared: Completion<void>): void =>
+          registerCleanUp(
+            view.embedderPreparations.prepare(
+              { vm, from: null, onWait: onStillPreparing },
+              prepared,
+            ),
+          );
         return this.#slowProcessTracker.start(vm, action.spec, prepare, done);
       }
       case 'boot':
@@ -421,11 +426,11 @@ export class VmSubsystem implements StartChecks {
   }
 }
 
-function admittedInput(isCertain: boolean): VmInput {
-  return { type: 'admitted', isCertain };
+function admittedInput(hasNoWarnings: boolean): VmInput {
+  return { type: 'admitted', hasNoWarnings };
 }
 
-function noAgentError(host: string): DwcpError {
+function embeddedHostError(host: string): DwcpError {
   const what = `"${host}" is embedded in another program, and takes no operator's requests`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Use that program.' });
 }

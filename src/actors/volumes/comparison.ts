@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { findVolume, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
-import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
+import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import {
   compareVolumeIdentity,
@@ -12,39 +12,39 @@ import {
 } from '../../protocols/volumes/identity.ts';
 import type { Steps } from '../../util/steps.ts';
 
-export interface VolumeQuery extends NamedVolume {
+export interface VolumeQuery extends IdentifiedVolume {
   /** Of quick samples, which are compared if the identity decides nothing. */
   readonly digests?: readonly string[] | undefined;
 }
 
-interface VolumeAnswer {
+interface VolumeComparisonReply {
   readonly verdict: Verdict;
   /** The positions of the digests that differ. */
   readonly differing: readonly number[];
-  /** The answering host's `VolumeHost.machine`. */
+  /** The answering host's `VolumeInspector.machine`. */
   readonly machine: string;
 }
 
-export type ComparedVolume = VolumeQuery & VolumeAnswer;
+export type ComparedVolume = VolumeQuery & VolumeComparisonReply;
 
 const SAMPLES_MAX = 256;
 const digestsSchema = z.array(z.string().max(64)).max(SAMPLES_MAX).optional();
 const queriesSchema = z
   .array(namedVolumeSchema.and(z.object({ digests: digestsSchema })))
   .max(VOLUMES_MAX);
-const answerSchema: z.ZodType<VolumeAnswer> = z.object({
+const answerSchema: z.ZodType<VolumeComparisonReply> = z.object({
   verdict: z.enum(VERDICTS),
   differing: z.array(z.number()).max(SAMPLES_MAX),
   machine: z.string(),
 });
 
 export function* answerVolumeQueries(
-  host: VolumeHost,
+  host: VolumeInspector,
   payload: unknown,
-): Steps<readonly VolumeAnswer[]> {
+): Steps<readonly VolumeComparisonReply[]> {
   const { data: queries } = queriesSchema.safeParse(payload);
   if (queries === undefined) throw protocolViolation('the source sent an invalid list of volumes');
-  const answers: VolumeAnswer[] = [];
+  const answers: VolumeComparisonReply[] = [];
   for (const { file, identity, digests = [] } of queries) {
     const verdict = compareVolumeIdentity(identity, yield* findVolume(host, file));
     const needsSamples = verdict === 'unknown' && digests.length > 0;

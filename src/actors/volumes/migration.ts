@@ -6,7 +6,7 @@ import { SOURCE_VOLUMES_KEY } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
-import type { NamedVolume, SourceVolume, VolumeHost } from '../../ports/volumes.ts';
+import type { IdentifiedVolume, SourceVolume, VolumeInspector } from '../../ports/volumes.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import { displayName, isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
@@ -17,7 +17,7 @@ import type { ComparedVolume, VolumeQuery } from './comparison.ts';
 
 /** The two hosts of a migration, as its source sees them. */
 export interface MigrationRoute {
-  readonly host: VolumeHost;
+  readonly host: VolumeInspector;
   readonly from: string;
   readonly to: string;
   /** The destination runs a release that knows no volumes. */
@@ -64,7 +64,7 @@ export function* describeWithVolumes(
   return { ...description, launch };
 }
 
-export function parseUnprovenVolumes(launchJson: string): readonly NamedVolume[] {
+export function parseUnprovenVolumes(launchJson: string): readonly IdentifiedVolume[] {
   // This runs in the downtime, and a domain's launch data can be large.
   return (
     (launchJson.includes(UNPROVEN_VOLUMES_KEY) && JSON.parse(launchJson)[UNPROVEN_VOLUMES_KEY]) ||
@@ -78,7 +78,7 @@ export function parseUnprovenVolumes(launchJson: string): readonly NamedVolume[]
  */
 export function* compareFlushedVolumes(
   route: MigrationRoute,
-  unprovenVolumes: readonly NamedVolume[],
+  unprovenVolumes: readonly IdentifiedVolume[],
 ): Steps<void> {
   const queries: VolumeQuery[] = [];
   for (const volume of unprovenVolumes) {
@@ -118,7 +118,7 @@ function* checkClaimedShared(
   route: MigrationRoute,
   files: readonly string[],
 ): Steps<{
-  readonly unprovenVolumes: readonly NamedVolume[];
+  readonly unprovenVolumes: readonly IdentifiedVolume[];
   readonly warnings: readonly string[];
 }> {
   const { host, from, to } = route;
@@ -130,7 +130,7 @@ function* checkClaimedShared(
     return { unprovenVolumes: [], warnings: volumes.map(({ file }) => warning(file, why)) };
   }
   const compared = yield* route.compareVolumes(yield* identifyVolumes(host, files, 'migration'));
-  const unprovenVolumes: NamedVolume[] = [];
+  const unprovenVolumes: IdentifiedVolume[] = [];
   const warnings = inaccessiblePaths(files, compared).map((file) =>
     warning(file, `the agent on ${from} cannot examine it`),
   );
@@ -154,7 +154,7 @@ function* checkClaimedShared(
 /** The paths that QEMU has open but the agent cannot follow, as under NFS's `root_squash`. */
 function inaccessiblePaths(
   files: readonly string[],
-  found: readonly NamedVolume[],
+  found: readonly IdentifiedVolume[],
 ): readonly string[] {
   return files.filter((path) => path.startsWith('/') && !found.some(({ file }) => file === path));
 }

@@ -18,10 +18,10 @@ import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type {
   FoundVolume,
+  IdentifiedVolume,
   LoggedVolumes,
-  NamedVolume,
   UsedVolume,
-  VolumeHost,
+  VolumeInspector,
 } from '../../ports/volumes.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
@@ -50,7 +50,7 @@ import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
 import { refuseOtherWriter } from './writers.ts';
 
-const backingSampleSchema = z.object({
+const backingFileSummarySchema = z.object({
   top: z.string().optional(),
   summary: z.string().optional(),
 });
@@ -61,13 +61,13 @@ const VOLUME_DOCUMENT_KIND: DocumentKind<VolumeRecord> = {
     host: name,
     revision: amount,
     volumes: z.array(namedVolumeSchema).max(VOLUMES_MAX),
-    backing: z.array(namedVolumeSchema.and(backingSampleSchema)).max(VOLUMES_MAX),
+    backing: z.array(namedVolumeSchema.and(backingFileSummarySchema)).max(VOLUMES_MAX),
     provenShared: z.array(z.string()).max(VOLUMES_MAX),
   }),
 };
 
 /** An identity can change under a running VM: `pvmove` does that, and so does deleting a probe. */
-const IDENTITY_RENEW_INTERVAL_US = 60_000_000;
+const REIDENTIFY_VOLUMES_INTERVAL_US = 60_000_000;
 const RECORD_RETRY_DELAY_US = 2_000_000;
 /** More than each new record adds, so that those of vanished VMs cannot pile up. */
 const PRUNE_BATCH_SIZE = 4;
@@ -77,7 +77,7 @@ interface VolumeRecordingState {
   readonly revision: number;
   nextRefreshAtUs: number;
   /** Kept for the next try, because new probes would in time displace the one in the log. */
-  readonly volumesByFile: Map<string, NamedVolume>;
+  readonly volumesByFile: Map<string, IdentifiedVolume>;
   readonly provenShared: Set<string>;
   /** The `FoundVolume.localId` that each path had while its probe was there. */
   readonly localIdByFile: Map<string, string>;
@@ -90,13 +90,13 @@ type FindSharedFiles = (files: readonly string[]) => Steps<readonly string[]>;
 
 export class VolumeRegistry {
   readonly #dependencies: ShelfDependencies;
-  readonly #volumeHost: VolumeHost;
+  readonly #volumeHost: VolumeInspector;
   readonly #findSharedFiles: FindSharedFiles;
   readonly #records: Shelf<VolumeRecord>;
   readonly #definitions: Shelf<Definition>;
   readonly #recordingStateByGuest = new WeakMap<Guest, VolumeRecordingState>();
 
-  constructor(dependencies: ShelfDependencies, host: VolumeHost, findShared: FindSharedFiles) {
+  constructor(dependencies: ShelfDependencies, host: VolumeInspector, findShared: FindSharedFiles) {
     this.#findSharedFiles = findShared;
     this.#dependencies = dependencies;
     this.#volumeHost = host;
@@ -119,7 +119,7 @@ export class VolumeRegistry {
     recording.nextRefreshAtUs = Number.POSITIVE_INFINITY;
     runSteps(clock, this.#recordVolumes(guest, images, recording), ({ ok }) => {
       recording.nextRefreshAtUs =
-        clock.nowUs() + (ok ? IDENTITY_RENEW_INTERVAL_US : RECORD_RETRY_DELAY_US);
+        clock.nowUs() + (ok ? REIDENTIFY_VOLUMES_INTERVAL_US : RECORD_RETRY_DELAY_US);
     });
   }
 
@@ -278,7 +278,7 @@ export class VolumeRegistry {
     const { revision, provenShared } = recording;
     // The definition of a plain QEMU VM says of each disk whether it is shared.
     if (kind === 'libvirt') yield* this.#detectUndeclaredSharedDisks(vm, images, recording);
-    const volumes: NamedVolume[] = [];
+    const volumes: IdentifiedVolume[] = [];
     for (const file of new Set([...images.map((image) => image.file), ...provenShared])) {
       const isShared = images.some((image) => image.file === file && image.isShared);
       const volume = yield* this.#renewVolumeIdentity(
@@ -328,7 +328,7 @@ export class VolumeRegistry {
     file: string,
     isShared: boolean,
     { volumesByFile, localIdByFile }: VolumeRecordingState,
-  ): Steps<NamedVolume | undefined> {
+  ): Steps<IdentifiedVolume | undefined> {
     const previousVolume = volumesByFile.get(file);
     const isCeph = isCephImage(file);
     // Asking Ceph takes a process, and an open image keeps its id.

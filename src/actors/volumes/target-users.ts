@@ -6,7 +6,12 @@ import { z } from 'zod';
 import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { namedVolumeSchema } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
-import type { DomainFile, FoundVolume, NamedVolume, VolumeHost } from '../../ports/volumes.ts';
+import type {
+  DomainFile,
+  FoundVolume,
+  IdentifiedVolume,
+  VolumeInspector,
+} from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
 import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
@@ -27,7 +32,7 @@ export const targetVolumeQuerySchema: z.ZodType<TargetVolumeQuery> = z.union([
   z.object({ userOf: targetVolumeSchema, except: z.string() }),
 ]);
 
-interface TargetVolume extends NamedVolume {
+interface TargetVolume extends IdentifiedVolume {
   readonly machine: string;
   /** Tells a device without an identity, but only on the same `machine`. */
   readonly localId: string;
@@ -56,7 +61,7 @@ export type AskHosts = (
 ) => Steps<ReadonlyMap<string, unknown>>;
 
 export function* answerTargetVolumeQuery(
-  host: VolumeHost,
+  host: VolumeInspector,
   question: TargetVolumeQuery,
 ): Steps<TargetVolume | VmUsingTarget | null> {
   if ('identify' in question) {

@@ -7,12 +7,12 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import type { VolumeHost } from '../../ports/volumes.ts';
+import type { VolumeInspector } from '../../ports/volumes.ts';
 import { checkDiskSizesForPeer } from '../../protocols/vmm/disks/copied-disks.ts';
 import { wrongVolumeError } from '../../protocols/volumes/boot.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
-import { type CallsMessage, noAnswerError, peerCallActor, tellOrFail } from '../calls.ts';
+import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
 import type { ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
@@ -56,11 +56,11 @@ export interface VolumesDependencies extends ShelfDependencies {
 
 export class HostVolumes {
   readonly registry: VolumeRegistry;
-  readonly calls: ActorRef<CallsMessage>;
+  readonly calls: ActorRef<PeerCallsMessage>;
   readonly #dependencies: VolumesDependencies;
-  readonly #volumeHost: VolumeHost;
+  readonly #volumeHost: VolumeInspector;
 
-  constructor(actors: ActorHost, host: VolumeHost, dependencies: VolumesDependencies) {
+  constructor(actors: ActorHost, host: VolumeInspector, dependencies: VolumesDependencies) {
     this.#dependencies = dependencies;
     this.#volumeHost = host;
     this.registry = new VolumeRegistry(dependencies, host, (files) =>

@@ -5,7 +5,7 @@
  */
 import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import type { NamedVolume, VolumeHost } from '../../ports/volumes.ts';
+import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { displayName } from '../../protocols/vmm/disks/ceph-names.ts';
 import type { VolumeRecord } from '../../protocols/volumes/boot.ts';
@@ -24,14 +24,14 @@ export interface VolumeLogView {
 }
 
 /** A volume that a running VM writes to. */
-interface VolumeWithWriter extends NamedVolume {
+interface VolumeWithWriter extends IdentifiedVolume {
   readonly vm: string;
   readonly owner: string;
   readonly isShareable: boolean;
 }
 
 export function* refuseOtherWriter(
-  host: VolumeHost,
+  host: VolumeInspector,
   log: VolumeLogView,
   vm: string,
   spec: StoredSpec,
@@ -47,8 +47,8 @@ export function* refuseOtherWriter(
     const provenVolume = record?.volumes.find(
       (each) => each.file === file && record.provenShared.includes(file),
     );
-    const needsLookup = writtenDevices.length > 0 && file.startsWith('/');
-    const found = needsLookup ? yield* findVolume(host, file) : null;
+    const needsVolumeLookup = writtenDevices.length > 0 && file.startsWith('/');
+    const found = needsVolumeLookup ? yield* findVolume(host, file) : null;
     const writer = [
       ...writtenVolumes.filter(
         ({ owner, identity }) =>

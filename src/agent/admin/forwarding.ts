@@ -6,7 +6,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Subject } from 'rxjs';
 import { z } from 'zod';
 import type { admin } from '#wire';
-import { adminChannels } from '../../actors/assembly/admin-channel.ts';
+import { peerAdminChannels } from '../../actors/assembly/admin-channel.ts';
 import { validate } from '../../actors/schemas.ts';
 import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -53,7 +53,7 @@ export class MigrationForwarder {
 
   constructor(node: DwcpNode) {
     this.#node = node;
-    adminChannels.get(node)?.serve((request) => this.#serveForwardedRequest(request));
+    peerAdminChannels.get(node)?.serve((request) => this.#serveForwardedRequest(request));
   }
 
   migrate(request: admin.MigrateRequest, operator: string): FollowedMigration {
@@ -184,7 +184,7 @@ export class MigrationForwarder {
     const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
     if (!hasLink && method !== 'listGuests') await node.placement.moves();
     const payload = { method, message: toBoundedBase64(request), operator };
-    const answer = await adminChannels.get(node)?.call(host, payload);
+    const answer = await peerAdminChannels.get(node)?.call(host, payload);
     const hint = `Run the command on ${host}.`;
     return Buffer.from(
       validate(base64MessageSchema, answer, `the answer of ${host}`, hint),

@@ -57,7 +57,7 @@ type Handlers = {
 export function adminHandlers(options: HandlerOptions): Handlers {
   const { node } = options;
   const migrations = options.migrations ?? new MigrationForwarder(node);
-  const startedMs = performance.now();
+  const agentStartedMs = performance.now();
   const proposePlan: Handlers['proposePlan'] = (goal) => node.placement.propose(goalFromWire(goal));
   const migrate: Handlers['migrate'] = (call, operator) =>
     streamMigration(
@@ -76,7 +76,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       statusToWire({
         node: node.id,
         ...node.address,
-        uptimeMs: Math.round(performance.now() - startedMs),
+        uptimeMs: Math.round(performance.now() - agentStartedMs),
         guests: node.guests(),
         peers: node.peers(),
         group: node.group(),

@@ -59,9 +59,9 @@ export function omitEmpty<T extends object, K extends keyof T>(
   message: T,
   ...names: readonly K[]
 ): Omit<T, K> & { [N in K]?: Exclude<T[N], null | false> } {
-  const isKept = ([name, value]: [string, unknown]) =>
+  const isFieldKept = ([name, value]: [string, unknown]) =>
     !(names.includes(name as K) && isEmpty(value));
-  return Object.fromEntries(Object.entries(message).filter(isKept)) as never;
+  return Object.fromEntries(Object.entries(message).filter(isFieldKept)) as never;
 }
 
 type Widened<T> = T extends string

@@ -8,7 +8,7 @@ import { requireConfigFile } from '../config-file.ts';
 import type { LogFormat } from '../config-schema.ts';
 import { type GuestFactories, makeGuest } from '../guest-options.ts';
 import { logDestination } from '../log/destination.ts';
-import { ManagedProcess } from './managed-process.ts';
+import { ManagedAgentProcess } from './managed-process.ts';
 import { validateAgentOptions } from './options.ts';
 import { RestartingAgent } from './restarting-agent.ts';
 
@@ -29,7 +29,7 @@ export async function launchAgent(
   rawOptions: StartAgentOptions,
   hooks: LaunchHooks,
 ): Promise<Agent> {
-  const managedProcess = rawOptions?.manageProcess === true ? new ManagedProcess() : null;
+  const managedProcess = rawOptions?.manageProcess === true ? new ManagedAgentProcess() : null;
   try {
     return await launch(validateAgentOptions(rawOptions), hooks, managedProcess);
   } catch (error) {
@@ -41,7 +41,7 @@ export async function launchAgent(
 async function launch(
   options: StartAgentOptions,
   hooks: LaunchHooks,
-  managedProcess: ManagedProcess | null,
+  managedProcess: ManagedAgentProcess | null,
 ): Promise<Agent> {
   const { actors, onStart, onFatal } = options;
   const config = loadAgentConfig(requireConfigFile(options.config));

@@ -3,19 +3,19 @@ import { type Logger, pino } from 'pino';
 import { logDestination } from '../log/destination.ts';
 import { SystemdNotifier } from './service-manager.ts';
 
-interface SignalTarget {
+interface SignalledAgent {
   reloadIdentity(): void;
   stop(): Promise<void>;
   /** Resolves with null unless the agent has halted. */
   readonly ended: Promise<Error | null>;
 }
 
-export class ManagedProcess {
+export class ManagedAgentProcess {
   readonly #systemd = SystemdNotifier.take();
   #removeSignalHandlers: (() => void) | null = null;
 
   /** Only the first call counts. The same signal to stop, sent again, ends the process at once. */
-  handleSignals(agent: () => SignalTarget, logger: Logger): void {
+  handleSignals(agent: () => SignalledAgent, logger: Logger): void {
     if (this.#removeSignalHandlers !== null) return;
     const reload = (): void => reloadIdentity(() => agent().reloadIdentity(), logger);
     const stop = (signal: NodeJS.Signals): void => {

@@ -13,7 +13,7 @@ const FINAL_PHASES: ReadonlySet<string> = new Set([
 ]);
 
 /** Columns of equal length, in the layout that the chart library expects. */
-export interface HistoryColumns {
+export interface TrafficHistoryColumns {
   /** The time of each sample, in seconds since 1970. */
   readonly at: readonly number[];
   readonly sentBytesPerSec: readonly number[];
@@ -60,7 +60,7 @@ export class TrafficHistory {
     if (this.#samples.length > SAMPLES_MAX) this.#samples.shift();
   }
 
-  columns(): HistoryColumns {
+  columns(): TrafficHistoryColumns {
     const column = (index: number): readonly number[] =>
       this.#samples.map((sample) => sample[index] ?? 0);
     return {

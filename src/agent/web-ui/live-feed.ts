@@ -25,7 +25,7 @@ export class LiveFeed {
   /** The connected clients. One that is behind gets no events until its socket drains. */
   readonly #clients = new Map<ServerResponse, { isBehind: boolean }>();
   readonly #jsonByDocument = new Map<string, string>();
-  readonly #patches: Patch[] = [];
+  readonly #patchHistory: Patch[] = [];
   /** The document names in display order, which snapshots preserve. */
   #documentOrder: readonly string[] = [];
   #patchBytes = 0;
@@ -35,8 +35,8 @@ export class LiveFeed {
   #ticks = 0;
   #timer: NodeJS.Timeout | null = null;
 
-  constructor(readDocuments: () => Documents) {
-    this.#readViewObjects = readDocuments;
+  constructor(readViewObjects: () => Documents) {
+    this.#readViewObjects = readViewObjects;
   }
 
   /** False when there are too many readers. `lastEventId` is a reconnecting browser's `Last-Event-ID`. */
@@ -106,13 +106,13 @@ export class LiveFeed {
   }
 
   #addToPatchHistory(event: Buffer): void {
-    this.#patches.push({ revision: this.#revision, event });
+    this.#patchHistory.push({ revision: this.#revision, event });
     this.#patchBytes += event.length;
     while (
-      this.#patches.length > PATCH_HISTORY_LIMITS.count ||
+      this.#patchHistory.length > PATCH_HISTORY_LIMITS.count ||
       this.#patchBytes > PATCH_HISTORY_LIMITS.bytes
     ) {
-      this.#patchBytes -= this.#patches.shift()?.event.length ?? 0;
+      this.#patchBytes -= this.#patchHistory.shift()?.event.length ?? 0;
     }
   }
 
@@ -138,7 +138,7 @@ export class LiveFeed {
   #patchesMissedSince(lastEventId: string | undefined): Buffer | null {
     const [boot, revision] = (lastEventId ?? '').split('-');
     if (boot !== this.#bootId || !/^\d+$/.test(revision ?? '')) return null;
-    const missedPatches = this.#patches.filter((patch) => patch.revision > Number(revision));
+    const missedPatches = this.#patchHistory.filter((patch) => patch.revision > Number(revision));
     const hasAllPatches = missedPatches.length === this.#revision - Number(revision);
     return hasAllPatches
       ? Buffer.concat([RETRY_DIRECTIVE, ...missedPatches.map(({ event }) => event)])

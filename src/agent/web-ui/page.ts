@@ -14,7 +14,7 @@ import { TrafficHistory } from './history.ts';
 import { isAllowedHostHeader } from './host-check.ts';
 import { answerError, answerFile, answerJson, answerRefusal, cookieOf, readBody } from './http.ts';
 import { FEED_CLIENTS_MAX, LiveFeed } from './live-feed.ts';
-import { VIEWS, Views } from './views.ts';
+import { VIEWS, WebUiViewBuilder } from './views.ts';
 
 const SECURITY_HEADERS = {
   'content-security-policy': "default-src 'self'; frame-ancestors 'none'; base-uri 'none'",
@@ -71,7 +71,7 @@ export class WebUi {
   readonly #viewReaders: ReadonlyMap<string, ViewReader>;
 
   constructor(node: DwcpNode, options: WebUiOptions) {
-    const views = new Views(node, options.actions ?? [], options.guestsOf);
+    const views = new WebUiViewBuilder(node, options.actions ?? [], options.guestsOf);
     this.#node = node;
     this.#options = options;
     this.#access = options.access ?? new WebUiAccess();

@@ -27,7 +27,7 @@ const ENDED_MIGRATIONS_MAX = 100;
 /** How often other hosts are asked for their VMs, while somebody looks. */
 const HOST_POLL_INTERVAL_MS = 1_000;
 
-export class Views {
+export class WebUiViewBuilder {
   readonly #node: DwcpNode;
   readonly #actions: readonly WebUiAction[];
   #summarizers = new Map<string, MigrationSummarizer>();

@@ -102,7 +102,10 @@ export function addConfirmCommand(vm: Command): void {
           'Make sure that the VMs run nowhere, not even outside this cluster, then: dwcp vm confirm --all --is-off',
         );
       }
-      await (await import('../recovery/backup.ts')).confirmVms(options.all ? null : vms, options);
+      await (await import('../recovery/backup.ts')).confirmRecoveredVms(
+        options.all ? null : vms,
+        options,
+      );
     },
   );
 }

@@ -9,8 +9,8 @@ import { type Finding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 const LIBVIRT_GUESTS_CONF = '/etc/default/libvirt-guests';
-const START_VMS_UNIT_COMMAND = `systemctl start ${VM_SHUTDOWN_UNIT}`;
-const INSTALL_UNITS_COMMAND = `dwcp service --write /etc/systemd/system && systemctl daemon-reload && ${START_VMS_UNIT_COMMAND}`;
+const START_SHUTDOWN_UNIT_COMMAND = `systemctl start ${VM_SHUTDOWN_UNIT}`;
+const INSTALL_UNITS_COMMAND = `dwcp service --write /etc/systemd/system && systemctl daemon-reload && ${START_SHUTDOWN_UNIT_COMMAND}`;
 
 /** Empty on a host whose agent is not a running systemd service. */
 export function probeShutdownAndMounts(host: DoctorHost): readonly Finding[] {
@@ -26,16 +26,16 @@ function probeShutdown(host: DoctorHost): Finding {
   if (loadState === 'masked')
     return wouldKillWarning(
       'masked',
-      `systemctl unmask ${VM_SHUTDOWN_UNIT} && ${START_VMS_UNIT_COMMAND}`,
+      `systemctl unmask ${VM_SHUTDOWN_UNIT} && ${START_SHUTDOWN_UNIT_COMMAND}`,
     );
   if (loadState !== 'loaded') return wouldKillWarning('not installed', INSTALL_UNITS_COMMAND);
   if (unitPropertyOf(host, VM_SHUTDOWN_UNIT, 'ActiveState') !== 'active')
-    return wouldKillWarning('stopped', START_VMS_UNIT_COMMAND);
-  return probeLibvirtGuests(host, name) ?? okFinding(name, 'VMs shut down or migrate first');
+    return wouldKillWarning('stopped', START_SHUTDOWN_UNIT_COMMAND);
+  return probeLibvirtGuestsService(host, name) ?? okFinding(name, 'VMs shut down or migrate first');
 }
 
 /** Warns of settings that adopted domains no longer follow, until the agent has its own. */
-function probeLibvirtGuests(host: DoctorHost, name: string): Finding | null {
+function probeLibvirtGuestsService(host: DoctorHost, name: string): Finding | null {
   if (/^shutdown:/m.test(host.readText(DEFAULT_CONFIG_FILE) ?? 'shutdown:')) return null;
   const text = (host.readText(LIBVIRT_GUESTS_CONF) ?? '').replace(/["']/g, '');
   const seconds = Number(/^SHUTDOWN_TIMEOUT=(\d+)/m.exec(text)?.[1] ?? 0);

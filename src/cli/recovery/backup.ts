@@ -31,7 +31,7 @@ export async function restoreBackup(file: string, options: ConnectionOptions): P
   printResult(options, report, lines.filter(Boolean).join('\n'));
 }
 
-export async function confirmVms(
+export async function confirmRecoveredVms(
   vms: readonly string[] | null,
   options: ConnectionOptions,
 ): Promise<void> {

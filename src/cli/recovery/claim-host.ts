@@ -3,7 +3,7 @@ import type { AdminClient } from '../../agent/admin-client.ts';
 import {
   type ClaimHostStep,
   type ClaimStepResult,
-  claimHost,
+  claimAndStartVms,
   type VmClaimResult,
 } from '../../protocols/recovery/claim-host.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -27,7 +27,7 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     const members = await client.groupMembers();
     if (vms.length === 0 && !members.some(({ host }) => host === deadHost))
       throw unknownHostError(deadHost);
-    const steps = claimHost(node, vms, reportResult);
+    const steps = claimAndStartVms(node, vms, reportResult);
     let step = steps.next();
     while (!step.done) step = steps.next(await performClaimStep(client, deadHost, step.value));
   });

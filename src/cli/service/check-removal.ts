@@ -65,11 +65,11 @@ function guardedUuids(): readonly string[] {
 
 function guardedDomains(): readonly string[] {
   const uuids = guardedUuids();
-  const isGuarded = (file: string): boolean =>
+  const isGuardedByHook = (file: string): boolean =>
     uuids.includes(/<uuid>(.*?)</.exec(readTextIfPresent(file))?.[1] ?? '');
   return DOMAIN_XML_DIRECTORIES.flatMap((directory) =>
     listDirectory(directory)
-      .filter((name) => name.endsWith('.xml') && isGuarded(join(directory, name)))
+      .filter((name) => name.endsWith('.xml') && isGuardedByHook(join(directory, name)))
       .map((name) => name.replace(/\.xml$/, '')),
   );
 }

@@ -55,9 +55,9 @@ export function resolveHostSetupPaths(id: string, options: SetupOptions): HostSe
 /** Refuses a host that is or was in a cluster, so that nothing of it is overwritten. */
 export function checkHostNotSetUp(
   { configFile, dataDir }: HostSetupPaths,
-  otherPaths: readonly string[],
+  otherSetupPaths: readonly string[],
 ): void {
-  const existingPaths = [configFile, ...otherPaths].filter((file) => existsSync(file));
+  const existingPaths = [configFile, ...otherSetupPaths].filter((file) => existsSync(file));
   if (existsSync(dataDir) && readdirSync(dataDir).some((name) => name !== 'lost+found')) {
     existingPaths.push(dataDir);
   }

@@ -1,6 +1,6 @@
 /** The admission check for a domain. Each function throws a refusal, or returns warnings. */
 import type { GuestDescription } from '../../ports/hypervisor.ts';
-import type { DomainHost } from '../../ports/libvirt/host.ts';
+import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Need, NeedsCheckOccasion, UnmetNeed } from '../../ports/vmm/needs.ts';
 import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
@@ -11,7 +11,7 @@ import { call, type Steps } from '../../util/steps.ts';
 import { readDiskParameters } from '../vmm/disk-parameters.ts';
 import type { Domain } from './domain.ts';
 
-type Host = Pick<DomainHost, 'findUnmetNeeds'>;
+type Host = Pick<LibvirtDriverHost, 'findUnmetNeeds'>;
 
 export function checkHostNeedsAtStart(host: Host, domain: XmlElement): Steps<readonly string[]> {
   return checkHostNeeds(host, hostNeedsOfDomain(domain, null), 'start');

@@ -1,11 +1,11 @@
 /** One QEMU process of a domain: its signals, its record, and the calls that libvirtd passes to it. */
 import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
 import type {
-  DomainHost,
   DomainQemu,
   DomainRecord,
   DomainReference,
   HostProcess,
+  LibvirtDriverHost,
 } from '../../ports/libvirt/host.ts';
 import type { QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -27,7 +27,7 @@ export function domainReferenceOf(
 }
 
 export class Domain implements DomainQemu {
-  readonly host: DomainHost;
+  readonly host: LibvirtDriverHost;
   readonly reference: DomainReference;
   readonly id: DomainId;
   readonly pid: number;
@@ -41,10 +41,10 @@ export class Domain implements DomainQemu {
   #qmpCommandsInFlight = 0;
   #isWatchingLifecycle = false;
   #stateChangeCount = 0;
-  #isFreezing = false;
+  #isFreezingOrFrozen = false;
   #isDetached = false;
 
-  constructor(host: DomainHost, reference: DomainReference) {
+  constructor(host: LibvirtDriverHost, reference: DomainReference) {
     this.host = host;
     this.reference = reference;
     this.id = { name: reference.name, uuid: reference.uuid };
@@ -81,7 +81,7 @@ export class Domain implements DomainQemu {
 
   /** Sends a QMP command. libvirtd would wait for a frozen QEMU, and keep the domain locked. */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void {
-    if (this.#isFreezing) {
+    if (this.#isFreezingOrFrozen) {
       const what = `"${this.id.name}" is frozen for switchover`;
       return this.host.later(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what))));
     }
@@ -96,7 +96,7 @@ export class Domain implements DomainQemu {
   }
 
   freeze(done: Completion<void>): void {
-    this.#isFreezing = true;
+    this.#isFreezingOrFrozen = true;
     this.run(this.#freeze(), done);
   }
 
@@ -107,7 +107,7 @@ export class Domain implements DomainQemu {
         throw new DwcpError('ERR_DWCP_TIMEOUT', `the QEMU of "${name}" does not answer libvirtd`);
       yield* sleep(this.host.clock, 1);
     }
-    if (!this.#isFreezing || this.#isDetached)
+    if (!this.#isFreezingOrFrozen || this.#isDetached)
       throw new DwcpError('ERR_DWCP_CANCELLED', `the migration of "${name}" has ended`);
     const { keeper } = this.record;
     if (keeper === undefined || !this.host.process(keeper).isAlive()) {
@@ -118,7 +118,7 @@ export class Domain implements DomainQemu {
   }
 
   thaw(): void {
-    this.#isFreezing = false;
+    this.#isFreezingOrFrozen = false;
     this.process.thaw();
   }
 

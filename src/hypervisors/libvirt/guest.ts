@@ -29,12 +29,12 @@ import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { QemuHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
 import { dialogueSteps } from '../vmm/run-dialogue.ts';
-import { DomainMemory } from './direct/memory.ts';
+import { DomainDataPathSelector } from './direct/memory.ts';
 import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
-import { describeMetadata } from './metadata.ts';
+import { metadataLaunchFields } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
 import { removeDomain, SOURCE_MIGRATE_FLAGS } from './removal.ts';
 import {
@@ -55,7 +55,7 @@ export class DomainGuest implements Guest {
   readonly description: GuestDescription;
   readonly handover: QemuHandover;
   readonly #domain: Domain;
-  readonly #memory: DomainMemory;
+  readonly #memory: DomainDataPathSelector;
   readonly #disks: DomainDisks;
   /** Work that resumes, migrates or removes the domain runs one after the other. */
   readonly #serialWorkQueue: (() => void)[] = [];
@@ -78,7 +78,10 @@ export class DomainGuest implements Guest {
     const { clock } = host;
     const { storage } = domain.process;
     this.handover = new QemuHandover({ vm: name, monitor: domain, storage, clock });
-    this.#memory = new DomainMemory({ ram: host.ram, clock, process: domain }, arrivesOnDirectPath);
+    this.#memory = new DomainDataPathSelector(
+      { ram: host.ram, clock, process: domain },
+      arrivesOnDirectPath,
+    );
     const { description } = this;
     this.#disks = new DomainDisks({ host: host.disks, clock, monitor: domain, pid, description });
   }
@@ -319,7 +322,7 @@ export class DomainGuest implements Guest {
     const ram = yield* this.#memory.describe(live, options);
     const { launch, disks } = yield* this.#disks.describe(live, declaredShared, options);
     const copied = disks.map(({ name }) => name);
-    const metadata = yield* describeMetadata(domain, snapshots, copied);
+    const metadata = yield* metadataLaunchFields(domain, snapshots, copied);
     return {
       ...this.description,
       memoryBytes: ram.memoryBytes ?? domain.memoryBytes,

@@ -9,7 +9,7 @@ import type {
   IncomingOptions,
 } from '../../ports/hypervisor.ts';
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, DomainRecord, DomainReference } from '../../ports/libvirt/host.ts';
+import type { DomainRecord, DomainReference, LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { baseMemoryBytes, readDomainLaunch } from '../../protocols/libvirt/launch.ts';
@@ -50,11 +50,11 @@ export interface AttachOptions {
 
 export class LibvirtHypervisor implements Hypervisor {
   readonly kind = 'libvirt';
-  readonly #host: DomainHost;
+  readonly #host: LibvirtDriverHost;
   readonly #ramAllocator: IncomingRamAllocator;
   readonly #orphans: DomainOrphans;
 
-  constructor(host: DomainHost) {
+  constructor(host: LibvirtDriverHost) {
     this.#host = host;
     this.#ramAllocator = new IncomingRamAllocator(host);
     this.#orphans = new DomainOrphans(host);
@@ -123,16 +123,16 @@ export class LibvirtHypervisor implements Hypervisor {
       const problem = host.records.readErrorOf(name);
       if (problem?.errno) throw problem;
       // A note of this very QEMU tells of a migration that must still be completed or undone.
-      let assumedMigration: Partial<DomainRecord> = {};
+      let assumedMigrationRecord: Partial<DomainRecord> = {};
       if (host.records.read(name)?.pid !== qemu.pid) {
         // A frozen QEMU cannot be asked, and only a migration freezes it.
         const wasMigrating = problem !== null || host.process(qemu).isFrozen();
         if (wasMigrating || (yield* ignoresSharedRam(libvirt, id)))
-          assumedMigration = ASSUMED_MIGRATION_RECORD;
+          assumedMigrationRecord = ASSUMED_MIGRATION_RECORD;
         yield* endJob(host, name, null);
         host.records.remove(name);
       }
-      updateRecord(host, id, { ...assumedMigration, sharedDisks, pid: qemu.pid });
+      updateRecord(host, id, { ...assumedMigrationRecord, sharedDisks, pid: qemu.pid });
       return new DomainGuest(new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(xml))));
     } finally {
       libvirt.close();

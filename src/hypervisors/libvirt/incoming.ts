@@ -18,10 +18,10 @@ import {
   MIGRATE_FLAGS,
   type Snapshot,
 } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, StreamSocket } from '../../ports/libvirt/host.ts';
+import type { LibvirtDriverHost, StreamSocket } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Digests, DigestTable } from '../../ports/memory.ts';
-import type { ByteReceiveEvent, StorageOffer } from '../../ports/transport.ts';
+import type { ByteReceiveEvent, SharedStorageOffer } from '../../ports/transport.ts';
 import type { Feeder } from '../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
@@ -48,7 +48,7 @@ import { uncopiedFiles } from './disks/uncopied-files.ts';
 import { Domain, domainReferenceOf } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endAllJobs, endJob, MigrationJob } from './job.ts';
-import { receiveMetadata, withMetadataSupportConfirmed } from './metadata.ts';
+import { applyReceivedMetadata, withMetadataSupportConfirmed } from './metadata.ts';
 import { jobLostError } from './run-state.ts';
 
 const QEMU_EXIT_POLL_INTERVAL_US = 200_000;
@@ -70,7 +70,7 @@ interface PreparedDomain {
 }
 
 export function* prepareDomain(
-  host: DomainHost,
+  host: LibvirtDriverHost,
   options: IncomingOptions,
   {
     definition,
@@ -111,7 +111,7 @@ export function* prepareDomain(
     const replyCookie = yield* call<Uint8Array>((done) =>
       job.connection.prepareMigration(phase, done),
     );
-    yield* receiveMetadata(host, options.description, snapshots);
+    yield* applyReceivedMetadata(host, options.description, snapshots);
     const qemu = host.findQemu(name, uuid);
     if (qemu === null || job.connectionLossError !== null) throw jobLostError(name);
     const domain = new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(liveDomain)));
@@ -158,7 +158,7 @@ function* removeLeftoverDomain(libvirt: LibvirtConnection, id: DomainId): Steps<
   });
 }
 
-export function refuseIfDomainActive(host: DomainHost, name: string): void {
+export function refuseIfDomainActive(host: LibvirtDriverHost, name: string): void {
   if (host.findQemu(name) === null) return;
   const what = `a libvirt domain named "${name}" is already active at the destination`;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'See it there with: virsh list' });
@@ -174,7 +174,7 @@ export class DomainIncoming implements IncomingGuest {
   readonly #socket: StreamSocket;
   readonly #memory: ArrivingMemory | null;
   readonly #streamFeeder: Feeder;
-  readonly #diskDeduplicationOffer: StorageOffer;
+  readonly #diskDeduplicationOffer: SharedStorageOffer;
   readonly #returnPath = new ReturnPathFilter();
   #exitPollTimer: Timer | null = null;
   #failure: DwcpError | null = null;
@@ -210,7 +210,7 @@ export class DomainIncoming implements IncomingGuest {
     };
     this.#streamFeeder = memory
       ? new DeviceStatePipe(feederOptions, socket.path)
-      : streams.openFeeder(feederOptions, domain.pid);
+      : streams.openStreamFeeder(feederOptions, domain.pid);
     const takesPages = this.#streamFeeder.acceptsSeparatePages === true;
     const offer = memory
       ? ({ path: 'direct', isEmpty: memory.wasRamUntouched, holdsPages: false } as const)
@@ -243,7 +243,7 @@ export class DomainIncoming implements IncomingGuest {
       return this.#memory.digests(firstPage, pageCount, done);
     const receivedDigests = this.#isClosed
       ? this.#receivedPageDigests
-      : this.#streamFeeder.fedDigests();
+      : this.#streamFeeder.fedPageDigests();
     if (receivedDigests !== null)
       return this.#answer(
         done,
@@ -293,7 +293,8 @@ export class DomainIncoming implements IncomingGuest {
 
   #saveReceivedPageDigests(): void {
     if (this.#options.verify !== 'after') return;
-    this.#receivedPageDigests = this.#memory?.receivedDigests() ?? this.#streamFeeder.fedDigests();
+    this.#receivedPageDigests =
+      this.#memory?.receivedDigests() ?? this.#streamFeeder.fedPageDigests();
   }
 
   #onReceiveEvent(event: ByteReceiveEvent): void {

@@ -1,6 +1,6 @@
 /** libvirt's migration job lives as long as one connection, which a keeper holds open too. */
 import type { DomainId, LibvirtConnection, ProcessId } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, DomainRecord } from '../../ports/libvirt/host.ts';
+import type { DomainRecord, LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { attempt, call, type Steps } from '../../util/steps.ts';
 
@@ -9,23 +9,23 @@ export class MigrationJob {
   /** Set once libvirtd has closed the connection, and so has lost the job. */
   connectionLossError: DwcpError | null = null;
   onLost: (error: DwcpError) => void = () => {};
-  readonly #keeperLabel: string;
+  readonly #keeperProcessLabel: string;
   #isStartingKeeper = false;
   #isEnded = false;
 
   /** Opens the connection and starts its keeper. Both are noted, with `recordChanges`, before any phase. */
   static *open(
-    host: DomainHost,
+    host: LibvirtDriverHost,
     domain: DomainId,
     recordChanges: Partial<DomainRecord>,
   ): Steps<MigrationJob> {
-    const label = host.keeperLabel(domain.name);
+    const label = host.keeperProcessLabel(domain.name);
     const job = new MigrationJob(
       yield* call<LibvirtConnection>((done) => host.daemon.connect(done)),
       label,
     );
     try {
-      const keeper = yield* call<ProcessId>((done) => job.connection.startKeeper(label, done));
+      const keeper = yield* call<ProcessId>((done) => job.connection.startJobKeeper(label, done));
       const recorded = attempt(() => updateRecord(host, domain, { ...recordChanges, keeper }));
       if (recorded.ok) return job;
       yield* call<void>((done) => host.process(keeper).kill(done));
@@ -37,7 +37,7 @@ export class MigrationJob {
   }
 
   private constructor(connection: LibvirtConnection, label: string) {
-    this.#keeperLabel = label;
+    this.#keeperProcessLabel = label;
     this.connection = connection;
     connection.onClose((error) => {
       this.connectionLossError = error;
@@ -46,12 +46,13 @@ export class MigrationJob {
   }
 
   /** Without a keeper, this agent's end would leave libvirtd waiting for the frozen QEMU. */
-  replaceDeadKeeper(host: DomainHost, domain: DomainId): void {
-    const recordedKeeper = host.records.read(domain.name)?.keeper;
+  replaceDeadKeeper(host: LibvirtDriverHost, domain: DomainId): void {
+    const recordedKeeperProcess = host.records.read(domain.name)?.keeper;
     if (this.#isStartingKeeper || this.#isEnded || this.connectionLossError !== null) return;
-    if (recordedKeeper === undefined || host.process(recordedKeeper).isAlive()) return;
+    if (recordedKeeperProcess === undefined || host.process(recordedKeeperProcess).isAlive())
+      return;
     this.#isStartingKeeper = true;
-    this.connection.startKeeper(this.#keeperLabel, (started) => {
+    this.connection.startJobKeeper(this.#keeperProcessLabel, (started) => {
       this.#isStartingKeeper = false;
       if (!started.ok) return;
       const keeper = started.value;
@@ -67,7 +68,11 @@ export class MigrationJob {
 }
 
 /** Ends the domain's job, also one of an earlier agent. Its QEMU must not be frozen. */
-export function* endJob(host: DomainHost, name: string, job: MigrationJob | null): Steps<void> {
+export function* endJob(
+  host: LibvirtDriverHost,
+  name: string,
+  job: MigrationJob | null,
+): Steps<void> {
   job?.end();
   const keeper = host.records.read(name)?.keeper;
   if (keeper !== undefined) yield* call<void>((done) => host.process(keeper).kill(done));
@@ -77,18 +82,18 @@ export function* endJob(host: DomainHost, name: string, job: MigrationJob | null
  * Also ends the keepers that a damaged or deleted note no longer names. No QEMU of that name may be
  * alive: libvirtd would kill one that is arriving, and hang on one that is frozen.
  */
-export function* endAllJobs(host: DomainHost, name: string): Steps<void> {
-  const keepers = host.findKeepers(host.keeperLabel(name));
+export function* endAllJobs(host: LibvirtDriverHost, name: string): Steps<void> {
+  const jobKeepers = host.findKeepers(host.keeperProcessLabel(name));
   // The keeper of an older release has no label.
   yield* endJob(host, name, null);
-  for (const keeper of keepers) {
+  for (const keeper of jobKeepers) {
     const process = host.process(keeper);
     if (process.isAlive()) yield* call<void>((done) => process.kill(done));
   }
 }
 
 export function updateRecord(
-  { records, hook }: DomainHost,
+  { records, hook }: LibvirtDriverHost,
   { name, uuid }: DomainId,
   changes: Partial<DomainRecord>,
 ): void {

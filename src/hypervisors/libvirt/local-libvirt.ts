@@ -17,7 +17,7 @@ import {
   type LibvirtDaemon,
   XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost } from '../../ports/libvirt/host.ts';
+import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
@@ -41,9 +41,9 @@ export interface LocalLibvirtDependencies
   readonly daemon: LibvirtDaemon;
   readonly hook: DomainHook;
   readonly findUnmetNeeds: FindUnmetNeeds;
-  readonly findQemu: DomainHost['findQemu'];
-  readonly records: Pick<DomainHost['records'], 'read'>;
-  readonly watchStart?: DomainHost['watchStart'];
+  readonly findQemu: LibvirtDriverHost['findQemu'];
+  readonly records: Pick<LibvirtDriverHost['records'], 'read'>;
+  readonly watchStart?: LibvirtDriverHost['watchStart'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;

@@ -1,7 +1,7 @@
 /** What travels with a domain besides its XML: snapshots, checkpoints and Open vSwitch port data. */
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost, SwitchPortData } from '../../ports/libvirt/host.ts';
+import type { LibvirtDriverHost, SwitchPortData } from '../../ports/libvirt/host.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { readDomainLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
@@ -14,7 +14,7 @@ import { packSnapshots } from './snapshots.ts';
 const METADATA_KEYS = ['snapshots', 'checkpoints', 'portData'];
 
 /** Returns the keys to add to the launch data. `copiedDiskNames` are the names of the disks that are copied. */
-export function* describeMetadata(
+export function* metadataLaunchFields(
   { host, id, record }: Domain,
   snapshots: readonly Snapshot[],
   copiedDiskNames: readonly string[],
@@ -38,7 +38,7 @@ export function* describeMetadata(
 }
 
 function* portDataOf(
-  { switchPorts }: DomainHost,
+  { switchPorts }: LibvirtDriverHost,
   uuid: string,
   warnings: WarningCollector,
 ): Steps<SwitchPortData | undefined> {
@@ -51,8 +51,8 @@ function* portDataOf(
 }
 
 /** Call it after Prepare, which creates the ports. */
-export function* receiveMetadata(
-  host: DomainHost,
+export function* applyReceivedMetadata(
+  host: LibvirtDriverHost,
   description: GuestDescription,
   snapshots: readonly Snapshot[],
 ): Steps<void> {

@@ -1,18 +1,18 @@
 /** Ends the incoming QEMUs that an earlier agent left behind, and that no record refers to. */
 import { isDeepStrictEqual } from 'node:util';
-import type { DomainHost, DomainRecord } from '../../ports/libvirt/host.ts';
+import type { DomainRecord, LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import { runSteps, type Steps } from '../../util/steps.ts';
 import { Domain, domainReferenceOf } from './domain.ts';
 import { endJob } from './job.ts';
 import { removeDomain } from './removal.ts';
 
 export class DomainOrphans {
-  readonly #host: DomainHost;
+  readonly #host: LibvirtDriverHost;
   #socketPathsToKeep: ReadonlySet<string> = new Set();
   /** The records whose clean-up failed in a review. */
   readonly #failedCleanUps: DomainRecord[] = [];
 
-  constructor(host: DomainHost) {
+  constructor(host: LibvirtDriverHost) {
     this.#host = host;
   }
 

@@ -1,4 +1,7 @@
-/** The source side of a domain's migration. Connects `DomainSource` to libvirtd and to a `Carrier`. */
+/**
+ * The source side of a domain's migration. Connects `DomainSource` to libvirtd and to a
+ * `MigrationStreamCarrier`.
+ */
 
 import type {
   MemoryPath,
@@ -10,7 +13,7 @@ import type {
 import type { BeginMigrationResult } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
-import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../ports/vmm/ram.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import {
@@ -64,7 +67,7 @@ interface MigrationResources {
   readonly digests: RamDigestsWithCoverage | null;
   readonly sendsSeparatePages: boolean;
   readonly uncopiedDiskFiles: readonly string[];
-  readonly openCarrier: (options: CarrierOptions) => Carrier;
+  readonly openCarrier: (options: CarrierOptions) => MigrationStreamCarrier;
 }
 
 export class DomainOutgoing implements OutgoingMigration {
@@ -74,7 +77,7 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly #vm: SourceDomain;
   readonly #options: OutgoingOptions;
   readonly #resources: MigrationResources;
-  readonly #carrier: Carrier;
+  readonly #streamCarrier: MigrationStreamCarrier;
   readonly #stopUsingOfferedDisks: () => void;
   readonly #machine: DomainSource;
   readonly #runner: StateMachineRunner<DomainSourceTag, DomainSourceInput, DomainSourceEffect>;
@@ -89,7 +92,7 @@ export class DomainOutgoing implements OutgoingMigration {
   static *open(
     vm: SourceDomain,
     options: OutgoingOptions,
-    openCustomCarrier?: (options: CarrierOptions) => Carrier,
+    openCustomCarrier?: (options: CarrierOptions) => MigrationStreamCarrier,
   ): Steps<DomainOutgoing> {
     const { domain } = vm;
     const { streams, later } = domain.host;
@@ -104,7 +107,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const offer = decodeQemuEndpoint(options.endpoint).memory;
     const sendsSeparatePages =
       openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
-    const openCarrier = (carrierOptions: CarrierOptions): Carrier => {
+    const openCarrier = (carrierOptions: CarrierOptions): MigrationStreamCarrier => {
       if (sendsSeparatePages)
         return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
       return (
@@ -152,7 +155,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const listenPath = resources.socket.path;
     // The end of QEMU's stream comes before Perform returns, and so is too early for the freeze.
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
-    this.#carrier = resources.openCarrier({
+    this.#streamCarrier = resources.openCarrier({
       ...carrierOptions,
       ramBlocks: resources.digests?.blocks,
       onFailure,
@@ -176,7 +179,7 @@ export class DomainOutgoing implements OutgoingMigration {
 
   progress(): TransferProgress {
     const { info } = this.#machine;
-    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#carrier.counters();
+    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#streamCarrier.counters();
     const qemuCounters = {
       zeroPages: info.zeroPages,
       duplicatePages: 0,
@@ -224,16 +227,16 @@ export class DomainOutgoing implements OutgoingMigration {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#runner.send({ type: 'close' });
-    this.#runner.stopListening();
+    this.#runner.stopListeningToQemu();
     this.#stopUsingOfferedDisks();
-    this.#carrier.close();
+    this.#streamCarrier.close();
     this.#resources.digests?.close();
     this.#resources.socket.remove();
     this.#cancelPendingRequests();
   }
 
   writeReturn(bytes: Uint8Array): void {
-    if (!this.#isClosed) this.#carrier.writeReturn(bytes);
+    if (!this.#isClosed) this.#streamCarrier.writeReturn(bytes);
   }
 
   #request<T>(input: DomainSourceInput & { readonly type: Request }, done: Completion<T>): void {
@@ -280,9 +283,9 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'performed':
         return this.#options.onWritten();
       case 'setReading':
-        return this.#carrier.setReading(effect.isReading);
+        return this.#streamCarrier.setReading(effect.isReading);
       case 'drain':
-        return this.#carrier.whenDelivered(() => {
+        return this.#streamCarrier.whenDelivered(() => {
           if (!this.#isClosed) this.#runner.send({ type: 'drained' });
         });
       case 'throttle':

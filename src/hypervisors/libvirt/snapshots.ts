@@ -6,7 +6,7 @@
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
-import type { DomainHost } from '../../ports/libvirt/host.ts';
+import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
 import {
   invalidSnapshotsError,
@@ -100,7 +100,7 @@ export function matchesDescribedSnapshots(
 
 /** The destination's check. It pauses after each snapshot, whose files are checked synchronously. */
 export function* validateSnapshots(
-  host: DomainHost,
+  host: LibvirtDriverHost,
   { name, launch }: GuestDescription,
 ): Steps<readonly Snapshot[]> {
   const id = { name, uuid: readDomainLaunch(launch).uuid };

@@ -17,7 +17,7 @@ import {
   PAGE_DIGEST_BYTES,
   type Region,
 } from '../../ports/memory.ts';
-import type { MemoryProcess, PageHost } from '../../ports/memory-process.ts';
+import type { MemoryProcess, PageOperations } from '../../ports/memory-process.ts';
 import type { PageReceiver } from '../../ports/transport.ts';
 import { expandDigests, perPageDigestRun } from '../../protocols/migration/digest-runs.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -46,7 +46,7 @@ export class MemoryIncoming implements IncomingGuest {
   readonly #receiver: PageReceiver;
   readonly #closeReceiver: () => void;
   readonly #region: Region;
-  readonly #host: PageHost;
+  readonly #host: PageOperations;
   readonly #digestKey: DigestKey;
   readonly #isResumedMigration: boolean;
   /**
@@ -180,9 +180,9 @@ function fillDigestGaps(
   digests: Uint8Array,
   firstPage: number,
   earlierDigests: Uint8Array,
-  earlierFirstPage: number,
+  earlierDigestsFirstPage: number,
 ): void {
-  const offsetBytes = (firstPage - earlierFirstPage) * PAGE_DIGEST_BYTES;
+  const offsetBytes = (firstPage - earlierDigestsFirstPage) * PAGE_DIGEST_BYTES;
   if (offsetBytes >= earlierDigests.length || offsetBytes + digests.length <= 0) return;
   for (let at = 0; at < digests.length; at += PAGE_DIGEST_BYTES) {
     const from = at + offsetBytes;

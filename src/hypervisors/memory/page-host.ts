@@ -1,4 +1,4 @@
-/** The real `PageHost`: hashes and compares guest pages with the native addon. */
+/** The real `PageOperations`: hashes and compares guest pages with the native addon. */
 
 import { randomBytes } from 'node:crypto';
 import {
@@ -8,10 +8,10 @@ import {
   removeEqualPages,
   scanDigests,
 } from '../../native.ts';
-import type { PageHost } from '../../ports/memory-process.ts';
+import type { PageOperations } from '../../ports/memory-process.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 
-export const nativePageHost: PageHost = {
+export const nativePageOperations: PageOperations = {
   nowUs: () => performance.now() * 1000,
   later: (run) => void setImmediate(run),
   randomBytes,

@@ -14,7 +14,7 @@ import {
 } from './control.ts';
 import { MemoryGuest } from './guest.ts';
 import { mapGuestMemory } from './memory.ts';
-import { nativePageHost } from './page-host.ts';
+import { nativePageOperations } from './page-host.ts';
 
 /**
  * The built-in test VM (a "memory guest"), running as a real process rather than in the simulator.
@@ -40,7 +40,7 @@ function createNativeMemoryProcess(
     reference,
     sizeBytes,
     architecture: globalThis.process.arch,
-    host: nativePageHost,
+    host: nativePageOperations,
     isRunning: (done) =>
       control.ask('describe', guestProcessSchema, (outcome) => {
         done(outcome.ok ? succeeded(outcome.value.isRunning) : outcome);

@@ -2,7 +2,7 @@
  * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
  */
 
-import type { ProcessStorage } from '../../ports/handover.ts';
+import type { HandoverStorageControl } from '../../ports/handover.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
 import type {
@@ -31,7 +31,7 @@ const EXIT_TIMEOUT_MS = 30_000;
 
 export class RealQemuProcess implements QemuProcess {
   readonly reference: GuestReference;
-  readonly storage: ProcessStorage;
+  readonly storage: HandoverStorageControl;
   readonly runDirectory: string;
   hasDeliveredAllEvents = false;
   readonly #eventListeners = new Set<(event: QmpEvent) => void>();

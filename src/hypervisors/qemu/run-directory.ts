@@ -53,7 +53,7 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
 
 const GUEST_RECORD_FILE = 'guest.json';
 const RELEASED_RECORD_FILE = 'released.json';
-const PROTECTED_MARKER_FILE = 'protected';
+const NOT_ORPHAN_MARKER_FILE = 'protected';
 export const PAUSE_CAUSE_FILE = 'standing';
 const SAVED_SETTINGS_FILE = 'settings.json';
 
@@ -99,7 +99,7 @@ export class RunDirectoryRecords {
   }
 
   protect(): void {
-    this.#files.write(this.#path(PROTECTED_MARKER_FILE), '');
+    this.#files.write(this.#path(NOT_ORPHAN_MARKER_FILE), '');
   }
 
   /**
@@ -109,7 +109,7 @@ export class RunDirectoryRecords {
   describe(liveSocket: string | null): Omit<RunDirectory, 'destroy'> {
     const read = this.guest();
     const socketPath = valueIfPresent(read)?.qmpPath ?? liveSocket;
-    const hasProtectionMarker = [PROTECTED_MARKER_FILE, RELEASED_RECORD_FILE].some(
+    const hasProtectionMarker = [NOT_ORPHAN_MARKER_FILE, RELEASED_RECORD_FILE].some(
       (name) => this.#read(name, String).type !== 'absent',
     );
     // An adopted QEMU has its socket elsewhere, and a failed read of its record may succeed later.
@@ -166,12 +166,12 @@ export interface RecordedQemu {
 }
 
 /** The run directories of one data directory. Each method throws if they cannot be listed. */
-export class QemuRecords {
+export class QemuRunDirectories {
   readonly #directory: string;
   readonly #files: RecordFiles;
 
-  static in(dataDir: string): QemuRecords {
-    return new QemuRecords(guestsDirectory(dataDir), REAL_RECORD_FILES);
+  static in(dataDir: string): QemuRunDirectories {
+    return new QemuRunDirectories(guestsDirectory(dataDir), REAL_RECORD_FILES);
   }
 
   constructor(directory: string, files: RecordFiles) {

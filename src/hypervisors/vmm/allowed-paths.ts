@@ -64,7 +64,7 @@ export function checkQcow2References(
 }
 
 /** Runs checks, and turns a file that cannot be read into a refusal. */
-export function runFileChecks(vm: string, checks: () => void): void {
+export function refuseOnUnreadableFile(vm: string, checks: () => void): void {
   try {
     checks();
   } catch (cause) {

@@ -4,7 +4,7 @@
  */
 
 import type { ByteSendEvent, DedicatedConnection } from '../../ports/transport.ts';
-import type { Carrier, CarrierOptions } from '../../ports/vmm/carrier.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 
 /**
  * The most unacknowledged bytes of QEMU's migration stream. QEMU counts them as already delivered,
@@ -22,7 +22,7 @@ export const POSTCOPY_UNACKED_WINDOW_BYTES: number = 2 * 2 ** 20;
 export function passThroughCarrier(
   options: CarrierOptions,
   defer: (run: () => void) => void,
-): Carrier {
+): MigrationStreamCarrier {
   const {
     link,
     transferId,
@@ -47,10 +47,10 @@ export function passThroughCarrier(
 }
 
 /** Creates a carrier for a stream that QEMU writes to `connection` by itself. */
-export function dedicatedCarrier(
+export function dedicatedConnectionCarrier(
   connection: DedicatedConnection,
   defer: (run: () => void) => void,
-): Carrier {
+): MigrationStreamCarrier {
   return {
     ...unbufferedFlowControl(defer),
     counters: () => {
@@ -69,6 +69,6 @@ export function dedicatedCarrier(
  */
 function unbufferedFlowControl(
   defer: (run: () => void) => void,
-): Omit<Carrier, 'counters' | 'writeReturn' | 'close'> {
+): Omit<MigrationStreamCarrier, 'counters' | 'writeReturn' | 'close'> {
   return { setReading: () => {}, whenDelivered: defer };
 }

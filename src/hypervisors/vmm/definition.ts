@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { describeImage } from '../../protocols/vmm/disks/image-names.ts';
 import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
 
-export interface VmDefinition {
+export interface LiveVmDefinition {
   /** The machine type by its versioned name, such as `pc-q35-10.0`. */
   readonly machine: string;
   readonly cpuModel: string;
@@ -49,7 +49,10 @@ export interface MediumDefinition {
 }
 
 /** The first difference between the source's VM and the destination's, as a phrase for an error. Null when equal. */
-export function differenceBetween(expected: VmDefinition, actual: VmDefinition): string | null {
+export function differenceBetween(
+  expected: LiveVmDefinition,
+  actual: LiveVmDefinition,
+): string | null {
   const [sourceFacts, localFacts] = [comparableFactsOf(expected), comparableFactsOf(actual)];
   for (const [name, value] of sourceFacts) {
     const localValue = localFacts.get(name);
@@ -68,7 +71,7 @@ export function differenceBetween(expected: VmDefinition, actual: VmDefinition):
  * Flattens a VM's definition into named values for comparison. The names appear in error messages,
  * so they use the operator's terms.
  */
-function comparableFactsOf(vm: VmDefinition): ReadonlyMap<string, string> {
+function comparableFactsOf(vm: LiveVmDefinition): ReadonlyMap<string, string> {
   return new Map([
     ['the machine type', vm.machine],
     ['the CPU model', vm.cpuModel],
@@ -95,7 +98,7 @@ export function deviceIdOf(path: string): string {
   return /^\/machine\/peripheral\/([^/]+)/.exec(path)?.[1] ?? path;
 }
 
-const schema: z.ZodType<VmDefinition> = z.object({
+const schema: z.ZodType<LiveVmDefinition> = z.object({
   machine: z.string(),
   cpuModel: z.string(),
   cpuCount: z.number(),
@@ -122,12 +125,12 @@ const schema: z.ZodType<VmDefinition> = z.object({
 });
 
 /** Validates a definition from a peer. Null when the value is malformed. */
-export function asDefinition(value: unknown): VmDefinition | null {
+export function asDefinition(value: unknown): LiveVmDefinition | null {
   const checked = schema.safeParse(value, JITLESS_PARSE_OPTIONS);
   return checked.success ? checked.data : null;
 }
 
-const sizeLimitedDeviceSchema = z.strictObject({
+const sizeLimitedRawNodeSchema = z.strictObject({
   driver: z.literal('raw'),
   size: z.union([z.string(), z.number()]),
   file: z.strictObject({ driver: z.literal('host_device'), filename: z.string() }),
@@ -137,10 +140,10 @@ const sizeLimitedDeviceSchema = z.strictObject({
  * Recovers a block device's path from the `json:{...}` file name that QEMU reports when the drive
  * has a `size=` limit. Any other name is returned unchanged.
  */
-export function withoutSizeLimit(name: string): string {
+export function unwrapSizeLimitedPath(name: string): string {
   if (!name.startsWith('json:')) return name;
   try {
-    return sizeLimitedDeviceSchema.parse(JSON.parse(name.slice('json:'.length))).file.filename;
+    return sizeLimitedRawNodeSchema.parse(JSON.parse(name.slice('json:'.length))).file.filename;
   } catch {
     return name;
   }

@@ -3,8 +3,8 @@ import { resolve } from 'node:path';
 import {
   type DeviceDefinition,
   type DriveDefinition,
-  type VmDefinition,
-  withoutSizeLimit,
+  type LiveVmDefinition,
+  unwrapSizeLimitedPath,
 } from './definition.ts';
 import type { QmpClient } from './qmp.ts';
 
@@ -43,7 +43,7 @@ const PERIPHERAL_CONTAINERS = ['/machine/peripheral', '/machine/peripheral-anon'
 export async function readDefinition(
   qmp: QmpClient,
   workingDirectory: string,
-): Promise<VmDefinition> {
+): Promise<LiveVmDefinition> {
   const [machine, memory, cpus, drives, devices] = await Promise.all([
     qmp.ask<string>('qom-get', { path: '/machine', property: 'type' }),
     qmp.ask<{ readonly 'base-memory': number }>('query-memory-size-summary'),
@@ -98,7 +98,7 @@ function driveOf(block: BlockInfo, workingDirectory: string): DriveDefinition {
   return {
     ...commonFields,
     medium: {
-      file: resolveImagePath(withoutSizeLimit(file), workingDirectory),
+      file: resolveImagePath(unwrapSizeLimitedPath(file), workingDirectory),
       format: drv,
       isReadOnly: ro,
       sizeBytes: image['virtual-size'],

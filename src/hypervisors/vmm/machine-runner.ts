@@ -4,7 +4,7 @@
  */
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { QemuProcess } from '../../ports/vmm/process.ts';
-import type { Machine, ProcessEffect, ProcessInput } from '../../protocols/vmm/machine.ts';
+import type { Machine, ProcessInput, QemuProcessEffect } from '../../protocols/vmm/machine.ts';
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 
@@ -14,7 +14,7 @@ type QemuProcessControl = Pick<
 >;
 
 export interface RunnerDependencies<Tag, Input, Effect> {
-  readonly machine: Machine<Input | ProcessInput<Tag>, Effect | ProcessEffect<Tag>>;
+  readonly machine: Machine<Input | ProcessInput<Tag>, Effect | QemuProcessEffect<Tag>>;
   /** Null if QEMU is still starting. `listen` then names it. */
   readonly process: QemuProcessControl | null;
   /** Takes the commands of a machine that only talks to QEMU, and so needs no `process`. */
@@ -24,7 +24,7 @@ export interface RunnerDependencies<Tag, Input, Effect> {
   readonly perform: (effect: Effect) => void;
 }
 
-const PROCESS_EFFECTS: ReadonlySet<string> = new Set<ProcessEffect<string>['type']>([
+const PROCESS_EFFECTS: ReadonlySet<string> = new Set<QemuProcessEffect<string>['type']>([
   ...(['execute', 'freeze', 'kill', 'thaw', 'setTimer', 'cancelTimer'] as const),
 ]);
 
@@ -48,7 +48,7 @@ export class StateMachineRunner<Tag, Input, Effect extends { readonly type: stri
 
   /** Directs effects to `process`, and passes its events and its exit to the machine. */
   listen(process: QemuProcessControl = this.#process): void {
-    this.stopListening();
+    this.stopListeningToQemu();
     this.#currentProcess = process;
     this.#unsubscribers = [
       process.onEvent((event) => this.send({ type: 'event', event })),
@@ -60,7 +60,7 @@ export class StateMachineRunner<Tag, Input, Effect extends { readonly type: stri
    * Stops passing on QEMU's events and its exit. Command results and timers still reach the
    * machine.
    */
-  stopListening(): void {
+  stopListeningToQemu(): void {
     for (const unsubscribe of this.#unsubscribers) unsubscribe();
     this.#unsubscribers = [];
   }
@@ -89,7 +89,7 @@ export class StateMachineRunner<Tag, Input, Effect extends { readonly type: stri
     }
   }
 
-  #perform(effect: ProcessEffect<Tag>): void {
+  #perform(effect: QemuProcessEffect<Tag>): void {
     switch (effect.type) {
       case 'execute': {
         const monitor = this.#dependencies.monitor ?? this.#process;
@@ -128,6 +128,6 @@ export class StateMachineRunner<Tag, Input, Effect extends { readonly type: stri
   }
 }
 
-function isProcessEffect<Tag>(effect: { readonly type: string }): effect is ProcessEffect<Tag> {
+function isProcessEffect<Tag>(effect: { readonly type: string }): effect is QemuProcessEffect<Tag> {
   return PROCESS_EFFECTS.has(effect.type);
 }

@@ -70,7 +70,7 @@ export function createJoinSecret(
   untilMs: number,
 ): Promise<string> {
   return withAuthorityLock(directory, async () => {
-    if (readGrant(directory, host) === null && validSerials(directory, host).length > 0) {
+    if (readGrant(directory, host) === null && unrevokedSerials(directory, host).length > 0) {
       const what = `the name "${host}" is taken by a certificate from "dwcp keys issue"`;
       throw identityError(what, `Choose another name, or first run: dwcp keys revoke ${host}`);
     }
@@ -100,7 +100,7 @@ export async function redeemJoinToken(
       Buffer.from(publicKey, 'base64'),
     );
     // An earlier host of this name must not be able to pose as the new one.
-    const earlierSerials = validSerials(directory, host);
+    const earlierSerials = unrevokedSerials(directory, host);
     if (earlierSerials.length > 0) await signNextCrl(directory, earlierSerials);
     return recordGrant(directory, grant, pem);
   });
@@ -191,7 +191,7 @@ function publicKeyDerOf(certificate: X509Certificate): Buffer {
   return certificate.publicKey.export({ type: 'spki', format: 'der' });
 }
 
-function validSerials(directory: string, host: string): readonly string[] {
+function unrevokedSerials(directory: string, host: string): readonly string[] {
   const revokedSerials = readRevokedSerials(directory);
   return serialsIssuedTo(directory, host).filter((serial) => !revokedSerials.has(serial));
 }

@@ -35,7 +35,7 @@ export interface RenewalDependencies {
   readonly electionMs: number;
   readonly peers: () => readonly (Address & { readonly id: string })[];
   readonly isMember: grants.IsClusterMember;
-  readonly isByzantine: () => boolean;
+  readonly isPbft: () => boolean;
   /** Makes the host use the files that were just written. */
   readonly reloadCredentials: () => void;
   readonly log: (level: 'info' | 'warn', message: string) => void;
@@ -66,7 +66,7 @@ export class CredentialRenewal {
   }
 
   warnings(): readonly string[] {
-    if (!this.#dependencies.isByzantine() || !grants.hasAuthorityKey(this.#authorityDirectory))
+    if (!this.#dependencies.isPbft() || !grants.hasAuthorityKey(this.#authorityDirectory))
       return [];
     return [
       `under PBFT no host may have the CA's key, and nothing is renewed: move ${this.#authorityDirectory} off this host`,
@@ -80,7 +80,7 @@ export class CredentialRenewal {
   }
 
   get #isIssuer(): boolean {
-    return grants.hasAuthorityKey(this.#authorityDirectory) && !this.#dependencies.isByzantine();
+    return grants.hasAuthorityKey(this.#authorityDirectory) && !this.#dependencies.isPbft();
   }
 
   #schedulePoll(delayMs = POLL_INTERVAL_MS): void {

@@ -14,7 +14,7 @@ import {
 
 const CONNECTIONS_MAX = 64;
 /** Refusals are answered and logged no faster than this. Valid requests do not wait for them. */
-export const REFUSAL_INTERVAL_MIN_MS = 250;
+export const REFUSAL_REPLY_GAP_MIN_MS = 250;
 
 export interface ServiceDependencies {
   /** `caller` is the client's certificate, if our CA signed it and it has not expired. */
@@ -65,8 +65,8 @@ export class AuthorityService {
     } catch (error) {
       const nowMs = performance.now();
       const waitMs = Math.max(0, this.#nextRefusalAtMs - nowMs);
-      if (waitMs > CONNECTIONS_MAX * REFUSAL_INTERVAL_MIN_MS) throw error;
-      this.#nextRefusalAtMs = nowMs + waitMs + REFUSAL_INTERVAL_MIN_MS;
+      if (waitMs > CONNECTIONS_MAX * REFUSAL_REPLY_GAP_MIN_MS) throw error;
+      this.#nextRefusalAtMs = nowMs + waitMs + REFUSAL_REPLY_GAP_MIN_MS;
       await delay(waitMs, null, { ref: false });
       const { message } = error as Error;
       this.#dependencies.onRefused(message, from);

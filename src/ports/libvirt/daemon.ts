@@ -149,10 +149,10 @@ export interface LibvirtConnection {
   ): void;
   /**
    * Starts a keeper: a process that only holds this connection open and outlives the agent, so that
-   * libvirt's job does too. `DomainHost.process(keeper).kill` ends it, and
-   * `DomainHost.findKeepers(label)` finds it.
+   * libvirt's job does too. `LibvirtDriverHost.process(keeper).kill` ends it, and
+   * `LibvirtDriverHost.findKeepers(label)` finds it.
    */
-  startKeeper(label: string, done: Completion<ProcessId>): void;
+  startJobKeeper(label: string, done: Completion<ProcessId>): void;
   /** The listener is called once if libvirtd closes the connection, but not after `close`. */
   onClose(listener: (error: DwcpError) => void): void;
   /** Closes the agent's descriptor, and leaves a keeper's open. Pending calls fail. Idempotent. */

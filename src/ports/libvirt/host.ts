@@ -3,11 +3,11 @@
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { DomainHook } from '../domains.ts';
-import type { ProcessStorage } from '../handover.ts';
+import type { HandoverStorageControl } from '../handover.ts';
 import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
-import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
-import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
+import type { Feeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmetNeeds } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
@@ -23,7 +23,7 @@ export type DomainQemu = Omit<
   'storage' | 'passConnectionFd' | 'logTail' | 'pauseCause' | 'recordPauseCause'
 >;
 
-export interface DomainHost {
+export interface LibvirtDriverHost {
   readonly clock: Clock;
   readonly daemon: LibvirtDaemon;
   readonly hook: HookState;
@@ -45,7 +45,7 @@ export interface DomainHost {
   /** Reports the progress of the QEMU that libvirt is starting, until the returned function is called. */
   readonly watchStart?: (name: string, onProgress: OnProgress | undefined) => () => void;
   /** Marks this agent's keepers for a domain. It stays the same when the agent restarts. */
-  keeperLabel(name: string): string;
+  keeperProcessLabel(name: string): string;
   /** The living keepers with this label. Throws if it cannot tell. */
   findKeepers(label: string): readonly ProcessId[];
   process(id: ProcessId): HostProcess;
@@ -63,7 +63,7 @@ export interface HookState extends Pick<DomainHook, 'problem'> {
 
 /** A QEMU or a keeper. Neither is a child that the agent could wait for. */
 export interface HostProcess {
-  readonly storage: ProcessStorage;
+  readonly storage: HandoverStorageControl;
   isAlive(): boolean;
   isFrozen(): boolean;
   /** A SIGTERM waits for the frozen process. */
@@ -166,10 +166,10 @@ export interface DomainStreams {
   /** An unused path, which the domain's QEMU may create. Throws if there is none. */
   newSocket(domain: string): StreamSocket;
   /** As `SourceMemory.openPageCarrier`. */
-  openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): Carrier;
+  openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): MigrationStreamCarrier;
   openDigests(vm: StreamedVm, key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
-  /** As `DestinationSlot.openFeeder`. */
-  openFeeder(options: FeederOptions, pid: number): Feeder;
+  /** As `DestinationSlot.openStreamFeeder`. */
+  openStreamFeeder(options: QemuFeederOptions, pid: number): Feeder;
   /** Digests of a destination QEMU's own memory. */
   openDestinationDigests(pid: number, options: IncomingOptions): RamDigests;
 }

@@ -1,7 +1,7 @@
 /** A host's access to the shared RAM of its domains, for the direct path. */
 import type { Completion } from '../../util/errors.ts';
-import type { PageHost } from '../memory-process.ts';
-import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
+import type { PageOperations } from '../memory-process.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
 import type { QemuProcess } from '../vmm/process.ts';
 import type { DestinationRam, TrackedRam } from '../vmm/ram.ts';
 
@@ -12,13 +12,13 @@ export interface SharedRam {
 }
 
 /** Carries the device state of a QEMU that leaves its shared RAM out of its stream. */
-export interface DeviceStateCarrier extends Carrier {
+export interface DeviceStateCarrier extends MigrationStreamCarrier {
   /** Lets the device state go, which is held back from `onPaused` on. */
   release(): void;
 }
 
 export interface DomainRam {
-  readonly host: PageHost;
+  readonly host: PageOperations;
   /** Null if the QEMU has no shared RAM, or is gone. Asks neither QEMU nor libvirt. */
   find(pid: number): SharedRam | null;
   /** Says why the RAM that `find` found cannot be copied directly. Null if it can. */

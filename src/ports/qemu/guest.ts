@@ -12,12 +12,12 @@ import type {
   PreflightOptions,
 } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
-import type { PageHost } from '../memory-process.ts';
-import type { Carrier, CarrierOptions } from '../vmm/carrier.ts';
+import type { PageOperations } from '../memory-process.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
 import type { ImagePathContext } from '../vmm/disk-images.ts';
 import type { MigrationSettings } from '../vmm/process.ts';
 import type { RamDigestsWithCoverage, TrackedRam } from '../vmm/ram.ts';
-import type { DescribedLaunch } from '../vmm/source-disks.ts';
+import type { LaunchDataAndDisks } from '../vmm/source-disks.ts';
 
 /**
  * QEMU's migration settings from before dwcp changed them, kept so that they can be restored.
@@ -46,8 +46,8 @@ export interface QemuInspector {
   readNeeds(knownNeeds: GuestNeeds, done: Completion<GuestNeeds>): void;
   probeRam(done: Completion<RamProbeResult>): void;
   /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */
-  prefetchLaunchData?(): void;
-  describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void;
+  prefetchBootFileHashes?(): void;
+  describeLaunch(options: MigrationRequestOptions, done: Completion<LaunchDataAndDisks>): void;
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
   checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
   /** Fails when the VM differs from the one that `launch` describes. */
@@ -71,7 +71,7 @@ export interface RamProbeResult {
 
 /** The ways in which the agent reads the memory of a VM that migrates. */
 export interface SourceMemory {
-  readonly host: PageHost;
+  readonly host: PageOperations;
   /** Maps the shared RAM, and starts to track QEMU's writes to it. */
   trackRam(done: Completion<TrackedRam>): void;
   /** See `Guest.lastScanMs`. */
@@ -85,7 +85,7 @@ export interface SourceMemory {
    * Opens a transfer that extracts the RAM pages from QEMU's migration stream and sends them
    * separately. Throws if the link to the destination is closed.
    */
-  openPageCarrier(options: CarrierOptions, key: DigestKey): Carrier;
+  openPageCarrier(options: CarrierOptions, key: DigestKey): MigrationStreamCarrier;
   /**
    * Checks that the destination sees the disks that are not copied, and lets memory pages that
    * equal one of their blocks be sent as references. Completes with an idempotent function that

@@ -6,7 +6,7 @@
 import type { Completion } from '../../util/errors.ts';
 import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
-import type { Feeder, FeederOptions } from '../vmm/feeder.ts';
+import type { Feeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess } from '../vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../vmm/ram.ts';
 import type { MigrationWarnings } from '../warnings.ts';
@@ -91,12 +91,12 @@ export interface DestinationSlot {
    * Starts passing the received migration stream to QEMU. Throws if the link to the source is
    * closed, or no QEMU listens for the stream.
    */
-  openFeeder(options: FeederOptions): Feeder;
+  openStreamFeeder(options: QemuFeederOptions): Feeder;
   /**
    * Offers the disks that both hosts see, so that the source can send a memory page that equals a
    * block of such a disk as a reference to that block.
    */
-  offerSharedDisks(options: IncomingOptions): SharedDisksOffer;
+  offerSharedDisks(options: IncomingOptions): DiskDeduplicationOffer;
   /** Digests of the current QEMU's own memory. */
   openDigests(key: DigestKey): RamDigests;
   /** Closes the agent's handles to the RAM. A live QEMU keeps its own. Idempotent. */
@@ -142,7 +142,7 @@ export interface IncomingQemu extends IncomingGuest {
   detach(): void;
 }
 
-export interface SharedDisksOffer {
+export interface DiskDeduplicationOffer {
   /** For each shared disk file, the key in hex with which both hosts hash its blocks. */
   readonly secrets: Readonly<Record<string, string>>;
   close(): void;

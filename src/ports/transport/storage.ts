@@ -5,24 +5,28 @@
 import type { TransferIdentity } from './transfers.ts';
 
 /** For each disk file, the key in hex with which both hosts hash its blocks. */
-export type DiskSecrets = Readonly<Record<string, string>>;
+export type BlockHashKeyByFile = Readonly<Record<string, string>>;
 
 export interface SharedStorage {
   /**
    * At the receiver: draws a key for each file. References to them wait for `allow`. A page that is
    * not read within `timeoutMs` is asked for in full.
    */
-  offer(transfer: TransferIdentity, files: readonly string[], timeoutMs: number): StorageOffer;
+  offer(
+    transfer: TransferIdentity,
+    files: readonly string[],
+    timeoutMs: number,
+  ): SharedStorageOffer;
   /**
    * At the sender, before the first page: lets the first round refer to these files while it pays.
    * They are opened only then, and at most `indexBytesMax` are read. Returns an idempotent function
    * that ends this.
    */
-  use(transfer: TransferIdentity, secrets: DiskSecrets, indexBytesMax: number): () => void;
+  use(transfer: TransferIdentity, secrets: BlockHashKeyByFile, indexBytesMax: number): () => void;
 }
 
-export interface StorageOffer {
-  readonly secrets: DiskSecrets;
+export interface SharedStorageOffer {
+  readonly secrets: BlockHashKeyByFile;
   /** Names the offered files that may be opened. A page of any other file is asked for in full. */
   allow(files: readonly string[]): void;
   close(): void;

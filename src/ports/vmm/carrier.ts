@@ -17,7 +17,7 @@ export interface CarrierCounters {
   readonly waitingBytes: number;
 }
 
-export interface Carrier {
+export interface MigrationStreamCarrier {
   counters(): CarrierCounters;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;

@@ -6,7 +6,7 @@
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { DigestKey, Digests } from '../memory.ts';
 import type { BulkLink, PageSendCounters, PageSendOptions } from '../transport.ts';
-import type { VolumeHost } from '../volumes.ts';
+import type { VolumeInspector } from '../volumes.ts';
 import type { ImageStore, TargetImage } from './disk-images.ts';
 import type { CopiedDisk, OutgoingDisk } from './disk-parameters.ts';
 
@@ -30,7 +30,7 @@ export interface Closable {
  * link to the peer is closed.
  */
 export interface DiskHost extends ImageStore {
-  readonly volumes: VolumeHost;
+  readonly volumes: VolumeInspector;
   /** Opens a disk for sending. Its blocks are read from QEMU's NBD server at `socketPath`. */
   openReader(disk: OutgoingDisk, lane: DiskTransferOptions, socketPath: string): DiskReader;
   /**

@@ -146,7 +146,7 @@ export interface TargetImage extends IncomingDisk, Pick<ImageRecord, 'label'> {
 }
 
 /** An image that the destination opens in the place of the source's. */
-export interface PlacedImage {
+export interface DestinationImage {
   readonly sourceFile: string;
   readonly file: string;
   readonly format: string;

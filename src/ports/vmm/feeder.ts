@@ -4,7 +4,7 @@ import type { IncomingOptions } from '../hypervisor.ts';
 import type { DigestTable } from '../memory.ts';
 import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
 
-export interface FeederOptions {
+export interface QemuFeederOptions {
   readonly incoming: IncomingOptions;
   /** The socket on which QEMU listens for the stream. */
   readonly qemuSocketPath: string;
@@ -34,6 +34,6 @@ export interface Feeder {
    * Returns the digests of the RAM that was fed to QEMU, which stay valid after
    * `close`. Null before QEMU has all of its RAM, and when the stream could not be parsed.
    */
-  fedDigests(): DigestTable | null;
+  fedPageDigests(): DigestTable | null;
   close(): void;
 }

@@ -63,7 +63,7 @@ export interface QemuCapabilities {
   readonly cpuFeatures: Readonly<Record<string, readonly string[]>>;
 }
 
-export interface QemuProbe {
+export interface QemuCapabilityProbe {
   /** Queries QEMU's capabilities. Completes when it answers or after a few seconds; never fails. */
   queryCapabilities(done: Completion<void>): void;
   /** The capabilities that QEMU reported. Empty until it has answered. */

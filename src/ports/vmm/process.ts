@@ -4,7 +4,7 @@
  */
 
 import type { Completion, DwcpError } from '../../util/errors.ts';
-import type { ProcessStorage } from '../handover.ts';
+import type { HandoverStorageControl } from '../handover.ts';
 import type { GuestReference } from '../hypervisor.ts';
 import type { DedicatedConnection } from '../transport.ts';
 
@@ -46,7 +46,7 @@ export interface Throttle {
 
 export interface QemuProcess {
   readonly reference: GuestReference;
-  readonly storage: ProcessStorage;
+  readonly storage: HandoverStorageControl;
   /**
    * Sends a QMP command, and connects first if needed. Commands run in the order of the calls. `ERR_DWCP_QMP` means that
    * QEMU refused the command. After any other error the command may still run.

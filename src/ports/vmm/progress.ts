@@ -7,11 +7,11 @@
 export const SLOW_PROCESS_WAIT_MS_MAX = 3_600_000;
 
 /** A process that is still starting or exiting, and has made progress since its last report. */
-export interface SlowProcess {
+export interface SlowProcessReport {
   readonly pid: number;
   /** Kills the process, so that its start fails. Absent if only libvirt may end it. */
   readonly abandon?: () => void;
 }
 
 /** Called every few seconds, and never for a process that is quick. */
-export type OnProgress = (process: SlowProcess) => void;
+export type OnProgress = (process: SlowProcessReport) => void;

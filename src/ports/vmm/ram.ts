@@ -2,7 +2,7 @@
 
 import type { Completion } from '../../util/errors.ts';
 import type { Digests, DirtyTracker, Region } from '../memory.ts';
-import type { PageHost } from '../memory-process.ts';
+import type { PageOperations } from '../memory-process.ts';
 
 export interface RamRegion extends Region {
   /**
@@ -16,7 +16,7 @@ export interface RamRegion extends Region {
 
 /** The RAM of a destination QEMU, mapped into the agent. */
 export interface DestinationRam {
-  readonly host: PageHost;
+  readonly host: PageOperations;
   /**
    * Whether QEMU itself has read or written the page, as it may while it loads the device state.
    * Absent if loading the device state never writes to RAM.

@@ -8,7 +8,7 @@ import type {
   OutgoingOptions,
 } from '../hypervisor.ts';
 
-export interface DescribedLaunch {
+export interface LaunchDataAndDisks {
   /**
    * The data from which the destination starts its QEMU. The fields `memory` and `settings` are
    * added later.

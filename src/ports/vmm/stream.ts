@@ -48,7 +48,7 @@ export interface PostcopySource {
   postcopy(done: Completion<void>): void;
 }
 
-export interface PostcopyGuest {
+export interface PostcopySourceGuest {
   /** True when the VM's last page has reached the destination. */
   hasLeft(done: Completion<boolean>): void;
 }

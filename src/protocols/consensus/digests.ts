@@ -7,12 +7,12 @@
  */
 import { hasMajority } from './quorum.ts';
 
-export interface LogPoint {
+export interface EraAndIndex {
   readonly era: number;
   readonly index: number;
 }
 
-export interface StateDigest extends LogPoint {
+export interface StateDigest extends EraAndIndex {
   readonly digest: string;
 }
 
@@ -25,8 +25,8 @@ export type DigestEffect =
   /**
    * A peer's state differs from ours. Not repeated for that peer until its state has matched again.
    */
-  | { readonly type: 'mismatch'; readonly peer: string; readonly at: LogPoint }
-  | { readonly type: 'outvoted'; readonly at: LogPoint }
+  | { readonly type: 'mismatch'; readonly peer: string; readonly at: EraAndIndex }
+  | { readonly type: 'outvoted'; readonly at: EraAndIndex }
   /** A majority agrees with this host again, at or after the index where it diverged. */
   | { readonly type: 'agreed' };
 
@@ -41,10 +41,10 @@ export class DigestComparison {
   readonly #self: string;
   /** Each host's last digests, the newest first. */
   readonly #recentDigestsByHost = new Map<string, readonly StateDigest[]>();
-  readonly #disagreeingHosts = new Set<string>();
-  #outvotedAt: LogPoint | null;
+  readonly #hostsWithOtherDigest = new Set<string>();
+  #outvotedAt: EraAndIndex | null;
 
-  constructor(self: string, outvotedAt: LogPoint | null) {
+  constructor(self: string, outvotedAt: EraAndIndex | null) {
     this.#self = self;
     this.#outvotedAt = outvotedAt;
   }
@@ -54,8 +54,8 @@ export class DigestComparison {
   }
 
   /** The hosts whose state differed from this host's when they were last compared; sorted. */
-  get disagreeingHosts(): readonly string[] {
-    return [...this.#disagreeingHosts].sort();
+  get hostsWithOtherDigest(): readonly string[] {
+    return [...this.#hostsWithOtherDigest].sort();
   }
 
   step(input: DigestInput): readonly DigestEffect[] {
@@ -79,7 +79,7 @@ export class DigestComparison {
     for (const host of this.#recentDigestsByHost.keys()) {
       if (host === this.#self || isClusterMember(host)) continue;
       this.#recentDigestsByHost.delete(host);
-      this.#disagreeingHosts.delete(host);
+      this.#hostsWithOtherDigest.delete(host);
     }
   }
 
@@ -87,11 +87,11 @@ export class DigestComparison {
     const ownDigest = this.#ownDigests.find((each) => this.#digestOf(peer, each) !== null);
     if (ownDigest === undefined) return [];
     if (this.#digestOf(peer, ownDigest) === ownDigest.digest) {
-      this.#disagreeingHosts.delete(peer);
+      this.#hostsWithOtherDigest.delete(peer);
       return [];
     }
-    if (this.#disagreeingHosts.has(peer)) return [];
-    this.#disagreeingHosts.add(peer);
+    if (this.#hostsWithOtherDigest.has(peer)) return [];
+    this.#hostsWithOtherDigest.add(peer);
     return [{ type: 'mismatch', peer, at: { era: ownDigest.era, index: ownDigest.index } }];
   }
 
@@ -113,7 +113,7 @@ export class DigestComparison {
     return [];
   }
 
-  #majorityDigestAt(point: LogPoint, voters: readonly string[]): string | null {
+  #majorityDigestAt(point: EraAndIndex, voters: readonly string[]): string | null {
     const digests = voters.map((voter) => this.#digestOf(voter, point));
     const isMajorityDigest = (digest: string | null): boolean =>
       digest !== null && hasMajority(digests, (each) => each === digest);
@@ -124,7 +124,7 @@ export class DigestComparison {
     return this.#recentDigestsByHost.get(this.#self) ?? [];
   }
 
-  #digestOf(host: string, point: LogPoint): string | null {
+  #digestOf(host: string, point: EraAndIndex): string | null {
     return (
       this.#recentDigestsByHost.get(host)?.find((each) => compareLogPoints(each, point) === 0)
         ?.digest ?? null
@@ -132,6 +132,6 @@ export class DigestComparison {
   }
 }
 
-export function compareLogPoints(a: LogPoint, b: LogPoint): number {
+export function compareLogPoints(a: EraAndIndex, b: EraAndIndex): number {
   return a.era - b.era || a.index - b.index;
 }

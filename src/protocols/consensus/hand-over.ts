@@ -28,7 +28,7 @@ export interface EraConfiguration {
  * The statement that voters sign to end one log and start the next. It names the new engine and
  * voters, and the digest of the final state. See `EraHandOver` in `proto/era.proto`.
  */
-export interface HandOver extends EraConfiguration {
+export interface EraHandOver extends EraConfiguration {
   readonly signers: readonly string[];
   readonly digest: string;
   readonly stateBytes: number;
@@ -42,7 +42,7 @@ export interface HostSignature {
 }
 
 export interface EraCertificate {
-  readonly handOver: HandOver;
+  readonly handOver: EraHandOver;
   /** The bytes of `handOver` that were signed. */
   readonly statement: Uint8Array;
   readonly signatures: readonly HostSignature[];
@@ -58,7 +58,7 @@ export interface Signer {
   isValidSignature(statement: Uint8Array, signature: HostSignature): boolean;
 }
 
-export function signHandOver(handOver: HandOver, signer: Signer): EraCertificate {
+export function signHandOver(handOver: EraHandOver, signer: Signer): EraCertificate {
   const { initialVoters, voters, signers } = handOver;
   const hostLists = { founders: [...initialVoters], voters: [...voters], signers: [...signers] };
   const statement = dwcp.EraHandOver.encode({
@@ -131,7 +131,15 @@ export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate 
       isForced,
     } = dwcp.EraHandOver.decode(statement);
     if (domain !== SIGNATURE_DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
-    const handOver: HandOver = { era, engine, initialVoters, voters, signers, digest, stateBytes };
+    const handOver: EraHandOver = {
+      era,
+      engine,
+      initialVoters,
+      voters,
+      signers,
+      digest,
+      stateBytes,
+    };
     return { handOver: isForced ? { ...handOver, isForced } : handOver, statement, signatures };
   } catch {
     return null;

@@ -21,7 +21,7 @@ export interface KnownAgentStart {
   readonly nonce: string;
 }
 
-export interface Introduction {
+export interface ClusterIntroduction {
   readonly identity: string | null;
   readonly directoryId: string;
   /**
@@ -37,7 +37,7 @@ export interface Introduction {
   readonly format?: number;
 }
 
-export interface IntroducedHost extends Introduction {
+export interface IntroducedHost extends ClusterIntroduction {
   readonly host: string;
 }
 
@@ -50,10 +50,10 @@ export const KNOWN_STARTS_MAX = 128;
  * entries.
  */
 export function updateIntroduction(
-  known: Introduction,
+  known: ClusterIntroduction,
   identity: string | null,
   starts: readonly KnownAgentStart[],
-): Introduction {
+): ClusterIntroduction {
   const newerStarts = starts.filter((start) =>
     isNewerStart(start, knownStartOf(known, start.host)),
   );
@@ -69,18 +69,24 @@ export function updateIntroduction(
 }
 
 /** Whether the cluster of `later` came out of that of `earlier`, by forced recoveries. */
-export function isSuccessorCluster(later: Introduction, earlier: Introduction): boolean {
+export function isSuccessorCluster(
+  later: ClusterIntroduction,
+  earlier: ClusterIntroduction,
+): boolean {
   return later.formerIdentities?.includes(earlier.identity ?? '') === true;
 }
 
 /** Whether two clusters came out of one, by separate forced recoveries. Both then have its VMs. */
-export function areSiblingClusters(a: Introduction, b: Introduction): boolean {
+export function areSiblingClusters(a: ClusterIntroduction, b: ClusterIntroduction): boolean {
   if (a.identity === b.identity || isSuccessorCluster(a, b) || isSuccessorCluster(b, a))
     return false;
   return a.formerIdentities?.some((former) => b.formerIdentities?.includes(former)) === true;
 }
 
-export function knownStartOf({ starts }: Introduction, host: string): KnownAgentStart | null {
+export function knownStartOf(
+  { starts }: ClusterIntroduction,
+  host: string,
+): KnownAgentStart | null {
   return starts.find((start) => start.host === host) ?? null;
 }
 
@@ -104,7 +110,7 @@ export function areDifferentClusters(a: IntroducedHost, b: IntroducedHost): bool
  * and so would know the data directory that `host` uses. If it knows another directory, the two
  * logs differ.
  */
-function isInOtherCluster(host: IntroducedHost, hostWithLongerLog: Introduction): boolean {
+function isInOtherCluster(host: IntroducedHost, hostWithLongerLog: ClusterIntroduction): boolean {
   const isDirectoryIdInLog =
     directoryIdOf(knownStartOf(host, host.host)?.nonce ?? '') === host.directoryId;
   const known = knownStartOf(hostWithLongerLog, host.host);

@@ -40,7 +40,7 @@ export interface PeerStartReport {
   readonly start: KnownAgentStart;
 }
 
-export type StartVerdict =
+export type ReplicaStartVerdict =
   | { readonly type: 'vote' }
   /**
    * Keep running, but do not vote. The data directory is outdated, but the cluster has since moved
@@ -49,11 +49,11 @@ export type StartVerdict =
   | { readonly type: 'abstain' }
   | { readonly type: 'halt'; readonly startReport: PeerStartReport };
 
-export function decideStartVerdict(
+export function decideReplicaStartVerdict(
   ownStart: OwnStartRecord,
   replicaIdentity: ReplicaIdentity | null,
   startReports: readonly PeerStartReport[],
-): StartVerdict {
+): ReplicaStartVerdict {
   if (replicaIdentity === null) return { type: 'vote' };
   // Collect the peers that know of an agent start which this data directory has forgotten. Ignore
   // other replica numbers and older logs: they may refer to an earlier host of this name.

@@ -16,7 +16,7 @@ import {
   chainToWire,
   type EraCertificate,
   type EraConfiguration,
-  type HandOver,
+  type EraHandOver,
   type Signer,
   signHandOver,
   verifyCertificate,
@@ -44,9 +44,9 @@ export interface EraSuccessionOptions {
 
 export type EraSuccessionInput =
   /** This host has applied the entry that ends the current log, and `state` is the final state. */
-  | { readonly type: 'ended'; readonly handOver: HandOver; readonly state: Uint8Array }
+  | { readonly type: 'ended'; readonly handOver: EraHandOver; readonly state: Uint8Array }
   /** An operator begins the next era from `state`, without a quorum. */
-  | { readonly type: 'forced'; readonly handOver: HandOver; readonly state: Uint8Array }
+  | { readonly type: 'forced'; readonly handOver: EraHandOver; readonly state: Uint8Array }
   | { readonly type: 'message'; readonly peer: string; readonly message: dwcp.EraMessage }
   | { readonly type: 'linkUp' | 'linkDown'; readonly peer: string }
   | { readonly type: 'timer' };
@@ -71,7 +71,7 @@ interface PeerEraState {
 
 interface StateDownload {
   readonly chain: readonly EraCertificate[];
-  readonly handOver: HandOver;
+  readonly handOver: EraHandOver;
   readonly chunks: Uint8Array[];
 }
 

@@ -4,7 +4,7 @@ import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { element, find, withChild } from './xml.ts';
+import { element, find, replaceOrAppendChild } from './xml.ts';
 
 export const MIGRATION_ID_ELEMENT = 'dwcp:migration';
 
@@ -14,11 +14,14 @@ export const MIGRATION_ID_ELEMENT = 'dwcp:migration';
  */
 export function withMigrationId(domain: XmlElement, migrationId: string): XmlElement {
   const idElement = element(MIGRATION_ID_ELEMENT, { 'xmlns:dwcp': 'urn:dwcp' }, migrationId);
-  return withChild(domain, withChild(find(domain, 'metadata') ?? element('metadata'), idElement));
+  return replaceOrAppendChild(
+    domain,
+    replaceOrAppendChild(find(domain, 'metadata') ?? element('metadata'), idElement),
+  );
 }
 
 /** What the log says about the domain with the UUID in question. */
-export interface HookFacts {
+export interface HookVerdictFacts {
   readonly self: string;
   readonly vm: string;
   readonly ownership: VmOwnership | null;
@@ -36,13 +39,13 @@ export type HookVerdict =
 
 export function isPreparedDestination(
   { migrationId }: DomainStartQuery,
-  { self, ownership }: Pick<HookFacts, 'self' | 'ownership'>,
+  { self, ownership }: Pick<HookVerdictFacts, 'self' | 'ownership'>,
 ): boolean {
   return ownership?.migration?.to === self && ownership.migration.migrationId === migrationId;
 }
 
 /** The facts must be those of a log that has caught up since the question was asked. */
-export function hookVerdict(question: DomainStartQuery, facts: HookFacts): HookVerdict {
+export function hookVerdict(question: DomainStartQuery, facts: HookVerdictFacts): HookVerdict {
   const { self, vm, ownership, currentDefinitionHost, isAgentStartingIt } = facts;
   const quotedName = shellQuote(vm);
   if (question.name !== vm) {

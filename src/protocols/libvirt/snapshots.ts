@@ -82,7 +82,7 @@ export function validateSnapshot(
   const domains = [
     ...findAll(root, 'domain'),
     ...findAll(root, 'inactiveDomain'),
-    domainOfSnapshotFiles(root, id),
+    snapshotFilesAsDomain(root, id),
   ];
   for (const domain of domains) {
     if (textAt(domain, 'uuid') !== id.uuid) throw invalidSnapshotsError();
@@ -99,7 +99,7 @@ export function validateSnapshot(
 }
 
 /** A domain whose disks are the overlays and the saved memory of the snapshot. */
-function domainOfSnapshotFiles(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement {
+function snapshotFilesAsDomain(snapshot: XmlElement, { name, uuid }: DomainId): XmlElement {
   const overlays = [...findAll(snapshot, 'disks/*'), ...findAll(snapshot, 'revertDisks/*')];
   const memory = findAll(snapshot, 'memory').map(({ attributes }) =>
     element('disk', {}, [element('source', attributes)]),

@@ -12,7 +12,7 @@ import type { DomainState } from '../../ports/libvirt/daemon.ts';
 import { unreachable } from '../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../vmm/machine.ts';
+import { execute, type ProcessInput, type QemuProcessEffect } from '../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../vmm/source/prepare.ts';
 import {
@@ -79,7 +79,7 @@ export type DomainSourceEffect =
   /** QEMU may be frozen from now on. */
   | { readonly type: 'performed' };
 
-type Effects = readonly (ProcessEffect<Tag> | DomainSourceEffect)[];
+type Effects = readonly (QemuProcessEffect<Tag> | DomainSourceEffect)[];
 
 export class DomainSource {
   readonly #vm: string;
@@ -177,8 +177,8 @@ export class DomainSource {
       case 'sample': {
         if (!isPerforming) return [];
         const isInRound = this.#pendingRequest === 'round';
-        const drainEffects = outcome.ok ? this.#rounds.onSample(outcome.value, isInRound) : [];
-        return [...drainEffects, { type: 'setTimer', tag, afterMs: PROGRESS_POLL_INTERVAL_MS }];
+        const roundEffects = outcome.ok ? this.#rounds.onSample(outcome.value, isInRound) : [];
+        return [...roundEffects, { type: 'setTimer', tag, afterMs: PROGRESS_POLL_INTERVAL_MS }];
       }
       default:
         if (!this.#phases.is(tag)) return [];
@@ -261,6 +261,6 @@ export class DomainSource {
   }
 }
 
-function setDowntimeLimit(tag: Tag, ms: number): ProcessEffect<Tag> {
+function setDowntimeLimit(tag: Tag, ms: number): QemuProcessEffect<Tag> {
   return execute(tag, 'migrate-set-parameters', { 'downtime-limit': Math.ceil(ms) });
 }

@@ -140,7 +140,7 @@ export function withAttributes(
 }
 
 /** Puts `child` in the place of the first child of its name, or else at the end. */
-export function withChild(parent: XmlElement, child: XmlElement): XmlElement {
+export function replaceOrAppendChild(parent: XmlElement, child: XmlElement): XmlElement {
   const at = parent.children.findIndex(({ name }) => name === child.name);
   const children = [...parent.children];
   children[at < 0 ? children.length : at] = child;

@@ -11,7 +11,7 @@ export interface StreamTunerOptions {
   readonly coolDownUs: number;
 }
 
-export interface LaneSample {
+export interface LaneThroughputSample {
   readonly lane: number;
   /** Bytes that the peer acknowledged during the interval. */
   readonly ackedBytes: number;
@@ -21,7 +21,7 @@ export interface StreamTunerInput {
   readonly nowUs: number;
   readonly elapsedUs: number;
   /** One sample per bulk stream of the link, oldest stream first. */
-  readonly lanes: readonly LaneSample[];
+  readonly lanes: readonly LaneThroughputSample[];
   /** The sender always had data. If not, the sample says nothing about the network's capacity. */
   readonly isSaturated: boolean;
 }

@@ -3,7 +3,7 @@
  * the stream count: the bytes per stream in each interval, and whether the link was saturated.
  */
 import type { BulkLinkLanes } from '../../ports/transport.ts';
-import type { LaneSample, StreamTunerInput } from './climber.ts';
+import type { LaneThroughputSample, StreamTunerInput } from './climber.ts';
 
 /**
  * A lane is a slot for one bulk stream. The stream may reconnect under a new id in the same lane.
@@ -45,7 +45,7 @@ export class LaneMeter {
     counters: BulkLinkLanes,
   ): Omit<StreamTunerInput, 'nowUs'> | null {
     const ackedBytes = new Map(counters.lanes.map((lane) => [lane.stream, lane.ackedBytes]));
-    const lanes: LaneSample[] = [];
+    const lanes: LaneThroughputSample[] = [];
     let isConnecting = false;
     for (const { lane, stream } of assignments) {
       const acked = stream === null ? undefined : ackedBytes.get(stream);

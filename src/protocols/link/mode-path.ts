@@ -102,11 +102,12 @@ function bandwidthBounds(
   const busyUs = facts.busyUs - last.facts.busyUs;
   const blockedUs = facts.heldUs - last.facts.heldUs;
   const isBusy = busyUs >= CAPACITY_SAMPLE_BUSY_FRACTION_MIN * elapsedUs * facts.streams;
-  const isBlocked = blockedUs > CAPACITY_SAMPLE_BLOCKED_FRACTION_MAX * busyUs;
+  const isBlockedByReceiver = blockedUs > CAPACITY_SAMPLE_BLOCKED_FRACTION_MAX * busyUs;
   const isRateLimited =
     limitBytesPerSec > 0 && ackedBytesPerSec >= RATE_LIMITED_FRACTION * limitBytesPerSec;
   return {
     lowerBound: ackedBytesPerSec,
-    upperBound: isSaturated && isBusy && !isBlocked && !isRateLimited ? ackedBytesPerSec : null,
+    upperBound:
+      isSaturated && isBusy && !isBlockedByReceiver && !isRateLimited ? ackedBytesPerSec : null,
   };
 }

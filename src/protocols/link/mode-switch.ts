@@ -170,10 +170,10 @@ export class ModeSwitch {
 
   #rollBack(
     activeChange: ActiveChange,
-    stepCount: number,
+    undoStepCount: number,
     why: string,
   ): readonly ModeSwitchEffect[] {
-    const steps = activeChange.steps.slice(0, stepCount).reverse();
+    const steps = activeChange.steps.slice(0, undoStepCount).reverse();
     return this.#applyNextStep({
       ...activeChange,
       steps,

@@ -48,17 +48,18 @@ export function logFeedersOf(
 }
 
 /**
- * Orders the possible log sources (`feeders`) for `self`, best first. The hosts in `earlierHosts` choose
- * first, each taking its top-ranked source that serves fewer than `fanOutMax` hosts.
+ * Orders the possible log sources (`feeders`) for `self`, best first. The hosts in
+ * `hostsChoosingFirst` choose first, each taking its top-ranked source that serves fewer than
+ * `fanOutMax` hosts.
  */
 function assignFeeders(
   self: string,
-  earlierHosts: readonly string[],
+  hostsChoosingFirst: readonly string[],
   feeders: readonly string[],
   fanOutMax: number,
 ): readonly string[] {
   const freeSlotsByFeeder = new Map(feeders.map((feeder) => [feeder, fanOutMax]));
-  for (const host of earlierHosts) {
+  for (const host of hostsChoosingFirst) {
     const feeder = topRankedFeeder(host, freeSlotsByFeeder.keys());
     if (feeder === null) break;
     const remainingCapacity = (freeSlotsByFeeder.get(feeder) ?? 0) - 1;

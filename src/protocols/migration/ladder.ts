@@ -37,7 +37,7 @@ export interface LadderOptions {
  * A measure to make pre-copy converge. `ConvergenceLadder` only chooses it; the caller carries it
  * out.
  */
-export type ConvergenceMeasure =
+export type ConvergenceRemedy =
   | { readonly type: 'compress' }
   | { readonly type: 'streams' }
   | { readonly type: 'throttle'; readonly percent: number };
@@ -54,7 +54,7 @@ export type LadderDecision = {
 } & (
   | { readonly action: 'round' | 'stopAndCopy' | 'postcopy' }
   /** The caller performs the step and reports the outcome to {@link ConvergenceLadder.helped}. */
-  | { readonly action: 'help'; readonly help: ConvergenceMeasure }
+  | { readonly action: 'help'; readonly help: ConvergenceRemedy }
   | { readonly action: 'abort'; readonly error: DwcpError }
 );
 
@@ -76,7 +76,7 @@ const POSTCOPY_STEP_TEXT = 'post-copy';
 export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'elapsedUs'>;
 
 interface PendingConvergenceMeasure {
-  readonly help: ConvergenceMeasure;
+  readonly help: ConvergenceRemedy;
   readonly stalledDecision: ConvergenceDecision;
   /**
    * Repeats the decision about the same pre-copy round, for use after the downtime limit was
@@ -88,14 +88,14 @@ interface PendingConvergenceMeasure {
 export class ConvergenceLadder {
   readonly #options: LadderOptions;
   #trend = new DirtyTrendTracker();
-  readonly #remainingMeasures: ConvergenceMeasure[];
+  readonly #remainingMeasures: ConvergenceRemedy[];
   readonly #triedMeasureTexts: string[] = [];
   #pendingMeasure: PendingConvergenceMeasure | null = null;
   /** The rate of the last round that sent enough to measure. */
   #rateSample: RoundRateSample | null = null;
   #emptyRoundMs = 0;
   #maxDowntimeMs: number;
-  #limitIncludesScanTime = false;
+  #isScanTimeAddedToLimit = false;
 
   constructor(options: LadderOptions) {
     this.#options = options;
@@ -206,7 +206,7 @@ export class ConvergenceLadder {
   }
 
   #effectiveDowntimeLimitMs({ scanMs = 0 }: RoundMeasurements): number {
-    return this.#maxDowntimeMs + (this.#limitIncludesScanTime ? scanMs : 0);
+    return this.#maxDowntimeMs + (this.#isScanTimeAddedToLimit ? scanMs : 0);
   }
 
   #escalate(
@@ -227,7 +227,7 @@ export class ConvergenceLadder {
       this.#isScanTheBottleneck(stalledDecision) &&
       (scanMs > this.#maxDowntimeMs || !hasMeasuresLeft)
     ) {
-      this.#limitIncludesScanTime = true;
+      this.#isScanTimeAddedToLimit = true;
       return retryWithNewLimit(
         `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
       );
@@ -265,7 +265,7 @@ export class ConvergenceLadder {
 
   /** Whether the dirty pages would fit into the downtime limit, were it not for their scan. */
   #isScanTheBottleneck({ predictedDowntimeMs, scanMs }: ConvergenceDecision): boolean {
-    return !this.#limitIncludesScanTime && predictedDowntimeMs - scanMs <= this.#maxDowntimeMs;
+    return !this.#isScanTimeAddedToLimit && predictedDowntimeMs - scanMs <= this.#maxDowntimeMs;
   }
 
   #cannotConvergeError(reason: string): DwcpError {
@@ -279,8 +279,8 @@ export class ConvergenceLadder {
   }
 }
 
-function buildThrottleSteps(percentMax: number): readonly ConvergenceMeasure[] {
-  const measures: ConvergenceMeasure[] = [];
+function buildThrottleSteps(percentMax: number): readonly ConvergenceRemedy[] {
+  const measures: ConvergenceRemedy[] = [];
   for (let percent = 0; percent < percentMax; ) {
     percent = Math.min(percentMax, percent + THROTTLE_STEP_PERCENT);
     measures.push({ type: 'throttle', percent });
@@ -288,7 +288,7 @@ function buildThrottleSteps(percentMax: number): readonly ConvergenceMeasure[] {
   return measures;
 }
 
-function describeConvergenceMeasure(help: ConvergenceMeasure): string {
+function describeConvergenceMeasure(help: ConvergenceRemedy): string {
   switch (help.type) {
     case 'compress':
       return 'compress more';

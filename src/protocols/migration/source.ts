@@ -174,11 +174,12 @@ export class SourceMachine {
     return this.#state.failure;
   }
   get copy(): FrozenCopyStatus {
-    const { hasPeerResumedVm, hasPeerFailed, awaitsResumeOrDiscardChoice } = this.#state;
+    const { hasPeerResumedVm, hasPeerResumeFailed, awaitsResumeOrDiscardChoice } = this.#state;
     if (hasPeerResumedVm) return 'outdated';
     if (awaitsResumeOrDiscardChoice) return 'undecided';
-    if (needsResumeOrDiscardChoice(this.#state)) return hasPeerFailed ? 'abandoned' : 'unknown';
-    return hasPeerFailed ? 'last' : 'harmless';
+    if (needsResumeOrDiscardChoice(this.#state))
+      return hasPeerResumeFailed ? 'abandoned' : 'unknown';
+    return hasPeerResumeFailed ? 'last' : 'harmless';
   }
   /**
    * True while this host is recording on disk that its suspended process of the VM is outdated.
@@ -327,7 +328,7 @@ function onPeerFailed(state: SourceState, error: DwcpError): void {
       return enterOutcomeUnknown(state, error);
     case 'committed':
     case 'unconfirmed':
-      state.hasPeerFailed = true;
+      state.hasPeerResumeFailed = true;
       return enterResumeUnconfirmed(state, error.message);
     case 'switching':
     case 'postcopy':

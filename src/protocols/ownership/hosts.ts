@@ -93,8 +93,8 @@ export class HostTable {
   }
 
   hostNumberOf(host: string): number | null {
-    const dismissed = this.#dismissedHosts.findLast(([name]) => name === host);
-    return this.#hosts.get(host)?.number ?? dismissed?.[1] ?? null;
+    const dismissedHostEntry = this.#dismissedHosts.findLast(([name]) => name === host);
+    return this.#hosts.get(host)?.number ?? dismissedHostEntry?.[1] ?? null;
   }
 
   /**

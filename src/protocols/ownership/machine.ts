@@ -262,7 +262,7 @@ export class OwnershipMachine implements Application {
   }
 
   /** The VMs that this host owns or is receiving. */
-  vmsOnHost(host: string): readonly VmOwnership[] {
+  vmsOwnedOrArrivingOn(host: string): readonly VmOwnership[] {
     return this.list().filter((vm) => hostsNeededBy(vm).includes(host));
   }
 
@@ -273,7 +273,7 @@ export class OwnershipMachine implements Application {
 
   /** Whether a VM depends on the host, which then can be removed only if declared powered off. */
   isHostNeededByVm(host: string): boolean {
-    return this.vmsOnHost(host).length > 0 || this.vmsWithLastCopyOn(host).length > 0;
+    return this.vmsOwnedOrArrivingOn(host).length > 0 || this.vmsWithLastCopyOn(host).length > 0;
   }
 
   #applyFormatUpgrade(identity: string): void {
@@ -358,7 +358,7 @@ export class OwnershipMachine implements Application {
     before: VmOwnership | null,
     current: VmOwnership | null,
   ): void {
-    if (current === null) return this.histories.onVmStopped();
+    if (current === null) return this.histories.evictUnusedHistories();
     if (command.type === 'claim')
       this.wantedVmStates.recordClaim(current.vm, current.epoch, command.operator);
     if (current.epoch !== before?.epoch) return this.histories.onOwnerChanged(current);

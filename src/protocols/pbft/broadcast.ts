@@ -4,7 +4,7 @@
  * here than elsewhere, so a crash cannot undo a decision that relied on it.
  */
 
-import type { PendingStatement } from './pending-statements.ts';
+import type { UnsentStatement } from './pending-statements.ts';
 import type { PbftState } from './state.ts';
 import { encodeStatement } from './statement.ts';
 import type { StatementBody, StatementMessage } from './types.ts';
@@ -16,13 +16,13 @@ import type { StatementBody, StatementMessage } from './types.ts';
 export function broadcastStatement(
   state: PbftState,
   body: StatementBody,
-  attachments: Partial<PendingStatement['attachments']> = {},
+  attachments: Partial<UnsentStatement['attachments']> = {},
 ): void {
   const statement = encodeStatement(state.validationParameters.domain, {
     member: state.self,
     body,
   });
-  state.pendingStatements.add({
+  state.unsentStatements.add({
     body,
     statement,
     signature: null,
@@ -36,7 +36,7 @@ export function broadcastStatement(
 }
 
 export function onSigned(state: PbftState, id: number, signature: Uint8Array): void {
-  const pending = state.pendingStatements.find(id);
+  const pending = state.unsentStatements.find(id);
   if (pending === null) return;
   pending.signature = signature;
   state.verifier.cacheVerified({ member: state.self, statement: pending.statement, signature });
@@ -56,7 +56,7 @@ export function onPersisted(state: PbftState, token: number): void {
 }
 
 function broadcastReadyStatements(state: PbftState): void {
-  for (const { body, statement, signature, attachments } of state.pendingStatements.takeReady(
+  for (const { body, statement, signature, attachments } of state.unsentStatements.takeReady(
     state.durableWriteToken,
   )) {
     if (signature === null || isObsolete(state, body)) continue;

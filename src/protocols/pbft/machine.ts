@@ -12,7 +12,7 @@ export interface ExecutedRequest {
   readonly answers: readonly Uint8Array[];
 }
 
-export class PbftMachine {
+export class PbftReplicatedState {
   readonly #application: PbftApplication;
   #lastExecutedByMember: Map<MemberId, ExecutedRequest> = new Map();
 

@@ -1,7 +1,7 @@
 /** An outgoing PBFT message that waits to be signed, or for a disk write, before it is sent. */
 import type { StatementBody, StatementMessage } from './types.ts';
 
-export interface PendingStatement {
+export interface UnsentStatement {
   readonly body: StatementBody;
   readonly statement: Uint8Array;
   readonly attachments: Pick<StatementMessage, 'batch' | 'proposalSignature'>;
@@ -10,8 +10,8 @@ export interface PendingStatement {
   requiredWriteToken: number;
 }
 
-export class PendingStatements {
-  readonly #statements = new Map<number, PendingStatement>();
+export class UnsentStatements {
+  readonly #statements = new Map<number, UnsentStatement>();
   readonly #requestSignature: (id: number, statement: Uint8Array) => void;
   #lastStatementId = 0;
 
@@ -19,18 +19,18 @@ export class PendingStatements {
     this.#requestSignature = sign;
   }
 
-  add(pending: PendingStatement): void {
+  add(pending: UnsentStatement): void {
     this.#lastStatementId += 1;
     this.#statements.set(this.#lastStatementId, pending);
     this.#requestSignature(this.#lastStatementId, pending.statement);
   }
 
-  find(id: number): PendingStatement | null {
+  find(id: number): UnsentStatement | null {
     return this.#statements.get(id) ?? null;
   }
 
-  takeReady(durableWriteToken: number): readonly PendingStatement[] {
-    const ready: PendingStatement[] = [];
+  takeReady(durableWriteToken: number): readonly UnsentStatement[] {
+    const ready: UnsentStatement[] = [];
     this.#statements.forEach((pending, id) => {
       if (pending.signature === null || pending.requiredWriteToken > durableWriteToken) return;
       this.#statements.delete(id);

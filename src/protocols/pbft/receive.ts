@@ -80,10 +80,10 @@ function receiveStatement(state: PbftState, from: MemberId, message: StatementMe
   if (isDuplicateOrOutOfRange(state, member, body, signed)) return;
   const isValid = isValidStatement(member, body, validationParameters);
   const nestedChecks = isValid ? nestedSignatureChecks(body, validationParameters) : [];
-  const ownSignatureCheck = signatureCheckOf(member, signed);
-  state.verifier.verify(from, [ownSignatureCheck, ...nestedChecks], (forged) => {
+  const outerSignatureCheck = signatureCheckOf(member, signed);
+  state.verifier.verify(from, [outerSignatureCheck, ...nestedChecks], (forged) => {
     // If the message's own signature is invalid, anyone could have made it up, so accuse nobody.
-    if (forged.includes(ownSignatureCheck)) return;
+    if (forged.includes(outerSignatureCheck)) return;
     if (!isValid || forged.length > 0) return reportIfProvenFaulty(state, [signed], forged);
     state.lastStatements.record(member, body, signed);
     const conflictingStatement = state.equivocationDetector.record(member, body, signed);

@@ -7,9 +7,9 @@ import { NULL_BATCH } from './batch.ts';
 import type { SignedViewChange, ValidationParameters } from './certificate.ts';
 import { EquivocationDetector } from './evidence/equivocation-detector.ts';
 import { PBFT_TIMING, resolvePbftLimits } from './limits.ts';
-import { PbftMachine } from './machine.ts';
+import { PbftReplicatedState } from './machine.ts';
 import { OwnRequests } from './own-requests.ts';
-import { PendingStatements } from './pending-statements.ts';
+import { UnsentStatements } from './pending-statements.ts';
 import { primaryOf } from './primary.ts';
 import { LastStatements } from './recovery/last-statements.ts';
 import type { StateTransfer } from './recovery/transfer.ts';
@@ -84,10 +84,10 @@ export class PbftState {
   readonly limits: PbftLimits;
   readonly digest: (bytes: Uint8Array) => Digest;
   readonly nullDigest: Digest;
-  readonly machine: PbftMachine;
+  readonly machine: PbftReplicatedState;
   readonly equivocationDetector: EquivocationDetector;
   readonly verifier: SignatureVerifier;
-  readonly pendingStatements: PendingStatements;
+  readonly unsentStatements: UnsentStatements;
   /** Our own broadcast statements, which this replica processes at the end of the step. */
   readonly loopbackStatements: {
     readonly body: StatementBody;
@@ -178,7 +178,7 @@ export class PbftState {
     this.digest = digest;
     this.nullDigest = digest(NULL_BATCH);
     this.batches.set(this.nullDigest, NULL_BATCH);
-    this.machine = new PbftMachine(options.application);
+    this.machine = new PbftReplicatedState(options.application);
     this.equivocationDetector = new EquivocationDetector(
       domain,
       members,
@@ -186,7 +186,7 @@ export class PbftState {
     );
     const emit = (effect: Effect): void => this.emit(effect);
     this.verifier = new SignatureVerifier(this.limits.unverifiedPerSenderMax, emit);
-    this.pendingStatements = new PendingStatements((id, statement) =>
+    this.unsentStatements = new UnsentStatements((id, statement) =>
       emit({ type: 'sign', id, statement }),
     );
     this.ownRequests = new OwnRequests(options.bootCount, this.limits.requestBytes);

@@ -266,9 +266,9 @@ export interface PbftStatus extends ViewStatus {
    * The view in which the cluster is making progress, or null if none is known. If this host has no
    * vote or is changing views alone, it is the view that f + 1 voters report as active.
    */
-  readonly workingView: number | null;
+  readonly clusterActiveView: number | null;
   readonly halted: string | null;
-  readonly isAwaitingRollbackCheck: boolean;
+  readonly isCheckingForLostVotes: boolean;
   /**
    * Why the cluster executes nothing, or null. It is set once as many views in a row have failed as
    * there are voters, so every voter has been tried as primary. The replicas keep trying.

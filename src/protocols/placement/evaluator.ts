@@ -6,7 +6,7 @@
 import { assert } from '../../util/assert.ts';
 import { AffinityCounts } from './affinity-counts.ts';
 import { HostLoads } from './host-loads.ts';
-import { MigrationTally } from './migration-tally.ts';
+import { MigrationCostTally } from './migration-tally.ts';
 import type { AffinityConstraint, PlacementModel, PlacementModelVm } from './problem.ts';
 
 /** A constraint that a VM would break, with the index of the resource or tie (affinity rule). */
@@ -25,17 +25,17 @@ export class PlacementEvaluator {
   readonly problem: PlacementModel;
   readonly loads: HostLoads;
   readonly #hostByVm: Int32Array;
-  readonly #migrationTally: MigrationTally;
+  readonly #migrationTally: MigrationCostTally;
   /** For each VM, the ties (affinity rules) that involve it. */
   readonly #membershipsByVm: readonly (readonly AffinityMembership[])[];
   #affinityViolationCount = 0;
-  #misplacedVmCount = 0;
+  #disallowedPlacementCount = 0;
 
   constructor(problem: PlacementModel) {
     const { vms, affinities } = problem;
     this.problem = problem;
     this.loads = new HostLoads(problem);
-    this.#migrationTally = new MigrationTally(problem);
+    this.#migrationTally = new MigrationCostTally(problem);
     this.#hostByVm = Int32Array.from(vms, ({ host }) => host);
     const memberships: AffinityMembership[][] = vms.map(() => []);
     for (const [index, affinity] of affinities.entries()) {
@@ -51,7 +51,7 @@ export class PlacementEvaluator {
       this.#affinityViolationCount += counts.violationCount;
     }
     this.#membershipsByVm = memberships;
-    for (const vm of vms.keys()) this.#misplacedVmCount += this.#isMisplaced(vm);
+    for (const vm of vms.keys()) this.#disallowedPlacementCount += this.#isMisplaced(vm);
   }
 
   hostOf(vm: number): number {
@@ -61,7 +61,9 @@ export class PlacementEvaluator {
   /** The number of rule violations; 0 means that the placement is legal. */
   get violationCount(): number {
     return (
-      this.#affinityViolationCount + this.loads.overcommittedResourceCount + this.#misplacedVmCount
+      this.#affinityViolationCount +
+      this.loads.overcommittedResourceCount +
+      this.#disallowedPlacementCount
     );
   }
 
@@ -73,9 +75,9 @@ export class PlacementEvaluator {
   move(vm: number, host: number): void {
     const from = this.hostOf(vm);
     if (from === host) return;
-    this.#misplacedVmCount -= this.#isMisplaced(vm);
+    this.#disallowedPlacementCount -= this.#isMisplaced(vm);
     this.#hostByVm[vm] = host;
-    this.#misplacedVmCount += this.#isMisplaced(vm);
+    this.#disallowedPlacementCount += this.#isMisplaced(vm);
     this.#migrationTally.recordMigration(vm, from, host);
     this.loads.change(vm, from, -1);
     this.loads.change(vm, host, 1);

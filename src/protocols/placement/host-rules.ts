@@ -17,7 +17,7 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
     ...(dryRunReason === undefined ? [] : [dryRunRefusal(dryRunReason)]),
     ...(vm.held === null ? [] : [{ rule: 'state', reason: vm.held } as const]),
     ...(rules.isPinned ? [{ rule: 'pinned', reason: 'an operator pinned the VM' } as const] : []),
-    ...machineRefusals(vm, host),
+    ...machineMismatchRefusals(vm, host),
     ...cpuRefusals(vm, host),
     ...labelRefusals(rules, host),
     ...latencyRefusals(rules, host),
@@ -29,7 +29,7 @@ export function hostRefusals(vm: VmFacts, rules: VmRules, host: HostFacts): read
  * Why the host cannot provide the VM's machine properties, such as its architecture. A property
  * that either side does not report is not checked here, but later when the migration starts.
  */
-function machineRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[] {
+function machineMismatchRefusals(vm: VmFacts, host: HostFacts): readonly RefusalReason[] {
   return Object.entries(vm.machine).flatMap(([property, needed]) => {
     const supportedValues = host.machine[property];
     if (supportedValues === undefined || supportedValues.includes(needed)) return [];

@@ -19,7 +19,7 @@ const REBALANCE_MIGRATIONS_MAX = 100;
 const TARGET_HOSTS_TRIED_MAX = 16;
 
 /** The share of its memory that a host may use before it counts as too full. */
-export function balancedMemoryFraction({ hosts }: Cluster): number {
+export function balancedMemoryFractionMax({ hosts }: Cluster): number {
   const totalBytes = hosts.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   const usedBytes = hosts.reduce(
     (sum, { vms }) => sum + vms.reduce((all, vm) => all + vm.memoryBytes, 0),

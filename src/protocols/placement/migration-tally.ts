@@ -4,7 +4,7 @@
  */
 import type { PlacementModel } from './problem.ts';
 
-export class MigrationTally {
+export class MigrationCostTally {
   readonly #placementModel: PlacementModel;
   readonly #migratedCountByService: Int32Array;
   /** Element n is the number of services that have n migrated VMs. */

@@ -11,7 +11,7 @@ import { PlacementChecker } from './checker.ts';
 import { costAfterAssignment, type HostAssignment, reorderToSatisfyRules } from './choices.ts';
 import type { Cluster, MigrationRoute } from './cluster.ts';
 import { smallestConflictingRuleSet } from './conflict.ts';
-import { balancedMemoryFraction, balanceMemory } from './levelling.ts';
+import { balancedMemoryFractionMax, balanceMemory } from './levelling.ts';
 import { searchRepacking } from './repacking.ts';
 import { DemandEstimator, uncontendedBytesPerSec } from './schedule/demands.ts';
 import { estimateTimetable } from './schedule/timetable.ts';
@@ -74,7 +74,7 @@ export function planFromAssignments(
 
 export function checkerFor(goal: PlanGoal, cluster: Cluster): PlacementChecker {
   const balanceOptions =
-    goal.type === 'rebalance' ? { safeMemoryFraction: balancedMemoryFraction(cluster) } : {};
+    goal.type === 'rebalance' ? { safeMemoryFraction: balancedMemoryFractionMax(cluster) } : {};
   return new PlacementChecker(cluster, { goal, ...balanceOptions });
 }
 
@@ -146,12 +146,12 @@ class Planner {
   /** Brings those of the named VMs that run elsewhere back to `host`. */
   *restore(host: number, names: readonly string[]): InterruptibleWork<void> {
     const checker = this.#checker;
-    const vmsElsewhere = names
+    const vmsToBringBack = names
       .flatMap((name) => checker.vm(name) ?? [])
       .filter((vm) => this.#originalHostOf(vm) !== host);
     // The members of an affinity group may return one by one.
-    const targets = new Map(vmsElsewhere.map((vm) => [vm, host]));
-    for (const vm of vmsElsewhere) {
+    const targets = new Map(vmsToBringBack.map((vm) => [vm, host]));
+    for (const vm of vmsToBringBack) {
       const refusals = checker.refusals(vm, host, targets);
       if (refusals.length === 0) this.#applyAssignments([{ vm, host }]);
       else {

@@ -42,7 +42,7 @@ export class DiskQueue {
   #firstDirtyIndex: LogIndex | null = null;
   #snapshotToInstall: Snapshot | null = null;
   readonly #pendingWrites: IssuedWrite[] = [];
-  readonly #pendingChunkEffects: Effect[] = [];
+  readonly #pendingSnapshotChunkWrites: Effect[] = [];
 
   get oldestWriteIssuedAtUs(): number | null {
     return this.#pendingWrites[0]?.issuedAtUs ?? null;
@@ -84,12 +84,18 @@ export class DiskQueue {
       installedSnapshot: null,
       fullyWrittenSnapshot: isLastChunk ? snapshot : null,
     });
-    this.#pendingChunkEffects.push({ type: 'persistSnapshotChunk', token, snapshot, offset, data });
+    this.#pendingSnapshotChunkWrites.push({
+      type: 'persistSnapshotChunk',
+      token,
+      snapshot,
+      offset,
+      data,
+    });
   }
 
   /** Whether this step has anything to write. */
   get hasUnissuedWrites(): boolean {
-    return this.#needsPersist || this.#pendingChunkEffects.length > 0;
+    return this.#needsPersist || this.#pendingSnapshotChunkWrites.length > 0;
   }
 
   get #needsPersist(): boolean {
@@ -98,8 +104,8 @@ export class DiskQueue {
 
   /** Emits this step's disk effects: at most one `persist`, which comes last. */
   flush(source: PersistableState, effects: Effect[]): void {
-    for (const chunk of this.#pendingChunkEffects) effects.push(chunk);
-    this.#pendingChunkEffects.length = 0;
+    for (const chunk of this.#pendingSnapshotChunkWrites) effects.push(chunk);
+    this.#pendingSnapshotChunkWrites.length = 0;
     if (!this.#needsPersist) return;
     const from = this.#firstDirtyIndex;
     this.#lastIssuedWriteToken += 1;

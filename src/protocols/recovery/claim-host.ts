@@ -26,7 +26,7 @@ export interface VmClaimResult {
 }
 
 /** Yields each command for the agent of `self`, and takes its outcome. A failure stops only that VM. */
-export function* claimHost(
+export function* claimAndStartVms(
   self: string,
   vms: readonly string[],
   onVmResult: (result: VmClaimResult) => void,

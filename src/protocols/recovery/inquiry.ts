@@ -5,18 +5,18 @@
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Survivor } from './survivors.ts';
 
-export interface InquiryDependencies {
+export interface SurvivorInquiryDependencies {
   /** The other members of the cluster. */
   readonly peers: () => readonly string[];
   /** The link to the host is up, or an attempt to open it has not failed yet. */
   readonly mayBeReachable: (host: string) => boolean;
 }
 
-export type InquiryInput =
+export type SurvivorInquiryInput =
   | { readonly type: 'poll'; readonly nowUs: number }
   | { readonly type: 'answered'; readonly survivor: Survivor };
 
-export type InquiryEffect =
+export type SurvivorInquiryEffect =
   | { readonly type: 'ask'; readonly peer: string }
   | { readonly type: 'schedulePoll'; readonly atUs: number }
   | { readonly type: 'finish'; readonly answers: readonly Survivor[] }
@@ -32,17 +32,17 @@ const INQUIRY_DURATION_MIN_US = 3_000_000;
 const INQUIRY_DURATION_MAX_US = 20_000_000;
 
 export class SurvivorInquiry {
-  readonly #dependencies: InquiryDependencies;
+  readonly #dependencies: SurvivorInquiryDependencies;
   readonly #beganUs: number;
   readonly #phases = new PhaseMachine<Phase>('the inquiry of a recovery', TRANSITIONS, 'asking');
   readonly #survivorByHost = new Map<string, Survivor>();
 
-  constructor(dependencies: InquiryDependencies, nowUs: number) {
+  constructor(dependencies: SurvivorInquiryDependencies, nowUs: number) {
     this.#dependencies = dependencies;
     this.#beganUs = nowUs;
   }
 
-  step(input: InquiryInput): readonly InquiryEffect[] {
+  step(input: SurvivorInquiryInput): readonly SurvivorInquiryEffect[] {
     if (this.#phases.is('ended')) return [];
     const peers = this.#dependencies.peers();
     if (input.type === 'answered') {

@@ -17,7 +17,7 @@ import {
   RECOVERY_OPERATOR,
   recoveryRecordOf,
 } from './record.ts';
-import { isOriginalMember, type SurvivingCopy, type Survivor } from './survivors.ts';
+import { isOriginalMember, type SurvivingVmProcess, type Survivor } from './survivors.ts';
 
 /** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */
 const RECOVERY_EPOCH_JUMP = 1_000_000;
@@ -31,7 +31,7 @@ export interface RecoveryParameters {
   readonly markUnconfirmed: (definition: string) => string | null;
 }
 
-interface SurvivingCopyWithHost extends SurvivingCopy {
+interface SurvivingCopyWithHost extends SurvivingVmProcess {
   readonly host: string;
 }
 
@@ -152,8 +152,8 @@ function recoveredVmOf(
     if (entry.owner === host && isEpochFromRecovery(entry)) return true;
     // The migration committed, and perhaps a claim undid it, but the VM is not known to have run.
     const isHandedOver = entry.by.type === 'migrated' && entry.epoch === epoch + 1;
-    const isReclaimed = entry.owner === host && entry.epoch === epoch + 2;
-    return (isHandedOver || isReclaimed) && ranEpoch !== epoch + 1;
+    const wasClaimedBack = entry.owner === host && entry.epoch === epoch + 2;
+    return (isHandedOver || wasClaimedBack) && ranEpoch !== epoch + 1;
   };
   const [newestCopy] = copies
     .filter(isCurrent)

@@ -6,7 +6,7 @@ import { directoryIdOf } from '../ownership/upgrade.ts';
 import { isAtOrBeyond, type LogPosition } from '../raft/log.ts';
 
 /** A process of a VM on a surviving host. */
-export interface SurvivingCopy {
+export interface SurvivingVmProcess {
   readonly vm: string;
   readonly epoch: number;
   /** Frozen for switchover, so the VM may have run elsewhere since. */
@@ -27,7 +27,7 @@ export interface Survivor {
   readonly linked: readonly string[];
   /** An operator is running `dwcp group recover` on this host too. */
   readonly isRecovering: boolean;
-  readonly copies: readonly SurvivingCopy[];
+  readonly copies: readonly SurvivingVmProcess[];
   /** The VMs that the log gives to this host, and whose process is known to have ended. */
   readonly ended: readonly { readonly vm: string; readonly epoch: number }[];
 }

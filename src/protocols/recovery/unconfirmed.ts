@@ -17,7 +17,7 @@ interface DefinitionWithUnconfirmedMark {
 }
 
 /** Marks a definition after a recovery. Null if the VM has no writable disk that could have moved. */
-export function markAsUnconfirmed(text: string): string | null {
+export function markDefinitionUnconfirmed(text: string): string | null {
   const definition = readJson(text) as DefinitionWithUnconfirmedMark | null | undefined;
   const { kind = 'memory', sharedDisks, localDisks } = definition?.spec ?? {};
   const isDiskless = kind === 'qemu' && !sharedDisks?.length && !localDisks?.length;

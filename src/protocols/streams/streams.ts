@@ -175,11 +175,11 @@ export class StreamsCore {
       if (lacksHeaderSupport) this.#remove(stream, headerUnsupportedError(end.peer));
       else this.#closeLocalEnd(stream, state.failure, 'peer');
     } else if (state.type === 'succeeded') {
-      const earlySuccessFailure = failure(
+      const prematureReportFailure = failure(
         'ERR_DWCP_PROTOCOL',
         `${end.peer} reported success before the end`,
       );
-      this.#closeLocalEnd(stream, stream.phase.is('ended') ? null : earlySuccessFailure, 'peer');
+      this.#closeLocalEnd(stream, stream.phase.is('ended') ? null : prematureReportFailure, 'peer');
     } else if (stream.phase.is('opening')) {
       stream.phase.enter('writing');
       this.#effects.push({ type: 'write', end });

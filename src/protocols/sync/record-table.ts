@@ -23,7 +23,7 @@ export interface LocalRecord extends SignedRecord {
   readonly writtenUs: number;
 }
 
-interface Row {
+interface HashedRecord {
   readonly record: LocalRecord;
   readonly hostHash: number;
   readonly fingerprint: number;
@@ -44,7 +44,7 @@ export function recordBytesToSign({
 }
 
 export class RecordTable {
-  readonly #rows = new Map<string, Row>();
+  readonly #rows = new Map<string, HashedRecord>();
   /**
    * The per-bucket checksums, updated on every change. They are recomputed only when a different
    * bucket count is requested, which is rare because all hosts normally use the same.

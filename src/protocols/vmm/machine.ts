@@ -9,7 +9,7 @@ export interface Machine<Input, Effect> {
   step(input: Input): readonly Effect[];
 }
 
-export type ProcessEffect<Tag> =
+export type QemuProcessEffect<Tag> =
   | {
       readonly type: 'execute';
       readonly tag: Tag;
@@ -33,7 +33,7 @@ export function execute<Tag>(
   tag: Tag,
   command: string,
   args: QmpArguments = {},
-): ProcessEffect<Tag> {
+): QemuProcessEffect<Tag> {
   return { type: 'execute', tag, command, args };
 }
 

@@ -46,7 +46,7 @@ const LENGTH_RANGE_BY_TYPE: ReadonlyMap<number, readonly [number, number]> = new
  */
 export const START_OVER_MESSAGE: Uint8Array = Uint8Array.of(0xff, 0xff, 0, 0);
 
-export function isStartOver(bytes: Uint8Array): boolean {
+export function isStartOverMessage(bytes: Uint8Array): boolean {
   return (
     bytes.length === START_OVER_MESSAGE.length &&
     bytes.every((byte, at) => byte === START_OVER_MESSAGE[at])

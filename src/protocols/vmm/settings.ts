@@ -118,7 +118,7 @@ export function needsSwitchoverAck(features: MigrationFeatures): boolean {
 
 /**
  * Configures QEMU for a migration. Every capability is checked, because the operator may
- * have turned on any of them. Save the operator's values first, with `SettingsRestorer`.
+ * have turned on any of them. Save the operator's values first, with `MigrationSettingsRestorer`.
  */
 export function* prepareMigration(
   side: 'source' | 'destination',

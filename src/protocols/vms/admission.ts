@@ -56,7 +56,8 @@ export class HostSearch {
   /** Takes the answer to the action `admit`. */
   onAdmitAnswer(host: string, answer: VmInput): Outcome<CandidateHost> {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
-    if (answer.type === 'admitted' && answer.isCertain) return succeeded({ host, isChosen: true });
+    if (answer.type === 'admitted' && answer.hasNoWarnings)
+      return succeeded({ host, isChosen: true });
     // An older release rejects the question itself.
     if (answer.type === 'admitted' || answer.error.code === 'ERR_DWCP_USAGE')
       this.#hostsUnsureOfAdmission.add(host);
@@ -104,7 +105,7 @@ export class CheckBoot extends Procedure<Phase, boolean> {
       }
       case 'checking':
         assert(input.type === 'admitted', 'a check that has not failed admits the VM');
-        return this.succeed(input.isCertain);
+        return this.succeed(input.hasNoWarnings);
     }
   }
 }

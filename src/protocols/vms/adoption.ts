@@ -120,7 +120,7 @@ export class Adopt {
         if (!input.outcome.ok) return this.#rollBackAndFail(input.outcome.error);
         // A node that has just started waits for handlers, even if its program has none.
         this.#wasPreparedByEmbedder = this.#knowledge.needsPreparation?.() === true;
-        return this.#preparationStage === 'first' ? this.#register() : this.#recheck();
+        return this.#preparationStage === 'first' ? this.#register() : this.#recheckPlan();
       case 'rechecked':
         return input.outcome.ok
           ? this.#openUnlessRefused()
@@ -146,7 +146,7 @@ export class Adopt {
     return this.#enter('preparing', { type: 'prepare' });
   }
 
-  #recheck(): Effects {
+  #recheckPlan(): Effects {
     return this.#enter('rechecking', { type: 'recheck', wasPrepared: this.#wasPreparedByEmbedder });
   }
 
@@ -177,7 +177,7 @@ export class Adopt {
     if (verdict === 'migrating')
       return this.#finish(failed(guestStateError(`"${vm}" is in a migration`)));
     if (verdict === 'start' && this.#preparationStage === 'registered') return this.#prepare();
-    if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess)) return this.#recheck();
+    if (verdict === 'start' || (verdict === 'mayRun' && adoptsProcess)) return this.#recheckPlan();
     if (verdict === 'mayRun' || this.#hasRetriedRegistration)
       return this.#finish(failed(mayStillRunError(vm, host)));
     this.#hasRetriedRegistration = true;

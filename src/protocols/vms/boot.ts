@@ -20,7 +20,7 @@ interface AdoptionPlan {
   /** As in `BootAction`. */
   readonly isCancellableByStop: boolean;
   readonly wasDrained: boolean;
-  readonly wasShuttingDown: boolean;
+  readonly wasHostShuttingDown: boolean;
 }
 
 /** What a start was decided on, by dwcp, by `virsh start` or by the embedder's `adopt`. */
@@ -39,7 +39,7 @@ export function adoptionPlan(vm: string, knowledge: HostKnowledge): StartPlan {
     type: 'adopt',
     isCancellableByStop: wouldStopChangeState(vm, knowledge),
     wasDrained: knowledge.isDrained(knowledge.self),
-    wasShuttingDown: knowledge.isShuttingDown(),
+    wasHostShuttingDown: knowledge.isShuttingDown(),
   };
 }
 
@@ -48,7 +48,7 @@ export function hostUnavailableRefusal(
   { self, isDrained, isShuttingDown }: HostKnowledge,
   adoption?: AdoptionPlan,
 ): DwcpError | null {
-  if (isShuttingDown() && !adoption?.wasShuttingDown) return hostShuttingDownError(self);
+  if (isShuttingDown() && !adoption?.wasHostShuttingDown) return hostShuttingDownError(self);
   return isDrained(self) && !adoption?.wasDrained ? hostDrainedError(self) : null;
 }
 
@@ -62,8 +62,8 @@ export function refusalToStartProcess(
   knowledge: HostKnowledge,
   wasPrepared = false,
 ): DwcpError | null {
-  const mayBeOverruled = plan.type === 'boot' || wasPrepared;
-  const refusal = mayBeOverruled ? overruledStartRefusal(vm, plan, knowledge) : null;
+  const canPlanBeOverruled = plan.type === 'boot' || wasPrepared;
+  const refusal = canPlanBeOverruled ? overruledStartRefusal(vm, plan, knowledge) : null;
   if (refusal !== null || plan.type === 'adopt') return refusal;
   if (plan.type === 'expectDomain') return domainStartRefusal(vm, knowledge);
   if (knowledge.bootVersion(vm) === plan.version)

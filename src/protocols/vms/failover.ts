@@ -86,7 +86,7 @@ export class Failover extends Procedure<Phase, void> {
       case 'admitting':
         return this.#onAdmitAnswer(input);
       case 'droppingCopies':
-        return this.fail(discardingHeldCopiesError(this.vm));
+        return this.fail(cancellingHeldMigrationsError(this.vm));
       case 'attesting':
         return this.#requestTakeover();
       case 'takingOver':
@@ -151,7 +151,7 @@ export class Failover extends Procedure<Phase, void> {
   }
 }
 
-function discardingHeldCopiesError(vm: string): DwcpError {
+function cancellingHeldMigrationsError(vm: string): DwcpError {
   const what = `no host can run "${vm}" yet, so the held migrations of its dead host are being cancelled`;
   return new DwcpError('ERR_DWCP_PLACEMENT', what, {
     hint: 'The failover is tried again shortly.',

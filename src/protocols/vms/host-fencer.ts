@@ -200,7 +200,9 @@ export class HostFencer<Asker> {
     deadHost.phases.enter('fencing');
     this.#commandRunCount += 1;
     deadHost.run = this.#commandRunCount;
-    deadHost.vmsAtFencingStart = log.vmsOnHost(owner).filter((entry) => entry.owner === owner);
+    deadHost.vmsAtFencingStart = log
+      .vmsOwnedOrArrivingOn(owner)
+      .filter((entry) => entry.owner === owner);
     return [{ type: 'runCommand', run: deadHost.run, host: owner }];
   }
 

@@ -54,7 +54,7 @@ const ACTION_REPEAT_INTERVAL_US = 3_000_000;
  * The wait for what may never happen: that a paused VM runs, that a stalled evacuation continues,
  * that an operator's migration ends, or that a killed process exits.
  */
-const GRACE_MAX_US = 30_000_000;
+const STALL_GRACE_MAX_US = 30_000_000;
 
 interface StopProgress {
   readonly requestedAtUs: number;
@@ -65,7 +65,7 @@ export class HostShutdown {
   readonly #phases: PhaseMachine<Phase>;
   readonly #beganUs: number;
   readonly #timeoutUs: number;
-  readonly #graceUs: number;
+  readonly #stallGraceUs: number;
   readonly #stopProgressByVm = new Map<string, StopProgress>();
   readonly #killedVms = new Set<string>();
   /** When each action may be repeated. */
@@ -85,8 +85,8 @@ export class HostShutdown {
     this.#beganUs = nowUs;
     this.#lastEvacuationActivityUs = nowUs;
     this.#timeoutUs = timeoutMs * 1000;
-    this.#graceUs = Math.min(GRACE_MAX_US, this.#timeoutUs);
-    this.#evacuationDeadlineUs = nowUs + (shouldMigrateVms ? this.#timeoutUs : this.#graceUs);
+    this.#stallGraceUs = Math.min(STALL_GRACE_MAX_US, this.#timeoutUs);
+    this.#evacuationDeadlineUs = nowUs + (shouldMigrateVms ? this.#timeoutUs : this.#stallGraceUs);
   }
 
   get progress(): ShutdownProgress {
@@ -112,7 +112,8 @@ export class HostShutdown {
 
   #advance({ nowUs, migrations, plannedEvacuations }: ShutdownInput): readonly ShutdownEffect[] {
     const isEmpty = this.#remainingVms.length === 0;
-    const isPastDeadline = nowUs >= this.#evacuationDeadlineUs + this.#timeoutUs + this.#graceUs;
+    const isPastDeadline =
+      nowUs >= this.#evacuationDeadlineUs + this.#timeoutUs + this.#stallGraceUs;
     switch (this.#phases.current) {
       case 'announcing':
         if (isEmpty) return this.#enter('stopping');
@@ -124,7 +125,7 @@ export class HostShutdown {
         if (isBusy) this.#lastEvacuationActivityUs = nowUs;
         const untilUs = Math.min(
           this.#evacuationDeadlineUs,
-          this.#lastEvacuationActivityUs + this.#graceUs,
+          this.#lastEvacuationActivityUs + this.#stallGraceUs,
         );
         if (nowUs < untilUs && (plannedEvacuations === 'planning' || plannedEvacuations.length > 0))
           return [];
@@ -160,7 +161,7 @@ export class HostShutdown {
     this.#stopProgressByVm.set(vm, stopping);
     if (state === 'running') stopping.lastSeenRunningAtUs = nowUs;
     const isPastDeadline = nowUs >= stopping.requestedAtUs + this.#timeoutUs;
-    if (!isPastDeadline && nowUs < stopping.lastSeenRunningAtUs + this.#graceUs) {
+    if (!isPastDeadline && nowUs < stopping.lastSeenRunningAtUs + this.#stallGraceUs) {
       return this.#emitUnlessRateLimited(
         { type: state === 'paused' ? 'resume' : 'pressButton', vm },
         nowUs,

@@ -81,7 +81,7 @@ export interface VmPlacementNeeds {
   readonly home?: string | null;
 }
 
-interface IntendedEpoch {
+interface RequestEpochGuard {
   /**
    * The VM's ownership epoch when the operator gave the command, so that a delayed request cannot
    * affect a later run of the VM. Older releases neither send nor check it.
@@ -100,7 +100,7 @@ export type VmRequest =
    * Asks the receiver to give up its ownership of a VM. An operator has asserted that the VM does
    * not run there, so the receiver complies even if it cannot confirm that.
    */
-  | ({ readonly type: 'alreadyOff'; readonly vm: string } & IntendedEpoch)
+  | ({ readonly type: 'alreadyOff'; readonly vm: string } & RequestEpochGuard)
   | { readonly type: 'start'; readonly vm: string }
   /** Like `start`, but only while the log says that the VM should run. */
   | { readonly type: 'restart'; readonly vm: string }
@@ -128,7 +128,7 @@ export type VmRequest =
    * log that the host named in this request may take over the VM.
    */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
-  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & IntendedEpoch);
+  | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & RequestEpochGuard);
 
 /**
  * Proof that `owner` was powered off: a fencing command succeeded while `owner` had the
@@ -228,7 +228,7 @@ export type VmInput =
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }
-  | { readonly type: 'admitted'; readonly isCertain: boolean }
+  | { readonly type: 'admitted'; readonly hasNoWarnings: boolean }
   | { readonly type: 'refused'; readonly error: DwcpError }
   | { readonly type: 'failed'; readonly error: DwcpError };
 

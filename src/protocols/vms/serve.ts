@@ -19,7 +19,7 @@ import {
 } from './procedure.ts';
 import { Restart } from './restart/restart.ts';
 import { wouldStopChangeState } from './restart/wanted.ts';
-import { AttestFencing, DropCopies, FenceForPeer, Takeover } from './takeover.ts';
+import { AttestFencing, DropHeldCopies, FenceForPeer, Takeover } from './takeover.ts';
 
 /**
  * Under PBFT, a single host must not be able to start or stop a VM on another. Returns null if the
@@ -65,11 +65,11 @@ export function procedureFor(
     case 'vouch':
       return new AttestFencing(request.vm, request.heir, knowledge);
     case 'dropCopies':
-      return new DropCopies(request.vm, knowledge);
+      return new DropHeldCopies(request.vm, knowledge);
     case 'stop':
     case 'giveUp':
     case 'alreadyOff':
-      return new Shutdown(request, knowledge);
+      return new VmShutdown(request, knowledge);
   }
 }
 
@@ -125,7 +125,7 @@ const SHUTDOWN_TRANSITIONS: ProcedureTransitions<ShutdownPhase> = {
 /**
  * Stops the VM's process. If the VM has none, removes this host as its owner in the replicated log.
  */
-class Shutdown extends Procedure<ShutdownPhase, void> {
+class VmShutdown extends Procedure<ShutdownPhase, void> {
   readonly #request: ShutdownRequest;
   #lastEpoch = 0;
 
@@ -151,7 +151,7 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
       return this.enter('recordingStop', { type: 'recordStop', epoch: this.#lastEpoch });
     }
     if (phase === 'recordingStop' && this.knowledge.log().upgrade.hasReachedFormat4)
-      return this.#logStop();
+      return this.#proposeRunEnd();
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
@@ -160,7 +160,7 @@ class Shutdown extends Procedure<ShutdownPhase, void> {
   }
 
   /** Another host may be the one that restarts the VM. */
-  #logStop(): VmEffects<void> {
+  #proposeRunEnd(): VmEffects<void> {
     const run = { vm: this.vm, host: this.knowledge.self, epoch: this.#lastEpoch };
     const command = { type: 'ended', ...run, ending: 'stopped', bootId: null } as const;
     return this.enter('logging', {

@@ -47,7 +47,7 @@ export class Start extends Procedure<Phase, VmPlace> {
   readonly #failedHosts: readonly string[] | undefined;
   #search: HostSearch | null = null;
   /** The VM's owner when no host had a process of it. */
-  #owner: string | null = null;
+  #ownerWithoutProcess: string | null = null;
   /** The host that is being asked, and then boots the VM. */
   #candidateHost = '';
   #hasSyncedDefinition = false;
@@ -123,7 +123,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     }
     const wanted =
       this.#requestedHost ?? (trustsPeers(knowledge) ? (diskHost ?? undefined) : knowledge.self);
-    this.#owner = owner;
+    this.#ownerWithoutProcess = owner;
     this.#search = new HostSearch(
       facts,
       cluster,
@@ -138,7 +138,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     const { host, isChosen } = candidate.value;
     this.#candidateHost = host;
     if (!isChosen) return this.enter('admitting', { type: 'admit', host });
-    const [vm, owner] = [this.vm, this.#owner];
+    const [vm, owner] = [this.vm, this.#ownerWithoutProcess];
     if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));
     const stopRefusal = this.#isCancellableByStop

@@ -42,9 +42,9 @@ export class Stop extends Procedure<Phase, VmPlace> {
   #ownerHost = '';
   #epoch = 0;
   /** The VM had no owner, so those are of its last run. */
-  #asksLastOwner = false;
+  #isAskingLastOwner = false;
   /** The owner is away, but had reported that the VM ended. So only its wanted state is left to change. */
-  #endedOnAbsentOwner = false;
+  #hasVmEndedOnAbsentOwner = false;
 
   constructor(vm: string, options: StopOptions, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -53,7 +53,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
 
   override step(input: VmInput): VmEffects<VmPlace> {
     const isUnknownToLastOwner =
-      this.#asksLastOwner &&
+      this.#isAskingLastOwner &&
       input.type === 'failed' &&
       input.error.code === 'ERR_DWCP_GUEST_UNKNOWN';
     return isUnknownToLastOwner ? this.fail(notRunningError(this.vm)) : super.step(input);
@@ -64,7 +64,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const host = this.#ownerHost;
     switch (phase) {
       case 'new':
-        return this.#mayBePreparing() ? this.#searchForStartingHost() : this.#begin();
+        return this.#mayEmbedderBePreparing() ? this.#searchForStartingHost() : this.#begin();
       case 'searching': {
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
         const startingHost = input.cluster.hosts.find((each) => isStartingOn(each, vm));
@@ -77,7 +77,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
         const refusal = this.#options.alreadyOff
           ? secondCopyRefusal(vm, host, input.cluster)
           : null;
-        this.#endedOnAbsentOwner = this.#hasEndedOnAbsentHost();
+        this.#hasVmEndedOnAbsentOwner = this.#hasEndedOnAbsentHost();
         return refusal === null ? this.#sendStopRequest() : this.fail(refusal);
       }
       case 'stopping':
@@ -101,7 +101,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
    * A program prepares for a VM before the log names its host. A stop that changes the wanted state
    * need not look for that host, because it prevents the boot.
    */
-  #mayBePreparing(): boolean {
+  #mayEmbedderBePreparing(): boolean {
     const { vm, knowledge } = this;
     if (knowledge.needsPreparation?.() !== true) return false;
     return knowledge.log().get(vm) === null && !wouldStopChangeState(vm, knowledge);
@@ -119,7 +119,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const entry = log().get(this.vm) ?? this.#lastRun();
     if (entry === null)
       return this.fail(isDefined(this.vm) ? notRunningError(this.vm) : unknownVmError(this.vm, []));
-    this.#asksLastOwner = log().get(this.vm) === null;
+    this.#isAskingLastOwner = log().get(this.vm) === null;
     this.#ownerHost = entry.owner;
     this.#epoch = entry.epoch;
     // In a large cluster, this host may have no link to the owner yet. Collecting the state of all
@@ -163,7 +163,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
     const request: VmRequest = alreadyOff
       ? { type: 'alreadyOff', vm, epoch }
       : { type: 'stop', vm, force, epoch };
-    const host = this.#endedOnAbsentOwner ? this.knowledge.self : this.#ownerHost;
+    const host = this.#hasVmEndedOnAbsentOwner ? this.knowledge.self : this.#ownerHost;
     return this.enter('stopping', { type: 'ask', host, request });
   }
 
@@ -172,7 +172,7 @@ export class Stop extends Procedure<Phase, VmPlace> {
    * been started again.
    */
   #isStopInLocalLog(): boolean {
-    if (this.#endedOnAbsentOwner && isStopping(this.vm, this.knowledge)) return true;
+    if (this.#hasVmEndedOnAbsentOwner && isStopping(this.vm, this.knowledge)) return true;
     const entry = this.knowledge.log().get(this.vm);
     return entry === null || (entry.by.type === 'registered' && entry.epoch > this.#epoch);
   }

@@ -230,15 +230,17 @@ const DROP_COPIES_TRANSITIONS: ProcedureTransitions<'dropping'> = {
 };
 
 /** Makes room for a failover. It takes no peer's word for the death of the VM's owner. */
-export class DropCopies extends Procedure<'dropping', void> {
+export class DropHeldCopies extends Procedure<'dropping', void> {
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, DROP_COPIES_TRANSITIONS);
   }
 
   protected advance(phase: 'dropping' | 'new'): VmEffects<void> {
     const from = this.knowledge.log().get(this.vm)?.owner ?? '';
-    const shouldDropCopies = phase === 'new' && this.knowledge.deadHosts().includes(from);
-    return shouldDropCopies ? this.enter('dropping', { type: 'dropCopies', from }) : this.succeed();
+    const shouldDropHeldCopies = phase === 'new' && this.knowledge.deadHosts().includes(from);
+    return shouldDropHeldCopies
+      ? this.enter('dropping', { type: 'dropCopies', from })
+      : this.succeed();
   }
 }
 

@@ -1,5 +1,5 @@
 /** Decides whether the paths of a VM lead to the volumes that it last wrote to. */
-import type { FoundVolume, NamedVolume } from '../../ports/volumes.ts';
+import type { FoundVolume, IdentifiedVolume } from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { isDeclaredShared } from '../libvirt/definition.ts';
@@ -7,7 +7,7 @@ import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
 import { compareVolumeIdentity, hasSameInode } from './identity.ts';
 
 /** Releases before the samples logged neither `top` nor `summary`. */
-export interface BackingVolume extends NamedVolume {
+export interface BackingVolume extends IdentifiedVolume {
   /** The image that the VM writes to above it. */
   readonly top?: string | undefined;
   /** Of its quick samples, by which a copy on another host is recognised. */
@@ -18,7 +18,7 @@ export interface BackingVolume extends NamedVolume {
 export interface VolumeRecord {
   readonly host: string;
   readonly revision: number;
-  readonly volumes: readonly NamedVolume[];
+  readonly volumes: readonly IdentifiedVolume[];
   readonly backing: readonly BackingVolume[];
   /** The disks of a domain that nobody declared shared, but that another host provably sees. */
   readonly provenShared: readonly string[];
@@ -36,7 +36,7 @@ export interface BootFacts {
   readonly currentAt: number | undefined;
 }
 
-export function volumesToCheck(boot: BootFacts, record: VolumeRecord): readonly NamedVolume[] {
+export function volumesToCheck(boot: BootFacts, record: VolumeRecord): readonly IdentifiedVolume[] {
   if ((boot.currentAt ?? -1) >= record.revision) return [];
   const isHome = record.host === boot.host;
   return record.volumes.filter(({ file, identity: { issued, probe } }) => {
@@ -66,7 +66,7 @@ export function backingVolumesToCheck(
 export function refusalOfVolume(
   boot: BootFacts,
   record: VolumeRecord,
-  { file, identity }: NamedVolume,
+  { file, identity }: IdentifiedVolume,
   foundVolume: FoundVolume | null,
 ): DwcpError | null {
   const { vm, host } = boot;

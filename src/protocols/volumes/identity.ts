@@ -21,8 +21,8 @@ export function compareVolumeIdentity(
   if (anyNamePairMatches(remoteIdentity, localIdentity, (a, b) => schemeOf(a) === schemeOf(b)))
     return 'different';
   if (hasSameInode(remoteIdentity, localIdentity)) return 'unknown';
-  const hasOtherInode = remoteIdentity.inode !== null && localIdentity.inode !== null;
-  return hasOtherInode || remoteIdentity.isDevice !== localIdentity.isDevice
+  const hasDifferentInode = remoteIdentity.inode !== null && localIdentity.inode !== null;
+  return hasDifferentInode || remoteIdentity.isDevice !== localIdentity.isDevice
     ? 'different'
     : 'unknown';
 }

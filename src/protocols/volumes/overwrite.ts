@@ -8,7 +8,7 @@ import type { FoundVolume, SourceVolume, UsedVolume, VolumeSamples } from '../..
 import { shellQuote } from '../../util/input/name.ts';
 import { areComparable, overlaps } from './identity.ts';
 
-export interface TargetEvidence {
+export interface TargetOverwriteEvidence {
   readonly found: FoundVolume;
   /** Null if the target was not read, or cannot be read past the page cache. */
   readonly samples: VolumeSamples | null;
@@ -25,9 +25,9 @@ export interface Objection {
 }
 
 /** The objection to a target that holds current data of a VM. No option overrides it. */
-export function objectionToUse(
+export function objectionToTargetInUse(
   disk: CopiedDisk,
-  { found, sources, usedAs }: TargetEvidence,
+  { found, sources, usedAs }: TargetOverwriteEvidence,
 ): Objection | null {
   const overlappingSource = sources.find(({ identity }) => overlaps(identity, found.identity));
   if (overlappingSource !== undefined) {
@@ -43,7 +43,10 @@ export function objectionToUse(
 }
 
 /** The objection to a target that is not proven to be another volume than the source. */
-export function objectionToOverwrite(disk: CopiedDisk, evidence: TargetEvidence): Objection | null {
+export function objectionToOverwrite(
+  disk: CopiedDisk,
+  evidence: TargetOverwriteEvidence,
+): Objection | null {
   const { found, samples, sources } = evidence;
   const source = sourceVolumeOf(disk, evidence);
   if (hasComparableIdentities(disk, evidence)) return null;
@@ -70,7 +73,7 @@ export function objectionToOverwrite(disk: CopiedDisk, evidence: TargetEvidence)
 export function isUnchangedFormerDevice(
   disk: CopiedDisk,
   record: ImageRecord,
-  evidence: TargetEvidence,
+  evidence: TargetOverwriteEvidence,
 ): boolean {
   const { found, samples, sourceEpoch } = evidence;
   if (record.state !== 'left' || record.label !== found.label) return false;
@@ -86,7 +89,10 @@ export function isUnchangedFormerDevice(
 }
 
 /** Whether the device passed these checks for an unfinished copy from the VM's present host. */
-export function isPartlyCopiedDevice(record: ImageRecord, evidence: TargetEvidence): boolean {
+export function isPartlyCopiedDevice(
+  record: ImageRecord,
+  evidence: TargetOverwriteEvidence,
+): boolean {
   const { found, sourceEpoch } = evidence;
   const isSameDevice = found.identity.isDevice && record.label === found.label;
   return isSameDevice && record.state === 'arriving' && record.epoch > sourceEpoch;
@@ -100,11 +106,14 @@ function shareOrCopyHint({ name, file }: CopiedDisk): string {
   return `If both hosts see one volume as ${file}, pass --disk ${name}=shared, or declare it with --shared-disk ${shellQuote(file)}. Otherwise name a new file, or a new and zeroed volume: --disk ${name}=PATH.`;
 }
 
-function hasComparableIdentities(disk: CopiedDisk, evidence: TargetEvidence): boolean {
+function hasComparableIdentities(disk: CopiedDisk, evidence: TargetOverwriteEvidence): boolean {
   const source = sourceVolumeOf(disk, evidence);
   return source !== undefined && areComparable(source.identity, evidence.found.identity);
 }
 
-function sourceVolumeOf(disk: CopiedDisk, { sources }: TargetEvidence): SourceVolume | undefined {
+function sourceVolumeOf(
+  disk: CopiedDisk,
+  { sources }: TargetOverwriteEvidence,
+): SourceVolume | undefined {
   return sources.find(({ file }) => file === disk.file);
 }

@@ -28,7 +28,7 @@ export function segmentNumberOf(name: string): number | null {
  * The file name of a snapshot. Throws `ERR_DWCP_PROTOCOL` if the digest has unsafe characters,
  * because it comes from a peer and becomes part of the name.
  */
-export function snapshotFile({ index, digest }: Snapshot): string {
+export function snapshotFileName({ index, digest }: Snapshot): string {
   if (!SAFE_DIGEST_PATTERN.test(digest)) {
     throw new DwcpError(
       'ERR_DWCP_PROTOCOL',

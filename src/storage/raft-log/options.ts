@@ -11,13 +11,13 @@ export interface RaftLogOptions {
    * within these bounds. The new length is synced in advance, so that later syncs need not touch
    * the file system's journal.
    */
-  readonly growthBytesMin: number;
-  readonly growthBytesMax: number;
+  readonly segmentGrowthBytesMin: number;
+  readonly segmentGrowthBytesMax: number;
 }
 
 export const defaultRaftLogOptions: RaftLogOptions = {
   segmentBytes: 16 * 2 ** 20,
   batchBytes: 2 ** 20,
-  growthBytesMin: 4096,
-  growthBytesMax: 2 ** 20,
+  segmentGrowthBytesMin: 4096,
+  segmentGrowthBytesMax: 2 ** 20,
 };

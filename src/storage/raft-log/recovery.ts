@@ -24,7 +24,7 @@ import {
   RAFT_LOG_DIRECTORY,
   segmentFile,
   segmentNumberOf,
-  snapshotFile,
+  snapshotFileName,
   TEMPORARY_SUFFIX,
   VOTE_FILE,
 } from './names.ts';
@@ -273,7 +273,7 @@ function checkSnapshot(
   done: Completion<void>,
 ): void {
   if (snapshot.index === 0) return done(succeeded(undefined));
-  const name = outcomeOf(() => snapshotFile(snapshot));
+  const name = outcomeOf(() => snapshotFileName(snapshot));
   if (!name.ok) return done(name);
   const file = name.value;
   const length = snapshot.sizeBytes + SNAPSHOT_HEADER_BYTES_MAX;
@@ -328,7 +328,8 @@ function removeUnreferencedFiles(
 ): void {
   const { summary, segments, partialSnapshot } = recovered;
   const oldest = segments[0]?.sequence ?? 0;
-  const currentSnapshotFile = summary.snapshot.index === 0 ? null : snapshotFile(summary.snapshot);
+  const currentSnapshotFile =
+    summary.snapshot.index === 0 ? null : snapshotFileName(summary.snapshot);
   const unreferencedFiles = files
     .map(({ name }) => name)
     .filter((name) => {

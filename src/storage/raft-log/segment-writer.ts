@@ -48,9 +48,9 @@ export class SegmentWriter {
     this.#disk = disk;
     this.#identity = identity;
     this.#options = options;
-    const { growthBytesMax } = options;
+    const { segmentGrowthBytesMax } = options;
     this.#zeros = new Uint8Array(
-      growthBytesMax + growthBytesMax / ZERO_FILL_BATCHES_MIN + 2 * SECTOR_BYTES,
+      segmentGrowthBytesMax + segmentGrowthBytesMax / ZERO_FILL_BATCHES_MIN + 2 * SECTOR_BYTES,
     );
     this.#writePosition = end;
   }
@@ -70,9 +70,9 @@ export class SegmentWriter {
     const { sequence, offset, nextBatchSequence } = this.#writePosition;
     const next = sequence + 1;
     const header = { ...summary, sequence: next, previousSegmentBytes: offset, nextBatchSequence };
-    const { growthBytesMin } = this.#options;
+    const { segmentGrowthBytesMin } = this.#options;
     const { length } = writeSegmentHeader(this.#identity, { ...header, fileBytes: 0 });
-    const fileBytes = roundUpToSector(length + growthBytesMin);
+    const fileBytes = roundUpToSector(length + segmentGrowthBytesMin);
     const file = new Uint8Array(fileBytes);
     file.set(writeSegmentHeader(this.#identity, { ...header, fileBytes }));
     const name = segmentFile(next);
@@ -126,8 +126,8 @@ export class SegmentWriter {
   #fileBytesForBatchEnd(end: number): number {
     const { fileBytes } = this.#writePosition;
     if (end + SECTOR_BYTES <= fileBytes) return fileBytes;
-    const { growthBytesMin, growthBytesMax } = this.#options;
-    const growthBytes = Math.min(Math.max(fileBytes, growthBytesMin), growthBytesMax);
+    const { segmentGrowthBytesMin, segmentGrowthBytesMax } = this.#options;
+    const growthBytes = Math.min(Math.max(fileBytes, segmentGrowthBytesMin), segmentGrowthBytesMax);
     return roundUpToSector(end + growthBytes);
   }
 

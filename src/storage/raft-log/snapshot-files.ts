@@ -14,7 +14,7 @@ import {
   writeSnapshotHeader,
 } from './formats/snapshot-format.ts';
 import { corruptLogError, withFileAndOffset } from './log-error.ts';
-import { PARTIAL_SNAPSHOT_FILE, snapshotFile, TEMPORARY_SUFFIX } from './names.ts';
+import { PARTIAL_SNAPSHOT_FILE, snapshotFileName, TEMPORARY_SUFFIX } from './names.ts';
 import { runInSequence, type Step } from './steps.ts';
 
 /**
@@ -56,7 +56,7 @@ export class SnapshotFiles {
   /** Saves this replica's own snapshot. The file gets its name once it is complete and synced. */
   save(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void {
     assert(data.length === snapshot.sizeBytes, 'a snapshot has the size that its name says');
-    const name = snapshotFile(snapshot);
+    const name = snapshotFileName(snapshot);
     const temporary = `${name}${TEMPORARY_SUFFIX}`;
     const disk = this.#disk;
     const { bytes, layout } = writeSnapshotHeader(this.#identity, snapshot);
@@ -121,7 +121,7 @@ export class SnapshotFiles {
    * rename, and is created directly.
    */
   install(snapshot: Snapshot, done: Completion<void>): void {
-    const name = snapshotFile(snapshot);
+    const name = snapshotFileName(snapshot);
     const partial = this.#partialSnapshot;
     this.#partialSnapshot = null;
     if (partial === null || !isSameSnapshot(partial.layout.snapshot, snapshot)) {
@@ -156,7 +156,7 @@ export class SnapshotFiles {
   }
 
   discard(snapshot: Snapshot, done: Completion<void>): void {
-    this.#disk.remove(snapshotFile(snapshot), done);
+    this.#disk.remove(snapshotFileName(snapshot), done);
   }
 
   read(
@@ -166,7 +166,7 @@ export class SnapshotFiles {
     done: Completion<Uint8Array>,
   ): void {
     const length = Math.min(lengthBytes, snapshot.sizeBytes - offset);
-    const name = snapshot.sizeBytes === 0 ? PARTIAL_SNAPSHOT_FILE : snapshotFile(snapshot);
+    const name = snapshot.sizeBytes === 0 ? PARTIAL_SNAPSHOT_FILE : snapshotFileName(snapshot);
     const { layout } = writeSnapshotHeader(this.#identity, snapshot);
     this.#disk.readAt(name, layout.dataOffset + offset, Math.max(0, length), (outcome) => {
       if (!outcome.ok) return done(failed(withFileAndOffset(name, offset, outcome.error)));

@@ -18,9 +18,9 @@ import { type Completion, DwcpError } from '../../util/errors.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 import { toStateStorageError } from './chunk-file.ts';
 import { receiveChunkToFile, serveChunk } from './chunk-transfer.ts';
-import { fallbackOnEnoent, StateDirectory } from './state-directory.ts';
+import { BulkStateDirectory, fallbackOnEnoent } from './state-directory.ts';
 
-export class FileShelf implements StateStore {
+export class FileStateStore implements StateStore {
   readonly #root: string;
   readonly #runningTransfers = new Set<Promise<unknown>>();
   #queueTail: Promise<unknown> = Promise.resolve();
@@ -61,7 +61,7 @@ export class FileShelf implements StateStore {
     const outgoingTransfer = this.#trackTransfer(
       serveChunk(this.#pathOf(transfer), link, transfer),
     );
-    completeFromPromise(() => withShelfErrors(outgoingTransfer.ended), done);
+    completeFromPromise(() => withStateStorageErrors(outgoingTransfer.ended), done);
     return outgoingTransfer;
   }
 
@@ -106,7 +106,7 @@ export class FileShelf implements StateStore {
     return (await readdir(this.#root).catch(fallbackOnEnoent([]))).sort();
   }
 
-  async #createStateDirectory(state: StateName): Promise<StateDirectory> {
+  async #createStateDirectory(state: StateName): Promise<BulkStateDirectory> {
     const directory = this.#stateDirectory(state);
     const names = await this.#stateDirectoryNames();
     if (names.length >= SHARED_STATE_LIMITS.states && !names.includes(basename(directory.path))) {
@@ -120,8 +120,8 @@ export class FileShelf implements StateStore {
     return directory;
   }
 
-  #stateDirectory({ origin, name }: StateName): StateDirectory {
-    return new StateDirectory(join(this.#root, `${origin}@${name}`));
+  #stateDirectory({ origin, name }: StateName): BulkStateDirectory {
+    return new BulkStateDirectory(join(this.#root, `${origin}@${name}`));
   }
 
   #pathOf({ state, chunk }: ChunkTransfer): string {
@@ -136,12 +136,12 @@ export class FileShelf implements StateStore {
   }
 
   #runSerialized<T>(work: () => Promise<T>): Promise<T> {
-    const result = withShelfErrors(this.#queueTail.then(work));
+    const result = withStateStorageErrors(this.#queueTail.then(work));
     this.#queueTail = result.catch(() => {});
     return result;
   }
 }
 
-function withShelfErrors<T>(work: Promise<T>): Promise<T> {
+function withStateStorageErrors<T>(work: Promise<T>): Promise<T> {
   return work.catch((error: unknown) => Promise.reject(toStateStorageError(error)));
 }

@@ -23,7 +23,7 @@ const MANIFEST_FILE = 'manifest.json';
  */
 const CONCURRENT_FILES_MAX = 3;
 
-export class StateDirectory {
+export class BulkStateDirectory {
   readonly path: string;
 
   constructor(path: string) {

@@ -2,14 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import protobuf from 'protobufjs';
-import type { Protocol } from '../../../src/actors/protocols.ts';
+import type { PeerProtocol } from '../../../src/actors/protocols.ts';
 import { checkout } from '../../tidy/source-file.ts';
 import type { Echo, EchoCore, EchoInput } from './core.ts';
 
 const proto = readFileSync(join(checkout, 'test/actors/echo/echo.proto'), 'utf8');
 const Wire = protobuf.parse(proto).root.lookupType('trial.Echo');
 
-export function echoProtocol(core: EchoCore): Protocol {
+export function echoProtocol(core: EchoCore): PeerProtocol {
   return {
     routePrefix: 'echo',
     spawn: (host, { send }) =>

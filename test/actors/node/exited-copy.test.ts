@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Claims } from '../../../src/actors/node/custody/claims.ts';
+import { VmClaimRunner } from '../../../src/actors/node/custody/claims.ts';
 
 for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
   test(`a migration is notified when its source VM process exits (state of the copy: ${copy})`, () => {
@@ -13,7 +13,7 @@ for (const copy of ['harmless', 'last', 'unknown', 'abandoned', 'undecided']) {
       guests: new Map([['vm', { hasExited: true }]]),
       sessions: { sourceSessionOf: () => source },
     };
-    new Claims(dependencies as never).guestExited('vm');
+    new VmClaimRunner(dependencies as never).guestExited('vm');
     assert.deepEqual(received, [{ type: 'copyGone' }]);
   });
 }

@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test';
 import { Subject } from 'rxjs';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
-import type { Protocol } from '../../../src/actors/protocols.ts';
+import type { PeerProtocol } from '../../../src/actors/protocols.ts';
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
@@ -13,7 +13,7 @@ import { PendingCalls } from '../../../src/util/open-calls.ts';
 export interface OneHost {
   readonly actor: DwcpNode['actor'];
   readonly actors: EmbedderActors;
-  readonly router: ReturnType<Protocol['spawn']>;
+  readonly router: ReturnType<PeerProtocol['spawn']>;
   readonly exceptions: readonly DwcpError[];
 }
 
@@ -41,7 +41,7 @@ export function startHost(
     view: { events$: new Subject() },
     log: () => {},
   };
-  const router = (actors.protocols[0] as Protocol).spawn(host, dependencies as never);
+  const router = (actors.protocols[0] as PeerProtocol).spawn(host, dependencies as never);
   const exceptions: DwcpError[] = [];
   const onException = (error: DwcpError): void => void exceptions.push(error);
   const actor = actors.start({ node: { id: 'a' } as DwcpNode, calls, onException });

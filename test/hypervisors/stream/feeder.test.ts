@@ -91,7 +91,7 @@ async function onePage(t: TestContext) {
     await until(() => qemu.loader.bytes.includes(DEVICES), 'QEMU has the devices');
     return [
       qemu.loader.ram().get('ram'),
-      Buffer.from(expandDigests(feeder.fedDigests()?.(0, 1) ?? [])),
+      Buffer.from(expandDigests(feeder.fedPageDigests()?.(0, 1) ?? [])),
     ];
   };
   return { signals, send, endAt, loaded };
@@ -157,7 +157,7 @@ async function passWhole(t: TestContext, stream: Buffer) {
   dial(t, `${qemu.path}.c`).end(stream);
   await until(() => qemu.loader.bytes.length >= stream.length, 'it has arrived');
   assert.ok(qemu.loader.bytes.equals(stream));
-  const fed = feeder.fedDigests()?.(0, 1);
+  const fed = feeder.fedPageDigests()?.(0, 1);
   return fed && Buffer.from(expandDigests(fed));
 }
 
@@ -219,7 +219,7 @@ test('on a dedicated connection, the last version of each page is written to RAM
   );
   assert.ok(loader.bytes.equals(streamOf(BLOCKS, [rom])));
   const digests = Buffer.from(digestPages(ram, 0, PAGES, DIGEST_KEY));
-  assert.deepEqual(Buffer.from(expandDigests(feeder.fedDigests()?.(0, PAGES) ?? [])), digests);
+  assert.deepEqual(Buffer.from(expandDigests(feeder.fedPageDigests()?.(0, PAGES) ?? [])), digests);
   assert.equal(feeder.canFeedReplacement, false);
 });
 

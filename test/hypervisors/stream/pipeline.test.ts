@@ -78,7 +78,7 @@ for (const encodes of [false, true]) {
     assertSameRam(qemu.loader, wanted);
     assert.ok(qemu.loader.bytes.length < 16 * PAGE_BYTES, 'QEMU loaded no page of the nodes');
     assert.deepEqual(
-      Buffer.from(expandDigests(feeder.fedDigests()?.(0, 2 * pages) ?? [])),
+      Buffer.from(expandDigests(feeder.fedPageDigests()?.(0, 2 * pages) ?? [])),
       digestsOf(wanted, ramBlocks),
     );
   });

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { MigrationReceipt } from '../../../src/api.ts';
 import type { DemoClient, DemoCluster } from '../../../src/lab/cluster.ts';
-import { type LinuxGuest, prepareLinuxVm } from '../../../src/lab/linux-guest.ts';
+import { type LinuxGuestCommandLine, prepareLinuxVm } from '../../../src/lab/linux-guest.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
@@ -28,7 +28,7 @@ interface Hosts {
 }
 
 async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
-  const busy: LinuxGuest = await prepareLinuxVm(
+  const busy: LinuxGuestCommandLine = await prepareLinuxVm(
     'counter',
     128 * MIB,
     `dwcp.dirty=${128 * MIB} dwcp.fill=20`,

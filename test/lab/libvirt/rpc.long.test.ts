@@ -45,7 +45,7 @@ test('the RPC client controls a real domain, and a migration job lasts while a h
 
     // Without the flag `unsafe`, this also shows that libvirt takes the lab's storage for shared.
     const hasJob = () => ask<boolean>((done) => libvirt.hasJob(vm, done));
-    const keeper = await ask<ProcessId>((done) => migrating.startKeeper('test', done));
+    const keeper = await ask<ProcessId>((done) => migrating.startJobKeeper('test', done));
     await ask((done) =>
       migrating.beginMigration(vm, MIGRATE_FLAGS.live | MIGRATE_FLAGS.changeProtection, done),
     );

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DigestComparison, type LogPoint } from '../../../src/protocols/consensus/digests.ts';
+import { DigestComparison, type EraAndIndex } from '../../../src/protocols/consensus/digests.ts';
 
 /**
  * Returns a function that feeds host a digests written as "host index digest", and returns the
  * effect types.
  */
-function hostAmong(voters: readonly string[], outvotedAt: LogPoint | null = null) {
+function hostAmong(voters: readonly string[], outvotedAt: EraAndIndex | null = null) {
   const core = new DigestComparison('a', outvotedAt);
   return (...lines: readonly string[]): readonly string[] =>
     lines.flatMap((line) => {

@@ -11,7 +11,7 @@ import {
   updateIntroduction,
 } from '../../../src/protocols/consensus/introduction.ts';
 import {
-  decideStartVerdict,
+  decideReplicaStartVerdict,
   type ReplicaIdentity,
 } from '../../../src/protocols/consensus/start-verdict.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
@@ -108,7 +108,7 @@ describe('a starting voter', () => {
   ) => {
     const known = start(directory, { era: 2, ...more });
     const startReports = [...peers].map((peer) => ({ peer, start: known }));
-    return decideStartVerdict(
+    return decideReplicaStartVerdict(
       { directoryId: 'a1', bootCount: 3, history },
       replicaIdentity,
       startReports,

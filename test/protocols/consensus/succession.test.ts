@@ -7,7 +7,7 @@ import {
   certificateToWire,
   type EraCertificate,
   type EraConfiguration,
-  type HandOver,
+  type EraHandOver,
   signHandOver,
 } from '../../../src/protocols/consensus/hand-over.ts';
 import {
@@ -20,7 +20,7 @@ const VOTERS = [...'abcd'];
 const FIRST: EraConfiguration = { era: 1, engine: 'pbft', voters: VOTERS, initialVoters: VOTERS };
 /** Three chunks. */
 const STATE = new Uint8Array(300_000).map((_, at) => at % 251);
-const NEXT: HandOver = {
+const NEXT: EraHandOver = {
   ...FIRST,
   era: 2,
   signers: VOTERS,
@@ -30,7 +30,7 @@ const NEXT: HandOver = {
 
 const signerOf = (host: string) => simulatedSigner(simulatedVoterKey(host, host.charCodeAt(0)));
 
-function certificate(hosts: string, change: Partial<HandOver> = {}): EraCertificate {
+function certificate(hosts: string, change: Partial<EraHandOver> = {}): EraCertificate {
   const certificate = signHandOver({ ...NEXT, ...change }, signerOf('a'));
   return {
     ...certificate,

@@ -8,7 +8,7 @@ import {
   refuseLeftBehind,
 } from '../../../src/protocols/libvirt/disks/checks.ts';
 import { diskFilesOf, disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
-import { withPlacedImages } from '../../../src/protocols/libvirt/disks/placement.ts';
+import { withDestinationImages } from '../../../src/protocols/libvirt/disks/placement.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { OutgoingDisks, type OutgoingTag } from '../../../src/protocols/vmm/disks/outgoing.ts';
 import { succeeded } from '../../../src/util/errors.ts';
@@ -77,11 +77,11 @@ describe("a domain's disks", () => {
       limitBytes: null,
       backingFiles: [],
     };
-    const placed = withPlacedImages(vm, [image]);
+    const placed = withDestinationImages(vm, [image]);
     assert.deepEqual(diskFilesOf(placed), ['/dev/lv', '/i/vdb', '/i/base']);
     assert.equal(disksOf(placed)[0]?.element.attributes['type'], 'block');
     assert.throws(
-      () => withPlacedImages(vm, [{ ...image, limitBytes: 512 }]),
+      () => withDestinationImages(vm, [{ ...image, limitBytes: 512 }]),
       /larger than the disk/,
     );
   });

@@ -7,10 +7,10 @@ import {
   findAll,
   formatXml,
   parseXml,
+  replaceOrAppendChild,
   textAt,
   updateElements,
   withAttributes,
-  withChild,
 } from '../../../src/protocols/libvirt/xml.ts';
 import { outcomeOf } from '../../../src/util/errors.ts';
 
@@ -33,7 +33,7 @@ test('parsing and serializing a document preserves it, including the text betwee
 test('elements are found, changed and removed by path without mutating the original document', () => {
   const root = parseXml(DOMAIN);
   const changed = updateElements(
-    withChild(root, element('name', {}, 'c')),
+    replaceOrAppendChild(root, element('name', {}, 'c')),
     'devices/disk',
     (disk) =>
       attributeAt(disk, '', 'device') === 'cdrom' ? null : withAttributes(disk, { device: null }),

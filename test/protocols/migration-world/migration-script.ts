@@ -10,7 +10,7 @@ import type {
 import type { Digests } from '../../../src/ports/memory.ts';
 import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { DestinationEffect } from '../../../src/protocols/migration/destination.ts';
-import type { ConvergenceMeasure } from '../../../src/protocols/migration/ladder.ts';
+import type { ConvergenceRemedy } from '../../../src/protocols/migration/ladder.ts';
 import type { SourceEffect, SourceInput } from '../../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../../src/protocols/migration/types.ts';
 import { DwcpError, type Outcome } from '../../../src/util/errors.ts';
@@ -27,7 +27,7 @@ export interface WorldOptions {
   /** What a round reports. By default everything is sent and nothing remains. */
   readonly roundReport?: (round: number) => RoundReport;
   /** The outcome of a step that helps the migration converge. By default it succeeds. */
-  readonly helped?: (help: ConvergenceMeasure) => Outcome<void>;
+  readonly helped?: (help: ConvergenceRemedy) => Outcome<void>;
   readonly asked?: Partial<MigrateOptions>;
   /** The guest was already paused before the migration. */
   readonly staysPaused?: boolean;

@@ -127,7 +127,7 @@ test('VM histories are bounded: unused ones are evicted, and images that do not 
     ['full', null, 'full'],
   );
   assert.equal(histories.get('used')?.unreportedOn, 'a');
-  histories.onVmStopped();
+  histories.evictUnusedHistories();
   assert.equal(histories.get('x'), null);
   assert.equal(report('y', 140), null);
   assert.equal(histories.get('used')?.ranEpoch, 1);

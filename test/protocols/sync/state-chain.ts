@@ -4,7 +4,7 @@ import { calmPlan, World } from '../../../sim/index.ts';
 import { decodeState, encodeState } from '../../../src/actors/sync/state/wire.ts';
 import type { ChunkTransfer, StateProgress } from '../../../src/ports/group/shared-state.ts';
 import { BulkStateDistributor } from '../../../src/protocols/sync/state/bulk-state.ts';
-import type { StateEffect, StateInput } from '../../../src/protocols/sync/state/types.ts';
+import type { BulkStateEffect, BulkStateInput } from '../../../src/protocols/sync/state/types.ts';
 import { DwcpError, type Outcome, succeeded } from '../../../src/util/errors.ts';
 
 export const CHUNKS = 40;
@@ -80,16 +80,16 @@ export class StateChain {
     return this;
   }
 
-  #step(name: string, input: StateInput): void {
+  #step(name: string, input: BulkStateInput): void {
     for (const effect of this.#cores.get(name)?.step({ ...input, nowUs: this.world.nowUs }) ?? [])
       this.#perform(name, effect);
   }
 
-  #perform(name: string, effect: StateEffect): void {
+  #perform(name: string, effect: BulkStateEffect): void {
     const { nowUs } = this.world;
     const host = this.world.hostNamed(name);
     const shelf = this.shelf(name);
-    const answer = (input: StateInput, atUs = nowUs + 100): void =>
+    const answer = (input: BulkStateInput, atUs = nowUs + 100): void =>
       void host.after(atUs - nowUs, 'answer', () => this.#step(name, input));
     switch (effect.type) {
       case 'send':

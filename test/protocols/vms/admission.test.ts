@@ -9,7 +9,7 @@ import { ADMITTED, BEGIN, DONE, Scene, steps, surveyed } from './scene.ts';
 
 const UNFIT: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_INCOMPATIBLE', 'no br7') };
 const OLDER: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_USAGE', 'invalid') };
-const UNCERTAIN: VmInput = { type: 'admitted', isCertain: false };
+const UNCERTAIN: VmInput = { type: 'admitted', hasNoWarnings: false };
 const SURVEY = surveyed({ a: [], c: [] });
 
 for (const [name, answers, host] of [

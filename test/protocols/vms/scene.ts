@@ -19,7 +19,7 @@ import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 export const SPEC: VmSpec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 };
 export const BEGIN: VmInput = { type: 'begin' };
 export const DONE: VmInput = { type: 'done' };
-export const ADMITTED: VmInput = { type: 'admitted', isCertain: true };
+export const ADMITTED: VmInput = { type: 'admitted', hasNoWarnings: true };
 
 export class Scene {
   readonly log: OwnershipMachine = new OwnershipMachine();
@@ -47,7 +47,7 @@ export class Scene {
       hasLibvirt: () => true,
       get: (vm) => this.domains.get(vm) ?? null,
       vmOfUuid: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
-      adopterOf: () => this.adopter,
+      adoptingHostOf: () => this.adopter,
       isStarting: (vm) => this.starting.includes(vm),
     },
     log: () => this.log,

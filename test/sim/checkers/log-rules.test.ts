@@ -27,7 +27,7 @@ const BUGS: Record<string, Bug> = {
   'only-the-owner': misreads('unregister', ({ run }) => ({ host: run.host })),
   'only-the-current-epoch': misreads('claim', ({ run }) => ({ epoch: run.epoch })),
   'epochs-rise': ({ log }) => {
-    log.histories.onVmStopped = () => log.replaceOwners(log.list(), 0);
+    log.histories.evictUnusedHistories = () => log.replaceOwners(log.list(), 0);
   },
   'one-migration': misreads('commit', ({ log, vm }) => ({
     migrationId: log.get(vm)?.migration?.migrationId,
@@ -65,7 +65,7 @@ const BUGS: Record<string, Bug> = {
   'a-start-follows-copied-disks': misreads('prepare', () => ({ copiesDisks: false })),
   'no-lost-definitions': misreads('put', (_, { revision }) => ({ revision: revision + 1 })),
   'a-host-with-a-process-stays': ({ log }) => {
-    log.vmsOnHost = () => [];
+    log.vmsOwnedOrArrivingOn = () => [];
   },
   'a-host-with-the-last-disks-stays': ({ log }) => {
     log.vmsWithLastCopyOn = () => [];

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
-import type { Protocol } from '../../../src/actors/protocols.ts';
+import type { PeerProtocol } from '../../../src/actors/protocols.ts';
 import { Group } from '../agent-group.ts';
 
-const BOASTING: readonly Protocol[] = BASE_PROTOCOLS.map(({ routePrefix, spawn }) => ({
+const BOASTING: readonly PeerProtocol[] = BASE_PROTOCOLS.map(({ routePrefix, spawn }) => ({
   routePrefix,
   spawn: (host, dependencies) =>
     spawn(host, {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
-import type { Protocol } from '../../../src/actors/protocols.ts';
+import type { PeerProtocol } from '../../../src/actors/protocols.ts';
 import { discardingActor } from '../../../src/actors/router.ts';
 import type { ClusterView } from '../../../src/ports/group/ownership.ts';
 import type { EngineName, OwnershipAnswer } from '../../../src/ports/ownership/types.ts';
@@ -24,7 +24,7 @@ export class WatchedCluster {
     consensus: EngineName = 'raft',
     voters: readonly string[] = hosts,
   ) {
-    const spy: Protocol = {
+    const spy: PeerProtocol = {
       routePrefix: 'spy',
       spawn: (_, { self, applied }) => {
         assert.ok(applied instanceof AppliedLog);

@@ -10,7 +10,7 @@ import { perform, type Script } from '../../../sim/operations/operator/script.ts
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import { VmRunReporter } from '../../../src/actors/node/custody/run-reports.ts';
-import { QemuRecords } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { QemuRunDirectories } from '../../../src/hypervisors/qemu/run-directory.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import { Attestations } from '../../../src/protocols/ownership/attestations.ts';
 import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
@@ -39,9 +39,9 @@ it("the checkers catch a PBFT log that accepts a single host's attestation, even
 
 it('the checkers catch an agent that treats an unreadable record as a dead process', ({ mock }) => {
   mock.method(
-    QemuRecords.prototype,
+    QemuRunDirectories.prototype,
     'recover',
-    function (this: QemuRecords, { socketPath }: GuestReference) {
+    function (this: QemuRunDirectories, { socketPath }: GuestReference) {
       return this.find(socketPath);
     },
   );

@@ -3,7 +3,11 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, openSync, writeSync } from 'node:fs';
 import { createPageSet, createRegion, digestPages } from '../../../src/native.ts';
-import type { CodecPolicy, PageSendCounters, StorageOffer } from '../../../src/ports/transport.ts';
+import type {
+  CodecPolicy,
+  PageSendCounters,
+  SharedStorageOffer,
+} from '../../../src/ports/transport.ts';
 import { DIGEST_KEY, MIB, pairUp } from '../bulk-pair.ts';
 
 const PAGE_BYTES = 4096;
@@ -29,7 +33,7 @@ export interface Trial {
   /** By default long enough for any disk that works. */
   readonly timeoutMs?: number;
   /** By default the destination's file is allowed from the start. */
-  readonly allow?: (offer: StorageOffer, sent: PageSendCounters) => void;
+  readonly allow?: (offer: SharedStorageOffer, sent: PageSendCounters) => void;
   /** Lifts the bandwidth limit, once the test has seen what it needs the slow link for. */
   readonly isEnough?: (sent: PageSendCounters, refusedPages: number) => boolean;
   /** Sends all pages a second time. */

@@ -19,12 +19,12 @@ import type { Delivery } from './instance.ts';
 import { LogBarriers } from './log-barriers.ts';
 import { OpenAsks } from './open-asks.ts';
 import { Peer } from './peer.ts';
-import { NOT_ROLE_HOLDER_REFUSAL, RoleMail } from './role-mail.ts';
+import { NOT_ROLE_HOLDER_REFUSAL, RoleMessageSender } from './role-mail.ts';
 import { Scheduler } from './scheduler.ts';
 import { Supervisor } from './supervisor.ts';
 
 /** The way to the actors of one host. */
-interface Route {
+interface RouteToHost {
   readonly asks: OpenAsks;
   send(subject: MessageHeader, payload: Uint8Array): void;
 }
@@ -39,15 +39,15 @@ const TOO_MANY_ASKS_REFUSAL = refusal(
  * The router calls it directly instead of through a mailbox, which could drop a frame. It runs none
  * of the embedder's code: only the scheduler does.
  */
-export class Exchange implements ActorRef<PeerEvent> {
+export class ActorMessageExchange implements ActorRef<PeerEvent> {
   readonly path: string;
   readonly incarnation: number;
   readonly scheduler: Scheduler;
   readonly supervisors: ReadonlyMap<string, Supervisor>;
-  readonly roleMail: RoleMail;
+  readonly roleMail: RoleMessageSender;
   readonly #dependencies: ProtocolDependencies;
   readonly #refusedTellReporter: RefusedTellReporter;
-  readonly #localRoute: Route;
+  readonly #localRoute: RouteToHost;
   readonly #peers = new Map<string, Peer>();
 
   constructor(
@@ -76,7 +76,7 @@ export class Exchange implements ActorRef<PeerEvent> {
       send: (subject, payload) =>
         this.#deliver(subject, this.createLocalDelivery(subject, payload)),
     };
-    this.roleMail = new RoleMail({
+    this.roleMail = new RoleMessageSender({
       scheduler,
       barriers: new LogBarriers(dependencies, () => this.roleMail.retryWaitingMessages()),
       resolve: (role) => resolveRole(role, dependencies),
@@ -163,7 +163,7 @@ export class Exchange implements ActorRef<PeerEvent> {
     return true;
   }
 
-  #routeTo(host: string): Route | null {
+  #routeTo(host: string): RouteToHost | null {
     const { self, group } = this.#dependencies;
     if (host === self) return this.#localRoute;
     return group.mayBeMember(host) ? this.#peer(host) : null;

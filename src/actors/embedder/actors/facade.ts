@@ -9,7 +9,7 @@ import {
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import type { CallOptions, PendingCalls } from '../../../util/open-calls.ts';
-import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
@@ -18,7 +18,7 @@ import { ActorRestartTracker } from '../succession.ts';
 import { describeAddress, validateActorAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkActorType } from './define.ts';
-import { Exchange } from './exchange.ts';
+import { ActorMessageExchange } from './exchange.ts';
 import { ACTORS_PATH_PREFIX } from './peer.ts';
 import type { RoleMessage } from './role-mail.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -26,10 +26,10 @@ import type { Scheduler } from './scheduler.ts';
 const ASK_TIMEOUT_MS = 30_000;
 
 export class EmbedderActors {
-  readonly protocols: readonly Protocol[];
+  readonly protocols: readonly PeerProtocol[];
   readonly succession: ActorRestartTracker = new ActorRestartTracker();
   readonly #definitions: readonly AnyActor[];
-  #exchange: Exchange | null = null;
+  #messageExchange: ActorMessageExchange | null = null;
 
   /** `onSpawned` shares the scheduler with the rest of the embedder's code. */
   constructor(
@@ -38,29 +38,30 @@ export class EmbedderActors {
   ) {
     checkActors(definitions);
     this.#definitions = [...definitions];
-    const spawn: Protocol['spawn'] = (host, dependencies) => {
-      this.#exchange = new Exchange(host, dependencies, this.#definitions);
-      onSpawned?.(dependencies, this.#exchange.scheduler);
-      return this.#exchange;
+    const spawn: PeerProtocol['spawn'] = (host, dependencies) => {
+      this.#messageExchange = new ActorMessageExchange(host, dependencies, this.#definitions);
+      onSpawned?.(dependencies, this.#messageExchange.scheduler);
+      return this.#messageExchange;
     };
     this.protocols = [{ routePrefix: ACTORS_PATH_PREFIX, feature: EMBEDDER_FEATURE, spawn }];
   }
 
   stop(): void {
-    for (const supervisor of this.#exchange?.supervisors.values() ?? []) supervisor.stop();
+    for (const supervisor of this.#messageExchange?.supervisors.values() ?? []) supervisor.stop();
   }
 
   start({ node, calls, onException }: EmbedderDependencies): DwcpNode['actor'] {
-    const exchange = this.#exchange;
-    assert(exchange !== null, "the embedder's protocols have been spawned");
+    const actorExchange = this.#messageExchange;
+    assert(actorExchange !== null, "the embedder's protocols have been spawned");
     for (const definition of this.#definitions) {
       const subject = { actor: definition.name, ask: NO_REPLY_ASK_ID };
-      exchange.supervisors.get(definition.name)?.start({
+      actorExchange.supervisors.get(definition.name)?.start({
         node,
         onException,
         succession: this.succession,
-        send: (host, message) => createActorHandle(exchange, calls, definition, host).tell(message),
-        createLocalDelivery: (payload) => exchange.createLocalDelivery(subject, payload),
+        send: (host, message) =>
+          createActorHandle(actorExchange, calls, definition, host).tell(message),
+        createLocalDelivery: (payload) => actorExchange.createLocalDelivery(subject, payload),
       });
     }
     if (this.#definitions.length > 0) {
@@ -70,17 +71,17 @@ export class EmbedderActors {
         releaseStartupGate?.();
         return false;
       };
-      exchange.scheduler.schedule({ runOnce });
+      actorExchange.scheduler.schedule({ runOnce });
     }
     return (type, host = node.id) => {
       checkActorType(type);
-      return createActorHandle(exchange, calls, type, host);
+      return createActorHandle(actorExchange, calls, type, host);
     };
   }
 }
 
 function createActorHandle<Message, Reply>(
-  exchange: Exchange,
+  actorExchange: ActorMessageExchange,
   calls: PendingCalls,
   type: ActorType<Message, Reply>,
   address: unknown,
@@ -90,22 +91,22 @@ function createActorHandle<Message, Reply>(
   const host = validateActorAddress(name, address);
   return {
     tell(message) {
-      if (exchange.scheduler.isStopped) {
+      if (actorExchange.scheduler.isStopped) {
         throw new DwcpError('ERR_DWCP_CLOSED', `${what} was not sent: the node has stopped`, {
           hint: 'Use the node that the next startNode returns.',
         });
       }
-      exchange.send(host, name, encode(type.message, message, what));
+      actorExchange.send(host, name, encode(type.message, message, what));
     },
     async ask(message, options) {
       const payload = encode(type.message, message, what);
       const callOptions = validateCallOptions(options, ASK_TIMEOUT_MS);
       if (typeof host !== 'string')
-        return askRole(exchange, calls, type, host, payload, callOptions);
+        return askRole(actorExchange, calls, type, host, payload, callOptions);
       let abandonAsk = (): void => {};
       try {
         const answer = await calls.begin<ReplyOrRefusal>((done) => {
-          abandonAsk = exchange.ask(host, { actor: name }, payload, (reply) =>
+          abandonAsk = actorExchange.ask(host, { actor: name }, payload, (reply) =>
             done(succeeded(reply)),
           );
         }, callOptions);
@@ -118,7 +119,7 @@ function createActorHandle<Message, Reply>(
 }
 
 async function askRole<Reply>(
-  { roleMail }: Exchange,
+  { roleMail }: ActorMessageExchange,
   calls: PendingCalls,
   type: ActorType<unknown, Reply>,
   role: Role,

@@ -56,9 +56,10 @@ export class ActorInstance implements CallingActorInstance {
     this.#tools = {
       node,
       signal: this.#abortController.signal,
-      send: (host, message) => this.#runTool(() => send(host, message)),
-      setTimer: (id, delayMs, message) => this.#runTool(() => timers.set(id, delayMs, message)),
-      cancelTimer: (id) => this.#runTool(() => timers.cancel(id)),
+      send: (host, message) => this.#runActorTool(() => send(host, message)),
+      setTimer: (id, delayMs, message) =>
+        this.#runActorTool(() => timers.set(id, delayMs, message)),
+      cancelTimer: (id) => this.#runActorTool(() => timers.cancel(id)),
     };
   }
 
@@ -84,7 +85,7 @@ export class ActorInstance implements CallingActorInstance {
       return;
     }
     if (delivery.isAsk) this.#trackUnanswered(delivery);
-    const reply = (value: unknown): void => this.#runTool(() => this.#reply(delivery, value));
+    const reply = (value: unknown): void => this.#runActorTool(() => this.#reply(delivery, value));
     const context = { ...this.#tools, from: delivery.from, reply };
     this.#run(() => definition.behavior(this.#state, decoded.value, context));
   }
@@ -141,10 +142,10 @@ export class ActorInstance implements CallingActorInstance {
    * Runs a tool. Once the behavior has returned or awaited, the caller may be a callback in which
    * nobody would catch what the tool throws, so that crashes the actor instead.
    */
-  #runTool(tool: () => void): void {
+  #runActorTool(contextCall: () => void): void {
     if (this.hasEnded) return;
     try {
-      tool();
+      contextCall();
     } catch (thrown) {
       if (this.#dependencies.succession.isRunning(this)) throw thrown;
       this.#crash(thrown);

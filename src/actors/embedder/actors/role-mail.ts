@@ -24,7 +24,7 @@ export interface RoleMessage {
   readonly onAnswer: (answer: ReplyOrRefusal, to: string) => void;
 }
 
-export interface RoleMailDependencies {
+export interface RoleMessageSenderDependencies {
   readonly scheduler: Scheduler;
   readonly barriers: LogBarriers;
   readonly resolve: (role: Role) => RoleResolution;
@@ -59,8 +59,8 @@ const QUEUE_FULL_REFUSAL = refusal(
 const RETRY_TICK_US = 100_000;
 const TELL_TIMEOUT_US = 30_000_000;
 
-export class RoleMail {
-  readonly #dependencies: RoleMailDependencies;
+export class RoleMessageSender {
+  readonly #dependencies: RoleMessageSenderDependencies;
   readonly #queues = new Map<string, RoleQueue>();
   readonly #tellDeadlinesUs = new Map<RoleMessage, number>();
   /** Once its barrier has passed, the log has all that was committed before a message was sent. */
@@ -69,7 +69,7 @@ export class RoleMail {
   #pendingBytes = 0;
   #isRetryTimerSet = false;
 
-  constructor(dependencies: RoleMailDependencies) {
+  constructor(dependencies: RoleMessageSenderDependencies) {
     this.#dependencies = dependencies;
   }
 

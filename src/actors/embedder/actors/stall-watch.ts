@@ -29,7 +29,7 @@ export class StallWatch {
   }
 
   /** The timer stays, so that a busy actor does not pay for one with each message. */
-  onUnblocked(): void {
+  onActorUnblocked(): void {
     this.#blockedSinceUs = null;
   }
 

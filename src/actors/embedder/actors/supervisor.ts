@@ -74,7 +74,7 @@ export class Supervisor implements Job {
   /** Does not wait for the actor's promise, which may never settle. */
   stop(): void {
     this.#dependencies = null;
-    this.#stallWatch.onUnblocked();
+    this.#stallWatch.onActorUnblocked();
     this.#instance?.end();
     this.#instance?.fireAbortSignal();
   }
@@ -133,7 +133,7 @@ export class Supervisor implements Job {
       isStopped: () => this.#scheduler.isStopped,
       succession: dependencies.succession,
       onNextStateResolved: () => {
-        this.#stallWatch.onUnblocked();
+        this.#stallWatch.onActorUnblocked();
         if (this.#mailbox.size > 0) this.#scheduler.schedule(this);
       },
       onCrash: (thrown) => this.#crash(dependencies, instance, thrown),
@@ -153,7 +153,7 @@ export class Supervisor implements Job {
     dependencies.succession.recordCrash(instance, text);
     instance.refuseUnanswered(crashRefusal);
     this.#instance = null;
-    this.#stallWatch.onUnblocked();
+    this.#stallWatch.onActorUnblocked();
     this.#timers.cancelAll();
     let hadLocalAsk = false;
     // These messages were meant for the state that has just been lost.

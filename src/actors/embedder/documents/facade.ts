@@ -1,7 +1,7 @@
 /** Assembles `node.documents` and `node.elect` from the parts of a node. */
 import type { DwcpNode } from '../../../api.ts';
 import { assert } from '../../../util/assert.ts';
-import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { Elections } from '../elections/facade.ts';
 import type { ActorRestartTracker } from '../succession.ts';
@@ -10,7 +10,7 @@ import { Collection, type CollectionDependencies } from './collection.ts';
 import { DocumentProposer } from './proposer.ts';
 
 export class EmbedderDocuments {
-  readonly protocols: readonly Protocol[] = [
+  readonly protocols: readonly PeerProtocol[] = [
     {
       routePrefix: 'documents',
       spawn: (host, dependencies) => {

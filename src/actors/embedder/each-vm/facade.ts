@@ -3,9 +3,9 @@ import type { DwcpNode, NodeEvent } from '../../../api.ts';
 import type { PreparationRequest, VmPrepareHandlers } from '../../../ports/preparations.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { arrivalCancelledError, Preparation } from './preparation.ts';
+import { arrivalCancelledError, VmPreparation } from './preparation.ts';
 import { type Registration, validateEachVmOptions } from './registration.ts';
-import { Registrations, type RegistrationsDependencies } from './registrations.ts';
+import { EachVmRegistrations, type RegistrationsDependencies } from './registrations.ts';
 import {
   type HostStateSources,
   isFrozen,
@@ -18,8 +18,8 @@ import { HandlerAbortSignals } from './signals.ts';
 export class EachVm implements VmPrepareHandlers {
   readonly #hostStateSources: HostStateSources;
   readonly #dependencies: ResidencyDependencies & RegistrationsDependencies;
-  readonly #registrations: Registrations;
-  readonly #preparations = new Map<string, Preparation>();
+  readonly #registrations: EachVmRegistrations;
+  readonly #preparations = new Map<string, VmPreparation>();
   readonly #residencies = new Map<string, VmResidency>();
   #onException: EmbedderDependencies['onException'] = () => {};
   #lastPreparationId = 0;
@@ -34,7 +34,9 @@ export class EachVm implements VmPrepareHandlers {
       onException,
       signals: new HandlerAbortSignals(dependencies.scheduler, onException),
     };
-    this.#registrations = new Registrations(dependencies, (ended) => this.#onUnregistered(ended));
+    this.#registrations = new EachVmRegistrations(dependencies, (ended) =>
+      this.#onUnregistered(ended),
+    );
   }
 
   start({ onException }: EmbedderDependencies): DwcpNode['eachVm'] {
@@ -73,11 +75,11 @@ export class EachVm implements VmPrepareHandlers {
     };
   }
 
-  #preparationOf(request: PreparationRequest): Preparation {
+  #preparationOf(request: PreparationRequest): VmPreparation {
     const knownPreparation = this.#preparations.get(request.vm);
     if (knownPreparation?.isOver === false) return knownPreparation;
     this.#lastPreparationId += 1;
-    const preparation = new Preparation(request, {
+    const preparation = new VmPreparation(request, {
       self: this.#hostStateSources.self,
       ...this.#dependencies,
       registrations: this.#registrations,
@@ -135,7 +137,7 @@ export class EachVm implements VmPrepareHandlers {
     }
     const preparation = this.#preparations.get(vm);
     // The result of an attempt may be unknown. While the VM may still run here, its work is kept.
-    const mayStillRunHere = preparation?.hasAttempts || isOwner || view.guests.has(vm);
+    const mayStillRunHere = preparation?.hasRunAttempts || isOwner || view.guests.has(vm);
     if (preparation?.isOver || (preparation && !mayStillRunHere))
       this.#dropPreparation(vm, arrivalCancelledError(vm));
   }

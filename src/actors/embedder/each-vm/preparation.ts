@@ -9,7 +9,7 @@ import { describeThrown } from '../actors/codec.ts';
 import type { Scheduler } from '../actors/scheduler.ts';
 import type { StartupGate } from '../startup-gate.ts';
 import type { Registration } from './registration.ts';
-import type { Registrations } from './registrations.ts';
+import type { EachVmRegistrations } from './registrations.ts';
 import type { HandlerAbortSignals } from './signals.ts';
 
 export interface PreparationDependencies {
@@ -17,7 +17,7 @@ export interface PreparationDependencies {
   readonly scheduler: Scheduler;
   readonly signals: HandlerAbortSignals;
   readonly gate: StartupGate;
-  readonly registrations: Registrations;
+  readonly registrations: EachVmRegistrations;
   /** Unique on this node, and names the timers. */
   readonly id: number;
 }
@@ -30,7 +30,7 @@ const WAIT_REPORT_INTERVAL_US = 3_000_000;
 /** Longer than one restart of an actor shuts the gate. Repeated crashes could keep it shut. */
 const STARTUP_GATE_WAIT_MAX_US = 15_000_000;
 
-export class Preparation {
+export class VmPreparation {
   readonly #vm: string;
   readonly #sourceHost: string | null;
   readonly #dependencies: PreparationDependencies;
@@ -44,7 +44,7 @@ export class Preparation {
   /** How long the waiting attempts have spent at the gate, in steps of one report. */
   #startupGateWaitedUs = 0;
   #isOver = false;
-  #wasAccepted = false;
+  #wasVmAccepted = false;
 
   constructor({ vm, from }: PreparationRequest, dependencies: PreparationDependencies) {
     this.#vm = vm;
@@ -57,7 +57,7 @@ export class Preparation {
     return this.#isOver;
   }
 
-  get hasAttempts(): boolean {
+  get hasRunAttempts(): boolean {
     return this.#attempts.size > 0;
   }
 
@@ -73,7 +73,7 @@ export class Preparation {
     if (!this.#waitingAttempts.delete(attempt)) return;
     const error = arrivalCancelledError(this.#vm);
     this.#dependencies.scheduler.defer(() => attempt.done(failed(error)));
-    if (!this.hasAttempts) this.abort(error);
+    if (!this.hasRunAttempts) this.abort(error);
   }
 
   /** Fails the attempts that still wait, and has the handlers undo their work. */
@@ -95,7 +95,7 @@ export class Preparation {
   /** A VM that was accepted may be running, or may still arrive under the next node. */
   onNodeStopped(reason: DwcpError): void {
     this.#end();
-    if (!this.#wasAccepted) this.#abortController.abort(reason);
+    if (!this.#wasVmAccepted) this.#abortController.abort(reason);
   }
 
   #end(): readonly PreparationAttempt[] {
@@ -131,7 +131,7 @@ export class Preparation {
         void this.#callPrepareHandler(registration);
     }
     if (this.#pendingHandlerTimers.size > 0 || this.#waitingAttempts.size === 0) return;
-    this.#wasAccepted = true;
+    this.#wasVmAccepted = true;
     for (const { done } of this.#takeWaitingAttempts()) done(succeeded(undefined));
   }
 

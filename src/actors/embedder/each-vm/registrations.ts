@@ -13,7 +13,7 @@ export interface RegistrationsDependencies {
 /** An actor whose crash has ended a `prepare`, and which is expected to register again. */
 interface AwaitedRestart {
   readonly outage: Readonly<ActorOutage>;
-  readonly hasRestarted: SupersededCheck;
+  readonly hasActorRestarted: SupersededCheck;
   /** Ends the hold on the gate. From then on VMs are refused, for as long as the outage lasts. */
   readonly releaseStartupGate: () => void;
 }
@@ -21,14 +21,14 @@ interface AwaitedRestart {
 /** Twice the longest pause before an actor restarts. */
 const ACTOR_RESTART_WAIT_US = 10_000_000;
 
-export class Registrations implements Iterable<Registration> {
+export class EachVmRegistrations implements Iterable<Registration> {
   readonly #dependencies: RegistrationsDependencies;
   readonly #onEnded: (registration: Registration) => void;
   readonly #activeRegistrations = new Map<
     Registration,
     { end(): void; isSuperseded: SupersededCheck }
   >();
-  readonly #awaitedRestarts = new Set<AwaitedRestart>();
+  readonly #awaitedActorRestarts = new Set<AwaitedRestart>();
   #lastTimerId = 0;
 
   constructor(
@@ -45,7 +45,7 @@ export class Registrations implements Iterable<Registration> {
 
   /** Names an actor whose `prepare` is missing because it has not started again, or is null. */
   missingHandlerReason(): string | null {
-    for (const { outage } of this.#awaitedRestarts)
+    for (const { outage } of this.#awaitedActorRestarts)
       if (!outage.isOver) return `actor "${outage.actor}" has crashed: ${outage.cause}`;
     return null;
   }
@@ -69,9 +69,9 @@ export class Registrations implements Iterable<Registration> {
       if (earlierRegistration.isSuperseded()) earlierRegistration.end();
     this.#activeRegistrations.set(registration, { end, isSuperseded });
     signal?.addEventListener('abort', end);
-    for (const awaitedRestart of this.#awaitedRestarts) {
-      if (!prepare || !awaitedRestart.hasRestarted()) continue;
-      this.#awaitedRestarts.delete(awaitedRestart);
+    for (const awaitedRestart of this.#awaitedActorRestarts) {
+      if (!prepare || !awaitedRestart.hasActorRestarted()) continue;
+      this.#awaitedActorRestarts.delete(awaitedRestart);
       awaitedRestart.releaseStartupGate();
     }
     return end;
@@ -81,7 +81,7 @@ export class Registrations implements Iterable<Registration> {
     for (const { end } of this.#activeRegistrations.values()) end();
   }
 
-  #awaitRestart(outage: Readonly<ActorOutage>, hasRestarted: SupersededCheck): void {
+  #awaitRestart(outage: Readonly<ActorOutage>, hasActorRestarted: SupersededCheck): void {
     const { gate, scheduler } = this.#dependencies;
     const admitVms = gate.hold();
     this.#lastTimerId += 1;
@@ -90,7 +90,7 @@ export class Registrations implements Iterable<Registration> {
       scheduler.cancelTimer(timer);
       admitVms();
     };
-    this.#awaitedRestarts.add({ outage, hasRestarted, releaseStartupGate });
+    this.#awaitedActorRestarts.add({ outage, hasActorRestarted, releaseStartupGate });
     scheduler.setTimer(timer, ACTOR_RESTART_WAIT_US, releaseStartupGate);
   }
 }

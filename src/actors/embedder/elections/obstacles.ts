@@ -3,7 +3,7 @@ import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collect
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 
-const FIRST_START_GRACE_US = 10_000_000;
+const CLUSTER_STARTUP_GRACE_US = 10_000_000;
 
 /**
  * An error needs an operator, whereas `passing` ends by itself or with the return of a quorum. The
@@ -23,7 +23,7 @@ export function leaseChangeObstacle(
     if (hostsWithoutLeases.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
       const isStarting = hostsWithoutLeases.every((host) => machine.lastBootOf(host) === null);
-      return isStarting && clock.nowUs() < leaseWantedSinceUs + FIRST_START_GRACE_US
+      return isStarting && clock.nowUs() < leaseWantedSinceUs + CLUSTER_STARTUP_GRACE_US
         ? 'passing'
         : upgradeRequiredError(hostsWithoutLeases);
     }

@@ -8,7 +8,7 @@ import { nodeId } from '../../../util/input/name.ts';
 import { callable, formatValue, validateInput } from '../../../util/input/validator.ts';
 import { onAbortOrTimeout } from '../../../util/open-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
-import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
@@ -30,7 +30,7 @@ const MAILBOX_LIMIT = 4_096;
 const LINK_WAIT_MS = 10_000;
 
 export class EmbedderStreams {
-  readonly protocols: readonly Protocol[] = [
+  readonly protocols: readonly PeerProtocol[] = [
     {
       routePrefix: STREAMS_PATH_PREFIX,
       feature: EMBEDDER_FEATURE,
@@ -56,7 +56,7 @@ export class EmbedderStreams {
     this.#onException = onException;
     return {
       open: (host, name, options) => this.#open(calls, host, name, options),
-      accept: (name, handler, options) => this.#accept(name, handler, options),
+      accept: (name, handler, options) => this.#registerAcceptor(name, handler, options),
     };
   }
 
@@ -104,7 +104,7 @@ export class EmbedderStreams {
     }
   }
 
-  #accept(name: string, handler: StreamHandler, options: unknown): () => void {
+  #registerAcceptor(name: string, handler: StreamHandler, options: unknown): () => void {
     validateInput(streamNameValidator, 'the name of a stream', name);
     validateInput(callable, 'the handler of a stream', handler);
     const { signal } = validateCallOptions(options);

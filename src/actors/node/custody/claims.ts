@@ -38,7 +38,7 @@ interface OpenClaim {
   readonly machine: Claim;
   /** The link over which the VM's owner was last pinged, to check that it really is dead. */
   pingedLink: SessionLink | null;
-  endPreparation?: () => void;
+  endEmbedderPreparation?: () => void;
 }
 
 /**
@@ -51,10 +51,10 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
  * longer than it takes to detect a dead link in any link mode.
  */
 const OWNER_DOWN_TIMEOUT_US = 17_000_000;
-const CLAIM_REVIEW_INTERVAL_US = 100_000;
+const OPEN_CLAIM_POLL_INTERVAL_US = 100_000;
 const WAITING_CLAIMS_MAX = 256;
 
-export class Claims {
+export class VmClaimRunner {
   readonly #dependencies: ClaimDependencies;
   readonly #openClaims = new Map<ClaimCommand, OpenClaim>();
 
@@ -140,7 +140,7 @@ export class Claims {
     switch (effect.type) {
       case 'awaitOwner':
       case 'awaitFormerOwner': {
-        context.setTimer('claims', context.nowUs() + CLAIM_REVIEW_INTERVAL_US, {
+        context.setTimer('claims', context.nowUs() + OPEN_CLAIM_POLL_INTERVAL_US, {
           type: 'reviewClaims',
         });
         const link = links.get(effect.owner);
@@ -162,7 +162,7 @@ export class Claims {
           message({ type: 'prepared', outcome, nowUs: context.nowUs() }),
         );
         return context.effect(() => {
-          claim.endPreparation = options.view.embedderPreparations.prepare(
+          claim.endEmbedderPreparation = options.view.embedderPreparations.prepare(
             { vm, from: null },
             done,
           );
@@ -177,7 +177,7 @@ export class Claims {
       }
       case 'finish':
         this.#openClaims.delete(command);
-        if (claim.endPreparation) context.effect(claim.endPreparation);
+        if (claim.endEmbedderPreparation) context.effect(claim.endEmbedderPreparation);
         return context.effect(() => command.done(claimOutcomeOf(vm, options.id, effect.result)));
     }
   }

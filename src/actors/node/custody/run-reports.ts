@@ -14,7 +14,7 @@ import { migrationIdOfAttempt } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';
 import type { VolumeRegistry } from '../../volumes/registry.ts';
 
-interface VmRun {
+interface RunningGuest {
   readonly guest: Guest;
   readonly epoch: number;
   /** Shifts the VM's checks against those of other VMs. */
@@ -24,15 +24,15 @@ interface VmRun {
 export type RunReportMessage =
   | {
       readonly type: 'imagesRead';
-      readonly run: VmRun;
+      readonly run: RunningGuest;
       readonly outcome: Outcome<readonly OpenImage[]>;
     }
   /**
    * An attempt to record the VM's disk images in the replicated log has ended. `text` is what was
    * reported, or null if the log did not answer.
    */
-  | { readonly type: 'runReported'; readonly run: VmRun; readonly text: string | null }
-  | { readonly type: 'flushLate'; readonly run: VmRun };
+  | { readonly type: 'runReported'; readonly run: RunningGuest; readonly text: string | null }
+  | { readonly type: 'flushLate'; readonly run: RunningGuest };
 
 type Context = Pick<ActorContext<RunReportMessage>, 'completion' | 'effect' | 'nowUs' | 'setTimer'>;
 
@@ -84,7 +84,7 @@ export class VmRunReporter {
     this.#ownership = ownership;
   }
 
-  poll(run: VmRun, context: Context): void {
+  poll(run: RunningGuest, context: Context): void {
     if (context.nowUs() >= this.#reportStateOf(run).nextCheckUs) this.#check(run, context);
   }
 
@@ -92,7 +92,7 @@ export class VmRunReporter {
    * Reports the VM's current disk images to the replicated log, waiting at most
    * `REPORT_FLUSH_TIMEOUT_US`, and then calls `next`.
    */
-  flush(run: VmRun, next: () => void, context: Context): void {
+  flush(run: RunningGuest, next: () => void, context: Context): void {
     if (run.guest.images === undefined || !this.#logAcceptsReports(run))
       return context.effect(next);
     const { currentCheckCallbacks, nextCheckCallbacks } = this.#reportStateOf(run);
@@ -133,11 +133,11 @@ export class VmRunReporter {
    * Whether the replicated log accepts reports of running VMs. It does only after the log entry
    * that upgrades the cluster to keep a history of each VM.
    */
-  #logAcceptsReports({ guest }: VmRun): boolean {
+  #logAcceptsReports({ guest }: RunningGuest): boolean {
     return this.#ownership.history(guest.reference.name) !== null;
   }
 
-  #check({ guest, epoch, pollOffsetUs = 0 }: VmRun, context: Context): void {
+  #check({ guest, epoch, pollOffsetUs = 0 }: RunningGuest, context: Context): void {
     const run = { guest, epoch, pollOffsetUs };
     const reportState = this.#reportStateOf(run);
     if (reportState.currentCheckCallbacks !== null || !this.#logAcceptsReports(run)) return;
@@ -153,7 +153,7 @@ export class VmRunReporter {
     context.effect(() => (guest.images ? guest.images(read) : read(succeeded([]))));
   }
 
-  #propose(run: VmRun, images: readonly OpenImage[], text: string, context: Context): void {
+  #propose(run: RunningGuest, images: readonly OpenImage[], text: string, context: Context): void {
     const vm = run.guest.reference.name;
     const report = { type: 'ran', vm, epoch: run.epoch, host: this.#host, images } as const;
     const answered = context.completion<unknown>(({ ok }) => {
@@ -162,7 +162,7 @@ export class VmRunReporter {
     context.effect(() => this.#ownership.propose(report, null, answered));
   }
 
-  #reportStateOf({ guest }: VmRun): ImageReportState {
+  #reportStateOf({ guest }: RunningGuest): ImageReportState {
     const initialState = {
       currentCheckCallbacks: null,
       nextCheckCallbacks: [],

@@ -86,7 +86,7 @@ export class MigrationAdmission {
     if (this.isFull()) return concurrentMigrationLimitError(id, maxConcurrentMigrations);
     // The source has checked this too, but not against a migration that began here meanwhile.
     const isLinkFull = this.#sessions.isLinkFull(from, countTransfers(parameters, 'destination'));
-    return isLinkFull ? linkFullError(from, id) : this.refusalToHostVm(parameters.guestName);
+    return isLinkFull ? linkDiskLimitError(from, id) : this.refusalToHostVm(parameters.guestName);
   }
 
   /** Like `refusalToReceive`, but without the limits on concurrent migrations. */
@@ -115,7 +115,7 @@ export function concurrentMigrationLimitError(host: string, max: number): DwcpEr
   });
 }
 
-function linkFullError(from: string, to: string): DwcpError {
+function linkDiskLimitError(from: string, to: string): DwcpError {
   const what = `the link between "${from}" and "${to}" carries as many disks as it can`;
   return new DwcpError('ERR_DWCP_LIMIT', what, { hint: 'Wait for one of its migrations to end.' });
 }

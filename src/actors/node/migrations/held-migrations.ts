@@ -7,7 +7,7 @@ import type { NodeContext, UnblockedStopOrRelease } from '../messages.ts';
 import type { MigrationQueue } from './queue.ts';
 import type { MigrationSession, SessionTable } from './sessions.ts';
 
-const STOP_RETRY_INTERVAL_US = 20_000;
+const VM_STOP_RETRY_INTERVAL_US = 20_000;
 /** How long a stop waits for a cancelled migration to end. A hung QEMU may delay that for ever. */
 const CANCEL_TIMEOUT_US = 2_000_000;
 
@@ -51,7 +51,7 @@ export class HeldMigrations {
     if (stage === 'aborting' && context.nowUs() >= untilUs) return false;
     if (stage === 'copying') cancel(session, cancelledByStopError(guestName));
     this.#timerSerial += 1;
-    context.setTimer(`stop ${this.#timerSerial}`, context.nowUs() + STOP_RETRY_INTERVAL_US, {
+    context.setTimer(`stop ${this.#timerSerial}`, context.nowUs() + VM_STOP_RETRY_INTERVAL_US, {
       ...stop,
       untilUs,
     });

@@ -63,7 +63,7 @@ export interface MigrationSession {
   readonly transfers: TransferCounts;
 }
 
-interface SessionState<M> {
+interface SessionActorBody<M> {
   receive(message: M, context: ActorContext<M>): void;
   stopped(): void;
 }
@@ -295,10 +295,10 @@ export class SessionTable {
 
   #spawn<M extends { readonly type: string }>(
     migrationId: string,
-    initialState: (sessionContext: ActorContext<M>) => SessionState<M>,
+    initialState: (sessionContext: ActorContext<M>) => SessionActorBody<M>,
     context: NodeContext,
   ): ActorRef<M> {
-    const ref = context.spawn<SessionState<M>, M>({
+    const ref = context.spawn<SessionActorBody<M>, M>({
       name: `migration-${migrationId}`,
       mailboxLimit: SESSION_MAILBOX_LIMIT,
       initialState,

@@ -54,7 +54,7 @@ export class ReplicaFeed {
   /** The index of the newest entry that was committed here. */
   #lastCommittedIndex: number;
   #encodedSnapshot: EncodedSnapshot | null = null;
-  #isEncoding = false;
+  #isEncodingSnapshot = false;
   #hasNewEntries = false;
 
   constructor(options: FeedOptions, appliedIndex: number) {
@@ -186,12 +186,12 @@ export class ReplicaFeed {
   }
 
   #encodeSnapshot(): void {
-    if (this.#isEncoding) return;
-    this.#isEncoding = true;
+    if (this.#isEncodingSnapshot) return;
+    this.#isEncodingSnapshot = true;
     this.#encodedSnapshot = null;
     const { index, parts } = this.#options.encode();
     joinAndHash(this.#options.digest, parts, (hashed) => {
-      this.#isEncoding = false;
+      this.#isEncodingSnapshot = false;
       this.#encodedSnapshot = { index, ...hashed };
     });
   }

@@ -263,7 +263,9 @@ class Follower {
       const decoded = decodeRaft(envelope, { group, peer: 0, self: ownHostRecord.number });
       if (!decoded.ok || decoded.value?.type !== 'proposals') return;
       const { proposals } = decoded.value;
-      return proposals.length === 0 ? this.#wakeVoters() : this.#forwardCommands(proposals);
+      return proposals.length === 0
+        ? this.#wakeQuiescentVoters()
+        : this.#forwardCommands(proposals);
     }
     this.#downstreamFeed ??= new ReplicaFeed(
       {
@@ -296,7 +298,7 @@ class Follower {
     this.#proposals.markForResendIfSentBy(nowUs - PROPOSAL_LIMITS.retryUs);
     this.#propose(context);
     const isWaiting = this.#proposals.count > 0;
-    if (isWaiting) this.#wakeVoters();
+    if (isWaiting) this.#wakeQuiescentVoters();
     const isIdleAndInContact =
       !isWaiting &&
       this.#lastContactUs >= nowUs - UPSTREAM_SILENCE_TIMEOUT_US + FEED_POLL_INTERVAL_US;
@@ -304,7 +306,7 @@ class Follower {
   }
 
   /** Commands go straight to the leader. If it is silent, the voters may rest without noticing. */
-  #wakeVoters(): void {
+  #wakeQuiescentVoters(): void {
     if (this.#upstreamHost === null || this.#clusterName === null) return;
     this.#options.send(this.#upstreamHost, encodeProposals(this.#clusterName, [], true));
   }

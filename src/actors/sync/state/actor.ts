@@ -12,7 +12,7 @@ import type {
 } from '../../../ports/group/shared-state.ts';
 import type { BulkLink } from '../../../ports/transport.ts';
 import { BulkStateDistributor } from '../../../protocols/sync/state/bulk-state.ts';
-import type { StateEffect, StateInput } from '../../../protocols/sync/state/types.ts';
+import type { BulkStateEffect, BulkStateInput } from '../../../protocols/sync/state/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
@@ -35,7 +35,7 @@ export type StateActorMessage =
   | PeerEvent
   | HostsChangedMessage
   | PublishRequest
-  | Exclude<StateInput, { type: 'publish' | 'received' | 'linkUp' | 'linkDown' }>;
+  | Exclude<BulkStateInput, { type: 'publish' | 'received' | 'linkUp' | 'linkDown' }>;
 
 /**
  * Which kind of data a bulk state transfer carries: the embedding application's (`state`) or Raft
@@ -45,7 +45,7 @@ export type StateNamespace = 'state' | 'catch-up';
 
 type Context = ActorContext<StateActorMessage>;
 
-export class StateActor {
+export class BulkStateActor {
   readonly #dependencies: ProtocolDependencies;
   readonly #shelf: StateChunkStore;
   readonly #namespace: StateNamespace;
@@ -73,7 +73,7 @@ export class StateActor {
     for (const transfer of this.#transfers.values()) transfer.close();
   }
 
-  #inputOf(event: StateActorMessage): StateInput | null {
+  #inputOf(event: StateActorMessage): BulkStateInput | null {
     switch (event.type) {
       case 'hosts':
         this.#hosts = new Set(this.#dependencies.group.hosts());
@@ -101,7 +101,7 @@ export class StateActor {
     }
   }
 
-  #perform(effect: StateEffect, context: Context): void {
+  #perform(effect: BulkStateEffect, context: Context): void {
     const { send, group, view, log } = this.#dependencies;
     switch (effect.type) {
       case 'send':

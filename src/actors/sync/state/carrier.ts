@@ -5,7 +5,7 @@
  */
 import { join } from 'node:path';
 import type { OpenRaftLog, SnapshotCarrier } from '../../../protocols/raft/log-storage.ts';
-import { FileShelf } from '../../../transports/state/file-shelf.ts';
+import { FileStateStore } from '../../../transports/state/file-shelf.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { StateFacade } from './facade.ts';
@@ -15,7 +15,7 @@ export class StateSnapshotCarrier implements SnapshotCarrier {
   #activeDeliveryCount = 0;
 
   constructor(dataDir: string) {
-    this.state = new StateFacade(new FileShelf(join(dataDir, 'catch-up')), 'catch-up');
+    this.state = new StateFacade(new FileStateStore(join(dataDir, 'catch-up')), 'catch-up');
   }
 
   /**

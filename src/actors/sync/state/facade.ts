@@ -24,8 +24,8 @@ import { formatBytes } from '../../../util/units.ts';
 import { handlerFailedError } from '../../embedder/guarded.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnHostWatchingActor } from '../../membership/actor-body.ts';
-import type { Protocol, ProtocolDependencies } from '../../protocols.ts';
-import { StateActor, type StateActorMessage, type StateNamespace } from './actor.ts';
+import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
+import { BulkStateActor, type StateActorMessage, type StateNamespace } from './actor.ts';
 
 const STATE_BYTES_MAX = SHARED_STATE_LIMITS.chunks * SHARED_STATE_LIMITS.chunkBytes;
 
@@ -33,7 +33,7 @@ export class StateFacade implements SharedState {
   /**
    * The transfer actor's registration, which the host uses to spawn it and route messages to it.
    */
-  readonly protocol: Protocol;
+  readonly protocol: PeerProtocol;
   /** Reports an exception of the caller's `onProgress`. */
   onException: (error: DwcpError) => void = () => {};
   readonly #store: StateStore;
@@ -53,7 +53,7 @@ export class StateFacade implements SharedState {
           host,
           space,
           dependencies.group,
-          () => new StateActor(dependencies, this.#store, space),
+          () => new BulkStateActor(dependencies, this.#store, space),
         );
         this.#spawnedActor = { actor, dependencies };
         return actor;
@@ -77,11 +77,11 @@ export class StateFacade implements SharedState {
           this.onException(handlerFailedError(`the onProgress of "${name}"`, cause)),
         );
     };
-    let isWanted = true;
+    let isPublicationWanted = true;
     const send = async (): Promise<StateReceipt> => {
       const manifest = await this.#store.write(state, bytes);
       const hosts = await toPromise<readonly StateProgress[]>((done) => {
-        if (!isWanted) return done(succeeded([]));
+        if (!isPublicationWanted) return done(succeeded([]));
         const tellResult = actor.tell({ type: 'publish', manifest, to, onProgress, done });
         if (tellResult !== 'accepted')
           done(failed(busyError('this host is too busy to publish state')));
@@ -92,7 +92,7 @@ export class StateFacade implements SharedState {
     try {
       return await this.#call(send, options);
     } catch (error) {
-      isWanted = false;
+      isPublicationWanted = false;
       // If the mailbox is full, the transfer runs on until it ends or the next one replaces it.
       actor.tell({ type: 'withdraw', name });
       throw error;

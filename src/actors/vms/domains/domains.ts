@@ -71,7 +71,7 @@ export class HostDomains {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
       get: (vm) => domainFromDefinition(dependencies.definitions.get(vm)),
       vmOfUuid: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
-      adopterOf: (uuid) => this.hookUuidList.adopterOf(uuid),
+      adoptingHostOf: (uuid) => this.hookUuidList.adoptingHostOf(uuid),
       isStarting: (vm) => this.#startingDomains.has(vm),
     };
   }
@@ -119,12 +119,15 @@ export class HostDomains {
     return index;
   }
 
-  /** The domains that this host owns and that may have a QEMU here, except those that are `listedVms`. */
-  unlistedRunningDomains(listedVms: { has(vm: string): boolean }): readonly string[] {
+  /**
+   * The domains that this host owns and that may have a QEMU here, except those that are
+   * `managedVms`.
+   */
+  unlistedRunningDomains(managedVms: { has(vm: string): boolean }): readonly string[] {
     const { self, ownership, ports } = this.#dependencies;
     const unlistedOwnedVms = ownership
       .list()
-      .filter(({ vm, owner }) => owner === self && !listedVms.has(vm));
+      .filter(({ vm, owner }) => owner === self && !managedVms.has(vm));
     return unlistedOwnedVms
       .map(({ vm }) => vm)
       .filter((vm) => this.domainKnowledge.get(vm) !== null && ports.domains?.mayBeRunning(vm));
@@ -132,7 +135,7 @@ export class HostDomains {
 
   *list(): InterruptibleWork<readonly DefinedDomain[]> {
     yield* this.parseDefinitions();
-    const listed = yield* mapInterruptibly(this.all(), ([vm, domain]) => {
+    const definedDomains = yield* mapInterruptibly(this.all(), ([vm, domain]) => {
       const { spec } = domain;
       const [summary, contents] = [this.#summaryOf(vm, domain), domainContentsOf(spec)];
       if (summary === null || contents === null) return null;
@@ -144,7 +147,7 @@ export class HostDomains {
       );
       return { ...summary, spec: { kind, uuid, sharedDisks, localDisks } };
     });
-    return listed.filter((each) => each !== null);
+    return definedDomains.filter((each) => each !== null);
   }
 
   *summaries(): InterruptibleWork<readonly DomainSummary[]> {

@@ -31,7 +31,7 @@ export class HookUuidList {
     }
   }
 
-  adopterOf(uuid: string): string | null {
+  adoptingHostOf(uuid: string): string | null {
     return this.#pendingAdoptions.get(uuid)?.adopter ?? null;
   }
 

@@ -91,7 +91,7 @@ class DomainWatcher {
   receive(message: DomainWatchMessage, context: Context): void {
     if (message.type === 'poll') return this.#poll(context);
     if (message.type === 'readAhead') return this.#preparseDomainXml(context);
-    if (message.type === 'planRound') return this.#continuePlanning(context);
+    if (message.type === 'planRound') return this.#continueRoundPlanning(context);
     if (message.type === 'guarded') return this.#report('', message.outcome, context);
     this.#reconcilingVms.delete(message.vm);
     // An aborted migration leaves the log as it was, but may leave a definition here.
@@ -113,10 +113,10 @@ class DomainWatcher {
     context.effect(() => domains.hookUuidList.syncWithLog(uuids, onHookUpdated));
     if (this.#vmsLeftInRound.length > 0) return this.#reconcileNext(context);
     this.#roundPlanningWork ??= this.#planRound(domains.all().map(([vm]) => vm));
-    this.#continuePlanning(context);
+    this.#continueRoundPlanning(context);
   }
 
-  #continuePlanning(context: Context): void {
+  #continueRoundPlanning(context: Context): void {
     if (this.#roundPlanningWork === null) return;
     if (!runSlice(context, this.#roundPlanningWork).done)
       return context.setTimer('planRound', context.nowUs(), { type: 'planRound' });

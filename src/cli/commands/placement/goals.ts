@@ -87,7 +87,7 @@ export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Pr
   };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
-    if (plan.goal.disks !== goal.disks) throw diskCopyUnsupportedError();
+    if (plan.goal.disks !== goal.disks) throw agentTooOldForDisksError();
     printResult(options, { plan }, describePlan(plan, now));
     checkPlanMeetsDeadline(plan);
     if (options.dryRun === true) throwIfMigrationsRefused(plan);
@@ -95,7 +95,7 @@ export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Pr
   });
 }
 
-function diskCopyUnsupportedError(): DwcpError {
+function agentTooOldForDisksError(): DwcpError {
   return new DwcpError('ERR_DWCP_FEATURE', "this agent's plans cannot copy disks", {
     hint: 'Upgrade dwcp on this host, or migrate each VM with: dwcp migrate VM --disks auto',
   });

@@ -23,7 +23,7 @@ export function addCompletionCommand(program: Command): void {
       if (words.length === 0) return printResult(options, { script }, script.trimEnd());
       const config = words.includes('--config') ? words[words.indexOf('--config') + 1] : undefined;
       const candidates = await completionCandidates(program, words, (kind) =>
-        fetchClusterNames(kind, config),
+        fetchNamesToComplete(kind, config),
       );
       if (options.json || candidates.length > 0) {
         printResult(options, candidates, candidates.join('\n'));
@@ -32,7 +32,7 @@ export function addCompletionCommand(program: Command): void {
 }
 
 /** Returns whatever the agent tells in time, and never fails. */
-async function fetchClusterNames(
+async function fetchNamesToComplete(
   kind: NameKind,
   config: string | undefined,
 ): Promise<readonly string[]> {

@@ -67,7 +67,7 @@ export function addMuseumCommand(sim: Command): void {
         bugs: shardBugs,
         seedsMax,
         commit: currentGitCommit(),
-        ranges: parseSeedRanges(options),
+        ranges: selectedSeedRangeIndexes(options),
         workers: parseCount(options.workers, availableParallelism(), '--workers'),
         budgetMs:
           options.bugSeconds === undefined
@@ -102,7 +102,7 @@ export function addMuseumCommand(sim: Command): void {
     });
 }
 
-function parseSeedRanges({ range, ranges }: MuseumOptions): readonly number[] {
+function selectedSeedRangeIndexes({ range, ranges }: MuseumOptions): readonly number[] {
   if (range !== undefined) return [parseCount(range, 1, '--range') - 1];
   return [...new Array(parseCount(ranges, 5, '--ranges')).keys()];
 }

@@ -2,7 +2,7 @@
 
 import type { GuestDescription, IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports/libvirt/daemon.ts';
-import type { DomainHost } from '../../../ports/libvirt/host.ts';
+import type { LibvirtDriverHost } from '../../../ports/libvirt/host.ts';
 import type { DestinationRamOffer, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -22,7 +22,9 @@ import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { attempt, call, type Steps } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 
-type Host = Pick<DomainHost, 'findQemu'> & { readonly ram: Pick<DomainRam, 'find' | 'offer'> };
+type Host = Pick<LibvirtDriverHost, 'findQemu'> & {
+  readonly ram: Pick<DomainRam, 'find' | 'offer'>;
+};
 type AdmittedXml = Pick<ArrivalRamFacts, 'liveDomain' | 'definition'>;
 
 export interface RamChoiceWithWarnings extends ArrivalRamChoice {
@@ -48,12 +50,12 @@ export class IncomingRamAllocator {
       destination: this.#unreservedRamOffer(),
     });
     const note = describeArrivalRam(chosen, source);
-    const leavesDirectPath = chosen.sharedRamChange === 'loses' && source.ramLayout !== null;
+    const fallsBackToStream = chosen.sharedRamChange === 'loses' && source.ramLayout !== null;
     const warnings = {
       warnings: [],
       notes: note === null ? [] : [note],
       honoured: [],
-      ...(leavesDirectPath && { streamReason: 'its RAM is not shared at the destination' }),
+      ...(fallsBackToStream && { streamReason: 'its RAM is not shared at the destination' }),
     };
     return { ...chosen, warnings };
   }

@@ -29,7 +29,7 @@ export interface SourceRamDescription {
   readonly memoryBytes: number | null;
 }
 
-export class DomainMemory {
+export class DomainDataPathSelector {
   readonly #dependencies: DirectPathDependencies;
   #memoryPath: MemoryPath | null;
 

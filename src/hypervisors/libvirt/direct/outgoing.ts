@@ -14,7 +14,7 @@ import type {
 import type { DomainQemu } from '../../../ports/libvirt/host.ts';
 import type { DeviceStateCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { Digests } from '../../../ports/memory.ts';
-import type { Carrier, CarrierOptions } from '../../../ports/vmm/carrier.ts';
+import type { CarrierOptions, MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { RamRegion } from '../../../ports/vmm/ram.ts';
 import {
   DirectDomainSource,
@@ -40,7 +40,7 @@ export interface DirectPathDependencies {
 
 /** Opens the migration that drives libvirt, with its stream on the carrier from `openCarrier`. */
 export type DeviceStateMigrationOpener = (
-  openCarrier: (options: CarrierOptions) => Carrier,
+  openCarrier: (options: CarrierOptions) => MigrationStreamCarrier,
   done: Completion<OutgoingMigration>,
 ) => void;
 
@@ -89,7 +89,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   open(openDeviceMigration: DeviceStateMigrationOpener, done: Completion<OutgoingMigration>): void {
-    const openCarrier = (options: CarrierOptions): Carrier => {
+    const openCarrier = (options: CarrierOptions): MigrationStreamCarrier => {
       this.#deviceStateCarrier = this.#dependencies.ram.openDeviceStateCarrier(options, () => {
         this.#runner.send({ type: 'paused' });
         this.#onDisksDrained?.();

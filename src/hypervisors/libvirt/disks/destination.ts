@@ -13,7 +13,7 @@ import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { checkDisksBelongToDomain } from '../../../protocols/libvirt/disks/checks.ts';
 import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { withPlacedImages } from '../../../protocols/libvirt/disks/placement.ts';
+import { withDestinationImages } from '../../../protocols/libvirt/disks/placement.ts';
 import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import { isDeviceLargerThanDisk } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -54,7 +54,7 @@ export function* receiveDisks(
   const prepareMemory: PreparationDependencies['prepareMemory'] = (images, done) =>
     runSteps(
       clock,
-      prepare((domain) => withPlacedImages(domain, images)),
+      prepare((domain) => withDestinationImages(domain, images)),
       done,
     );
   const preparation = {
@@ -93,13 +93,20 @@ function checkDiskParameters(
   checkDisksBelongToDomain(domain, diskParameters);
   const images = diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
     const file = target ?? sourceFile;
-    const limitBytes = isDeviceLargerThanDisk(file, { format, sizeBytes }, host.files)
+    const diskSizeOnDeviceBytes = isDeviceLargerThanDisk(file, { format, sizeBytes }, host.files)
       ? sizeBytes
       : null;
     const isDevice = host.files.isDevice(file);
-    return { sourceFile, file, format, isDevice, limitBytes, backingFiles: [] };
+    return {
+      sourceFile,
+      file,
+      format,
+      isDevice,
+      limitBytes: diskSizeOnDeviceBytes,
+      backingFiles: [],
+    };
   });
-  const rewrittenDomain = withPlacedImages(domain, images);
+  const rewrittenDomain = withDestinationImages(domain, images);
   if (diskParameters.copied.some(({ target }) => target !== null)) checkXmlAllowed(rewrittenDomain);
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);

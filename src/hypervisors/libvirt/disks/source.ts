@@ -14,7 +14,7 @@ import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
+import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import {
   checkNoCheckpointLost,
@@ -70,7 +70,7 @@ export class DomainDisks extends GuestDisks {
     domain: XmlElement,
     sharedPaths: readonly string[],
     options: DiskCopyOptions,
-  ): Steps<DescribedLaunch> {
+  ): Steps<LaunchDataAndDisks> {
     const { host, monitor, pid } = this.#dependencies;
     const disks = disksOf(domain);
     const hasPerDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;

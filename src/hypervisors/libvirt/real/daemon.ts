@@ -15,8 +15,8 @@ import { type Completion, DwcpError, failed, succeeded } from '../../../util/err
 import { toPromise } from '../../../util/promised.ts';
 import { readPools } from '../../libvirt-pools.ts';
 import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
-import { startKeeper } from './keeper.ts';
-import { type PoolAccess, withPoolVolumes } from './pool-volumes.ts';
+import { startJobKeeper } from './keeper.ts';
+import { type PoolAccess, withPoolVolumeRefresh } from './pool-volumes.ts';
 import { type RpcCall, RpcChannel } from './rpc.ts';
 import { snapshotCalls } from './snapshots.ts';
 import {
@@ -97,7 +97,10 @@ const PAUSE_CAUSE_BY_REASON: Readonly<Record<number, DomainState['pausedBy']>> =
 
 export function libvirtDaemon(path: string): LibvirtDaemon {
   const wrap: ChannelWrapper<LibvirtConnection> = (channel, socket) =>
-    withPoolVolumes(createLibvirtConnection(channel, socket), createPoolAccess(channel, path));
+    withPoolVolumeRefresh(
+      createLibvirtConnection(channel, socket),
+      createPoolAccess(channel, path),
+    );
   return { connect: (done) => openChannel(path, wrap, done) };
 }
 
@@ -146,7 +149,7 @@ function openLibvirtSession(channel: RpcChannel, done: Completion<void>): void {
 function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtConnection {
   const ask = <T>(done: Completion<T>, ...call: Parameters<typeof buildRpcCall<T>>): void =>
     channel.call(buildRpcCall(...call), done);
-  let hasKeeper = false;
+  let hasConnectionKeeper = false;
   const listeners: ((event: LifecycleEvent) => void)[] = [];
   channel.decodeEventToCallback = (program, procedure, body) => {
     if (program !== REMOTE_RPC_PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
@@ -219,14 +222,15 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
       ask(done, 'watch', [int(0), optional(domain(id))], (reply) => {
         listeners[reply.int()] = listener;
       }),
-    startKeeper(label, done) {
-      hasKeeper = true;
-      if (channel.error === null) startKeeper(socket, label, done);
+    startJobKeeper(label, done) {
+      hasConnectionKeeper = true;
+      if (channel.error === null) startJobKeeper(socket, label, done);
       else setImmediate(done, failed(channel.error));
     },
     onClose: (listener) => channel.onClose(listener),
     // libvirtd logs an error for a connection that ends without Close. A kept one must stay open.
-    close: () => channel.close(hasKeeper ? undefined : buildRpcCall('close', [], ignoreReply)),
+    close: () =>
+      channel.close(hasConnectionKeeper ? undefined : buildRpcCall('close', [], ignoreReply)),
   };
 }
 

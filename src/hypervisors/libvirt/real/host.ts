@@ -1,4 +1,4 @@
-/** The real implementation of `DomainHost`. */
+/** The real implementation of `LibvirtDriverHost`. */
 
 import { dirname, join } from 'node:path';
 import {
@@ -6,7 +6,7 @@ import {
   type LibvirtSettings,
   type ProcessId,
 } from '../../../ports/libvirt/daemon.ts';
-import type { DomainHost, HostProcess } from '../../../ports/libvirt/host.ts';
+import type { HostProcess, LibvirtDriverHost } from '../../../ports/libvirt/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -22,7 +22,7 @@ import { openDomainRecords } from '../domain-records.ts';
 import { libvirtDaemon } from './daemon.ts';
 import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
-import { findKeepers, keeperLabel } from './keeper.ts';
+import { findKeepers, keeperProcessLabel } from './keeper.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
@@ -38,7 +38,9 @@ export interface RealHostOptions extends QemuSettings {
   readonly libvirt?: LibvirtSettings | undefined;
 }
 
-export function realDomainHost(options: RealHostOptions): DomainHost & { readonly hook: RealHook } {
+export function realDomainHost(
+  options: RealHostOptions,
+): LibvirtDriverHost & { readonly hook: RealHook } {
   const {
     dataDir,
     libvirt,
@@ -68,7 +70,7 @@ export function realDomainHost(options: RealHostOptions): DomainHost & { readonl
       };
       return watchProgress({ pid, onProgress });
     },
-    keeperLabel: (name) => keeperLabel(dataDir, name),
+    keeperProcessLabel: (name) => keeperProcessLabel(dataDir, name),
     findKeepers,
     process: hostProcess,
     later: (work) => void setImmediate(work),

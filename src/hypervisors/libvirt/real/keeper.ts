@@ -13,24 +13,24 @@ import { allPids, readTextIfPresent } from '../../vmm/find-process.ts';
 const KEEPER_LABEL_ENV_VARIABLE = 'DWCP_KEEPER_OF';
 
 /** Agents in several mount namespaces may use one path, so the directory's inode tells them apart. */
-export function keeperLabel(dataDir: string, domain: string): string {
+export function keeperProcessLabel(dataDir: string, domain: string): string {
   const { dev, ino } = statSync(dataDir, { bigint: true });
   return `${dev}:${ino}:${domain}`;
 }
 
 export function findKeepers(label: string): readonly ProcessId[] {
-  const isKeeper = (pid: number): boolean =>
+  const isKeeperProcess = (pid: number): boolean =>
     // The name comes first, because reading the environment of a process that hangs may block.
     readTextIfPresent(`/proc/${pid}/comm`) === 'sleep\n' &&
     readTextIfPresent(`/proc/${pid}/environ`)
       .split('\0')
       .includes(`${KEEPER_LABEL_ENV_VARIABLE}=${label}`);
   return allPids()
-    .filter(isKeeper)
+    .filter(isKeeperProcess)
     .flatMap((pid) => identifyProcess(pid) ?? []);
 }
 
-export function startKeeper(socket: Socket, label: string, done: Completion<ProcessId>): void {
+export function startJobKeeper(socket: Socket, label: string, done: Completion<ProcessId>): void {
   const fail = (cause: unknown): void => {
     const message = `cannot start the keeper of libvirt's job: ${(cause as Error).message}`;
     setImmediate(done, failed<ProcessId>(new DwcpError('ERR_DWCP_LIMIT', message, { cause })));

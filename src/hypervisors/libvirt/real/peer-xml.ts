@@ -28,7 +28,7 @@ import {
   checkPathAllowed,
   checkQcow2References,
   type PathPolicy,
-  runFileChecks,
+  refuseOnUnreadableFile,
 } from '../../vmm/allowed-paths.ts';
 import { libvirtRootOf } from './installation.ts';
 
@@ -54,7 +54,7 @@ export function peerXmlCheck({
   });
 
   /** Returns the volume's path on this host, or null for a network disk. */
-  const checkVolume = (vm: string, volume: PoolVolume): string | null => {
+  const checkedVolumePath = (vm: string, volume: PoolVolume): string | null => {
     const pool = readPools(HOST_FILES, root).find(({ name }) => name === volume.pool);
     if (!pool?.type) throw unknownPoolError(vm, volume);
     const location = locateInPool(volume, [pool]);
@@ -70,7 +70,7 @@ export function peerXmlCheck({
 
   const checkBackingChainLayer = (vm: string, layer: XmlElement): void => {
     const volume = poolVolumeOf(layer);
-    const path = volume === null ? sourceFileOf(layer) : checkVolume(vm, volume);
+    const path = volume === null ? sourceFileOf(layer) : checkedVolumePath(vm, volume);
     if (path === null) return;
     checkPathAllowed(path, pathPolicyFor(vm));
     // A raw image starts with whatever its guest wrote there.
@@ -89,7 +89,7 @@ export function peerXmlCheck({
     const layers = disks
       .flatMap(descendants)
       .filter(({ name }) => /^(?:disk|backingStore)$/.test(name));
-    runFileChecks(id.name, () => {
+    refuseOnUnreadableFile(id.name, () => {
       for (const { path, use } of paths) checkPathAllowed(path, pathPolicyFor(id.name, use));
       // NVRAM and firmware can be qcow2 too.
       for (const { path, use } of paths) {

@@ -24,7 +24,10 @@ export interface PoolAccess {
   refresh(pool: string): Promise<void>;
 }
 
-export function withPoolVolumes(libvirt: LibvirtConnection, access: PoolAccess): LibvirtConnection {
+export function withPoolVolumeRefresh(
+  libvirt: LibvirtConnection,
+  access: PoolAccess,
+): LibvirtConnection {
   const afterVolumeRefresh = (xml: string, fail: Completion<never>, next: () => void): void => {
     if (!hasPoolVolumes(xml)) return next();
     completeFromPromise(

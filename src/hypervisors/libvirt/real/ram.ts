@@ -13,7 +13,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
-import { nativePageHost } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../memory/page-host.ts';
 import { passThroughCarrier } from '../../vmm/carrier.ts';
 import {
   localWriteTrackingHost,
@@ -47,7 +47,7 @@ export function realDomainRam(
 ): DomainRam {
   const { directUnderKvm } = settings;
   return {
-    host: nativePageHost,
+    host: nativePageOperations,
     find(pid) {
       const ramFilesOutcome = attempt(() => ramFiles(pid));
       if (!ramFilesOutcome.ok || ramFilesOutcome.value.length === 0) return null;

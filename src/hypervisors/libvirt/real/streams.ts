@@ -15,7 +15,7 @@ export function realDomainStreams(runDirectory: string): DomainStreams {
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
     openDigests: (vm, key, done) =>
       completeFromPromise(() => openSourceDigests(vm, monitorOf(vm), key), done),
-    openFeeder: (options, pid) => new QemuFeeder(options, () => pid),
+    openStreamFeeder: (options, pid) => new QemuFeeder(options, () => pid),
     openDestinationDigests: (pid, { description: { memoryBytes }, digestKey }) =>
       openRamDigests({ pid, memoryBytes }, digestKey),
   };

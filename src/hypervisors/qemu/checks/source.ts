@@ -68,8 +68,8 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
 
 async function checkRamIsVerifiable(vm: SourceVmToCheck, options: PreflightOptions): Promise<void> {
   // With post-copy allowed the stream passes unparsed, and NUMA nodes cannot be told apart in it.
-  const numaBlocks = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
-  if (numaBlocks.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);
+  const numaRamBlocks = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
+  if (numaRamBlocks.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {

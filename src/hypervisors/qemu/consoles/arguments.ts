@@ -55,10 +55,8 @@ function parseVncOption(value: string): ConsoleOption {
       (key) => settings.entries().filter(([name]) => name === key).length > 1,
     ),
     at: (to, websocket) => {
-      const fallbackAddress = main === null ? settings.get('vnc') : 'none';
-      const address = to
-        ? formatEndpoint({ ...to, port: to.port - VNC_BASE_PORT })
-        : fallbackAddress;
+      const nonTcpAddress = main === null ? settings.get('vnc') : 'none';
+      const address = to ? formatEndpoint({ ...to, port: to.port - VNC_BASE_PORT }) : nonTcpAddress;
       // `to=` would let QEMU move on from the ports that were chosen.
       const rest = settings
         .with({ vnc: null, to: null })

@@ -43,11 +43,12 @@ class ConsolePortAllocator {
 
   async place(args: readonly string[]): Promise<readonly string[]> {
     const options = readCommandLine(args);
-    const placedOptions: CommandOption[] = [];
-    for (const option of options) placedOptions.push(await this.#assignConsoleEndpoints(option));
-    return placedOptions.every((option, at) => option === options[at])
+    const optionsWithEndpoints: CommandOption[] = [];
+    for (const option of options)
+      optionsWithEndpoints.push(await this.#assignConsoleEndpoints(option));
+    return optionsWithEndpoints.every((option, at) => option === options[at])
       ? args
-      : writeCommandLine(placedOptions);
+      : writeCommandLine(optionsWithEndpoints);
   }
 
   release(): void {

@@ -4,7 +4,7 @@
  */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
+import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   FILE_DRIVERS,
@@ -37,7 +37,7 @@ const FILE_KEY_PATTERN = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
  */
 export function withLocalImagePaths(
   launch: LaunchData,
-  images: readonly PlacedImage[],
+  images: readonly DestinationImage[],
 ): LaunchData {
   const vm = asDefinition(launch['vm']);
   if (vm === null)
@@ -46,7 +46,7 @@ export function withLocalImagePaths(
   const workingDirectory = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
   const pathOf = (name: string): string =>
     resolveImagePath(filePathOfImageName(name), workingDirectory);
-  const isBelowBlockFilter = ({ sourceFile }: PlacedImage): boolean =>
+  const isBelowBlockFilter = ({ sourceFile }: DestinationImage): boolean =>
     vm.drives.some(({ medium }) => {
       if (medium === null || pathOf(medium.file) !== sourceFile) return false;
       return medium.file !== sourceFile || FILE_DRIVERS.has(medium.format);
@@ -65,7 +65,7 @@ type ImagePathResolver = (name: string) => string;
 
 function driveWithLocalImage(
   drive: DriveDefinition,
-  images: readonly PlacedImage[],
+  images: readonly DestinationImage[],
   pathOf: ImagePathResolver,
 ): DriveDefinition {
   const { medium } = drive;
@@ -81,7 +81,7 @@ function driveWithLocalImage(
 /** Replaces the file at the bottom of a chain of nodes, and keeps the filters and offsets above it. */
 function replaceImageBelowFilters(
   options: readonly CommandOption[],
-  { sourceFile, file, isDevice }: PlacedImage,
+  { sourceFile, file, isDevice }: DestinationImage,
   pathOf: ImagePathResolver,
 ): readonly CommandOption[] {
   const nodes = configuredNodes(options);
@@ -117,7 +117,7 @@ function replaceImageBelowFilters(
 function optionWithLocalImage(
   option: CommandOption,
   all: readonly CommandOption[],
-  images: readonly PlacedImage[],
+  images: readonly DestinationImage[],
 ): CommandOption {
   const drive = driveSettings(option);
   const settings = drive ?? nodeSettings(option)?.withDottedKeys();
@@ -135,7 +135,7 @@ function optionWithLocalImage(
     .with({ size });
   const settingsWithLocalImage = fileNode
     ? settingsWithoutBacking
-    : withPlacedImageFile(settingsWithoutBacking, image);
+    : withDestinationImageFile(settingsWithoutBacking, image);
   if (drive === null) return { name: 'blockdev', value: String(settingsWithLocalImage) };
   // State the format explicitly. Otherwise QEMU would guess it from an image that is still empty.
   const format = settingsWithLocalImage.get('driver') === null ? { format: image.format } : {};
@@ -150,9 +150,9 @@ function fileKeyOf(settings: OptionSettings): string {
   return ['file.filename', 'filename'].find((key) => settings.get(key) !== null) ?? 'file';
 }
 
-function withPlacedImageFile(
+function withDestinationImageFile(
   settings: OptionSettings,
-  { file, isDevice }: PlacedImage,
+  { file, isDevice }: DestinationImage,
 ): OptionSettings {
   const key = fileKeyOf(settings);
   const keyPrefix = key === 'filename' ? '' : 'file.';

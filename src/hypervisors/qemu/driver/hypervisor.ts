@@ -11,7 +11,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
-import type { PlacedImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
+import type { DestinationImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { canReceiveBeforeLaunch } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -38,7 +38,10 @@ export interface QemuHypervisorDependencies {
    * Fails if a file that the VM only reads differs here, and completes with the description to use.
    * Absent if all hosts have the same files.
    */
-  readonly compareFiles?: (vm: GuestDescription, done: Completion<GuestDescription>) => void;
+  readonly compareReadOnlyFiles?: (
+    vm: GuestDescription,
+    done: Completion<GuestDescription>,
+  ) => void;
   /** Absent if the host does not support dry runs. */
   readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
 }
@@ -64,9 +67,9 @@ export class QemuHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const { compareFiles } = this.#dependencies;
-    if (compareFiles === undefined) return this.#prepare(options, done);
-    compareFiles(options.description, (compared) =>
+    const { compareReadOnlyFiles } = this.#dependencies;
+    if (compareReadOnlyFiles === undefined) return this.#prepare(options, done);
+    compareReadOnlyFiles(options.description, (compared) =>
       compared.ok
         ? this.#prepare({ ...options, description: compared.value }, done)
         : done(compared),
@@ -80,7 +83,7 @@ export class QemuHypervisor implements Hypervisor {
     if (!needsDestinationCheck(diskParameters.value))
       return this.#prepareIncomingMemory(false, options, done);
     const prepareMemory = (
-      images: readonly PlacedImage[],
+      images: readonly DestinationImage[],
       ready: Completion<IncomingQemu>,
     ): void => {
       const launch = attempt(() => withLocalImagePaths(options.description.launch, images));

@@ -10,7 +10,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { RamProbeResult } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
-import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
+import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
 import { dataPathLaunchField } from '../../../protocols/qemu/launch-memory.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
@@ -20,7 +20,7 @@ import { call, type Steps, startCall } from '../../../util/steps.ts';
 import { dialogueSteps } from '../../vmm/run-dialogue.ts';
 import type { InspectedDataPathFacts } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
-import type { SettingsRestorer } from './settings-restorer.ts';
+import type { MigrationSettingsRestorer } from './settings-restorer.ts';
 
 const UNOBSTRUCTED_DATA_PATH_FACTS: InspectedDataPathFacts = {
   directPathObstacle: null,
@@ -29,7 +29,7 @@ const UNOBSTRUCTED_DATA_PATH_FACTS: InspectedDataPathFacts = {
 
 export class GuestDescriber {
   readonly #dependencies: QemuGuestDependencies;
-  readonly #settings: SettingsRestorer;
+  readonly #settings: MigrationSettingsRestorer;
   #dataPathFacts: InspectedDataPathFacts | null = null;
   /**
    * The callers waiting for the first probe of the VM's RAM. Concurrent callers share one probe, so
@@ -37,7 +37,7 @@ export class GuestDescriber {
    */
   readonly #ramProbeWaiters: Completion<RamProbeResult>[] = [];
 
-  constructor(dependencies: QemuGuestDependencies, settings: SettingsRestorer) {
+  constructor(dependencies: QemuGuestDependencies, settings: MigrationSettingsRestorer) {
     this.#dependencies = dependencies;
     this.#settings = settings;
   }
@@ -65,7 +65,7 @@ export class GuestDescriber {
     });
     if (this.#dataPathFacts !== null) return;
     this.#dataPathFacts = { ...UNOBSTRUCTED_DATA_PATH_FACTS, directPathObstacle: obstacle };
-    this.#dependencies.inspector.prefetchLaunchData?.();
+    this.#dependencies.inspector.prefetchBootFileHashes?.();
   }
 
   *describe(options: MigrationRequestOptions): Steps<GuestDescription> {
@@ -76,7 +76,7 @@ export class GuestDescriber {
     const originalSettings = startCall<MigrationSettings>((done) =>
       this.#settings.readOriginalSettings(done),
     );
-    const { launch, disks } = yield* call<DescribedLaunch>((done) =>
+    const { launch, disks } = yield* call<LaunchDataAndDisks>((done) =>
       inspector.describeLaunch(options, done),
     );
     const settings = yield* originalSettings;

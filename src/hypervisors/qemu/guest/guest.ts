@@ -39,14 +39,14 @@ import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
 import { openOutgoing } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import { GuestDescriber } from './describer.ts';
-import { SettingsRestorer } from './settings-restorer.ts';
+import { MigrationSettingsRestorer } from './settings-restorer.ts';
 import { ShutdownWatch } from './shutdown-watch.ts';
 
 export class QemuGuest implements Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   readonly process: QemuProcess;
-  readonly settings: SettingsRestorer;
+  readonly settings: MigrationSettingsRestorer;
   readonly handover: QemuHandover;
   needs: GuestNeeds = { cpu: null, blocker: null };
   readonly #dependencies: QemuGuestDependencies;
@@ -67,7 +67,7 @@ export class QemuGuest implements Guest {
     this.reference = process.reference;
     this.description = dependencies.description;
     this.process = process;
-    this.settings = new SettingsRestorer(dependencies);
+    this.settings = new MigrationSettingsRestorer(dependencies);
     const { storage, reference } = process;
     this.handover = new QemuHandover({ vm: reference.name, monitor: process, storage, clock });
     this.#dependencies = dependencies;
@@ -216,7 +216,7 @@ export class QemuGuest implements Guest {
   }
 
   release(done: Completion<void>): void {
-    this.#run(this.#release(), done);
+    this.#run(this.#stopManaging(), done);
   }
 
   *#state(): Steps<GuestState> {
@@ -349,7 +349,7 @@ export class QemuGuest implements Guest {
     }
   }
 
-  *#release(): Steps<void> {
+  *#stopManaging(): Steps<void> {
     yield* this.settings.restore();
     this.#dependencies.files.release();
     this.detach();

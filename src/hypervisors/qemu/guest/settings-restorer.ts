@@ -27,7 +27,7 @@ const TRANSITIONS: Transitions<Phase> = {
   due: ['migrating', 'idle'],
 };
 
-export class SettingsRestorer {
+export class MigrationSettingsRestorer {
   readonly #dependencies: QemuGuestDependencies;
   readonly #phases: PhaseMachine<Phase>;
   /**

@@ -11,7 +11,7 @@ import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { chardevOf, listeningPath, mapChardevs } from '../chardevs.ts';
 
 /** A file that QEMU always writes from its start, because its format has a header. */
-interface RecordingFile {
+interface NonAppendableFile {
   readonly path: string;
   readonly withPath: (path: string) => CommandOption;
 }
@@ -22,8 +22,11 @@ export function filesCreatedByQemu(args: readonly string[]): readonly string[] {
     const chardev = chardevOf(option);
     if (chardev === null)
       return [recordingFileOf(option)?.path ?? null, ...boundSocketPathsOf(option)];
-    const isCreated = /^(?:file|pty)$/.test(chardev.get('backend') ?? '');
-    return [isCreated ? chardev.get('path') : listeningPath(chardev), chardev.get('logfile')];
+    const isPathCreatedByQemu = /^(?:file|pty)$/.test(chardev.get('backend') ?? '');
+    return [
+      isPathCreatedByQemu ? chardev.get('path') : listeningPath(chardev),
+      chardev.get('logfile'),
+    ];
   });
   return paths.filter(isOutsideRunDirectory);
 }
@@ -51,13 +54,13 @@ export function withAppendingOutputs(
   return writeCommandLine(options.map((option) => withNextRecordingPath(option, workingDirectory)));
 }
 
-export function recordingFileOf(option: CommandOption): RecordingFile | null {
+export function recordingFileOf(option: CommandOption): NonAppendableFile | null {
   const { name, value } = option;
   const recordingFileFromSetting = (
     settings: OptionSettings,
     key: string,
     defaultPath: string | null,
-  ): RecordingFile | null => {
+  ): NonAppendableFile | null => {
     const path = settings.get(key) ?? defaultPath;
     if (path === null) return null;
     return { path, withPath: (to) => ({ name, value: String(settings.with({ [key]: to })) }) };

@@ -227,9 +227,9 @@ export class QemuIncoming implements IncomingQemu {
       case 'checkAlive':
         return void this.process.exitError();
       case 'keepDigests':
-        return this.#transfers.saveDigests();
+        return this.#transfers.savePageDigests();
       case 'closeTransfers':
-        this.#runner.stopListening();
+        this.#runner.stopListeningToQemu();
         return this.#transfers.close();
       case 'closeRam':
         return slot.close();
@@ -266,15 +266,15 @@ export class QemuIncoming implements IncomingQemu {
   #relaunch(): void {
     this.#deadQemuOutput ??= this.process.logTail();
     // The old QEMU's exit may be reported late, and must not count as a second death.
-    this.#runner.stopListening();
+    this.#runner.stopListeningToQemu();
     this.#qemu.guest.detach();
     this.#launch(this.#qemu.path);
   }
 
   #launch(agreedPath: DestinationDataPath): void {
     const { slot, dataPathOptions } = this.#dependencies;
-    const isFirst = this.#currentQemu === null;
-    startDestination({ slot, dataPathOptions, agreedPath, isFirst }, (outcome) => {
+    const isFirstQemu = this.#currentQemu === null;
+    startDestination({ slot, dataPathOptions, agreedPath, isFirst: isFirstQemu }, (outcome) => {
       if (outcome.ok) this.#currentQemu = outcome.value;
       this.#runner.send({
         type: 'relaunched',

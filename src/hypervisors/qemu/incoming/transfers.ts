@@ -5,9 +5,9 @@
 
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { Digests, DigestTable } from '../../../ports/memory.ts';
-import type { DestinationSlot, SharedDisksOffer } from '../../../ports/qemu/launch.ts';
+import type { DestinationSlot, DiskDeduplicationOffer } from '../../../ports/qemu/launch.ts';
 import type { ExpectedConnection } from '../../../ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
@@ -21,7 +21,7 @@ import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 import { DeviceStatePipe } from '../../vmm/direct/device-pipe.ts';
 
-export interface TransferDependencies extends Omit<FeederOptions, 'qemuSocketPath'> {
+export interface TransferDependencies extends Omit<QemuFeederOptions, 'qemuSocketPath'> {
   /** Null while QEMU is starting, which only the direct path allows. */
   readonly qemuSocketPath: string | null;
   readonly slot: DestinationSlot;
@@ -39,12 +39,12 @@ export class IncomingTransfers {
    * stream.
    */
   readonly #arrivingMemory: ArrivingMemory | null;
-  readonly #sharedDisksOffer: SharedDisksOffer;
+  readonly #sharedDisksOffer: DiskDeduplicationOffer;
   readonly #dedicatedConnection: ExpectedConnection | null;
   #hasSavedDigests = false;
   /**
-   * The page digests saved by `saveDigests` for verification after the VM resumes. Freed once the
-   * last page's digest has been read.
+   * The page digests saved by `savePageDigests` for verification after the VM resumes. Freed once
+   * the last page's digest has been read.
    */
   #savedDigests: DigestTable | null = null;
   #ramDigests: RamDigests | null = null;
@@ -56,13 +56,13 @@ export class IncomingTransfers {
     this.#options = incoming;
     this.#arrivingMemory =
       path.kind === 'direct' ? new ArrivingMemory(slot.mapRam(), incoming) : null;
-    let sharedDisksOffer: SharedDisksOffer | null = null;
+    let sharedDisksOffer: DiskDeduplicationOffer | null = null;
     try {
       sharedDisksOffer = slot.offerSharedDisks(incoming);
       this.feeder =
         this.#arrivingMemory !== null || qemuSocketPath === null
           ? new DeviceStatePipe(dependencies, qemuSocketPath)
-          : slot.openFeeder({ ...dependencies, qemuSocketPath });
+          : slot.openStreamFeeder({ ...dependencies, qemuSocketPath });
     } catch (error) {
       sharedDisksOffer?.close();
       this.#arrivingMemory?.close();
@@ -127,7 +127,7 @@ export class IncomingTransfers {
       return done(attempt(() => this.#readSavedDigests(firstPage, pageCount)));
     if (this.#arrivingMemory !== null)
       return this.#arrivingMemory.digests(firstPage, pageCount, done);
-    const streamedPageDigests = this.feeder.fedDigests();
+    const streamedPageDigests = this.feeder.fedPageDigests();
     if (streamedPageDigests !== null)
       return done(attempt(() => streamedPageDigests(firstPage, pageCount)));
     // No digests were taken as the pages arrived, because the migration stream could not be parsed.
@@ -140,10 +140,10 @@ export class IncomingTransfers {
    * Saves the digests of the received pages before the running VM changes its memory. From now on
    * `digests` returns the saved values, even after `close`.
    */
-  saveDigests(): void {
+  savePageDigests(): void {
     this.#hasSavedDigests = true;
     if (this.#options.verify !== 'after') return;
-    this.#savedDigests = this.#arrivingMemory?.receivedDigests() ?? this.feeder.fedDigests();
+    this.#savedDigests = this.#arrivingMemory?.receivedDigests() ?? this.feeder.fedPageDigests();
   }
 
   #readSavedDigests(firstPage: number, pageCount: number): Digests {

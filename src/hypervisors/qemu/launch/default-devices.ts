@@ -3,7 +3,7 @@
  * hot-plugged and unplugged devices would change which default devices the destination gets.
  */
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { VmDefinition } from '../../vmm/definition.ts';
+import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
 import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';
 
@@ -18,7 +18,7 @@ const SUPPRESS_DEFAULT_CDROM: CommandOption = { name: 'global', value: 'scsi-cd.
 export function withDefaultDevices(
   options: readonly CommandOption[],
   startupOptions: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
 ): readonly CommandOption[] {
   if (startupOptions.some(({ name }) => name === 'nodefaults')) return options;
   const added: CommandOption[] = [];
@@ -48,11 +48,14 @@ function isNetworkOption({ name }: CommandOption): boolean {
 }
 
 /** Nothing if the drive has an option already, as it does once a disc is inserted. */
-function defaultCdromOptions(options: readonly CommandOption[], vm: VmDefinition): CommandOption[] {
+function defaultCdromOptions(
+  options: readonly CommandOption[],
+  vm: LiveVmDefinition,
+): CommandOption[] {
   const names = new DriveNamer(vm.machine);
   const configuredDriveNames = options
     .flatMap((option) => driveSettings(option) ?? [])
-    .map((d) => names.next(d));
+    .map((drive) => names.next(drive));
   return vm.drives
     .filter(({ name }) => /^ide\d+-cd\d+$/.test(name) && !configuredDriveNames.includes(name))
     .map(({ name }) => ({

@@ -10,7 +10,7 @@ import {
   readCommandLine,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import type { DeviceDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
+import type { DeviceDefinition, LiveVmDefinition, MediumDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
 import { isNamedInOptions, runningVm } from '../runtime/running-vm.ts';
@@ -34,7 +34,7 @@ import {
 
 export interface DestinationArgumentInputs {
   readonly qmp: QmpClient;
-  readonly vm: VmDefinition;
+  readonly vm: LiveVmDefinition;
   /** The arguments that started the VM. */
   readonly args: readonly string[];
   /** The directory against which relative paths resolve. */
@@ -71,7 +71,10 @@ export async function destinationArguments(inputs: DestinationArgumentInputs): P
     ...sortParentsFirst(hotPluggedDevices).map(deviceOption),
   ];
   const optionsWithUsbPorts = await withUsbPorts(qmp, optionsWithPluggedDevices, vm);
-  const devices = withNodesOfDevices(await withGenerationId(qmp, optionsWithUsbPorts, vm), vm);
+  const devices = withDevicesOnCurrentNodes(
+    await withGenerationId(qmp, optionsWithUsbPorts, vm),
+    vm,
+  );
   const all = withDefaultDevices(
     withCurrentDriveMedia(devices, vm, workingDirectory),
     configured,
@@ -109,7 +112,7 @@ function optionIdsOf(
 /** Drops unplugged devices, even when a hot-plugged device has reused the id. */
 function withoutUnpluggedDevices(
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
   hotPluggedDefinitions: readonly DeviceDefinition[],
 ): readonly CommandOption[] {
   const paths = qomPathsByDeviceOption(options, vm);
@@ -143,9 +146,9 @@ function withCurrentNetdevs(
 }
 
 /** Points each device at its current block node, which a snapshot may have changed. */
-function withNodesOfDevices(
+function withDevicesOnCurrentNodes(
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
 ): readonly CommandOption[] {
   const paths = qomPathsByDeviceOption(options, vm);
   const drives = vm.drives.filter(({ name }) => name.startsWith('/'));

@@ -3,7 +3,7 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { readOfferedDataPath } from '../../../protocols/qemu/launch-memory.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { asDefinition, differenceBetween, type VmDefinition } from '../../vmm/definition.ts';
+import { asDefinition, differenceBetween, type LiveVmDefinition } from '../../vmm/definition.ts';
 import { NAMED_FILES_KEY } from '../../vmm/disks/contents/named-files.ts';
 import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 import { asRamBlocks, type RamBlockSizes } from '../checks/ram-blocks.ts';
@@ -46,7 +46,7 @@ export interface DestinationParameters {
   readonly permissions: SourcePermissions;
   readonly taps: readonly TapAttachment[];
   /** Null if the source runs an older release, which sends only the command line. */
-  readonly vm: VmDefinition | null;
+  readonly vm: LiveVmDefinition | null;
   /**
    * The CPU that the guest sees on the source. Null if the source runs an older release; the guest
    * then gets whatever CPU its arguments yield on this host.
@@ -97,8 +97,8 @@ function isString(value: unknown): value is string {
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination QEMU differs from the source's VM. */
 export function requireSameDefinition(
   name: string,
-  expected: VmDefinition,
-  actual: VmDefinition,
+  expected: LiveVmDefinition,
+  actual: LiveVmDefinition,
 ): void {
   const difference = differenceBetween(expected, actual);
   if (difference === null) return;

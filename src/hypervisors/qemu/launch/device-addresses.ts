@@ -4,7 +4,7 @@
  * match the guest's state.
  */
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import { deviceIdOf, type VmDefinition } from '../../vmm/definition.ts';
+import { deviceIdOf, type LiveVmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { qomPathsByDeviceOption } from './device-paths.ts';
 import { readDeviceSettings } from './plugged-devices.ts';
@@ -16,7 +16,7 @@ const ADDRESS_PROPERTIES: ReadonlySet<string> = new Set(['addr', 'scsi-id', 'lun
 export function withDeviceAddresses(
   qmp: QmpClient,
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
 ): Promise<readonly CommandOption[]> {
   return withAddressSettings(options, vm, async (path) => {
     const device = vm.devices.find((each) => each.path === path);
@@ -34,7 +34,7 @@ export function withDeviceAddresses(
 export async function withUsbPorts(
   qmp: QmpClient,
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
 ): Promise<readonly CommandOption[]> {
   if (!vm.devices.some(({ type }) => type.startsWith('usb-'))) return options;
   const usbListing = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info usb' });
@@ -47,7 +47,7 @@ export async function withUsbPorts(
 
 async function withAddressSettings(
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
   readAddressSettings: (path: string) => Promise<Readonly<Record<string, unknown>>>,
 ): Promise<readonly CommandOption[]> {
   const paths = qomPathsByDeviceOption(options, vm);

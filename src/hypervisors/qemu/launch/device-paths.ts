@@ -1,6 +1,6 @@
 /** The paths of command-line devices in QEMU's object tree: by id, or else numbered in order of creation. */
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { VmDefinition } from '../../vmm/definition.ts';
+import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { driveSettings } from './drive-names.ts';
 
 /**
@@ -9,7 +9,7 @@ import { driveSettings } from './drive-names.ts';
  */
 export function qomPathsByDeviceOption(
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
 ): ReadonlyMap<CommandOption, string> {
   const types = new Map(vm.devices.map(({ path, type }) => [path, type]));
   const paths = new Map<CommandOption, string>();

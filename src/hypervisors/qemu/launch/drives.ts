@@ -1,7 +1,7 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { DriveDefinition, MediumDefinition, VmDefinition } from '../../vmm/definition.ts';
+import type { DriveDefinition, LiveVmDefinition, MediumDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
 import { stillOpensMedium } from './block-nodes.ts';
 import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';
@@ -12,7 +12,7 @@ export const MEDIUM_KEY_PATTERN: RegExp =
 
 export function withCurrentDriveMedia(
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
   workingDirectory: string,
 ): readonly CommandOption[] {
   const names = new DriveNamer(vm.machine);

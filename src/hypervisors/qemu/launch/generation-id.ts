@@ -3,7 +3,7 @@
  * tell the guest that it was cloned or restored.
  */
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { VmDefinition } from '../../vmm/definition.ts';
+import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 const VMGENID_DRIVER = 'vmgenid';
@@ -12,7 +12,7 @@ const VMGENID_DRIVER = 'vmgenid';
 export async function withGenerationId(
   qmp: QmpClient,
   options: readonly CommandOption[],
-  vm: VmDefinition,
+  vm: LiveVmDefinition,
 ): Promise<readonly CommandOption[]> {
   if (!vm.devices.some(({ type }) => type === VMGENID_DRIVER)) return options;
   const { guid } = await qmp.ask<{ readonly guid: string }>('query-vm-generation-id');

@@ -5,7 +5,7 @@
 
 import { resolve } from 'node:path';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import type { VmDefinition } from '../../vmm/definition.ts';
+import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
@@ -28,7 +28,7 @@ import type { NetworkBackend } from './networks.ts';
  */
 export interface LaunchParameters extends Readonly<Record<string, unknown>> {
   readonly args: readonly string[];
-  readonly vm: VmDefinition;
+  readonly vm: LiveVmDefinition;
   readonly sharedDisks: readonly string[];
 }
 

@@ -13,7 +13,7 @@ export interface TapRequest {
   readonly hasVnetHeader: boolean;
 }
 
-export interface OpenInterface {
+export interface OpenedTapQueues {
   readonly name: string;
   readonly queues: readonly number[];
 }
@@ -23,7 +23,7 @@ export class TapDeviceOpener {
   readonly #openFds: number[] = [];
 
   /** Creates the tap unless it exists. A tap created here vanishes with its last descriptor. */
-  tap(request: TapRequest): OpenInterface {
+  tap(request: TapRequest): OpenedTapQueues {
     const queues = this.#openQueueFds('/dev/net/tun', request.queues);
     let { name } = request;
     for (const fd of queues) {
@@ -32,7 +32,7 @@ export class TapDeviceOpener {
     return { name, queues };
   }
 
-  async openMacvtap(name: string, count: number): Promise<OpenInterface> {
+  async openMacvtap(name: string, count: number): Promise<OpenedTapQueues> {
     const [{ ifindex } = { ifindex: 0 }] = await queryIprouteJson<IpLink>(
       'ip',
       'link',

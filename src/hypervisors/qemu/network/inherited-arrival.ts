@@ -6,7 +6,7 @@ import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import type { PendingCommands } from './pending-commands.ts';
 
-export class InheritedNetworkArrival {
+export class RecoveredNetworkArrival {
   readonly #pendingCommands: PendingCommands;
   readonly #qemu: QemuProcess;
 

@@ -18,7 +18,7 @@ import {
   unconnectedAttachment,
 } from './attachment.ts';
 import { commandsOnVmArrival, configureInterface } from './configure.ts';
-import { type OpenInterface, TapDeviceOpener } from './devices.ts';
+import { type OpenedTapQueues, TapDeviceOpener } from './devices.ts';
 import { NetworkHook } from './hook.ts';
 import { onceIncomingVmLoaded } from './inherited-arrival.ts';
 import { isOpenInQemu, macvtapDeviceNumber } from './open-interfaces.ts';
@@ -252,7 +252,7 @@ export class VmNetworks {
     return { args: writeCommandLine(options), descriptors };
   }
 
-  async #openInterface(tap: PlannedTap, devices: TapDeviceOpener): Promise<OpenInterface> {
+  async #openInterface(tap: PlannedTap, devices: TapDeviceOpener): Promise<OpenedTapQueues> {
     const { attachment, existing, settings, queues } = tap;
     const { macvtap, address } = attachment;
     const request = {

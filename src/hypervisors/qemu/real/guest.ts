@@ -16,7 +16,7 @@ import { readConsoleUrls } from '../consoles/listening.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { QemuGuest } from '../guest/guest.ts';
-import { InheritedNetworkArrival } from '../network/inherited-arrival.ts';
+import { RecoveredNetworkArrival } from '../network/inherited-arrival.ts';
 import { PendingCommands } from '../network/pending-commands.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
@@ -43,7 +43,7 @@ export class RealQemuGuest extends QemuGuest {
   readonly #process: RealQemuProcess;
   readonly #inspector: RealInspector;
   readonly #args: readonly string[];
-  readonly #networkArrival: InheritedNetworkArrival;
+  readonly #networkArrival: RecoveredNetworkArrival;
   #hostPageBytes: number | null = null;
 
   constructor(dependencies: RealQemuGuestDependencies) {
@@ -93,7 +93,7 @@ export class RealQemuGuest extends QemuGuest {
     this.#process = process;
     this.#inspector = inspector;
     this.#args = record.args;
-    this.#networkArrival = new InheritedNetworkArrival(PendingCommands.of(dataDir), process);
+    this.#networkArrival = new RecoveredNetworkArrival(PendingCommands.of(dataDir), process);
   }
 
   /** Also refreshes `consoles`, because the monitor can move them without any event. */

@@ -11,7 +11,7 @@ import type {
 import type { QemuInspector, RamProbeResult } from '../../../ports/qemu/guest.ts';
 import type { ImagePathContext } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
-import type { DescribedLaunch } from '../../../ports/vmm/source-disks.ts';
+import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { systemClock } from '../../../system/clock.ts';
@@ -61,7 +61,7 @@ import { describeRunTimeState } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
 import { describeChangeSince, type WatchedVmConfig } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
-import { readTpmRecord, tpmRecordVersion, tpmStateOf } from '../tpm/record.ts';
+import { readTpmRecord, tpmRecordChangeStamp, tpmStateOf } from '../tpm/record.ts';
 
 export class RealInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
@@ -106,7 +106,7 @@ export class RealInspector implements QemuInspector {
     }, done);
   }
 
-  prefetchLaunchData(): void {
+  prefetchBootFileHashes(): void {
     const { args } = this.#record;
     completeFromPromise(
       () => hashBootFiles({ args, workingDirectory: workingDirectoryOf(this.#pid) }),
@@ -114,7 +114,7 @@ export class RealInspector implements QemuInspector {
     );
   }
 
-  describeLaunch(options: MigrationRequestOptions, done: Completion<DescribedLaunch>): void {
+  describeLaunch(options: MigrationRequestOptions, done: Completion<LaunchDataAndDisks>): void {
     this.#runWithLostFileCaution(async () => {
       const qmp = await this.#sharedQmpSnapshot();
       const warnings = new WarningCollector();
@@ -139,7 +139,7 @@ export class RealInspector implements QemuInspector {
     source: RecordWithNetworks,
     options: MigrationRequestOptions,
     warnings: WarningCollector,
-  ): Promise<DescribedLaunch> {
+  ): Promise<LaunchDataAndDisks> {
     const { reference, runDirectory } = this.#process;
     const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
     const [launch, cpu] = await Promise.all([
@@ -222,7 +222,7 @@ export class RealInspector implements QemuInspector {
   imagePathContext(): ImagePathContext {
     const { runDirectory } = this.#process;
     const run = new RunDirectoryRecords(runDirectory);
-    const version = `${run.guestRecordVersion()} ${tpmRecordVersion(runDirectory)}`;
+    const version = `${run.guestRecordVersion()} ${tpmRecordChangeStamp(runDirectory)}`;
     if (this.#cachedImagePathContext?.version === version) return this.#cachedImagePathContext;
     const record = valueIfPresent(run.guest());
     const pathContext = this.#imagePathContextOf(record ?? this.#record);
@@ -252,13 +252,13 @@ export class RealInspector implements QemuInspector {
   }
 
   #runWithLostFileCaution<T>(work: () => Promise<T>, done: Completion<T>): void {
-    const rethrowWithCaution = async (error: unknown): Promise<never> => {
+    const rethrowWithLostFileCaution = async (error: unknown): Promise<never> => {
       const reading = this.#process
         .qmp()
         .then((qmp) => readDrives(qmp, workingDirectoryOf(this.#pid)));
       throw withLostFileCaution(error, await reading.catch(() => []), this.#pid);
     };
-    completeFromPromise(() => work().catch(rethrowWithCaution), done);
+    completeFromPromise(() => work().catch(rethrowWithLostFileCaution), done);
   }
 
   async #findDisks(

@@ -7,7 +7,7 @@ import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { nativePageHost } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../memory/page-host.ts';
 import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts';
@@ -22,7 +22,7 @@ import type { RealQemuProcess } from '../process.ts';
 export function sourceMemory(process: RealQemuProcess, memoryBytes: number): SourceMemory {
   const { name, pid } = process.reference;
   return {
-    host: nativePageHost,
+    host: nativePageOperations,
     trackRam: (done) =>
       completeFromPromise(async () => findAndTrackRam(await process.qmp(), pid, name), done),
     lastScanMs: () => estimateFinalScanMs(pid),

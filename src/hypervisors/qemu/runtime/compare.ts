@@ -10,8 +10,8 @@ import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import {
   deviceSettings,
+  driveIoSettings,
   IO_LIMIT_LABEL,
-  mediumSettings,
   objectSettings,
   pciSlotSettings,
   type RunTimeSetting,
@@ -48,7 +48,7 @@ async function readSettings(qmp: QmpClient): Promise<readonly RunTimeSetting[]> 
   ]);
   return [
     ...slotSettings,
-    ...mediumSettings(blocks),
+    ...driveIoSettings(blocks),
     ...writeThresholdSettings(nodes, blocks),
     ...(await objectSettings(qmp, objects)),
     ...(await deviceSettings(qmp, devices)),

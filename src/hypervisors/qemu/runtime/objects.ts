@@ -44,7 +44,8 @@ export async function withCurrentObjects(
   const remainingAndStartupOptions = [...remainingOptions, ...vm.startupOptions];
   const added = objects.filter(
     (one) =>
-      !isCreatedByQemu(one) && !remainingAndStartupOptions.some((o) => createsObject(o, one)),
+      !isCreatedByQemu(one) &&
+      !remainingAndStartupOptions.some((option) => createsObject(option, one)),
   );
   const filterPositions = added.some(isFilter)
     ? await readFilterPositions(vm.qmp)
@@ -93,12 +94,13 @@ function isFilter({ type }: QemuObject): boolean {
 async function readFilterPositions(qmp: QmpClient): Promise<Map<string, object>> {
   const text = await qmp.ask<string>('human-monitor-command', { 'command-line': 'info network' });
   const ids = text.split('\n').map((line) => /^ +- (\S+): type=/.exec(line)?.[1]);
-  const positions = new Map<string, object>();
+  const positionByFilterId = new Map<string, object>();
   ids.forEach((id, index) => {
     const previousId = ids[index - 1];
-    if (id !== undefined) positions.set(id, { position: previousId ? `id=${previousId}` : 'head' });
+    if (id !== undefined)
+      positionByFilterId.set(id, { position: previousId ? `id=${previousId}` : 'head' });
   });
-  return positions;
+  return positionByFilterId;
 }
 
 async function readCreationProperties(qmp: QmpClient, object: QemuObject): Promise<object> {

@@ -6,7 +6,7 @@ import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { parseCarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
-import type { VmDefinition } from '../../vmm/definition.ts';
+import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { checkBitmapDisks, chooseBitmapsToMigrate } from './bitmaps.ts';
 import { queryBlockDevices } from './blocks.ts';
@@ -39,7 +39,7 @@ export async function withRunTimeOptions(
 /** The source's additions to the launch data. */
 export async function describeRunTimeState(
   source: RunningVm,
-  { vm, args }: { readonly vm: VmDefinition; readonly args: readonly string[] },
+  { vm, args }: { readonly vm: LiveVmDefinition; readonly args: readonly string[] },
   copied: readonly CopiedDisk[],
 ): Promise<LaunchData> {
   const { qmp, warnings } = source;

@@ -50,7 +50,7 @@ export function isIoLimiterOrFilter({ type }: QemuObject): boolean {
   return /^(?:throttle|filter)-/.test(type);
 }
 
-export function mediumSettings(blocks: readonly QmpBlockInfo[]): readonly RunTimeSetting[] {
+export function driveIoSettings(blocks: readonly QmpBlockInfo[]): readonly RunTimeSetting[] {
   return blocks.flatMap((block) => {
     const { device, qdev, inserted } = block;
     if (inserted === undefined || qdev === undefined) return [];

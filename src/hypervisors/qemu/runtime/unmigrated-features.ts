@@ -76,7 +76,7 @@ function isRemoteMonitor(option: CommandOption, all: readonly CommandOption[]): 
   }
   return all.some(({ name, value }) => {
     const settings = OptionSettings.read(value ?? '', 'backend');
-    const isRemote = settings.get('port') !== null || settings.get('backend') === 'pty';
-    return name === 'chardev' && settings.get('id') === id && isRemote;
+    const isPortOrPty = settings.get('port') !== null || settings.get('backend') === 'pty';
+    return name === 'chardev' && settings.get('id') === id && isPortOrPty;
   });
 }

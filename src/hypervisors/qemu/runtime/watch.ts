@@ -11,7 +11,7 @@ import { driveName, type QmpBlockInfo, queryBlockDevices } from './blocks.ts';
 import { differsFromDefault } from './compare.ts';
 import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
-import { isIoLimiterOrFilter, mediumSettings, objectSettings } from './settings.ts';
+import { driveIoSettings, isIoLimiterOrFilter, objectSettings } from './settings.ts';
 
 export type WatchedVmConfig = Readonly<Record<string, unknown>>;
 
@@ -48,7 +48,7 @@ async function buildWatchedVmConfig(
     qomChildrenOf(qmp, '/chardevs'),
   ]);
   const limitersAndFilters = objects.filter(isIoLimiterOrFilter);
-  const settings = [...mediumSettings(blocks), ...(await objectSettings(qmp, limitersAndFilters))];
+  const settings = [...driveIoSettings(blocks), ...(await objectSettings(qmp, limitersAndFilters))];
   const bitmaps = blocks.flatMap((block) =>
     (block.inserted?.['dirty-bitmaps'] ?? []).flatMap(({ name }) =>
       name === undefined || isDwcpName(name) ? [] : [`bitmap ${name} of drive ${driveName(block)}`],

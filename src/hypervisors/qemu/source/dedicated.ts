@@ -6,7 +6,7 @@ import { type LinkEncodingState, STREAM_FD_NAME } from '../../../protocols/vmm/s
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 
-export function linkState({ link, maxBandwidth }: OutgoingOptions): LinkEncodingState {
+export function linkEncodingState({ link, maxBandwidth }: OutgoingOptions): LinkEncodingState {
   const policy = link.codecPolicy();
   return {
     sendsUnencodedPages: policy.kind === 'raw',

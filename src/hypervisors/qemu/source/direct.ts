@@ -9,7 +9,7 @@ import type {
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
-import type { Carrier } from '../../../ports/vmm/carrier.ts';
+import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   type DirectEffect,
@@ -29,7 +29,7 @@ export class DirectOutgoing implements OutgoingMigration {
   readonly #dependencies: SourceDependencies;
   readonly #ram: TrackedRam;
   readonly #rounds: PageRounds;
-  readonly #deviceStateCarrier: Carrier;
+  readonly #deviceStateCarrier: MigrationStreamCarrier;
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
 
   /**

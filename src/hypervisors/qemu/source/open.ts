@@ -33,7 +33,7 @@ import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocol
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
 import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
-import { linkState, openDedicatedConnection } from './dedicated.ts';
+import { linkEncodingState, openDedicatedConnection } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceDependencies, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
@@ -91,18 +91,18 @@ function* openMemoryTransfer(
   const { mayPostcopy = false } = options;
   const { name, machine } = vm.description;
   const offer = decodeQemuEndpoint(options.endpoint).memory;
-  const noMigrationCheck = startDialogueSteps(vm.process, checkNoMigration(name));
+  const pendingNoMigrationCheck = startDialogueSteps(vm.process, checkNoMigration(name));
   const stopDeduplication = yield* call<() => void>((done) =>
     vm.memory.enableSharedDiskReferences(options, done),
   );
   try {
-    yield* noMigrationCheck;
+    yield* pendingNoMigrationCheck;
     const capabilities = Object.keys(settings.capabilities);
     const args = vm.inspector.commandLine();
     const { dedicated = null } = options.link;
     const dataPathFacts = {
       offer,
-      ...linkState(options),
+      ...linkEncodingState(options),
       isPlainTcp: dedicated !== null,
       isBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
@@ -182,7 +182,10 @@ function requireVerifiableRam(
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate with --verify off.' });
 }
 
-function* openDirect(context: OpenOutgoingContext, isPeerEmpty: boolean): Steps<DirectOutgoing> {
+function* openDirect(
+  context: OpenOutgoingContext,
+  isDestinationRamEmpty: boolean,
+): Steps<DirectOutgoing> {
   const { process, memory, description } = context.vm;
   // No page is tracked before the first round, so the tracker can be set up meanwhile.
   const pendingTrackedRam = startCall<TrackedRam>((done) => memory.trackRam(done));
@@ -200,7 +203,7 @@ function* openDirect(context: OpenOutgoingContext, isPeerEmpty: boolean): Steps<
     yield* closeUnusedTracking(pendingTrackedRam);
     throw error;
   }
-  return new DirectOutgoing(dependencies, yield* pendingTrackedRam, isPeerEmpty);
+  return new DirectOutgoing(dependencies, yield* pendingTrackedRam, isDestinationRamEmpty);
 }
 
 function* closeUnusedTracking(pendingTrackedRam: Steps<TrackedRam>): Steps<void> {
@@ -229,6 +232,6 @@ function* checkAndRecordRunState(
   const isPausedByOperator = !isLiveRunState(status);
   process.recordPauseCause(pauseCauseWhileMigrating(isPausedByOperator));
   const socketPath = files.newStreamSocketPath(context.options.transferId);
-  const waitsForPause = defersSwitchover && status === 'running';
-  return { ...context, socketPath, isPausedByOperator, waitsForPause };
+  const switchoverAwaitsPause = defersSwitchover && status === 'running';
+  return { ...context, socketPath, isPausedByOperator, waitsForPause: switchoverAwaitsPause };
 }

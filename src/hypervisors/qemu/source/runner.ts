@@ -8,7 +8,7 @@ import type { GuestDescription, OutgoingOptions } from '../../../ports/hyperviso
 import type { GuestFiles, QemuInspector, SourceMemory } from '../../../ports/qemu/guest.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
-import type { Machine, ProcessEffect, ProcessInput } from '../../../protocols/vmm/machine.ts';
+import type { Machine, ProcessInput, QemuProcessEffect } from '../../../protocols/vmm/machine.ts';
 import type { Request, SourceEffect } from '../../../protocols/vmm/source/requests.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -61,13 +61,13 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     dependencies: SourceDependencies,
     machine: Machine<
       Input | CloseInput | ProcessInput<Tag>,
-      Effect | SourceEffect<Tag> | ProcessEffect<Tag>
+      Effect | SourceEffect<Tag> | QemuProcessEffect<Tag>
     >,
-    performPathEffect: (effect: Effect) => void,
+    performDataPathEffect: (effect: Effect) => void,
   ) {
     const { process, clock } = dependencies.vm;
     const perform = (effect: Effect | SourceEffect<Tag>): void =>
-      isCommonEffect<Tag>(effect) ? this.#perform(effect) : performPathEffect(effect);
+      isCommonEffect<Tag>(effect) ? this.#perform(effect) : performDataPathEffect(effect);
     this.#dependencies = dependencies;
     this.#runner = new StateMachineRunner({ machine, process, clock, perform });
     this.#runner.listen();
@@ -102,7 +102,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
   close(): void {
     this.#isClosed = true;
     this.#runner.send({ type: 'close' });
-    this.#runner.stopListening();
+    this.#runner.stopListeningToQemu();
     this.#dependencies.stopDeduplication();
     this.#cancelPending();
   }

@@ -1,6 +1,6 @@
 /**
  * The source side of a migration through QEMU's migration stream. Connects the `StreamSource` state
- * machine to a `Carrier`, which transports the stream to the destination.
+ * machine to a `MigrationStreamCarrier`, which transports the stream to the destination.
  */
 
 import type {
@@ -11,7 +11,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
-import type { Carrier } from '../../../ports/vmm/carrier.ts';
+import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
 import { StartOverError } from '../../../protocols/migration/errors.ts';
 import {
@@ -20,17 +20,17 @@ import {
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { StreamTransportEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
-import { isStartOver } from '../../../protocols/vmm/return-path.ts';
+import { isStartOverMessage } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import {
-  dedicatedCarrier,
+  dedicatedConnectionCarrier,
   POSTCOPY_UNACKED_WINDOW_BYTES,
   passThroughCarrier,
 } from '../../vmm/carrier.ts';
 import { runDialogue } from '../../vmm/run-dialogue.ts';
-import { linkState } from './dedicated.ts';
+import { linkEncodingState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
@@ -40,7 +40,7 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly #dependencies: SourceDependencies;
   readonly #digests: RamDigestsWithCoverage;
   readonly #connection: DedicatedConnection | null;
-  readonly #carrier: Carrier;
+  readonly #streamCarrier: MigrationStreamCarrier;
   readonly #machine: StreamSource;
   readonly #runner: SourceRunner<StreamTag, StreamInput, StreamTransportEffect>;
 
@@ -57,7 +57,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#dependencies = dependencies;
     this.#digests = digests;
     this.#connection = connection;
-    this.#carrier = this.#openCarrier(route, stagingBytes);
+    this.#streamCarrier = this.#openCarrier(route, stagingBytes);
     const stateMachineOptions = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, stateMachineOptions);
     this.#runner = new SourceRunner(dependencies, this.#machine, (effect) => this.#perform(effect));
@@ -85,7 +85,7 @@ export class StreamOutgoing implements OutgoingMigration {
   progress(): TransferProgress {
     const { info } = this.#machine;
     const { pageBytes } = this.#dependencies.vm.description;
-    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#carrier.counters();
+    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#streamCarrier.counters();
     const qemuCounters = {
       zeroPages: info.zeroPages,
       duplicatePages: 0,
@@ -141,21 +141,21 @@ export class StreamOutgoing implements OutgoingMigration {
   detach(): void {
     if (this.#runner.isClosed) return;
     this.#runner.close();
-    this.#carrier.close();
+    this.#streamCarrier.close();
     this.#digests.close();
   }
 
   writeReturn(bytes: Uint8Array): void {
     if (this.#runner.isClosed) return;
-    if (!isStartOver(bytes)) return this.#carrier.writeReturn(bytes);
+    if (!isStartOverMessage(bytes)) return this.#streamCarrier.writeReturn(bytes);
     const error = new StartOverError('the destination QEMU died', 'ERR_DWCP_GUEST_FAILED');
     this.#runner.send({ type: 'carrierFailed', error });
   }
 
-  #openCarrier(route: StreamRoute, stagingBytes: number): Carrier {
+  #openCarrier(route: StreamRoute, stagingBytes: number): MigrationStreamCarrier {
     const { vm, options, socketPath: listenPath } = this.#dependencies;
     const defer = (run: () => void): void => vm.memory.host.later(run);
-    if (this.#connection !== null) return dedicatedCarrier(this.#connection, defer);
+    if (this.#connection !== null) return dedicatedConnectionCarrier(this.#connection, defer);
     const { link, transferId, epoch, profile, onWritten } = options;
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
@@ -170,7 +170,7 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   #perform(effect: StreamTransportEffect): void {
-    const carrier = this.#carrier;
+    const carrier = this.#streamCarrier;
     switch (effect.type) {
       case 'setReading':
         return carrier.setReading(effect.isReading);
@@ -186,7 +186,7 @@ export class StreamOutgoing implements OutgoingMigration {
       }
       case 'checkLink': {
         const sent = this.#connection?.counters();
-        const link = linkState(this.#dependencies.options);
+        const link = linkEncodingState(this.#dependencies.options);
         return this.#runner.send({ type: 'linkChecked', link, sent });
       }
     }

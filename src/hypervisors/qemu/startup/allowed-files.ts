@@ -7,20 +7,20 @@ import {
   checkQcow2References,
   type PathPolicy,
   readFileHead,
-  runFileChecks,
+  refuseOnUnreadableFile,
 } from '../../vmm/allowed-paths.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
-import { parseNamedFiles } from '../../vmm/disks/contents/named-files.ts';
+import { parseNamedReadOnlyFiles } from '../../vmm/disks/contents/named-files.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
 import { defaultNamedPath, type NamedPath, pathsInArguments } from '../host-files/named-paths.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths } from '../monitors.ts';
-import type { QemuHost } from './destination.ts';
+import type { QemuHostSettings } from './destination.ts';
 
-type Host = Pick<QemuHost, 'dataDir' | 'qemu'>;
+type Host = Pick<QemuHostSettings, 'dataDir' | 'qemu'>;
 
 const ALLOW_PATHS_CONFIG_KEY = 'qemu.allow.paths';
 const ALWAYS_ALLOWED_PATHS = [
@@ -41,7 +41,9 @@ const FILE_REFERENCING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
 export function checkDefinedVmFilesAllowed(host: Host, vm: string, args: readonly string[]): void {
   if (!host.qemu.allow?.paths) return;
   const directory = process.cwd();
-  runFileChecks(vm, () => checkNamedPaths(host, vm, directory, pathsInArguments(args, directory)));
+  refuseOnUnreadableFile(vm, () =>
+    checkNamedPaths(host, vm, directory, pathsInArguments(args, directory)),
+  );
 }
 
 export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescription): void {
@@ -72,11 +74,11 @@ export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescri
   ];
   // These are compared with the source's, and used in place of a copy.
   const readOnlyFiles = [
-    ...parseNamedFiles(launch),
+    ...parseNamedReadOnlyFiles(launch),
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
   ].filter(({ file }) => existsSync(file));
-  runFileChecks(vm, () =>
+  refuseOnUnreadableFile(vm, () =>
     checkNamedPaths(host, vm, directory, [
       ...pathsInArguments(parameters.args, directory),
       ...writtenPaths.map(defaultNamedPath),

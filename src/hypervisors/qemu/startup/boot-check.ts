@@ -16,7 +16,7 @@ import { dryRunArguments } from '../host-files/trial-options.ts';
 import { parseDefinedTaps } from '../network/defined-taps.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import { checkDefinedVmFilesAllowed } from './allowed-files.ts';
-import type { QemuHost } from './destination.ts';
+import type { QemuHostSettings } from './destination.ts';
 import { requireDirectoriesAvailable } from './host-needs.ts';
 import { filesToBoot } from './needed-files.ts';
 
@@ -26,7 +26,7 @@ const QMP_QUIT_SCRIPT = '{"execute":"qmp_capabilities"}{"execute":"quit"}';
 
 /** Throws what a start would fail with. Changes nothing. */
 export async function checkBoot(
-  host: Omit<QemuHost, 'directUnderKvm'>,
+  host: Omit<QemuHostSettings, 'directUnderKvm'>,
   vm: string,
   definedArgs: readonly string[],
 ): Promise<void> {

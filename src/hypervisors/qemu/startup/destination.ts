@@ -46,14 +46,14 @@ import {
 import { killRunProcesses, type ManagedQemu, manageQemu } from './managed.ts';
 import { filesNeededAtSwitchover } from './needed-files.ts';
 
-export interface QemuHost extends HostMemorySettings {
+export interface QemuHostSettings extends HostMemorySettings {
   readonly dataDir: string;
   readonly qemu: QemuBinary;
   readonly directUnderKvm: boolean;
   readonly network?: QemuSettings['network'];
 }
 
-export interface DestinationDependencies extends QemuHost {
+export interface DestinationDependencies extends QemuHostSettings {
   readonly runDirectory: string;
   readonly description: GuestDescription;
   readonly parameters: DestinationParameters;

@@ -17,10 +17,10 @@ import { supportsDryRun } from '../host-files/trial-options.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { checkIncomingVmFilesAllowed } from './allowed-files.ts';
-import type { QemuHost } from './destination.ts';
+import type { QemuHostSettings } from './destination.ts';
 import { killRunProcesses } from './managed.ts';
 import { filesNeededOnArrival } from './needed-files.ts';
-import { RealSlot } from './slot.ts';
+import { RealDestinationSlot } from './slot.ts';
 import { withDryRunImages } from './trial-images.ts';
 
 const QUIT_TIMEOUT_MS = 3_000;
@@ -30,7 +30,7 @@ const QUIT_TIMEOUT_MS = 3_000;
  * file behind.
  */
 export async function checkDestination(
-  host: QemuHost,
+  host: QemuHostSettings,
   description: GuestDescription,
   mayPostcopy: boolean,
   reservedTargets: readonly TargetImage[] = [],
@@ -43,12 +43,12 @@ export async function checkDestination(
   await requireHostNeedsMet(filesNeededOnArrival(description), 'check');
   const diskSpace = await checkTargets(host.dataDir, description, reservedTargets);
   const runDirectory = makeRunDirectory(host.dataDir);
-  let openedSlot: RealSlot | null = null;
+  let openedSlot: RealDestinationSlot | null = null;
   try {
     const parameters = readDestinationParameters(
       await withDryRunImages(host, description, runDirectory),
     );
-    const slot = new RealSlot({
+    const slot = new RealDestinationSlot({
       host,
       description,
       parameters,

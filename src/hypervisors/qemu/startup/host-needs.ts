@@ -51,16 +51,16 @@ export function allowedPidAndMonitorFiles(
   warnings: WarningCollector,
 ): PidAndMonitorFiles {
   requireDirectoriesAvailable(vm, parameters, allowed);
-  const keepOrWarn = (file: string, mayCreateFile: boolean): boolean => {
+  const warnUnlessAllowed = (file: string, mayCreateFile: boolean): boolean => {
     if (!mayCreateFile)
       warnings.warn(`${file} is not created: it is outside qemu.allow.directories`);
     return mayCreateFile;
   };
   const monitors = monitorLinkPaths(parameters.monitors).filter((file) =>
-    keepOrWarn(file, existsOrMayBeCreated(dirname(file), allowed)),
+    warnUnlessAllowed(file, existsOrMayBeCreated(dirname(file), allowed)),
   );
   const pidFile = parameters.pidFile === null ? null : resolve(parameters.pidFile);
-  if (pidFile !== null && keepOrWarn(pidFile, isInAllowedDirectory(pidFile, allowed))) {
+  if (pidFile !== null && warnUnlessAllowed(pidFile, isInAllowedDirectory(pidFile, allowed))) {
     return { pidFile, filesCreatedAfterArrival: [...monitors, pidFile] };
   }
   return { pidFile: undefined, filesCreatedAfterArrival: monitors };

@@ -16,22 +16,22 @@ import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { RealQemuGuest } from '../real/guest.ts';
-import { QemuRecords } from '../run-directory.ts';
-import type { QemuHost } from './destination.ts';
+import { QemuRunDirectories } from '../run-directory.ts';
+import type { QemuHostSettings } from './destination.ts';
 import { killRunProcesses, liveSocketOf } from './managed.ts';
-import { RealSlot } from './slot.ts';
+import { RealDestinationSlot } from './slot.ts';
 
 export class RealLauncher implements QemuLauncher {
-  readonly #host: QemuHost;
+  readonly #host: QemuHostSettings;
 
-  constructor(host: QemuHost) {
+  constructor(host: QemuHostSettings) {
     this.#host = host;
   }
 
   attach(reference: GuestReference, done: Completion<Guest | null>): void {
     const { dataDir, qemu, directUnderKvm } = this.#host;
     completeFromPromise(async () => {
-      const found = QemuRecords.in(dataDir).recover(reference, isAlive(reference));
+      const found = QemuRunDirectories.in(dataDir).recover(reference, isAlive(reference));
       if (found === null) return null;
       const { run, record } = found;
       if (record.restoresSettings !== true) {
@@ -72,7 +72,7 @@ export class RealLauncher implements QemuLauncher {
     if (refusal !== null) throw refusal;
     const runDirectory = makeRunDirectory(host.dataDir);
     try {
-      return new RealSlot({
+      return new RealDestinationSlot({
         host,
         description,
         parameters,
@@ -88,11 +88,11 @@ export class RealLauncher implements QemuLauncher {
   }
 
   protectFromOrphanKill({ socketPath }: GuestReference): void {
-    attempt(() => QemuRecords.in(this.#host.dataDir).find(socketPath)?.run.protect());
+    attempt(() => QemuRunDirectories.in(this.#host.dataDir).find(socketPath)?.run.protect());
   }
 
   runDirectories(): readonly RunDirectory[] {
-    const runs = QemuRecords.in(this.#host.dataDir).runs();
+    const runs = QemuRunDirectories.in(this.#host.dataDir).runs();
     return runs.map((run) => ({
       ...run.describe(liveSocketOf(run.directory)),
       destroy: (done) =>

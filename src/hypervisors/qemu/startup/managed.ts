@@ -20,7 +20,7 @@ import { RealQemuGuest } from '../real/guest.ts';
 import { RunDirectoryRecords } from '../run-directory.ts';
 import { killAgentStartedSwtpm, recordSwtpm } from '../tpm/record.ts';
 
-export interface ManageOptions {
+export interface ManageQemuOptions {
   readonly qemu: QemuBinary;
   readonly name: string;
   readonly runDirectory: string;
@@ -40,7 +40,7 @@ export interface ManagedQemu {
 }
 
 /** Connects to QEMU and writes the VM's record, because a restarted agent cannot query a frozen QEMU. */
-export async function manageQemu(options: ManageOptions): Promise<ManagedQemu> {
+export async function manageQemu(options: ManageQemuOptions): Promise<ManagedQemu> {
   const { name, runDirectory, qmpPath, process, args, sharedDisks, monitors } = options;
   const listener = { onEvent: () => {}, onClose: () => {} };
   const qmp = await openQmp({ path: qmpPath, ...listener }).catch(async (error: unknown) => {

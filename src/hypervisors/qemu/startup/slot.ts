@@ -12,11 +12,11 @@ import type {
 import type { DigestKey } from '../../../ports/memory.ts';
 import type {
   DestinationSlot,
+  DiskDeduplicationOffer,
   LaunchedQemu,
-  SharedDisksOffer,
 } from '../../../ports/qemu/launch.ts';
-import type { StorageOffer } from '../../../ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { SharedStorageOffer } from '../../../ports/transport.ts';
+import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -44,12 +44,12 @@ import {
   type DestinationParameters,
   SUPPORTED_SOURCE_EXPECTATIONS,
 } from '../launch/destination-parameters.ts';
-import { DestinationQemu, type QemuHost } from './destination.ts';
+import { DestinationQemu, type QemuHostSettings } from './destination.ts';
 import { admitAccountAndWarn, allowedPidAndMonitorFiles } from './host-needs.ts';
 import { killRunProcesses } from './managed.ts';
 
-export interface SlotDependencies {
-  readonly host: QemuHost;
+export interface DestinationSlotDependencies {
+  readonly host: QemuHostSettings;
   readonly description: GuestDescription;
   readonly parameters: DestinationParameters;
   readonly runDirectory: string;
@@ -59,21 +59,21 @@ export interface SlotDependencies {
   readonly onProgress?: OnProgress | undefined;
 }
 
-export class RealSlot implements DestinationSlot {
+export class RealDestinationSlot implements DestinationSlot {
   readonly isDirectOffered: boolean;
   readonly keepsRamOnQemuExit: boolean;
   readonly mayFillRamBeforeLaunch: boolean;
   readonly hasRamFromEarlierAttempt: boolean;
-  readonly #dependencies: SlotDependencies;
+  readonly #dependencies: DestinationSlotDependencies;
   readonly #ram: AgentOwnedRam;
   readonly #warnings = new WarningCollector();
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #currentQemu: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
-  #sharedDisksOffer: StorageOffer | null = null;
+  #sharedDisksOffer: SharedStorageOffer | null = null;
   #isRamMapped = false;
 
-  constructor(dependencies: SlotDependencies) {
+  constructor(dependencies: DestinationSlotDependencies) {
     const { host, parameters, former } = dependencies;
     const { directUnderKvm } = host;
     const files = allowedPidAndMonitorFiles(
@@ -178,11 +178,11 @@ export class RealSlot implements DestinationSlot {
     };
   }
 
-  openFeeder(options: FeederOptions): Feeder {
+  openStreamFeeder(options: QemuFeederOptions): Feeder {
     return new QemuFeeder(options, () => this.#qemu().pid);
   }
 
-  offerSharedDisks(options: IncomingOptions): SharedDisksOffer {
+  offerSharedDisks(options: IncomingOptions): DiskDeduplicationOffer {
     this.#sharedDisksOffer = offerDisksForDeduplication(
       options,
       uncopiedFiles(options.description),

@@ -6,7 +6,7 @@
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
+import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { type ImageHost, Qcow2Server } from '../../vmm/disks/images/qcow2-server.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
@@ -24,7 +24,7 @@ export async function withDryRunImages(
   const { copied } = readDiskParameters(description);
   if (copied.length === 0) return description.launch;
   const imageResults = await Promise.allSettled(
-    copied.map(async (disk, index): Promise<PlacedImage> => {
+    copied.map(async (disk, index): Promise<DestinationImage> => {
       const { format, sizeBytes } = disk;
       const file = join(directory, `trial-${index}.${format}`);
       writeFileSync(file, '', { mode: 0o600 });

@@ -55,7 +55,7 @@ export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | nu
   return swtpm;
 }
 
-export function tpmRecordVersion(runDirectory: string): string {
+export function tpmRecordChangeStamp(runDirectory: string): string {
   return fileChangeStampOf(join(runDirectory, TPM_RECORD_FILE));
 }
 

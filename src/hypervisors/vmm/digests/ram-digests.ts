@@ -12,7 +12,7 @@ import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { readTextOrEmpty } from '../find-process.ts';
 import { type MappedFile, PAGE_BYTES, readSmaps, sharedFiles } from '../memory.ts';
 
-export interface QemuRam {
+export interface QemuRamLocation {
   readonly pid: number;
   readonly memoryBytes: number;
   /** Where the RAM of each NUMA node is. Without nodes, the RAM is one mapping. */
@@ -24,7 +24,7 @@ type AddressRange = Pick<MappedFile, 'address' | 'sizeBytes'>;
 type RamPart = AddressRange & ProcessMemory;
 
 /** Looks for the RAM only at the first `read`. */
-export function openRamDigests(ram: QemuRam, key: DigestKey): RamDigests {
+export function openRamDigests(ram: QemuRamLocation, key: DigestKey): RamDigests {
   let partsPromise: Promise<readonly RamPart[]> | null = null;
   const read = async (firstPage: number, pageCount: number): Promise<Digests> => {
     partsPromise ??= openRamParts(ram);
@@ -61,7 +61,7 @@ function closeRamParts(parts: readonly RamPart[]): void {
  * Finds the RAM mapping by its size, because a frozen QEMU cannot be queried. Throws
  * `ERR_DWCP_UNSUPPORTED` unless exactly one mapping has that size and is readable.
  */
-async function openRamParts(ram: QemuRam): Promise<readonly RamPart[]> {
+async function openRamParts(ram: QemuRamLocation): Promise<readonly RamPart[]> {
   const { pid, memoryBytes, nodes = [], marksDiscarded = false } = ram;
   const partOf = ({ address, sizeBytes }: AddressRange): RamPart => ({
     pid,

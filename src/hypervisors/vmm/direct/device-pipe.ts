@@ -4,17 +4,17 @@
  */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { ByteReceiver } from '../../../ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
 
 export class DeviceStatePipe implements Feeder {
   readonly #incomingOptions: IncomingOptions;
-  readonly #onEvent: FeederOptions['onEvent'];
+  readonly #onEvent: QemuFeederOptions['onEvent'];
   #receiver: ByteReceiver | null;
 
   /** `qemuSocketPath` is null while QEMU is starting. `replace` then opens the pipe. */
   constructor(
-    { incoming, onEvent }: Pick<FeederOptions, 'incoming' | 'onEvent'>,
+    { incoming, onEvent }: Pick<QemuFeederOptions, 'incoming' | 'onEvent'>,
     qemuSocketPath: string | null,
   ) {
     this.#incomingOptions = incoming;
@@ -39,7 +39,7 @@ export class DeviceStatePipe implements Feeder {
     this.#receiver = this.#receive(qemuSocketPath);
   }
 
-  fedDigests(): null {
+  fedPageDigests(): null {
     return null;
   }
 

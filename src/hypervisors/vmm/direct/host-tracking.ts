@@ -10,7 +10,7 @@ import { DwcpError } from '../../../util/errors.ts';
 const KERNEL_VERSION_MIN = { major: 6, minor: 7 };
 const KERNEL_VERSION_MIN_TEXT = `${KERNEL_VERSION_MIN.major}.${KERNEL_VERSION_MIN.minor}`;
 
-export interface WriteTrackingHost {
+export interface WriteTrackingProbe {
   readonly kernelRelease: string;
   /** Throws the kernel's error when the tracking does not work. */
   tryWriteTracking(backend: 'outside'): void;
@@ -24,7 +24,7 @@ export interface WriteTrackingProblem {
 let hasTrackingProbePassed = false;
 
 /** The agent's own host. A probe forks the agent, so it is not repeated once it has passed. */
-export const localWriteTrackingHost: WriteTrackingHost = {
+export const localWriteTrackingHost: WriteTrackingProbe = {
   kernelRelease: release(),
   tryWriteTracking(backend) {
     if (!hasTrackingProbePassed) probeWriteTracking(backend);
@@ -36,7 +36,7 @@ export const localWriteTrackingHost: WriteTrackingHost = {
  * Tests write and hole-punch tracking on a small process. The kernel version is used only to
  * explain a failure, because kernels have backports.
  */
-export function probeWriteTrackingProblem(host: WriteTrackingHost): WriteTrackingProblem | null {
+export function probeWriteTrackingProblem(host: WriteTrackingProbe): WriteTrackingProblem | null {
   try {
     host.tryWriteTracking('outside');
     return null;

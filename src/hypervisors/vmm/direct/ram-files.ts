@@ -6,7 +6,7 @@ import { resolve } from 'node:path';
 import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../native.ts';
 import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
-import { nativePageHost } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../memory/page-host.ts';
 import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../find-process.ts';
 import { qomChildrenOf } from '../inventory.ts';
 import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
@@ -159,7 +159,7 @@ function mapRam(files: readonly RamPath[]): NativeRegion {
 }
 
 export function destinationRam(files: readonly RamPath[]): DestinationRam {
-  return { host: nativePageHost, region: mapRam(files) };
+  return { host: nativePageOperations, region: mapRam(files) };
 }
 
 type WithDescriptor<File> = File & { readonly fd: number };

@@ -17,21 +17,21 @@ import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
 import { REAL_IMAGE_FILE_OPERATIONS as files } from './images/files.ts';
 import { ImageRecords } from './images/records.ts';
 import { chooseTargetImages, toTargetStorageError } from './prepare-incoming.ts';
-import { examineTargets, type TargetFindings } from './target-evidence.ts';
+import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
 /** Returns what the disks would take of the data directory. Null if none is copied. */
 export async function checkTargets(
   dataDir: string,
   description: GuestDescription,
   reservedTargets: readonly TargetImage[] = [],
-  keepsPaths = false,
+  keepsSourcePaths = false,
 ): Promise<DiskSpace | null> {
   const diskParameters = readDiskParameters(
     await requireSameFiles(description, HASH_TIMEOUT_MS.dryRun),
   );
   const view = { files, records: new ImageRecords(dataDir), volumes: realVolumeHost() };
-  const examineSteps = examineTargets(view, diskParameters.copied, description, keepsPaths);
-  const targetFindings = await toPromise<TargetFindings>((done) =>
+  const examineSteps = examineTargets(view, diskParameters.copied, description, keepsSourcePaths);
+  const targetFindings = await toPromise<TargetImageFindings>((done) =>
     runSteps(view.volumes.clock, examineSteps, done),
   );
   // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
@@ -40,7 +40,7 @@ export async function checkTargets(
     vm: description.name,
     epoch: 0,
     otherMigrationTargets: reservedTargets,
-    keepsSourcePaths: keepsPaths,
+    keepsSourcePaths,
   };
   try {
     const targets = chooseTargetImages(diskParameters, targetFindings, view, migration);

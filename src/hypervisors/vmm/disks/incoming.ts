@@ -70,13 +70,13 @@ export interface OpenTargetImage {
 }
 
 /** The part of a migration that receives the VM's RAM. */
-export interface IncomingMemory extends IncomingGuest {
+export interface IncomingRamReceiver extends IncomingGuest {
   /** Absent if QEMU takes no commands before it runs, as under libvirt. */
   readonly process?: Pick<QemuProcess, 'execute'>;
 }
 
 export interface IncomingWithDisksDependencies {
-  readonly memory: IncomingMemory;
+  readonly memory: IncomingRamReceiver;
   readonly disks: readonly OpenTargetImage[];
   readonly migration: MigrationIdentity;
   readonly options: IncomingOptions;
@@ -119,7 +119,7 @@ export class IncomingWithDisks implements IncomingGuest {
     this.endpoint = { ...memory.endpoint, disks: offers };
     this.keepsPages = memory.keepsPages ?? false;
     if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
-    if (memory.suspend) this.suspend = (done) => this.#suspend(done);
+    if (memory.suspend) this.suspend = (done) => this.#suspendMigration(done);
     this.#diskSpaceView = {
       files: host.files,
       records: host.records,
@@ -140,10 +140,10 @@ export class IncomingWithDisks implements IncomingGuest {
     if (offers.some(({ isSurveyed }) => isSurveyed)) {
       this.#readySignalReceiver = host.awaitReadySignal(
         transferOptionsForDisk(options, disks.length),
-        (readySignal) => {
-          return readySignal.ok
+        (sourceReadyOutcome) => {
+          return sourceReadyOutcome.ok
             ? this.#runner.send({ type: 'sourceReady' })
-            : onFailure(readySignal.error);
+            : onFailure(sourceReadyOutcome.error);
         },
       );
     }
@@ -192,7 +192,7 @@ export class IncomingWithDisks implements IncomingGuest {
     clock.setTimer(clock.nowUs(), () => done(failed(error)));
   }
 
-  #suspend(done: Completion<Guest>): void {
+  #suspendMigration(done: Completion<Guest>): void {
     this.#onSuspended = done;
     this.#runner.send({ type: 'suspend' });
   }

@@ -56,7 +56,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
   readonly #dependencies: OutgoingWithDisksDependencies;
   /** On the direct path this includes memory modules, which the description leaves out. */
-  readonly #memoryBytes: number;
+  readonly #totalMemoryBytes: number;
   readonly #regions: readonly PageRegion[];
   readonly #machine: OutgoingDisks;
   readonly #runner: StateMachineRunner<OutgoingTag, OutgoingInput, OutgoingEffect>;
@@ -75,9 +75,9 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.uncompared = memory.uncompared ?? null;
     if (memory.holdKey) this.holdKey = memory.holdKey;
     if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
-    this.#memoryBytes = options.memoryBytes ?? description.memoryBytes;
+    this.#totalMemoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);
-    this.#regions = pageRegionsOf({ ...description, memoryBytes: this.#memoryBytes, disks });
+    this.#regions = pageRegionsOf({ ...description, memoryBytes: this.#totalMemoryBytes, disks });
     const isSurveyed = senders.some(({ offer }) => offer.isSurveyed);
     this.#machine = new OutgoingDisks(isSurveyed, process !== null);
     const perform = (effect: OutgoingEffect): void => this.#perform(effect);
@@ -102,7 +102,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     // Memory is sent only after the first pass over the disks, so until then all of it remains.
     const unsentMemoryProgress = this.#machine.isFirstPassAcknowledged
       ? {}
-      : { remainingBytes: this.#memoryBytes };
+      : { remainingBytes: this.#totalMemoryBytes };
     return senders.reduce(addDiskProgress, {
       ...memory.progress(),
       ...unsentMemoryProgress,
@@ -194,7 +194,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
         for (const { reader } of senders) reader[effect.type]();
         return;
       case 'closeTransfers':
-        this.#runner.stopListening();
+        this.#runner.stopListeningToQemu();
         this.#readySignalSender?.close();
         // A mark must not appear after an abort has looked for marks to revoke.
         this.#pendingImageRecordWrite?.close();

@@ -7,8 +7,8 @@ import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type {
+  DestinationImage,
   ImageRecord,
-  PlacedImage,
   ReadOnlyImageStore,
   TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
@@ -50,8 +50,8 @@ import {
 } from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
 import { applyImageChanges } from './image-changes.ts';
-import { type IncomingMemory, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
-import { examineTargets, type TargetFindings } from './target-evidence.ts';
+import { type IncomingRamReceiver, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
+import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
 export interface PreparationDependencies {
   readonly host: DiskHost;
@@ -64,8 +64,8 @@ export interface PreparationDependencies {
   readonly keepsPaths?: boolean;
   /** Starts the destination QEMU on this host's images. */
   readonly prepareMemory: (
-    images: readonly PlacedImage[],
-    done: Completion<IncomingMemory>,
+    images: readonly DestinationImage[],
+    done: Completion<IncomingRamReceiver>,
   ) => void;
 }
 
@@ -82,7 +82,7 @@ export function prepareWithDisks(
  */
 export function chooseTargetImages(
   { copied, shared }: DiskParameters,
-  { fingerprints, evidence }: TargetFindings,
+  { fingerprints, evidence }: TargetImageFindings,
   { files, records }: ReadOnlyImageStore,
   migration: Omit<TargetContext, keyof ReadOnlyImageStore | 'evidence'>,
 ): readonly TargetImage[] {
@@ -117,8 +117,8 @@ class IncomingPreparation {
   #targets: readonly TargetImage[] = [];
   readonly #undoByTarget = new Map<TargetImage, readonly ImageChange[]>();
   readonly #openTargets: OpenTargetImage[] = [];
-  #targetFindings: TargetFindings = { fingerprints: new Map(), evidence: new Map() };
-  #memory: IncomingMemory | null = null;
+  #targetFindings: TargetImageFindings = { fingerprints: new Map(), evidence: new Map() };
+  #memory: IncomingRamReceiver | null = null;
   #incoming: IncomingGuest | null = null;
 
   constructor(dependencies: PreparationDependencies, done: Completion<IncomingGuest>) {
@@ -146,7 +146,7 @@ class IncomingPreparation {
       case 'launch':
         return this.#launchQemu();
       case 'connect':
-        return next(attempt(() => this.#createIncomingGuest(this.#memory as IncomingMemory)));
+        return next(attempt(() => this.#createIncomingGuest(this.#memory as IncomingRamReceiver)));
       case 'close':
         return forAllDisksSettled(
           this.#openTargets,
@@ -235,7 +235,7 @@ class IncomingPreparation {
   }
 
   #launchQemu(): void {
-    const launch = (done: Completion<IncomingMemory>): void =>
+    const launch = (done: Completion<IncomingRamReceiver>): void =>
       this.#dependencies.prepareMemory(
         this.#openTargets.map((opened) => this.#toPlacedImage(opened)),
         done,
@@ -246,7 +246,7 @@ class IncomingPreparation {
     });
   }
 
-  #createIncomingGuest(memory: IncomingMemory): void {
+  #createIncomingGuest(memory: IncomingRamReceiver): void {
     const disks = this.#openTargets;
     // Even when no disk is copied, reply with an empty `disks` list. It tells the source that this
     // host has verified the shared disks, which an older release would not do.
@@ -261,7 +261,10 @@ class IncomingPreparation {
           });
   }
 
-  #toPlacedImage({ target: { disk, file, isOversized }, writer }: OpenTargetImage): PlacedImage {
+  #toPlacedImage({
+    target: { disk, file, isOversized },
+    writer,
+  }: OpenTargetImage): DestinationImage {
     return {
       sourceFile: disk.file,
       file,

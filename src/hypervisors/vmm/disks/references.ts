@@ -3,7 +3,7 @@
  * VM's disks that are not copied. The link decides whether that pays.
  */
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
-import type { StorageOffer, TransferIdentity } from '../../../ports/transport.ts';
+import type { SharedStorageOffer, TransferIdentity } from '../../../ports/transport.ts';
 import {
   filePathOfImageName,
   formatDriverNodesOf,
@@ -13,22 +13,22 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import type { DriveDefinition } from '../definition.ts';
 import { secretSchema } from '../disk-parameters.ts';
 
-const OFFERED_FILES_MAX = 16;
+const DEDUPLICATION_FILES_MAX = 16;
 const READ_TIMEOUT_MS = 250;
 /**
  * How much the source may read to index the disks. The more a disk exceeds the RAM, the fewer of its
  * blocks are cached there. The largest index takes 128 MiB.
  */
 const INDEX_READ_BUDGET = { perMemoryByte: 8, max: 32 * 2 ** 30 };
-const EMPTY_STORAGE_OFFER: StorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
+const EMPTY_STORAGE_OFFER: SharedStorageOffer = { secrets: {}, allow: () => {}, close: () => {} };
 
 /** At the destination. No file is opened until the caller allows it. */
 export function offerDisksForDeduplication(
   options: IncomingOptions,
   files: readonly string[],
-): StorageOffer {
+): SharedStorageOffer {
   const { storage } = options.link;
-  const offered = directlyReadableFiles(files);
+  const offered = agentReadableFiles(files);
   return storage && offered.length > 0
     ? storage.offer(pagesTransferIdentityOf(options), offered, READ_TIMEOUT_MS)
     : EMPTY_STORAGE_OFFER;
@@ -45,7 +45,7 @@ export function deduplicateWithOfferedDisks(
 ): () => void {
   const { storage } = options.link;
   const offered = decodeQemuEndpoint(options.endpoint).keptDisks;
-  const secrets = directlyReadableFiles(files).flatMap((file) => {
+  const secrets = agentReadableFiles(files).flatMap((file) => {
     const secret = secretSchema.safeParse(offered[file]).data;
     return secret === undefined ? [] : [[file, secret] as const];
   });
@@ -59,12 +59,12 @@ export function deduplicateWithOfferedDisks(
 
 export function filesOfDrives(drives: readonly DriveDefinition[]): readonly string[] {
   return drives.flatMap(({ medium }) =>
-    medium ? [...medium.backingFiles, ...unencryptedFileOf(medium.file)] : [],
+    medium ? [...medium.backingFiles, ...fileUnlessEncrypted(medium.file)] : [],
   );
 }
 
 /** The file below an image's filters and offsets. An encrypted one holds no page of memory. */
-function unencryptedFileOf(name: string): readonly string[] {
+function fileUnlessEncrypted(name: string): readonly string[] {
   const isEncrypted = formatDriverNodesOf(name).some(
     (node) =>
       node['driver'] === 'luks' || Object.keys(node).some((key) => key.startsWith('encrypt')),
@@ -73,8 +73,10 @@ function unencryptedFileOf(name: string): readonly string[] {
 }
 
 /** Leaves out what only QEMU can open, such as a Ceph image. */
-function directlyReadableFiles(files: readonly string[]): readonly string[] {
-  return [...new Set(files)].filter((file) => file.startsWith('/')).slice(0, OFFERED_FILES_MAX);
+function agentReadableFiles(files: readonly string[]): readonly string[] {
+  return [...new Set(files)]
+    .filter((file) => file.startsWith('/'))
+    .slice(0, DEDUPLICATION_FILES_MAX);
 }
 
 function pagesTransferIdentityOf({ transferId, epoch }: TransferIdentity): TransferIdentity {

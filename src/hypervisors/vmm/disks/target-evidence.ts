@@ -2,32 +2,32 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { ImageFingerprints, ImageStore } from '../../../ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
-import type { FoundVolume, UsedVolume, VolumeHost } from '../../../ports/volumes.ts';
+import type { FoundVolume, UsedVolume, VolumeInspector } from '../../../ports/volumes.ts';
 import {
   listReusableFileCandidates,
   matchLocalFiles,
   targetFile,
 } from '../../../protocols/vmm/disks/targets.ts';
 import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.ts';
-import type { TargetEvidence } from '../../../protocols/volumes/overwrite.ts';
+import type { TargetOverwriteEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { findVolume, readVolumeSamples } from '../volumes/inspect.ts';
 import { parseSourceVolumes } from '../volumes/schemas.ts';
 
-type Host = ImageStore & { readonly volumes: VolumeHost };
+type Host = ImageStore & { readonly volumes: VolumeInspector };
 
-export interface TargetFindings {
+export interface TargetImageFindings {
   readonly fingerprints: ImageFingerprints;
   /** For each target that exists, by its path. */
-  readonly evidence: ReadonlyMap<string, TargetEvidence>;
+  readonly evidence: ReadonlyMap<string, TargetOverwriteEvidence>;
 }
 
 export function* examineTargets(
   { files, records, volumes }: Host,
   copied: readonly CopiedDisk[],
   description: GuestDescription,
-  keepsPaths: boolean,
-): Steps<TargetFindings> {
+  keepsSourcePaths: boolean,
+): Steps<TargetImageFindings> {
   const { logged } = description;
   const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
   let otherVmVolumes: readonly UsedVolume[] | undefined;
@@ -36,14 +36,14 @@ export function* examineTargets(
   const fingerprints = yield* call<ImageFingerprints>((done) =>
     files.sample(reusableFileCandidates, done),
   );
-  const evidence = new Map<string, TargetEvidence>();
+  const evidence = new Map<string, TargetOverwriteEvidence>();
   for (const disk of copied) {
     const incoming = matchLocalFiles(disk, fingerprints, records);
     const file = targetFile(incoming, {
       files,
       records,
       vm: description.name,
-      keepsSourcePaths: keepsPaths,
+      keepsSourcePaths,
     });
     const foundVolume = incoming.hasMedium ? null : yield* findVolume(volumes, file);
     if (foundVolume === null) continue;
@@ -90,7 +90,7 @@ export function* recordVacatedDevices(
 }
 
 function* findUsedVolumeByPath(
-  host: VolumeHost,
+  host: VolumeInspector,
   usedVolumes: readonly UsedVolume[],
   { localId, identity }: FoundVolume,
 ): Steps<UsedVolume | null> {

@@ -1,7 +1,7 @@
 /** Hands over the shared storage of a QEMU, whichever driver manages it. */
 import type { Clock } from '../../../ports/clock.ts';
 import type {
-  ProcessStorage,
+  HandoverStorageControl,
   StorageHandover,
   StorageHandoverParameters,
   StorageHandoverSteps,
@@ -22,7 +22,7 @@ const LOCK_ACQUIRE_TIMEOUT_US = 8_000_000;
 export interface HandoverDependencies {
   readonly vm: string;
   readonly monitor: Pick<QemuProcess, 'execute'>;
-  readonly storage: ProcessStorage;
+  readonly storage: HandoverStorageControl;
   readonly clock: Clock;
 }
 

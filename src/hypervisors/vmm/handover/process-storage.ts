@@ -1,9 +1,9 @@
-/** The `ProcessStorage` port for a real process. */
+/** The `HandoverStorageControl` port for a real process. */
 import { spawn } from 'node:child_process';
 import type { BigIntStats } from 'node:fs';
 import { open, readdir, stat } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import type { ProcessStorage } from '../../../ports/handover.ts';
+import type { HandoverStorageControl } from '../../../ports/handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';
@@ -14,7 +14,7 @@ const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
 );
 
-export function processStorage(identity: ProcessIdentity): ProcessStorage {
+export function processStorage(identity: ProcessIdentity): HandoverStorageControl {
   const { pid } = identity;
   return {
     resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),

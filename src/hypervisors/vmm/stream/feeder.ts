@@ -7,7 +7,7 @@
 import {
   attachStreamSocket,
   digestTableOf,
-  type NativeQemuTarget,
+  type NativeQemuFeeder,
   type NativeRegion,
   openQemuTarget,
   type QemuTargetEvent,
@@ -20,7 +20,7 @@ import type {
   DedicatedConnection,
   PageReceiver,
 } from '../../../ports/transport.ts';
-import type { Feeder, FeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -43,10 +43,10 @@ interface SeparatePageTransfer {
 
 export class QemuFeeder implements Feeder {
   readonly acceptsSeparatePages: boolean;
-  readonly #options: FeederOptions;
+  readonly #options: QemuFeederOptions;
   /** The current QEMU's process. */
   readonly #pid: () => number;
-  readonly #qemuTarget: NativeQemuTarget;
+  readonly #qemuTarget: NativeQemuFeeder;
   readonly #controlStream: ByteReceiver;
   #separatePages: SeparatePageTransfer | null = null;
   #isStreamUnparsed = false;
@@ -56,7 +56,7 @@ export class QemuFeeder implements Feeder {
   #fedDigestTable: DigestTable | null = null;
   #isClosed = false;
 
-  constructor(options: FeederOptions, pid: () => number) {
+  constructor(options: QemuFeederOptions, pid: () => number) {
     this.#options = options;
     this.#pid = pid;
     const { qemuSocketPath } = options;
@@ -130,7 +130,7 @@ export class QemuFeeder implements Feeder {
     });
   }
 
-  fedDigests(): DigestTable | null {
+  fedPageDigests(): DigestTable | null {
     const table = this.#fedDigestTable === null ? this.#qemuTarget.fed() : null;
     if (table !== null) this.#fedDigestTable = digestTableOf(table);
     return this.#fedDigestTable;

@@ -12,7 +12,11 @@ import {
 } from '../../../native.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { ByteSender, PageSender } from '../../../ports/transport.ts';
-import type { Carrier, CarrierCounters, CarrierOptions } from '../../../ports/vmm/carrier.ts';
+import type {
+  CarrierCounters,
+  CarrierOptions,
+  MigrationStreamCarrier,
+} from '../../../ports/vmm/carrier.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
@@ -29,7 +33,7 @@ interface SourceQemu {
   readonly memoryBytes: number;
 }
 
-export class PageCarrier implements Carrier {
+export class PageCarrier implements MigrationStreamCarrier {
   readonly #options: CarrierOptions;
   readonly #qemu: SourceQemu;
   readonly #digestKey: DigestKey;
@@ -45,9 +49,9 @@ export class PageCarrier implements Carrier {
     this.#options = options;
     this.#qemu = qemu;
     this.#digestKey = digestKey;
-    const controlPath = `${listenPath}.c`;
+    const nonPageStreamPath = `${listenPath}.c`;
     this.#controlStream = link.sendBytes(
-      { transferId, epoch, listenPath: controlPath, windowBytes: UNACKED_WINDOW_BYTES },
+      { transferId, epoch, listenPath: nonPageStreamPath, windowBytes: UNACKED_WINDOW_BYTES },
       (event) => {
         if (event.type === 'failed') this.#reportFailure(event.error);
       },
@@ -55,7 +59,7 @@ export class PageCarrier implements Carrier {
     const blockBytesMin = Math.min(SPLIT_RAM_BLOCK_BYTES_MIN, qemu.memoryBytes);
     try {
       this.#streamSplitter = openQemuSource(
-        { listenPath, controlPath, blockBytesMin, leadingRamBlocks: ramBlocks, stagingBytes },
+        { listenPath, nonPageStreamPath, blockBytesMin, leadingRamBlocks: ramBlocks, stagingBytes },
         (event) => this.#onSourceEvent(event),
       );
     } catch (error) {

@@ -1,12 +1,12 @@
 /** The source's page digests for verifying a VM that migrates through QEMU's migration stream. */
 import type { DigestKey } from '../../../ports/memory.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
-import { openRamDigests, type QemuRam } from '../digests/ram-digests.ts';
+import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
 import { findNumaBlocks } from './numa-blocks.ts';
 
 export async function openSourceDigests(
-  { pid, memoryBytes }: Pick<QemuRam, 'pid' | 'memoryBytes'>,
+  { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
   qmp: QmpClient,
   key: DigestKey,
 ): Promise<RamDigestsWithCoverage> {

@@ -4,7 +4,7 @@ import { readdir, readFile, realpath, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
-import { ISSUED_NAMES_MAX } from './schemas.ts';
+import { STORAGE_ISSUED_NAMES_MAX } from './schemas.ts';
 
 const SECTOR_BYTES = 512;
 /** Other forms are built from a model and a serial number, which virtual disks have in common. */
@@ -40,7 +40,7 @@ export async function uniqueDeviceNames(link: string, sysfs = '/sys'): Promise<r
   const names = slaveNames
     .flat()
     .map((name) => `${volumeGroupPrefix ? name.split(volumeGroupPrefix)[0] : name}${stackSuffix}`);
-  return [...new Set(names)].sort().slice(0, ISSUED_NAMES_MAX);
+  return [...new Set(names)].sort().slice(0, STORAGE_ISSUED_NAMES_MAX);
 }
 
 /** See `FoundVolume.label`. */

@@ -1,8 +1,12 @@
-/** The real implementation of `VolumeHost`. */
+/** The real implementation of `VolumeInspector`. */
 
 import { statSync } from 'node:fs';
 import { realpath, stat } from 'node:fs/promises';
-import type { FoundVolume, KnownFile, VolumeHost } from '../../../ports/volumes.ts';
+import type {
+  FoundVolume,
+  RememberedFileIdentity,
+  VolumeInspector,
+} from '../../../ports/volumes.ts';
 import { cephImageOf } from '../../../protocols/vmm/disks/ceph-names.ts';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { systemClock } from '../../../system/clock.ts';
@@ -32,7 +36,7 @@ interface ResolvedVolume {
 /** Storage that hangs blocks a thread for each call, and the log's fsync needs one of Node's four. */
 const storageQueues = new KeyedSerialQueue();
 
-export function realVolumeHost(ceph: CephAccess = {}): VolumeHost {
+export function realVolumeHost(ceph: CephAccess = {}): VolumeInspector {
   const mountNamespaceInode = statSync('/proc/self/ns/mnt', { throwIfNoEntry: false })?.ino;
   return {
     clock: systemClock(),
@@ -81,7 +85,10 @@ function storageQueueKeyOf(file: string): string {
   return file.startsWith('/dev/') ? file : mountSourceOf(HOST_FILES, file).replace(/:\/.*/, '');
 }
 
-async function isSameKnownFile(file: string, { localId, probe }: KnownFile): Promise<boolean> {
+async function isSameKnownFile(
+  file: string,
+  { localId, probe }: RememberedFileIdentity,
+): Promise<boolean> {
   const { dev, ino } = await stat(file, { bigint: true });
   return `${dev} ${ino}` === localId && (probe === null || hasProbeToken(file, probe));
 }

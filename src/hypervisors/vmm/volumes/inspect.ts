@@ -1,22 +1,22 @@
-/** The calls of `VolumeHost` as steps. */
+/** The calls of `VolumeInspector` as steps. */
 import type {
   FoundVolume,
-  NamedVolume,
-  ProbePurpose,
+  IdentifiedVolume,
+  ProbeTokenPurpose,
   SampleDepth,
-  VolumeHost,
+  VolumeInspector,
   VolumeSamples,
 } from '../../../ports/volumes.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 
-export function findVolume(host: VolumeHost, file: string): Steps<FoundVolume | null> {
+export function findVolume(host: VolumeInspector, file: string): Steps<FoundVolume | null> {
   return call((done) => host.find(file, done));
 }
 
 /** False if that cannot be told cheaply. `localId` is from an earlier `findVolume`. */
 export function* isVolumeUnchanged(
-  host: VolumeHost,
-  { file, identity: { isDevice, probe } }: NamedVolume,
+  host: VolumeInspector,
+  { file, identity: { isDevice, probe } }: IdentifiedVolume,
   localId: string | undefined,
 ): Steps<boolean> {
   if (host.isUnchanged === undefined || localId === undefined || isDevice) return false;
@@ -24,7 +24,7 @@ export function* isVolumeUnchanged(
 }
 
 export function readVolumeSamples(
-  host: VolumeHost,
+  host: VolumeInspector,
   file: string,
   depth: SampleDepth,
 ): Steps<VolumeSamples | null> {
@@ -33,11 +33,11 @@ export function readVolumeSamples(
 
 /** Leaves out what is no volume of this host. With a `purpose`, each file gets a fresh probe. */
 export function* identifyVolumes(
-  host: VolumeHost,
+  host: VolumeInspector,
   files: readonly string[],
-  purpose?: ProbePurpose,
-): Steps<readonly NamedVolume[]> {
-  const volumes: NamedVolume[] = [];
+  purpose?: ProbeTokenPurpose,
+): Steps<readonly IdentifiedVolume[]> {
+  const volumes: IdentifiedVolume[] = [];
   for (const file of new Set(files)) {
     const foundVolume = yield* findVolume(host, file);
     if (foundVolume === null) continue;

@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
 import { type FileHandle, rename, rm, stat, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import type { ProbePurpose, VolumeIdentity } from '../../../ports/volumes.ts';
+import type { ProbeTokenPurpose, VolumeIdentity } from '../../../ports/volumes.ts';
 import { mountIdOf, withFile } from '../../image-files.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
@@ -74,11 +74,11 @@ async function readProbeLines(probe: FileHandle): Promise<readonly string[]> {
   return buffer.toString('latin1', 0, bytesRead).split('\n');
 }
 
-export function writeProbeToken(image: string, purpose: ProbePurpose): Promise<string | null> {
+export function writeProbeToken(image: string, purpose: ProbeTokenPurpose): Promise<string | null> {
   return probeWriteQueues.run(image, () => addProbeToken(image, purpose));
 }
 
-async function addProbeToken(image: string, purpose: ProbePurpose): Promise<string | null> {
+async function addProbeToken(image: string, purpose: ProbeTokenPurpose): Promise<string | null> {
   const existingTokens = await readProbeTokens(image);
   if (existingTokens === null) return null;
   const token = `${purpose}-${randomBytes(16).toString('hex')}`;

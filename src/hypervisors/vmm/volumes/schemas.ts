@@ -1,25 +1,25 @@
 /** Validates what other hosts say about volumes. */
 import { z } from 'zod';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { NamedVolume, SourceVolume } from '../../../ports/volumes.ts';
+import type { IdentifiedVolume, SourceVolume } from '../../../ports/volumes.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { isCephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
 
 export const VOLUMES_MAX = 512;
-export const ISSUED_NAMES_MAX = 32;
+export const STORAGE_ISSUED_NAMES_MAX = 32;
 /** The key in the launch data. */
 export const SOURCE_VOLUMES_KEY = 'sourceVolumes';
 
 const text = z.string().max(1024);
 
-export const namedVolumeSchema: z.ZodType<NamedVolume> = z.object({
+export const namedVolumeSchema: z.ZodType<IdentifiedVolume> = z.object({
   file: z
     .string()
     .max(4096)
     .refine((name) => name.startsWith('/') || isCephImage(name)),
   identity: z.object({
     isDevice: z.boolean(),
-    issued: z.array(text).max(ISSUED_NAMES_MAX),
+    issued: z.array(text).max(STORAGE_ISSUED_NAMES_MAX),
     inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
     probe: text.nullable(),
   }),

@@ -30,10 +30,10 @@ export interface RunCommand {
 }
 
 const OPEN_OPCODE = 0;
-const RUN_OPCODE = 1;
+const RUN_COMMAND_OPCODE = 1;
 const CLOSE_OPCODE = 2;
 const U64_BYTES = 8;
-const RUN_HEADER_BYTES = 1 + 3 * U64_BYTES;
+const RUN_COMMAND_HEADER_BYTES = 1 + 3 * U64_BYTES;
 const HIGH_WORD_FACTOR = 2 ** 32;
 export const NONCE_BYTES = 16;
 
@@ -50,18 +50,18 @@ export function encodeSessionCommand(command: SessionCommand): Uint8Array {
     putU64(bytes, 1, command.session);
     return bytes;
   }
-  const bytes = new Uint8Array(RUN_HEADER_BYTES + command.command.length);
-  putRunCommand(bytes, 0, command);
+  const bytes = new Uint8Array(RUN_COMMAND_HEADER_BYTES + command.command.length);
+  encodeRunCommandAt(bytes, 0, command);
   return bytes;
 }
 
 /** Writes at offset `offset`, so that commands which go to the log together can share a buffer. */
-export function putRunCommand(bytes: Uint8Array, offset: number, command: RunCommand): void {
-  bytes[offset] = RUN_OPCODE;
+export function encodeRunCommandAt(bytes: Uint8Array, offset: number, command: RunCommand): void {
+  bytes[offset] = RUN_COMMAND_OPCODE;
   putU64(bytes, offset + 1, command.session);
   putU64(bytes, offset + 9, command.sequence);
   putU64(bytes, offset + 17, command.answeredThrough);
-  bytes.set(command.command, offset + RUN_HEADER_BYTES);
+  bytes.set(command.command, offset + RUN_COMMAND_HEADER_BYTES);
 }
 
 /** Returns null for malformed bytes. Every replica sees the same bytes and ignores them alike. */
@@ -74,13 +74,13 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
       const session = bytes.length === 1 + U64_BYTES ? getU64(bytes, 1) : null;
       return session === null ? null : { kind: 'close', session };
     }
-    case RUN_OPCODE: {
-      if (bytes.length < RUN_HEADER_BYTES) return null;
+    case RUN_COMMAND_OPCODE: {
+      if (bytes.length < RUN_COMMAND_HEADER_BYTES) return null;
       const session = getU64(bytes, 1);
       const sequence = getU64(bytes, 9);
       const answeredThrough = getU64(bytes, 17);
       if (session === null || sequence === null || answeredThrough === null) return null;
-      const command = bytes.subarray(RUN_HEADER_BYTES);
+      const command = bytes.subarray(RUN_COMMAND_HEADER_BYTES);
       return { kind: 'run', session, sequence, answeredThrough, command };
     }
     default:
@@ -92,12 +92,12 @@ export function decodeSessionCommand(bytes: Uint8Array): SessionCommand | null {
  * Returns the sequence number if `bytes` is a `run` command of `session`, without a full decode.
  */
 export function peekSequence(session: number, bytes: Uint8Array): number | null {
-  if (bytes[0] !== RUN_OPCODE || bytes.length < RUN_HEADER_BYTES) return null;
+  if (bytes[0] !== RUN_COMMAND_OPCODE || bytes.length < RUN_COMMAND_HEADER_BYTES) return null;
   return getU64(bytes, 1) === session ? getU64(bytes, 9) : null;
 }
 
 /** The bytes that a session adds to each command. */
-export const SESSION_OVERHEAD_BYTES: number = RUN_HEADER_BYTES;
+export const SESSION_OVERHEAD_BYTES: number = RUN_COMMAND_HEADER_BYTES;
 
 export function putU64(bytes: Uint8Array, offset: number, value: number): void {
   assertSafeInteger(value, 'a number in a session command');

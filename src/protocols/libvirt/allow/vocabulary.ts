@@ -10,12 +10,12 @@
 export type PathUse = 'image' | 'nvram' | 'firmware' | 'output';
 
 /** A value must match a pattern, or be a path, a network or a storage server that this host allows. */
-export type ValueRule = RegExp | PathUse | 'network' | 'server' | TrustedFileRule;
+export type ValueRule = RegExp | PathUse | 'network' | 'server' | ExecutableFileRule;
 
 /**
  * A file that decides which code runs. The host must list it, unless it matches `trustedPattern`.
  */
-interface TrustedFileRule {
+interface ExecutableFileRule {
   readonly trustedPattern: RegExp;
 }
 

@@ -115,11 +115,11 @@ function reasonNotToUseSharedRam({
 function describeSpaceShortage(
   domain: XmlElement,
   freeBytes: number,
-  storeName: string,
+  ramLocationName: string,
 ): string | null {
   const neededBytes = totalMemoryBytes(domain);
   if (neededBytes <= freeBytes) return null;
-  return `it needs ${formatBytes(neededBytes)}, and ${storeName} has ${formatBytes(freeBytes)} unclaimed`;
+  return `it needs ${formatBytes(neededBytes)}, and ${ramLocationName} has ${formatBytes(freeBytes)} unclaimed`;
 }
 
 /** The line for the result and for a dry run. Null if there is nothing new to say. */

@@ -3,7 +3,15 @@ import type { RamBackingDirectory } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { attributeAt, element, find, findAll, textAt, updateElements, withChild } from '../xml.ts';
+import {
+  attributeAt,
+  element,
+  find,
+  findAll,
+  replaceOrAppendChild,
+  textAt,
+  updateElements,
+} from '../xml.ts';
 
 /** From this machine type on, NUMA nodes have the same RAM blocks with any backing. */
 const NUMA_MACHINE_VERSION_MIN = 5.2;
@@ -87,8 +95,11 @@ export function withSharedRam(domain: XmlElement, directory: RamBackingDirectory
       'Run "dwcp doctor --libvirt" there. It says how to mount a tmpfs.',
     );
   }
-  const fileBacking = withChild(backing, element('source', { type: 'file' }));
-  return withChild(domain, withChild(fileBacking, element('access', { mode: 'shared' })));
+  const fileBacking = replaceOrAppendChild(backing, element('source', { type: 'file' }));
+  return replaceOrAppendChild(
+    domain,
+    replaceOrAppendChild(fileBacking, element('access', { mode: 'shared' })),
+  );
 }
 
 /** Gives the domain the kind of RAM that its definition asks for, as before it gained shared RAM. */

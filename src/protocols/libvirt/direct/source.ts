@@ -13,7 +13,7 @@ import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../vmm/settings.ts';
 import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
@@ -72,14 +72,14 @@ export type DirectEffect =
   | SourceEffect<never>
   | { readonly type: SelfTaggedEffectType | 'releaseDevices' };
 
-type Effects = readonly (DirectEffect | ProcessEffect<DirectRequestTag>)[];
+type Effects = readonly (DirectEffect | QemuProcessEffect<DirectRequestTag>)[];
 
-const SET_CATCH_UP_TIMER = {
+const SET_CATCH_UP_ROUND_TIMER = {
   type: 'setTimer',
   tag: 'catchUp',
   afterMs: CATCH_UP_ROUND_DELAY_MS,
 } as const;
-const CANCEL_CATCH_UP_TIMER = { type: 'cancelTimer', tag: 'catchUp' } as const;
+const CANCEL_CATCH_UP_ROUND_TIMER = { type: 'cancelTimer', tag: 'catchUp' } as const;
 
 export class DirectDomainSource {
   readonly #vm: string;
@@ -109,7 +109,7 @@ export class DirectDomainSource {
         );
       case 'paused':
         // The throttle stays until now, or the VM would dirty more than the last round may carry.
-        return [CANCEL_CATCH_UP_TIMER, ...this.#throttle.lift(), ...this.#onPaused()];
+        return [CANCEL_CATCH_UP_ROUND_TIMER, ...this.#throttle.lift(), ...this.#onPaused()];
       case 'answer':
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
@@ -122,7 +122,7 @@ export class DirectDomainSource {
       case 'exited':
         return [];
       case 'close':
-        return this.#enter('closed', CANCEL_CATCH_UP_TIMER, ...this.#throttle.lift());
+        return this.#enter('closed', CANCEL_CATCH_UP_ROUND_TIMER, ...this.#throttle.lift());
       default:
         return unreachable(input);
     }
@@ -140,29 +140,29 @@ export class DirectDomainSource {
     if (!outcome.ok) return this.#fail(outcome.error);
     switch (tag) {
       case 'leaveRamOut':
-        return this.#enter('pausing', SET_CATCH_UP_TIMER, { type: 'perform' });
+        return this.#enter('pausing', SET_CATCH_UP_ROUND_TIMER, { type: 'perform' });
       case 'round':
-        if (this.#phases.is('catchingUp')) return this.#enter('pausing', SET_CATCH_UP_TIMER);
+        if (this.#phases.is('catchingUp')) return this.#enter('pausing', SET_CATCH_UP_ROUND_TIMER);
         return this.#enter('lastRound', { type: 'lastRound' });
       case 'lastRound':
         this.#lastRoundReport = outcome.value as RoundReport;
         return this.#enter('sendingDevices', { type: 'releaseDevices' });
       case 'nesting': {
         const error = nestedGuestSwitchoverError(this.#vm, outcome.value);
-        return error === null ? this.#onCopied() : this.#fail(error);
+        return error === null ? this.#completeStopAndCopy() : this.#fail(error);
       }
       default: {
         if (!this.#phases.is('sendingDevices')) return this.#fail(endedBeforeLastPagesError());
         const { staysPaused = false } = outcome.value as RoundReport;
         this.#lastRoundReport = { ...this.#lastRoundReport, staysPaused };
-        if (!this.#mayRunNestedGuests) return this.#onCopied();
+        if (!this.#mayRunNestedGuests) return this.#completeStopAndCopy();
         const { command, args } = QUERY_NESTING;
         return this.#enter('checkingNesting', execute('nesting', command, args));
       }
     }
   }
 
-  #onCopied(): Effects {
+  #completeStopAndCopy(): Effects {
     return this.#enter('copied', requestSucceeded('stopAndCopy', this.#lastRoundReport));
   }
 
@@ -172,7 +172,7 @@ export class DirectDomainSource {
   }
 
   #fail(error: DwcpError): Effects {
-    return this.#enter('failed', CANCEL_CATCH_UP_TIMER, requestFailed('stopAndCopy', error));
+    return this.#enter('failed', CANCEL_CATCH_UP_ROUND_TIMER, requestFailed('stopAndCopy', error));
   }
 }
 

@@ -1,9 +1,9 @@
 /** Rewrites a domain's XML, so that it names the images into which its disks were copied. */
 
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { PlacedImage } from '../../../ports/vmm/disk-images.ts';
+import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { element, find, updateElements, withAttributes, withChild } from '../xml.ts';
+import { element, find, replaceOrAppendChild, updateElements, withAttributes } from '../xml.ts';
 import { parseDomainDisk } from './domain-disks.ts';
 import { poolVolumeOf } from './pool-volumes.ts';
 
@@ -13,7 +13,10 @@ const CLEARED_VOLUME_ATTRIBUTES = { pool: null, volume: null, mode: null };
  * Serves the running domain and its definition alike. The definition may call a disk by another name,
  * or lack it, so disks are matched by their file.
  */
-export function withPlacedImages(domain: XmlElement, images: readonly PlacedImage[]): XmlElement {
+export function withDestinationImages(
+  domain: XmlElement,
+  images: readonly DestinationImage[],
+): XmlElement {
   return updateElements(domain, 'devices/disk', (disk) => {
     const { file, name } = parseDomainDisk(disk);
     const image = images.find(({ sourceFile }) => sourceFile === file);
@@ -27,7 +30,7 @@ export function withPlacedImages(domain: XmlElement, images: readonly PlacedImag
   });
 }
 
-function withDiskSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlElement {
+function withDiskSource(disk: XmlElement, { file, isDevice }: DestinationImage): XmlElement {
   if (poolVolumeOf(disk)?.file === file) return disk;
   const sourceAttributes = {
     ...CLEARED_VOLUME_ATTRIBUTES,
@@ -35,10 +38,10 @@ function withDiskSource(disk: XmlElement, { file, isDevice }: PlacedImage): XmlE
     dev: isDevice ? file : null,
   };
   const source = withAttributes(find(disk, 'source') ?? element('source'), sourceAttributes);
-  return withChild(withAttributes(disk, { type: isDevice ? 'block' : 'file' }), source);
+  return replaceOrAppendChild(withAttributes(disk, { type: isDevice ? 'block' : 'file' }), source);
 }
 
-function deviceTooLargeError(name: string, { file, limitBytes }: PlacedImage): DwcpError {
+function deviceTooLargeError(name: string, { file, limitBytes }: DestinationImage): DwcpError {
   const what = `disk "${name}" cannot be written to ${file}: the device is larger than the disk, and the guest would see its size change`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Name a file, or a device of exactly ${limitBytes} bytes: --disk ${name}=PATH.`,

@@ -4,7 +4,7 @@
  */
 
 import type { GuestReference } from '../../../ports/hypervisor.ts';
-import type { SlowProcess } from '../../../ports/vmm/progress.ts';
+import type { SlowProcessReport } from '../../../ports/vmm/progress.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { admissionRefusedError } from '../errors.ts';
@@ -95,7 +95,10 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */
-export function onVmProcessStartProgress(state: DestinationState, slowProcess?: SlowProcess): void {
+export function onVmProcessStartProgress(
+  state: DestinationState,
+  slowProcess?: SlowProcessReport,
+): void {
   if (state.isDiscardRequested) {
     if (slowProcess && state.pendingOperation === 'prepareIncoming')
       state.emit({ type: 'abandonStart', slowProcess });

@@ -2,7 +2,7 @@
 
 import type { GuestReference, IncomingEndpoint } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
-import type { SlowProcess } from '../../../ports/vmm/progress.ts';
+import type { SlowProcessReport } from '../../../ports/vmm/progress.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type {
   ArrivalRecord,
@@ -51,7 +51,7 @@ export type DestinationInput =
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
   /** Without `slowProcess`, it is the embedder's program that takes long. */
-  | { readonly type: 'incomingProgress'; readonly slowProcess?: SlowProcess }
+  | { readonly type: 'incomingProgress'; readonly slowProcess?: SlowProcessReport }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
   | { readonly type: 'incomingFailed'; readonly error: DwcpError }
   | {
@@ -88,7 +88,7 @@ export type DestinationEffect =
   | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
   /** Makes the pending `prepareIncoming` fail soon, if the process allows it. */
-  | { readonly type: 'abandonStart'; readonly slowProcess: SlowProcess }
+  | { readonly type: 'abandonStart'; readonly slowProcess: SlowProcessReport }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'finished'; readonly result: DestinationResult };
 

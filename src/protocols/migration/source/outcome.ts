@@ -143,7 +143,7 @@ function onCommitted(state: SourceState): void {
     return startPostcopyTransfer(state);
   }
   state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
-  if (state.hasPeerResumedVm) return onPeerResumed(state, state.hasPeerReportedAllPages);
+  if (state.hasPeerResumedVm) return onPeerResumed(state, state.hasPeerReceivedAllPages);
   awaitPeerResumeConfirmation(state);
 }
 
@@ -170,7 +170,7 @@ export function onHistoryChanged(state: SourceState, history: VmHistory | null):
 
 function recordPeerResumed(state: SourceState, hasAllPages: boolean): void {
   state.hasPeerResumedVm = true;
-  state.hasPeerReportedAllPages ||= hasAllPages;
+  state.hasPeerReceivedAllPages ||= hasAllPages;
   if (state.phase === 'postcopy') completeIfDestinationHasAllPages(state);
   if (state.isPostcopy && isAwaitingPeerResume(state)) {
     state.cancelTimer('outcome');

@@ -96,7 +96,7 @@ export function onPostcopyBroken(state: SourceState, error: DwcpError): void {
  * closes after the last page, so a cut link can lose just the final acknowledgement.
  */
 export function completeIfDestinationHasAllPages(state: SourceState): boolean {
-  if (state.postcopyError === null || !state.hasPeerReportedAllPages) return false;
+  if (state.postcopyError === null || !state.hasPeerReceivedAllPages) return false;
   state.failure = null;
   // Stop waiting for the hypervisor to report the end of post-copy: its stream broke, so it never
   // will.

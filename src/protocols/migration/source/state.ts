@@ -177,7 +177,7 @@ export class SourceState {
    */
   hasPeerResumedVm: boolean;
   /** The destination reported after the commit that the VM does not run there. */
-  hasPeerFailed = false;
+  hasPeerResumeFailed = false;
   /** The destination's attempt to resume the VM failed, so the VM has written nothing there. */
   hasNeverRunAtDestination = false;
   /**
@@ -212,7 +212,7 @@ export class SourceState {
   /** Every page is at the destination. */
   areAllPagesDelivered = false;
   /** The destination reported that it has every page. */
-  hasPeerReportedAllPages = false;
+  hasPeerReceivedAllPages = false;
   /** The error that broke the post-copy stream. */
   postcopyError: DwcpError | null = null;
 

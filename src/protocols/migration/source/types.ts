@@ -9,7 +9,7 @@ import type { DigestKey, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import type { ConvergenceMeasure } from '../ladder.ts';
+import type { ConvergenceRemedy } from '../ladder.ts';
 import type { CommonEffect, CommonInput, FreezeRecord, MigrationParameters } from '../types.ts';
 
 export type SourcePhase =
@@ -195,7 +195,7 @@ export type SourceEffect =
    * Takes a measure to make pre-copy converge, such as throttling. Answered with the input
    * `helped`.
    */
-  | { readonly type: 'help'; readonly help: ConvergenceMeasure }
+  | { readonly type: 'help'; readonly help: ConvergenceRemedy }
   | { readonly type: 'stopAndCopy' }
   | { readonly type: 'freezeForSwitchover' }
   /**

@@ -31,7 +31,7 @@ export class CallQueue<Call extends QueuedCall> {
   readonly #areLeasesEnabled: () => boolean;
   #waitingBytes = 0;
   #lastBatchSequence = 0;
-  #openBatch: Batch<Call> | null = null;
+  #batchInFlight: Batch<Call> | null = null;
 
   /** A log without leases would refuse a whole batch for one guarded write. */
   constructor(areLeasesEnabled: () => boolean = () => true) {
@@ -39,7 +39,7 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   get isEmpty(): boolean {
-    return this.#openBatch === null && this.#bytesByWaitingCall.size === 0;
+    return this.#batchInFlight === null && this.#bytesByWaitingCall.size === 0;
   }
 
   /** Returns false if the queue is full. */
@@ -64,13 +64,13 @@ export class CallQueue<Call extends QueuedCall> {
   /** The batch to propose. It stays the same until `close`. */
   open(): Batch<Call> {
     assert(!this.isEmpty, 'a batch has a call');
-    this.#openBatch ??= this.#takeNextBatch();
-    return this.#openBatch;
+    this.#batchInFlight ??= this.#takeNextBatch();
+    return this.#batchInFlight;
   }
 
   close(): void {
-    assert(this.#openBatch !== null, 'only an open batch is closed');
-    this.#openBatch = null;
+    assert(this.#batchInFlight !== null, 'only an open batch is closed');
+    this.#batchInFlight = null;
   }
 
   #takeNextBatch(): Batch<Call> {

@@ -102,7 +102,7 @@ export class VmHistories {
     this.#historyByVm.set(vm, { ...before, ...clearedFields, lastEpoch: epoch, lastOwner: owner });
   }
 
-  onVmStopped(): void {
+  evictUnusedHistories(): void {
     const unusedHistories = [...this.#historyByVm].filter(([vm]) => !this.#isVmInUse(vm));
     for (const [vm, { images }] of unusedHistories.slice(0, -this.#limits.unusedHistoriesMax)) {
       this.#historyByVm.delete(vm);

@@ -31,8 +31,8 @@ export function formatLinearProgram(problem: PlacementModel): string {
   }
   for (const [host, { capacity, overloadThresholds }] of hosts.entries()) {
     for (const [resource, { isTransient, loadWeight }] of resources.entries()) {
-      const reservingVms = vms.filter((vm) => isTransient && vm.host === host);
-      const reservedAmount = reservingVms.reduce(
+      const vmsHoldingResource = vms.filter((vm) => isTransient && vm.host === host);
+      const reservedAmount = vmsHoldingResource.reduce(
         (sum, { needs }) => sum + (needs[resource] ?? 0),
         0,
       );

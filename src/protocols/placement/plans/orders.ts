@@ -121,7 +121,7 @@ export class MigrationOrderHandler {
     const { self, trustsPeers } = this.#dependencies;
     // Under PBFT, an order from a malicious host could otherwise make the owner hand over its VM.
     if (planner !== self && !trustsPeers())
-      return { effects: [], report: { type: 'failed', problem: untrustedPeerProblem(self) } };
+      return { effects: [], report: { type: 'failed', problem: refusedUnderPbftProblem(self) } };
     const known =
       this.#reportByAttempt.get(attemptKeyOf(migration)) ??
       this.#reportIfMigratingOrArrived(migration);
@@ -250,7 +250,7 @@ function completedReport(problem: PlacementProblem | null): PlannedMigrationRepo
   return problem === null ? { type: 'moved' } : { type: 'moved', problem };
 }
 
-export function untrustedPeerProblem(self: string): PlacementProblem {
+export function refusedUnderPbftProblem(self: string): PlacementProblem {
   const message = `"${self}" accepts no requests from other hosts while the cluster runs pbft`;
   const hint = `Run the plan through the agent of ${self}.`;
   return { code: 'ERR_DWCP_UNSUPPORTED', message, hint };

@@ -2,7 +2,7 @@
 import type { ByteReceiveEvent } from '../../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { Transitions } from '../../phases.ts';
-import type { ProcessEffect, ProcessInput } from '../../vmm/machine.ts';
+import type { ProcessInput, QemuProcessEffect } from '../../vmm/machine.ts';
 
 export type ArrivalPhase =
   /** Pages arrive in the RAM while the first QEMU is being started. */
@@ -106,7 +106,7 @@ export type ArrivalEffect =
   | { readonly type: 'answerLoad' | 'answerResume'; readonly failure: ArrivalFailure | null }
   | { readonly type: 'finish'; readonly how: ArrivalEnding };
 
-export type AnyArrivalEffect = ArrivalEffect | ProcessEffect<ArrivalTag>;
+export type AnyArrivalEffect = ArrivalEffect | QemuProcessEffect<ArrivalTag>;
 
 export interface ArrivalOptions {
   readonly isDirect: boolean;

@@ -9,7 +9,7 @@ export interface DataPathOptions {
 }
 
 /** What the launched QEMU can do. */
-export interface PathCapabilities {
+export interface DataPathCapabilities {
   readonly hasSharedRam: boolean;
 }
 
@@ -49,7 +49,7 @@ export function canReceiveBeforeLaunch(
 
 export function chooseDestinationDataPath(
   dataPathOptions: DataPathOptions,
-  capabilities: PathCapabilities,
+  capabilities: DataPathCapabilities,
 ): DestinationDataPath {
   if (dataPathOptions.mayPostcopy)
     return { kind: 'stream', reason: "post-copy needs QEMU's own stream" };

@@ -8,12 +8,12 @@ import type { ArrivalState } from './arrival-state.ts';
 import type { ArrivalFailure } from './arrival-types.ts';
 
 /** How long QEMU gets, after the stream broke, to load device state that had already arrived. */
-const START_AFTER_BREAK_TIMEOUT_MS = 5_000;
+const LOAD_AFTER_BREAK_TIMEOUT_MS = 5_000;
 
 export function onPostcopyContReply(state: ArrivalState): void {
   if (state.postcopyContProgress === 'repeated') return onRunningInPostcopy(state);
   state.postcopyContProgress = 'answered';
-  forwardLoadedMessage(state);
+  forwardVmLoadedMessage(state);
   repeatContIfCompleted(state);
 }
 
@@ -30,7 +30,7 @@ export function repeatContIfCompleted(state: ArrivalState): void {
 
 export function onRunningInPostcopy(state: ArrivalState): void {
   state.phase.enter('postcopy');
-  forwardLoadedMessage(state);
+  forwardVmLoadedMessage(state);
   state.announceOnNetwork();
   state.emit({ type: 'settle' });
   if (state.isWhole && state.loadRequestProgress === 'answered') state.close();
@@ -44,7 +44,7 @@ export function onRunningInPostcopy(state: ArrivalState): void {
 export function onPostcopyFailure(state: ArrivalState, failure: ArrivalFailure): void {
   if (state.deferredPostcopyFailure !== null) return;
   state.deferredPostcopyFailure = failure;
-  state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: START_AFTER_BREAK_TIMEOUT_MS });
+  state.emit({ type: 'setTimer', tag: 'lastChance', afterMs: LOAD_AFTER_BREAK_TIMEOUT_MS });
 }
 
 /**
@@ -64,7 +64,7 @@ export function onPostcopyStartTimeout(state: ArrivalState): void {
  * source QEMU. The VM can no longer return to its source, so the source QEMU may now finish its
  * migration.
  */
-export function forwardLoadedMessage(state: ArrivalState): void {
+export function forwardVmLoadedMessage(state: ArrivalState): void {
   const withheldMessage = state.returnPath.releaseLoadedMessage();
   if (withheldMessage.byteLength > 0) state.emit({ type: 'sendReturn', bytes: withheldMessage });
 }

@@ -50,7 +50,7 @@ export function onRelaunched(
   outcome: Outcome<unknown>,
   canFeedReplacement: boolean,
 ): void {
-  if (state.phase.is('closing')) return finishClosing(state);
+  if (state.phase.is('closing')) return closeRamAndFinish(state);
   if (!outcome.ok) return relaunchOrGiveUp(state, outcome.error);
   // Device state that the source sent during the restart went to the dead QEMU and is lost.
   if (!mayReplaceQemu(state, canFeedReplacement)) return state.giveUp(QEMU_GONE_TEXT);
@@ -74,7 +74,7 @@ function relaunchOrGiveUp(state: ArrivalState, error: DwcpError): void {
   else relaunchQemu(state, error);
 }
 
-function finishClosing(state: ArrivalState): void {
+function closeRamAndFinish(state: ArrivalState): void {
   state.phase.enter('closed');
   state.emit({ type: 'closeRam' });
   for (const ending of state.pendingEndRequests) state.emit({ type: 'finish', how: ending });

@@ -6,7 +6,7 @@
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { execute, isRefusal } from '../../vmm/machine.ts';
 import { type ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
-import { forwardLoadedMessage, onPostcopyContReply, onRunningInPostcopy } from './postcopy.ts';
+import { forwardVmLoadedMessage, onPostcopyContReply, onRunningInPostcopy } from './postcopy.ts';
 
 const CONT_RETRY_MS = 1_000;
 const IMAGE_LOCK_RETRIES_MAX = 30;
@@ -28,7 +28,7 @@ export function resume(state: ArrivalState): void {
   // then waits for our QEMU's "VM loaded" message, even if it managed to finish by pre-copy. That
   // message has been held back so far, so forward it now.
   if (state.phase.is('resuming') && state.loadRequestProgress === 'unasked')
-    forwardLoadedMessage(state);
+    forwardVmLoadedMessage(state);
 }
 
 export function onContReply(state: ArrivalState, outcome: Outcome<unknown>): void {

@@ -8,9 +8,9 @@ import type { Machine } from '../../vmm/machine.ts';
 import type { MigrationFeatures } from '../../vmm/settings.ts';
 import {
   chooseDestinationDataPath,
+  type DataPathCapabilities,
   type DataPathOptions,
   type DestinationDataPath,
-  type PathCapabilities,
 } from './data-path.ts';
 
 export type StartupPhase =
@@ -56,7 +56,7 @@ export interface StartupOptions {
   readonly isFirstQemu?: boolean;
 }
 
-type LaunchResult = PathCapabilities & Pick<LaunchedQemu, 'streamPath'>;
+type LaunchResult = DataPathCapabilities & Pick<LaunchedQemu, 'streamPath'>;
 
 export type StartupInput =
   | { readonly type: 'start' }

@@ -14,7 +14,7 @@ import type { QmpArguments, QmpEvent } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { type DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { setCapabilitiesCommand } from '../../vmm/settings.ts';
 import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import {
@@ -103,7 +103,7 @@ export type DirectEffect =
    */
   | { readonly type: 'checkRamLeftOut'; readonly tag: DirectTag };
 
-type Effects = readonly (ProcessEffect<DirectTag> | SourceEffect<DirectTag> | DirectEffect)[];
+type Effects = readonly (QemuProcessEffect<DirectTag> | SourceEffect<DirectTag> | DirectEffect)[];
 
 const SET_HANG_POLL_TIMER = {
   type: 'setTimer',
@@ -200,7 +200,7 @@ export class DirectSource {
         );
       case 'sideCheck':
         this.#concurrentCheckOutcome = outcome;
-        return this.#awaitsConcurrentCheck ? this.#afterConcurrentCheck() : [];
+        return this.#awaitsConcurrentCheck ? this.#continueIfCheckPassed() : [];
       default:
         if (!this.#phases.is(tag)) return [];
         return outcome.ok ? this.#advance(outcome.value) : this.#fail(outcome.error);
@@ -212,7 +212,7 @@ export class DirectSource {
       case 'checking': {
         const refusal = refusalOfRunState(this.#vm, runStateOf(answer));
         if (refusal !== null) return this.#fail(refusal);
-        if (isPausedByMigration(runStateOf(answer))) return this.#afterConcurrentCheck();
+        if (isPausedByMigration(runStateOf(answer))) return this.#continueIfCheckPassed();
         this.#isPausedByOperator = !isLiveRunState(runStateOf(answer));
         this.#phases.enter('recordingCause');
         return [
@@ -232,7 +232,7 @@ export class DirectSource {
       }
       case 'lastRound':
         this.#lastRoundReport = answer as RoundReport;
-        return this.#afterConcurrentCheck();
+        return this.#continueIfCheckPassed();
       case 'continuing':
         // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates its
         // disks, so they cannot change after this check.
@@ -240,12 +240,12 @@ export class DirectSource {
       case 'confirming':
         return mayBeRunning(answer)
           ? this.#fail(vmStillRunningError(this.#vm))
-          : this.#afterConcurrentCheck();
+          : this.#continueIfCheckPassed();
       case 'freezing':
         this.#phases.enter('frozen');
         return [requestSucceeded('freezeForSwitchover')];
       default:
-        return this.#afterConcurrentCheck();
+        return this.#continueIfCheckPassed();
     }
   }
 
@@ -254,7 +254,7 @@ export class DirectSource {
     return [this.#startConcurrentCheck('checkRamLeftOut'), { type: 'lastRound', tag: 'lastRound' }];
   }
 
-  #afterConcurrentCheck(): Effects {
+  #continueIfCheckPassed(): Effects {
     const check = this.#concurrentCheckOutcome;
     this.#awaitsConcurrentCheck = check === null;
     if (check === null) return [];

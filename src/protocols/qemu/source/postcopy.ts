@@ -1,7 +1,7 @@
 /** Post-copy at the source, after the commit. Once it has started, QEMU itself refuses to run the VM here. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, isRefusal, type ProcessEffect } from '../../vmm/machine.ts';
+import { execute, isRefusal, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { parseMigrationInfo } from '../../vmm/status.ts';
 
@@ -18,7 +18,7 @@ const TRANSITIONS: Transitions<Phase> = {
 };
 
 export type PostcopyTag = 'startPostcopy' | 'postcopyStatus';
-type Effects = readonly (ProcessEffect<PostcopyTag> | SourceEffect<never>)[];
+type Effects = readonly (QemuProcessEffect<PostcopyTag> | SourceEffect<never>)[];
 
 export class SourcePostcopy {
   readonly #phases = new PhaseMachine<Phase>('post-copy at the source', TRANSITIONS, 'unstarted');

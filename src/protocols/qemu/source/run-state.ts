@@ -7,7 +7,12 @@ import type { PauseCause } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, isRefusal, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import {
+  execute,
+  isRefusal,
+  type ProcessInput,
+  type QemuProcessEffect,
+} from '../../vmm/machine.ts';
 import {
   isMigrationOver,
   isPausedByDwcp,
@@ -85,7 +90,7 @@ export type RunStateEffect =
   /** The error is null when dwcp killed the process. */
   | { readonly type: 'reportExit'; readonly error: DwcpError | null };
 
-type Effects = readonly (RunStateEffect | ProcessEffect<RunStateTag>)[];
+type Effects = readonly (RunStateEffect | QemuProcessEffect<RunStateTag>)[];
 
 export class RunStateTracker {
   readonly #vm: string;

@@ -5,7 +5,7 @@
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect } from '../../vmm/machine.ts';
+import { execute, type QemuProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
 import { STREAM_FD_NAME } from '../../vmm/source/dedicated.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
@@ -45,7 +45,11 @@ export interface StreamRoundsOptions {
   readonly waitsForPause?: boolean;
 }
 
-type Effects = readonly (ProcessEffect<RoundsTag> | StreamTransportEffect | SourceEffect<never>)[];
+type Effects = readonly (
+  | QemuProcessEffect<RoundsTag>
+  | StreamTransportEffect
+  | SourceEffect<never>
+)[];
 
 const START_READING: StreamTransportEffect = { type: 'setReading', isReading: true };
 

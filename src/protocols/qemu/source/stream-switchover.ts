@@ -7,7 +7,7 @@
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, type ProcessEffect } from '../../vmm/machine.ts';
+import { execute, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import {
   pauseCauseWhileMigrating,
@@ -76,18 +76,18 @@ const TRANSITIONS: Transitions<SwitchoverPhase> = {
  * paused, from which the final round's report is made.
  */
 export type SwitchoverTag = SwitchoverPhase | 'lastCounts' | 'cause';
-type Effects = readonly (ProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverTag>)[];
+type Effects = readonly (QemuProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverTag>)[];
 
 export class StreamSwitchover {
   readonly #vm: string;
   readonly #phases: PhaseMachine<SwitchoverPhase>;
   #pendingRequest: 'stopAndCopy' | 'stopForPostcopy' | 'freezeForSwitchover' = 'stopAndCopy';
   #isPausedByOperator: boolean;
-  #waitsForPause: boolean;
+  #switchoverAwaitsPause: boolean;
 
-  constructor(vm: string, isPausedByOperator: boolean, waitsForPause: boolean) {
+  constructor(vm: string, isPausedByOperator: boolean, switchoverAwaitsPause: boolean) {
     this.#vm = vm;
-    this.#waitsForPause = waitsForPause;
+    this.#switchoverAwaitsPause = switchoverAwaitsPause;
     this.#phases = new PhaseMachine(`the switchover of "${vm}"`, TRANSITIONS, 'copying');
     this.#isPausedByOperator = isPausedByOperator;
   }
@@ -123,12 +123,12 @@ export class StreamSwitchover {
    */
   onQemuBeganSwitchover(status: string): Effects {
     const isUnreportedPause = this.#phases.is('copying') && !this.#isPausedByOperator;
-    return isUnreportedPause && this.#waitsForPause ? this.recordRunState(status) : [];
+    return isUnreportedPause && this.#switchoverAwaitsPause ? this.recordRunState(status) : [];
   }
 
   /** QEMU does not wait for a sleeping VM to be paused, so its switchover proves nothing now. */
   onGuestSuspended(): void {
-    this.#waitsForPause = false;
+    this.#switchoverAwaitsPause = false;
   }
 
   pause(request: 'stopAndCopy' | 'stopForPostcopy'): Effects {
@@ -163,7 +163,7 @@ export class StreamSwitchover {
     const status = runStateOf(outcome.value);
     switch (this.phase) {
       case 'checking':
-        if (isPausedByMigration(status) && !this.#waitsForPause)
+        if (isPausedByMigration(status) && !this.#switchoverAwaitsPause)
           return this.#continueAfterPauseByQemu();
         if (!isLiveRunState(status)) return this.#keepVmPaused(status);
         // Record the cause before pausing, so that if the agent dies now, the next agent resumes

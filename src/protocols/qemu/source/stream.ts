@@ -9,7 +9,7 @@ import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { StartOverError } from '../../migration/errors.ts';
-import { execute, type ProcessEffect, type ProcessInput } from '../../vmm/machine.ts';
+import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
 import { type LinkEncodingState, reasonToUseBulkTransport } from '../../vmm/source/dedicated.ts';
 import {
@@ -65,7 +65,7 @@ export type StreamInput =
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
 type Effects = readonly (
-  | ProcessEffect<StreamTag>
+  | QemuProcessEffect<StreamTag>
   | SourceEffect<StreamTag>
   | StreamTransportEffect
 )[];
@@ -136,7 +136,7 @@ export class StreamSource {
       case 'event':
         return this.#onQmpEvent(input.event);
       case 'linkChecked':
-        return this.#onLinkChecked(input.link, input.sent);
+        return this.#startOverIfBulkNeeded(input.link, input.sent);
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
@@ -178,7 +178,7 @@ export class StreamSource {
   }
 
   /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
-  #onLinkChecked(
+  #startOverIfBulkNeeded(
     link: LinkEncodingState,
     dedicatedCounters: DedicatedCounters | undefined,
   ): Effects {

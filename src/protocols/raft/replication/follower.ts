@@ -67,7 +67,7 @@ function rejectAppend(state: ReplicaState, message: AppendRequest): void {
   const { from: to, round, previousIndex, previousTerm } = message;
   const damaged = state.lostTailEnd !== null;
   const hint = damaged
-    ? lastTrustedPosition(state)
+    ? lastCommittedPosition(state)
     : state.log.lastPossibleMatch(previousIndex, previousTerm);
   const refused = { previousIndex, hintIndex: hint.index, hintTerm: hint.term, damaged };
   state.send(
@@ -102,7 +102,7 @@ function detectLostTail(state: ReplicaState, commit: LogIndex): void {
  * The last log position that is still trustworthy after corruption, which is the commit index.
  * Entries above it may be stale ones that a lost write had replaced.
  */
-function lastTrustedPosition({ log, commit }: ReplicaState): LogPosition {
+function lastCommittedPosition({ log, commit }: ReplicaState): LogPosition {
   return { index: commit, term: log.termAt(commit) ?? 0 };
 }
 
@@ -112,7 +112,7 @@ function reportLostTail(
   { from: to, round }: Heartbeat,
   damagedIndex: LogIndex,
 ): void {
-  const { index: hintIndex, term: hintTerm } = lastTrustedPosition(state);
+  const { index: hintIndex, term: hintTerm } = lastCommittedPosition(state);
   const refused = { previousIndex: damagedIndex, hintIndex, hintTerm, damaged: true };
   state.send(
     { type: 'appendReply', from: state.id, to, term: state.term, round, matchIndex: null, refused },

@@ -11,10 +11,10 @@ import { NO_PROGRESS_TIMEOUT_US, ReplicationChain } from './chain.ts';
 import { ChunkServer } from './chunk-server.ts';
 import { StateDownload } from './fetch.ts';
 import {
+  type BulkStateEffect,
+  type BulkStateInput,
   keyOf,
-  type StateContext,
-  type StateEffect,
-  type StateInput,
+  type StateDistributorContext,
   type StateMessage,
   type StateOfferMessage,
 } from './types.ts';
@@ -29,7 +29,7 @@ const RANDOM_ID_PART_RANGE = 2 ** 24;
 
 export class BulkStateDistributor {
   readonly #self: string;
-  readonly #context: StateContext;
+  readonly #context: StateDistributorContext;
   /** The states that this host is sending to other hosts, by name. */
   readonly #outgoingChains = new Map<string, ReplicationChain>();
   /** The states that this host is receiving, keyed by origin and name. */
@@ -46,14 +46,14 @@ export class BulkStateDistributor {
     this.#chunkServer = new ChunkServer(this.#context);
   }
 
-  step(input: StateInput & { readonly nowUs: number }): readonly StateEffect[] {
+  step(input: BulkStateInput & { readonly nowUs: number }): readonly BulkStateEffect[] {
     this.#context.nowUs = input.nowUs;
     this.#handleInput(input);
     this.#advance();
     return this.#context.effects.splice(0);
   }
 
-  #handleInput(input: StateInput): void {
+  #handleInput(input: BulkStateInput): void {
     switch (input.type) {
       case 'publish': {
         const chain = new ReplicationChain(this.#context, input.manifest, input.to);

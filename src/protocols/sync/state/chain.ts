@@ -11,11 +11,11 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import {
   type DownloadProgressReport,
   indexByHash,
-  type StateContext,
+  type StateDistributorContext,
   storedBytesOf,
 } from './types.ts';
 
-interface Receiver {
+interface ChainReceiverState {
   progress: StateProgress;
   lastContactUs: number;
   lastProgressUs: number;
@@ -32,12 +32,12 @@ export const NO_PROGRESS_TIMEOUT_US = 30_000_000;
 
 export class ReplicationChain {
   readonly verifiedChunks: ReadonlyMap<string, StateChunk>;
-  readonly #context: StateContext;
+  readonly #context: StateDistributorContext;
   readonly #manifest: StateManifest;
   readonly #publicationId: number;
-  readonly #receivers = new Map<string, Receiver>();
+  readonly #receivers = new Map<string, ChainReceiverState>();
 
-  constructor(context: StateContext, manifest: StateManifest, to: readonly string[]) {
+  constructor(context: StateDistributorContext, manifest: StateManifest, to: readonly string[]) {
     this.verifiedChunks = indexByHash(manifest.chunks);
     this.#context = context;
     this.#manifest = manifest;

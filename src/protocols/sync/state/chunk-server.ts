@@ -3,7 +3,7 @@
  * request waits until this host has itself received and verified the chunk.
  */
 import type { ChunkTransfer, StateChunk } from '../../../ports/group/shared-state.ts';
-import type { ChunkRequest, StateContext } from './types.ts';
+import type { ChunkRequest, StateDistributorContext } from './types.ts';
 
 interface QueuedRequest {
   readonly peer: string;
@@ -19,7 +19,7 @@ const COMPLETED_REQUESTS_MAX = 1_024;
 const REQUEST_TTL_US = 5_000_000;
 
 export class ChunkServer {
-  readonly #context: StateContext;
+  readonly #context: StateDistributorContext;
   readonly #requests = new Map<string, QueuedRequest>();
   /**
    * Recently completed chunk requests. A peer may repeat a request before our reply reaches it, and
@@ -27,7 +27,7 @@ export class ChunkServer {
    */
   readonly #completedRequests = new Set<string>();
 
-  constructor(context: StateContext) {
+  constructor(context: StateDistributorContext) {
     this.#context = context;
   }
 

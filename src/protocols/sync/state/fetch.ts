@@ -11,7 +11,12 @@ import type {
   StateManifest,
 } from '../../../ports/group/shared-state.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { indexByHash, type StateContext, type StateOfferMessage, storedBytesOf } from './types.ts';
+import {
+  indexByHash,
+  type StateDistributorContext,
+  type StateOfferMessage,
+  storedBytesOf,
+} from './types.ts';
 
 /** The most chunks in flight. */
 const CHUNKS_IN_FLIGHT_MAX = 8;
@@ -28,7 +33,7 @@ export class StateDownload {
   /** The verified chunks. Only these are served to other hosts. */
   readonly verifiedChunks: Map<string, StateChunk> = new Map();
   lastOfferUs = 0;
-  readonly #context: StateContext;
+  readonly #context: StateDistributorContext;
   readonly #missingChunks: Map<string, StateChunk>;
   readonly #receivingTransfers = new Map<ChunkTransfer, 'opening' | 'wanted' | 'verifying'>();
   #phase: 'beginning' | 'fetching' | 'committing' | 'done' | 'failed' = 'beginning';
@@ -44,7 +49,7 @@ export class StateDownload {
   #error: DwcpError | null = null;
 
   constructor(
-    context: StateContext,
+    context: StateDistributorContext,
     origin: string,
     { name, run, chunks, supplier }: StateOfferMessage,
   ) {

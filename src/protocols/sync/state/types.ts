@@ -51,7 +51,7 @@ export type StateMessage =
   | ChunkRequest
   | { readonly type: 'sent'; readonly transferId: number };
 
-export type StateInput =
+export type BulkStateInput =
   /**
    * Sends the data that `manifest` lists to the hosts `to`. All its chunks must already be stored
    * on this host.
@@ -83,7 +83,7 @@ export type StateInput =
  * The actions that the caller must perform. When it reports a result, it must pass back the same
  * manifest or transfer object, because they are compared by identity.
  */
-export type StateEffect =
+export type BulkStateEffect =
   | { readonly type: 'send'; readonly to: string; readonly message: StateMessage }
   | { readonly type: 'needLink'; readonly peer: string }
   | { readonly type: 'setTimer'; readonly atUs: number }
@@ -102,9 +102,9 @@ export type StateEffect =
     };
 
 /** What the parts of the data distribution state machine share while it handles one input. */
-export interface StateContext {
+export interface StateDistributorContext {
   nowUs: number;
-  readonly effects: StateEffect[];
+  readonly effects: BulkStateEffect[];
   readonly linkedPeers: Set<string>;
   readonly randomId: () => number;
 }

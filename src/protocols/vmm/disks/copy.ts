@@ -9,7 +9,7 @@ import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { execute, type Machine, type ProcessInput, type QemuProcessEffect } from '../machine.ts';
 import { addBitmapArguments, exportName, homeBitmapName, passBitmapName } from './bitmaps.ts';
 import { type BlockNode, findBlockNode, nodeRemovedError, parseExportIds } from './block-nodes.ts';
 import { cannotCopyError, whyCopyWouldBeLossy } from './selection.ts';
@@ -83,7 +83,7 @@ export type CopyEffect =
   | { readonly type: 'read'; readonly exportName: string; readonly wanted: BlockSelection }
   | { readonly type: 'finish'; readonly outcome: Outcome<void> };
 
-type Effects = readonly (CopyEffect | ProcessEffect<CopyTag>)[];
+type Effects = readonly (CopyEffect | QemuProcessEffect<CopyTag>)[];
 
 export interface CopyOptions extends OutgoingDisk {
   /** The epoch under which the VM will run at the destination. */
@@ -149,7 +149,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
         return this.#addBitmap();
       case 'addingBitmap':
         return offer.holds === 'departure'
-          ? this.#mergeHomeBitmap()
+          ? this.#markWritesSinceArrival()
           : this.#addNbdExport({ kind: 'different' });
       case 'mergingHomeBitmap':
         return this.#queryDirtyBytes();
@@ -198,7 +198,7 @@ export class DiskCopy implements Machine<CopyInput | ProcessInput<CopyTag>, Effe
    * arrived here, as recorded in the home bitmap. The image left on that host lacks exactly those
    * writes.
    */
-  #mergeHomeBitmap(): Effects {
+  #markWritesSinceArrival(): Effects {
     const { disk, epoch } = this.#options;
     return this.#sendCommand('mergingHomeBitmap', 'block-dirty-bitmap-merge', {
       node: disk.nodeName,

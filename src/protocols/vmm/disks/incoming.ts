@@ -127,11 +127,11 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       case 'transferFailed':
         return this.#phases.is('receiving') ? [{ type: 'failure', error: input.error }] : [];
       case 'load':
-        return this.#load();
+        return this.#loadMemoryAndCloseImages();
       case 'arrive':
         return this.#handImagesToVm(input.takeover);
       case 'suspend':
-        return this.#suspend();
+        return this.#suspendMigration();
       case 'detach':
         return this.#phases.is('receiving') ? this.#enter('ended', this.#run('closeImages')) : [];
       case 'discard':
@@ -160,7 +160,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     }
   }
 
-  #load(): Effects {
+  #loadMemoryAndCloseImages(): Effects {
     if (this.#phases.is('receiving')) {
       return this.#enter('loading', this.#run('loadMemory', 'closeImages'));
     }
@@ -199,7 +199,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    * Stops receiving, and leaves QEMU and its RAM to the next attempt at this migration. That attempt
    * surveys the images, so their last write must be over first.
    */
-  #suspend(): Effects {
+  #suspendMigration(): Effects {
     if (!this.#phases.is('receiving')) {
       return [{ type: 'suspended', outcome: failed(migrationEndedError()) }];
     }

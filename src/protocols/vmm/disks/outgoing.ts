@@ -7,7 +7,7 @@
 import type { RoundReport } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, type Machine, type ProcessEffect, type ProcessInput } from '../machine.ts';
+import { execute, type Machine, type ProcessInput, type QemuProcessEffect } from '../machine.ts';
 import { migrationStatus } from '../source/requests.ts';
 import { isMigrationOver, parseMigrationInfo } from '../status.ts';
 import { type CopyTask, migrationEndedError } from './copy.ts';
@@ -86,7 +86,7 @@ export type OutgoingEffect =
   | { readonly type: 'frozen' | 'aborted'; readonly outcome: Outcome<void> };
 
 type Input = OutgoingInput | ProcessInput<OutgoingTag>;
-type Effects = readonly (OutgoingEffect | ProcessEffect<OutgoingTag>)[];
+type Effects = readonly (OutgoingEffect | QemuProcessEffect<OutgoingTag>)[];
 
 /**
  * How often to ask whether QEMU is ready for the switchover. QEMU normally says so with an event
@@ -175,7 +175,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
         if (!this.#controlsSwitchover) return this.#startDiskTask('lastPass', 'lastPass');
         return this.#enter('awaitingSwitchover', QUERY_MIGRATE_EFFECT);
       case 'awaitingSwitchover':
-        return this.#onPollReply(answer);
+        return this.#onSwitchoverPollReply(answer);
       case 'lastPass':
       case 'awaitingMemory':
         if (tag !== 'memory') return this.#continueSwitchover();
@@ -225,7 +225,7 @@ export class OutgoingDisks implements Machine<Input, Effects[number]> {
    * `pre-switchover`. In that state QEMU has drained its disks, still owns them, and refuses to
    * resume the VM.
    */
-  #onPollReply(answer: unknown): Effects {
+  #onSwitchoverPollReply(answer: unknown): Effects {
     const info = parseMigrationInfo(answer);
     if (info.status === 'pre-switchover') return this.#startDiskTask('lastPass', 'lastPass');
     if (!isMigrationOver(info))

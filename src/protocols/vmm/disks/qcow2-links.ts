@@ -13,7 +13,7 @@ const VERSION_2_HEADER_BYTES = 72;
 const FEATURE_DATA_FILE = 4;
 const HEADER_EXTENSION_TYPES = { end: 0, backingFormat: 0xe2792aca } as const;
 
-export interface Qcow2Links {
+export interface Qcow2FileLinks {
   readonly backingFile: string | null;
   readonly isBackingRaw: boolean;
   /** What the image has that cannot be checked. */
@@ -21,10 +21,10 @@ export interface Qcow2Links {
 }
 
 /** Reads the start of an image. Null unless it is qcow2. */
-export function readQcow2Links(head: Uint8Array): Qcow2Links | null {
+export function readQcow2Links(head: Uint8Array): Qcow2FileLinks | null {
   const view = new DataView(head.buffer, head.byteOffset, head.length);
   if (head.length < 4 || view.getUint32(0) !== MAGIC) return null;
-  const uncheckableResult = (problem: string): Qcow2Links => ({
+  const uncheckableResult = (problem: string): Qcow2FileLinks => ({
     backingFile: null,
     isBackingRaw: false,
     problem,

@@ -66,7 +66,8 @@ export function selectDisks(
       shared.push({ file, inode });
       continue;
     }
-    if (declaredSharedFiles.has(file) && !medium.isReadOnly) throw declaredSharedError(name, file);
+    if (declaredSharedFiles.has(file) && !medium.isReadOnly)
+      throw cannotCopySharedDiskError(name, file);
     const node = nodes.find((each) => each.name === medium.nodeName);
     if (node === undefined) throw nodeRemovedError(medium.nodeName);
     const obstacle =
@@ -214,7 +215,7 @@ function conflictWithCopiedDisks(
  * A disk declared as shared must not be copied: other hosts would keep using the shared file, which
  * would lack the writes to the copy.
  */
-function declaredSharedError(name: string, file: string): DwcpError {
+function cannotCopySharedDiskError(name: string, file: string): DwcpError {
   const what = `disk "${name}" cannot be copied: ${file} is declared shared between the hosts (--shared-disk), and other hosts would keep using the outdated original`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: 'Migrate without copying this disk. If it is not really shared, repeat "dwcp vm adopt" without that --shared-disk, and also "dwcp vm define" if the VM was defined with it.',

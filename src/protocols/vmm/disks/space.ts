@@ -109,10 +109,10 @@ export function usedBytesOf(images: readonly { file: string }[], files: ImageFil
 
 /** The partial images in the data directory that nobody has touched since, oldest first. */
 function abandonedImages(
-  inUse: readonly TargetImage[],
+  activeTargets: readonly TargetImage[],
   { files, records }: DiskSpaceContext,
 ): StoredImageRecord[] {
-  const used = new Set(inUse.map(({ file }) => files.identityOf(file)));
+  const used = new Set(activeTargets.map(({ file }) => files.identityOf(file)));
   return records
     .all()
     .filter(({ vm, file, state, isAbandoned, identity, writtenMs }) => {

@@ -24,9 +24,9 @@ import {
   isPartlyCopiedDevice,
   isUnchangedFormerDevice,
   objectionToOverwrite,
-  objectionToUse,
+  objectionToTargetInUse,
   otherTargetHint,
-  type TargetEvidence,
+  type TargetOverwriteEvidence,
 } from '../../volumes/overwrite.ts';
 import { isReadOnly } from './copied-disks.ts';
 import type { MigrationIdentity } from './records.ts';
@@ -46,7 +46,7 @@ export interface TargetContext extends DiskSpaceContext, Pick<MigrationIdentity,
   /** Absent in a dry run. */
   readonly migrationId?: string;
   /** For each target that exists, by its path. */
-  readonly evidence: ReadonlyMap<string, TargetEvidence>;
+  readonly evidence: ReadonlyMap<string, TargetOverwriteEvidence>;
 }
 
 type TargetPathContext = Pick<TargetContext, 'files' | 'records' | 'vm' | 'keepsSourcePaths'>;
@@ -219,7 +219,7 @@ function existingContentOf(
   const evidence = context.evidence.get(file);
   if (evidence === undefined)
     throw unsuitableTargetError(disk, file, 'it changed while it was being examined');
-  const inUseObjection = objectionToUse(disk, evidence);
+  const inUseObjection = objectionToTargetInUse(disk, evidence);
   if (inUseObjection !== null)
     throw unsuitableTargetError(disk, file, inUseObjection.why, inUseObjection.hint);
   if (record !== null && (record.vm !== vm || record.disk !== disk.name)) {
@@ -250,7 +250,7 @@ function existingContentOf(
 /** Throws unless the operator gives the target up, and it is proven not to be the source. */
 function checkOverwrite(
   { disk, file, record }: Pick<TargetImage, 'disk' | 'file' | 'record'>,
-  evidence: TargetEvidence,
+  evidence: TargetOverwriteEvidence,
   whyUnsafe: string,
 ): void {
   const isRetry = record !== null && isPartlyCopiedDevice(record, evidence);

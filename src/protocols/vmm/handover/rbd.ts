@@ -32,7 +32,7 @@ export function* findRbdLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLo
   const drives = listOf(yield* runCommand('query-blockstats'));
   const leadsToImage = (entry: Fields, image: Fields): boolean => {
     const node = nodes.find((each) => each['node-name'] === entry['node-name']);
-    if (node === undefined || !passesEmptyWrites(node)) return false;
+    if (node === undefined || !forwardsZeroLengthWrites(node)) return false;
     // QEMU's statistics call the node below the "parent".
     return node === image || ('parent' in entry && leadsToImage(fieldsOf(entry['parent']), image));
   };
@@ -69,7 +69,7 @@ export function* locksNotYetAcquired(locks: readonly RbdLock[]): Dialogue<readon
   return locks.filter(({ drive }) => unwrittenDrives.includes(drive));
 }
 
-function passesEmptyWrites(node: Fields): boolean {
+function forwardsZeroLengthWrites(node: Fields): boolean {
   const isWritable = node['ro'] === false && node['active'] !== false;
   return isWritable && PASS_THROUGH_DRIVERS.has(node['drv']) && node['detect_zeroes'] === 'off';
 }

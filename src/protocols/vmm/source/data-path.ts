@@ -36,7 +36,7 @@ export interface PreparedDestinationFacts extends LinkEncodingState {
   readonly previousFailure: string | null;
   /** See {@link stagingBytesFor}. Default 0. */
   readonly stagingBytes?: number;
-  /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link awaitsSwitchover}. */
+  /** QEMU lets dwcp decide when the VM pauses for switchover. See {@link waitsForSwitchoverAck}. */
   readonly awaitsSwitchover: boolean;
 }
 

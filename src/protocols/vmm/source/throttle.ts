@@ -7,7 +7,7 @@ import { THROTTLE_LEASE_MS, type Throttle } from '../../../ports/vmm/process.ts'
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { listOf, numberOrNull } from '../answers.ts';
-import { execute, type ProcessEffect } from '../machine.ts';
+import { execute, type QemuProcessEffect } from '../machine.ts';
 import { requestFailed, requestSucceeded, type SourceReport } from './requests.ts';
 
 type Phase = 'off' | 'findingVcpus' | 'applying' | 'on' | 'lifted';
@@ -27,7 +27,7 @@ export type ThrottleEffect =
   | ({ readonly type: 'throttle'; readonly tag: ThrottleTag } & Throttle)
   | { readonly type: 'liftThrottle' };
 
-type Effects = readonly (ThrottleEffect | ProcessEffect<ThrottleTag> | SourceReport)[];
+type Effects = readonly (ThrottleEffect | QemuProcessEffect<ThrottleTag> | SourceReport)[];
 
 const SET_RENEWAL_TIMER = {
   type: 'setTimer',

@@ -2,7 +2,7 @@
 
 import type { DomainStartQuery } from '../../../ports/domains.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type HookFacts, hookVerdict, isPreparedDestination } from '../../libvirt/hook.ts';
+import { type HookVerdictFacts, hookVerdict, isPreparedDestination } from '../../libvirt/hook.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import { hostUnavailableRefusal } from '../boot.ts';
 import {
@@ -77,12 +77,12 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
     const vm = this.knowledge.domains.vmOfUuid(uuid);
     const spec = vm === null ? undefined : this.knowledge.domains.get(vm)?.spec;
     if (vm === null || spec === undefined) {
-      const adopter = this.knowledge.domains.adopterOf(uuid) ?? self;
+      const adopter = this.knowledge.domains.adoptingHostOf(uuid) ?? self;
       return adopter === self ? this.succeed() : this.fail(beingAdoptedError(this.vm, adopter));
     }
     const home = homeHostOf(spec, log().histories.get(vm));
     const isStarting = this.knowledge.domains.isStarting(vm);
-    const facts: HookFacts = {
+    const facts: HookVerdictFacts = {
       self,
       vm,
       ownership: log().get(vm),

@@ -164,9 +164,9 @@ export class AdoptDomain extends Procedure<Phase, void> {
   }
 }
 
-type GuardPhase = 'guarding' | 'reading';
+type GuardDomainPhase = 'guarding' | 'reading';
 
-const GUARD_TRANSITIONS: ProcedureTransitions<GuardPhase> = {
+const GUARD_DOMAIN_TRANSITIONS: ProcedureTransitions<GuardDomainPhase> = {
   new: ['guarding'],
   guarding: ['reading', 'ended'],
   reading: ['ended'],
@@ -174,17 +174,17 @@ const GUARD_TRANSITIONS: ProcedureTransitions<GuardPhase> = {
 };
 
 /** Every host's part in an adoption: from now on, its libvirt asks before it starts the domain. */
-export class GuardDomain extends Procedure<GuardPhase, void> {
+export class GuardDomain extends Procedure<GuardDomainPhase, void> {
   readonly #uuid: string;
   readonly #adopter: string;
 
   constructor(vm: string, uuid: string, adopter: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, GUARD_TRANSITIONS);
+    super(vm, knowledge, GUARD_DOMAIN_TRANSITIONS);
     this.#uuid = uuid;
     this.#adopter = adopter;
   }
 
-  protected advance(phase: GuardPhase | 'new', input: VmInput): VmEffects<void> {
+  protected advance(phase: GuardDomainPhase | 'new', input: VmInput): VmEffects<void> {
     const { self } = this.knowledge;
     const [uuid, adopter] = [this.#uuid, this.#adopter];
     if (phase === 'new') return this.enter('guarding', { type: 'guardDomain', uuid, adopter });

@@ -13,7 +13,7 @@ export interface DomainKnowledge {
   /** The VM that has this UUID, or null. */
   readonly vmOfUuid: (uuid: string) => string | null;
   /** The host that has lately begun to adopt a domain of this UUID, or null. */
-  readonly adopterOf: (uuid: string) => string | null;
+  readonly adoptingHostOf: (uuid: string) => string | null;
   /** This agent has asked libvirt to start the domain, and waits for the answer. */
   readonly isStarting: (vm: string) => boolean;
 }

@@ -120,7 +120,7 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     const isLoggedHomeHostCurrent = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
     const isDefinitionUnchanged =
       xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
-    if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return definitionNotSyncedError(vm);
+    if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return notSyncedUnderPbftError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
     const hasSameOverlays =
       JSON.stringify(unusedOverlays) === JSON.stringify(spec.unusedOverlays ?? []);
@@ -157,7 +157,7 @@ function strayCopyError(vm: string, self: string, host: string | null): DwcpErro
   });
 }
 
-function definitionNotSyncedError(vm: string): DwcpError {
+function notSyncedUnderPbftError(vm: string): DwcpError {
   const what = `the definition of "${vm}" changed in libvirt, but under pbft the cluster keeps the old one`;
   return new DwcpError('ERR_DWCP_CONSENT', what, { hint: 'It is stored once raft runs again.' });
 }

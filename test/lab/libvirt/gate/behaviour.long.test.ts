@@ -40,8 +40,8 @@ function hostOf(host: LabHost): Host {
       new Promise((resolve, reject) =>
         daemon.connect((opened) => {
           if (!opened.ok) return reject(opened.error);
-          const keep = opened.value.startKeeper.bind(opened.value);
-          opened.value.startKeeper = (label, done) =>
+          const keep = opened.value.startJobKeeper.bind(opened.value);
+          opened.value.startJobKeeper = (label, done) =>
             keep(label, (kept) => {
               if (kept.ok) keepers.push(kept.value.pid);
               done(kept);

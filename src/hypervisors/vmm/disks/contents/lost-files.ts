@@ -51,7 +51,7 @@ export function findLostFiles(
   const lostFiles = [...new Set(files)].filter((file) => !open.has(inodeKeyOf(file)));
   if (lostFiles.length === 0) return new Map();
   for (const file of files) open.delete(inodeKeyOf(file));
-  const readOnlyDescriptors = [...open.values()].filter(isReadOnlyFile);
+  const readOnlyDescriptors = [...open.values()].filter(isImageOpenedReadOnly);
   const found = new Map(
     lostFiles.map((file) => [file, findDeletedDescriptor(file, [...open.values()])]),
   );
@@ -130,7 +130,7 @@ function findDeletedDescriptor(file: string, descriptors: readonly string[]): st
 }
 
 /** The mode of a link in `/proc/PID/fd` tells how the file was opened. */
-function isReadOnlyFile(path: string): boolean {
+function isImageOpenedReadOnly(path: string): boolean {
   const link = attempt(() => lstatSync(path));
   const isImage =
     fileIdentityOf(path) !== null && !/^\/(?:proc|sys|memfd:)/.test(symlinkTargetOrEmpty(path));

@@ -38,7 +38,7 @@ export interface NamedFile {
   readonly openAs: string | null;
 }
 
-export interface NamedFileInputs {
+export interface NamedFileListingInputs {
   readonly drives: readonly DriveDefinition[];
   readonly args: readonly string[];
   readonly workingDirectory: string;
@@ -51,9 +51,9 @@ export interface NamedFileInputs {
 /** The key in the launch data, and the term by which a destination confirms that it compared. */
 export const NAMED_FILES_KEY = 'namedFiles';
 const NAMED_FILES_MAX = 256;
-const KERNEL_TICK_MS = 10;
+const PROC_STAT_TICK_MS = 10;
 /** QEMU has read its kernel this long after it started. */
-const BOOT_FILE_READ_GRACE_MS = 500;
+const BOOT_FILES_LOADED_AFTER_MS = 500;
 const BOOT_FILE_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
 
 const path = z.string().startsWith('/').max(4096);
@@ -71,7 +71,9 @@ const schema: z.ZodType<readonly NamedFile[]> = z
   .max(NAMED_FILES_MAX);
 
 /** Empty if the source runs an older release. */
-export function parseNamedFiles(launch: Readonly<Record<string, unknown>>): readonly NamedFile[] {
+export function parseNamedReadOnlyFiles(
+  launch: Readonly<Record<string, unknown>>,
+): readonly NamedFile[] {
   const { data } = schema.safeParse(launch[NAMED_FILES_KEY] ?? [], JITLESS_PARSE_OPTIONS);
   if (data !== undefined) return data;
   const what = `the source sent an invalid list of the VM's read-only files, or more than ${NAMED_FILES_MAX}`;
@@ -82,7 +84,7 @@ export function parseNamedFiles(launch: Readonly<Record<string, unknown>>): read
 
 /** Returns the keys to add to the launch data. */
 export async function describeNamedFiles(
-  inputs: NamedFileInputs,
+  inputs: NamedFileListingInputs,
   warnings: WarningCollector,
 ): Promise<Readonly<Record<string, unknown>>> {
   const { sharedDisks, disks, lost } = inputs;
@@ -138,7 +140,7 @@ export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
 /** An older destination compares nothing, and cannot put a filter on a copied disk. */
 function expectFileComparisonSupport(
   namedFiles: readonly NamedFile[],
-  { drives, disks }: NamedFileInputs,
+  { drives, disks }: NamedFileListingInputs,
   warnings: WarningCollector,
 ): void {
   const filesThatMustMatch = namedFiles.filter(({ use }) => use !== 'firmware' && use !== 'copied');
@@ -166,14 +168,14 @@ function expectFileComparisonSupport(
     );
 }
 
-type BootFileInputs = Pick<NamedFileInputs, 'args' | 'workingDirectory'>;
+type BootFileInputs = Pick<NamedFileListingInputs, 'args' | 'workingDirectory'>;
 type FileUse = Pick<NamedFile, 'file' | 'use' | 'user'>;
 
 function readOnlyDiskFiles({
   drives,
   workingDirectory,
   disks,
-}: NamedFileInputs): readonly FileUse[] {
+}: NamedFileListingInputs): readonly FileUse[] {
   return drives.flatMap((drive): readonly FileUse[] => {
     if (drive.medium === null) return [];
     const { isReadOnly, nodeName } = drive.medium;
@@ -216,17 +218,18 @@ function bootFilesOfArgs({ args, workingDirectory }: BootFileInputs): readonly F
 
 /** The boot files that are still as QEMU read them. */
 function unchangedBootFiles(
-  inputs: NamedFileInputs,
+  inputs: NamedFileListingInputs,
   warnings: WarningCollector,
 ): readonly FileUse[] {
   const { pid } = inputs;
-  const processStartMs = Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * KERNEL_TICK_MS;
+  const processStartMs =
+    Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * PROC_STAT_TICK_MS;
   return bootFilesOfArgs(inputs).filter(({ file, use, user }) => {
     const changedAtMs =
       fileIdentityOf(file) === null
         ? Number.POSITIVE_INFINITY
         : Math.max(statSync(file).ctimeMs, lstatSync(file).ctimeMs);
-    if (changedAtMs <= processStartMs + BOOT_FILE_READ_GRACE_MS) return true;
+    if (changedAtMs <= processStartMs + BOOT_FILES_LOADED_AFTER_MS) return true;
     if (use === 'boot')
       warnings.warn(
         `${file} (${user}) has changed since the VM started; after a reboot the guest gets the destination's file`,

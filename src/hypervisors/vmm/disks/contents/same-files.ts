@@ -5,7 +5,7 @@ import { DwcpError } from '../../../../util/errors.ts';
 import { shellQuote } from '../../../../util/input/name.ts';
 import { readDiskParameters } from '../../disk-parameters.ts';
 import { type ContentComparison, compareContent } from './content.ts';
-import { type NamedFile, parseNamedFiles } from './named-files.ts';
+import { type NamedFile, parseNamedReadOnlyFiles } from './named-files.ts';
 
 /** How long to wait for hashes. A source waits 60 s for its answer, and 25 s in a dry run. */
 export const HASH_TIMEOUT_MS = { migration: 45_000, dryRun: 15_000 } as const;
@@ -20,7 +20,7 @@ export async function requireSameFiles(
 ): Promise<GuestDescription> {
   const untilMs = performance.now() + timeoutMs;
   const differingDiskNames = new Set<string>();
-  for (const namedFile of parseNamedFiles(description.launch)) {
+  for (const namedFile of parseNamedReadOnlyFiles(description.launch)) {
     const { file, use, user, content, isDeclared, openAs } = namedFile;
     if (use === 'firmware') continue;
     const verdict = await compareContent(file, content, untilMs);
@@ -45,7 +45,7 @@ export async function warnIfFirmwareDiffers(
   warnings: WarningCollector,
 ): Promise<void> {
   const untilMs = performance.now() + HASH_TIMEOUT_MS.dryRun;
-  for (const { file, use, content } of parseNamedFiles(launch)) {
+  for (const { file, use, content } of parseNamedReadOnlyFiles(launch)) {
     if (use !== 'firmware' || (await compareContent(file, content, untilMs)) !== 'different')
       continue;
     warnings.warn(

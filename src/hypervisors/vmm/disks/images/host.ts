@@ -17,7 +17,7 @@ import { type OpenImage, openImageToRead, openTarget } from './open-image.ts';
 import type { ImageHost } from './qcow2-server.ts';
 import { NbdReader } from './reader.ts';
 import { ImageRecords } from './records.ts';
-import { SurveyReceiver, SurveySender } from './survey.ts';
+import { DiskSurveyReceiver, DiskSurveySender } from './survey.ts';
 import { ImageWriter } from './writer.ts';
 
 const RESERVED_TARGETS_BY_DATA_DIR = new Map<string, Set<TargetImage>>();
@@ -44,12 +44,12 @@ export function realDiskHost(host: ImageHost): DiskHost {
         return new ImageWriter(await openTarget({ ...host, digestKey }, target), target.disk);
       }, done),
     sendReadySignal: (lane, done) => {
-      const readySignalSender = new SurveySender(lane, 0);
+      const readySignalSender = new DiskSurveySender(lane, 0);
       completeFromPromise(() => readySignalSender.end(), done);
       return readySignalSender;
     },
     awaitReadySignal: (lane, done) => {
-      const readySignalReceiver = new SurveyReceiver(lane, 0);
+      const readySignalReceiver = new DiskSurveyReceiver(lane, 0);
       completeFromPromise(async () => void (await readySignalReceiver.awaitComplete()), done);
       return readySignalReceiver;
     },

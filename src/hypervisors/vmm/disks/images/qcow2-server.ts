@@ -77,7 +77,7 @@ export class Qcow2Server {
       ...(base === null ? {} : { 'backing-file': base.file, 'backing-fmt': base.format }),
     };
     await this.#qmp.ask('blockdev-create', { 'job-id': 'create', options });
-    const error = await this.#jobError();
+    const error = await this.#awaitCreateJobError();
     if (error !== null)
       throw new DwcpError('ERR_DWCP_STORAGE', `cannot create the image ${filename}: ${error}`, {
         hint: 'Check the free space and permissions on the destination, or choose another path with --disk NAME=PATH.',
@@ -137,7 +137,7 @@ export class Qcow2Server {
     return killHelperAndCleanUp(this.#process, this.#runDirectory);
   }
 
-  async #jobError(): Promise<string | null> {
+  async #awaitCreateJobError(): Promise<string | null> {
     const deadlineMs = performance.now() + CREATE_TIMEOUT_MS;
     while (performance.now() < deadlineMs) {
       const [job] =

@@ -18,7 +18,7 @@ import { BLOCK_BYTES, blockCountOf } from '../../../../protocols/vmm/disks/copie
 import { type Completion, DwcpError } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import { PageBatchSender } from './page-batches.ts';
-import { SurveyReceiver } from './survey.ts';
+import { DiskSurveyReceiver } from './survey.ts';
 
 /** The bytes read per batch. More data gets larger batches, which keep a long link busy. */
 const READ_BATCH_SIZING = { min: 8 * 2 ** 20, max: 64 * 2 ** 20, perUsedByte: 1 / 1024 };
@@ -33,7 +33,7 @@ export class NbdReader implements DiskReader {
   readonly #socketPath: string;
   readonly #hashSecret: Uint8Array;
   readonly #batchSender: PageBatchSender;
-  readonly #blockHashReceiver: SurveyReceiver | null;
+  readonly #blockHashReceiver: DiskSurveyReceiver | null;
   readonly #contentIndex: DiskContentIndex;
   #destinationBlockHashes: DiskSurvey | null = null;
   #reader: NativeDiskReader | null = null;
@@ -56,7 +56,7 @@ export class NbdReader implements DiskReader {
     this.#batchSender = new PageBatchSender(lane, blockCountOf(disk));
     try {
       this.#blockHashReceiver = offer.isSurveyed
-        ? new SurveyReceiver(lane, blockCountOf(disk))
+        ? new DiskSurveyReceiver(lane, blockCountOf(disk))
         : null;
     } catch (error) {
       this.#batchSender.close();

@@ -18,13 +18,13 @@ export class RecordIndex {
 
   /** The paths of the records that may be about one of these images. */
   find(
-    identities: ReadonlySet<string | null>,
+    imageIdentities: ReadonlySet<string | null>,
     identityOf: (file: string) => string | null,
   ): readonly string[] {
     const paths: string[] = [];
     for (const [path, image] of this.imageByRecordPath) {
       const identity = image && (image.identity ?? identityOf(image.file));
-      if (image === null || (identity !== null && identities.has(identity))) paths.push(path);
+      if (image === null || (identity !== null && imageIdentities.has(identity))) paths.push(path);
     }
     return paths;
   }

@@ -53,10 +53,10 @@ export interface ImageRecordHost extends Pick<ImageFileQueries, 'identityOf' | '
   readonly files: RecordFiles;
   indexOf(directory: string): RecordIndex;
   /** Whether a search also finds records that were put into a known VM's directory by hand. */
-  readonly rescansKnownVms?: boolean;
+  readonly rescansKnownVmDirectories?: boolean;
 }
 
-const THIS_HOST: ImageRecordHost = {
+const REAL_IMAGE_RECORD_HOST: ImageRecordHost = {
   files: REAL_RECORD_FILES,
   identityOf: fileIdentityOf,
   isDevice,
@@ -67,7 +67,7 @@ export class ImageRecords implements ImageRecordStore {
   readonly #directory: string;
   readonly #host: ImageRecordHost;
 
-  constructor(dataDir: string, host: ImageRecordHost = THIS_HOST) {
+  constructor(dataDir: string, host: ImageRecordHost = REAL_IMAGE_RECORD_HOST) {
     this.#directory = resolve(dataDir, 'disks');
     this.#host = host;
   }
@@ -79,9 +79,9 @@ export class ImageRecords implements ImageRecordStore {
   /** For the checks before a VM runs: an image that cannot be examined may be a stale one. */
   static forStaleImageChecks(dataDir: string): ImageRecords {
     return new ImageRecords(dataDir, {
-      ...THIS_HOST,
+      ...REAL_IMAGE_RECORD_HOST,
       identityOf: fileIdentityOrThrow,
-      rescansKnownVms: true,
+      rescansKnownVmDirectories: true,
     });
   }
 
@@ -155,7 +155,7 @@ export class ImageRecords implements ImageRecordStore {
   #indexNewRecords(): void {
     const { indexedVms, imageByRecordPath } = this.#index;
     for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
-      if (indexedVms.has(vm) && !this.#host.rescansKnownVms) continue;
+      if (indexedVms.has(vm) && !this.#host.rescansKnownVmDirectories) continue;
       for (const path of this.#recordPathsOf(vm))
         if (!imageByRecordPath.has(path)) this.#read(path);
       indexedVms.add(vm);

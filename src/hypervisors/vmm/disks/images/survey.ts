@@ -25,7 +25,7 @@ import { PAGE_BYTES } from '../../memory.ts';
 import { PageBatchSender } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
-const END_MARK_POLL_MS = 5;
+const SURVEY_END_POLL_MS = 5;
 
 /**
  * The number of pages needed to send a disk's page hashes: the pages that hold the hashes, plus one
@@ -35,7 +35,7 @@ function hashTransferPageCount(diskPageCount: number): number {
   return Math.ceil(diskPageCount / HASHES_PER_PAGE) + 1;
 }
 
-export class SurveySender {
+export class DiskSurveySender {
   readonly #batchSender: PageBatchSender;
   readonly #diskPageCount: number;
 
@@ -72,15 +72,15 @@ export class SurveySender {
   }
 }
 
-export class SurveyReceiver {
+export class DiskSurveyReceiver {
   readonly #hashes: NativeRegion;
-  readonly #writtenPages: NativePageSet;
+  readonly #receivedHashPages: NativePageSet;
   readonly #receiver: PageReceiver;
   #error: DwcpError | null = null;
 
   constructor({ link, transferId, epoch, digestKey }: DiskTransferOptions, diskPageCount: number) {
     this.#hashes = createSparseRegion(hashTransferPageCount(diskPageCount));
-    this.#writtenPages = createPageSet(hashTransferPageCount(diskPageCount));
+    this.#receivedHashPages = createPageSet(hashTransferPageCount(diskPageCount));
     this.#receiver = link.receivePages(
       { transferId, epoch, digestKey, region: this.#hashes },
       ({ error }) => {
@@ -96,10 +96,10 @@ export class SurveyReceiver {
 
   async awaitComplete(): Promise<Omit<DiskSurvey, 'secret'>> {
     while (this.#error === null) {
-      this.#receiver.takeWrittenChunks(this.#writtenPages);
-      if (this.#writtenPages.has(this.#writtenPages.pageCount - 1))
-        return { hashes: this.#hashes, filled: this.#writtenPages };
-      await delay(END_MARK_POLL_MS);
+      this.#receiver.takeWrittenChunks(this.#receivedHashPages);
+      if (this.#receivedHashPages.has(this.#receivedHashPages.pageCount - 1))
+        return { hashes: this.#hashes, filled: this.#receivedHashPages };
+      await delay(SURVEY_END_POLL_MS);
     }
     throw this.#error;
   }

@@ -10,7 +10,7 @@ import { blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import type { Completion, DwcpError } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import type { OpenImage } from './open-image.ts';
-import { SurveySender } from './survey.ts';
+import { DiskSurveySender } from './survey.ts';
 
 export class ImageWriter implements DiskWriter {
   readonly backingFiles: readonly string[];
@@ -21,7 +21,7 @@ export class ImageWriter implements DiskWriter {
   #transferOptions: DiskTransferOptions | null = null;
   #receiver: PageReceiver | null = null;
   #contentIndex: DiskContentIndex | null = null;
-  #blockHashSender: SurveySender | null = null;
+  #blockHashSender: DiskSurveySender | null = null;
   #flushedPages = 0;
   #closePromise: Promise<void> | null = null;
 
@@ -44,7 +44,7 @@ export class ImageWriter implements DiskWriter {
 
   sendBlockHashes(shouldIncludeHashes: boolean, done: Completion<void>): void {
     completeFromPromise(async () => {
-      this.#blockHashSender = new SurveySender(
+      this.#blockHashSender = new DiskSurveySender(
         this.#transferOptions as DiskTransferOptions,
         this.#pageCount,
       );
