@@ -18,12 +18,13 @@ const USAGE_STATUS = 2;
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /**
- * Five-level paging, byte-wise string copies (ERMS) and SMAP are all slow to emulate. With a second
+ * Five-level paging, byte-wise string copies (ERMS) and SMAP are all slow to emulate. Linux 6.1
+ * crashes on a processor that has FSRM without ERMS. With a second
  * processor, QEMU sometimes aborts during the boot.
  */
 export const ONE_PROCESSOR: readonly string[] = [
   '-cpu',
-  'max,la57=off,erms=off,smap=off',
+  'max,la57=off,erms=off,fsrm=off,smap=off',
   '-smp',
   '1',
 ];
