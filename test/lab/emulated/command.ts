@@ -19,8 +19,8 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
 /**
  * Five-level paging, byte-wise string copies (ERMS) and SMAP are all slow to emulate. Linux 6.1
- * crashes on a processor that has FSRM without ERMS. With a second
- * processor, QEMU sometimes aborts during the boot.
+ * crashes on a processor that has FSRM without ERMS. With a second processor, QEMU sometimes aborts
+ * during the boot.
  */
 export const ONE_PROCESSOR: readonly string[] = [
   '-cpu',
