@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { StartNodeOptions } from '../src/api.ts';
-import { createAuthority, issueNode } from '../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../src/identity/authority.ts';
 import { saveNodeIdentity } from '../src/identity/files.ts';
 import { freePorts } from '../src/lab/free-ports.ts';
 import { assert } from '../src/util/assert.ts';
@@ -29,7 +29,7 @@ export class NodeProcesses<Order extends Serializable, Answer> {
       host: '127.0.0.1',
       port,
     }));
-    const identities = await Promise.all(all.map(({ id }) => issueNode(authority, id)));
+    const identities = await Promise.all(all.map(({ id }) => issueNodeIdentity(authority, id)));
     for (const [at, { id, ...listen }] of all.entries()) {
       const identity = identities[at];
       assert(identity !== undefined, 'each host has a certificate');

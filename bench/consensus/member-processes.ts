@@ -5,7 +5,11 @@
 import { type ChildProcess, fork } from 'node:child_process';
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { createAuthority, issueNode, type NodeIdentity } from '../../src/identity/authority.ts';
+import {
+  createAuthority,
+  issueNodeIdentity,
+  type NodeIdentity,
+} from '../../src/identity/authority.ts';
 import { freePorts } from '../../src/lab/free-ports.ts';
 import { assert } from '../../src/util/assert.ts';
 
@@ -44,7 +48,7 @@ export class MemberProcesses<Order extends TypedMessage, Answer extends TypedMes
     const plans = new Map<string, MemberPlan>();
     for (const { id } of members) {
       plans.set(id, {
-        identity: await issueNode(authority, id),
+        identity: await issueNodeIdentity(authority, id),
         members,
         dataDir: join(directory, id),
       });

@@ -10,7 +10,7 @@ import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
 import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
 import { committableWithHugePagesBytes } from '../../src/hypervisors/free-memory.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';
 import { PROBE_INTERVAL_US } from '../../src/protocols/membership/membership.ts';
@@ -54,7 +54,7 @@ export async function measureSimulated(
   hosts: number,
   repetitions: number,
 ): Promise<readonly BenchResult[]> {
-  const identity = await issueNode(await createAuthority(), `host-${hosts}`);
+  const identity = await issueNodeIdentity(await createAuthority(), `host-${hosts}`);
   const body = encodeReport({
     ...createHostFiguresReader(committableWithHugePagesBytes)(),
     labels: { rack: 'r1' },

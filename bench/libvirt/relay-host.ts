@@ -2,7 +2,7 @@
 import type { ChildProcess } from 'node:child_process';
 import { createInterface } from 'node:readline';
 import type { RelayCounters } from '../../src/actors/relay/relayed-connection.ts';
-import { type Authority, issueNode } from '../../src/identity/authority.ts';
+import { type Authority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { until } from '../until.ts';
 import type { LabHost } from './cluster/host.ts';
@@ -39,7 +39,7 @@ export class RelayHost {
   }
 
   async setUp(authority: Authority): Promise<void> {
-    saveNodeIdentity(this.host.file(KEYS), await issueNode(authority, this.host.name));
+    saveNodeIdentity(this.host.file(KEYS), await issueNodeIdentity(authority, this.host.name));
     await this.host.run('install', '-d', '-m700', '-o', 'libvirt-qemu', SOCKETS);
   }
 

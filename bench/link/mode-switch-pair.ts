@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import type { LinkModeStatus } from '../../src/actors/link/reports.ts';
 import type { ModeRules } from '../../src/actors/link/spawn.ts';
 import type { LinkMode, LinkModeChange } from '../../src/api.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { Wan } from '../../src/lab/wan/wan.ts';
 import type { BulkLinkCounters } from '../../src/ports/transport.ts';
@@ -61,7 +61,7 @@ export class ModePair {
     const plan = async (id: 'a' | 'b', peer: 'a' | 'b', port: number): Promise<ModeEndPlan> => ({
       ...common,
       id,
-      identity: await issueNode(authority, id),
+      identity: await issueNodeIdentity(authority, id),
       listen: { host: host(id), port: 0 },
       peer: { id: peer, address: { host: host(peer), port } },
     });

@@ -44,7 +44,7 @@ export function parseReassignment(
   const reader = new NumberReader(model);
   const resources = reader.list(() => {
     const isTransient = reader.next() === 1;
-    return { isTransient, loadWeight: reader.next() };
+    return { isTransient, overloadWeight: reader.next() };
   });
   const machines = reader.list((count) => {
     const [neighbourhood, location] = [reader.next(), reader.next()];

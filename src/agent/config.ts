@@ -129,7 +129,7 @@ function applyEnvOverrides(
 }
 
 /** The names of the variables in `environment` that override a configuration key. */
-export function overridingVariables(environment: NodeJS.ProcessEnv): readonly string[] {
+export function overridingEnvVariables(environment: NodeJS.ProcessEnv): readonly string[] {
   return leafPaths()
     .map(variableName)
     .filter((name) => environment[name] !== undefined);

@@ -63,7 +63,7 @@ interface Round {
 }
 
 export class PageRounds {
-  readonly holdKey: Uint8Array;
+  readonly pageHashKey: Uint8Array;
   readonly #digestKey: DigestKey;
   readonly #host: PageOperations;
   readonly #memory: DirtyTrackedMemory;
@@ -82,7 +82,7 @@ export class PageRounds {
   constructor(memory: DirtyTrackedMemory, options: PageRoundsOptions) {
     const { link, transferId, epoch, digestKey, profile, onFailure } = options;
     const { host, region } = memory;
-    this.holdKey = host.randomBytes(PAGE_HASH_KEY_BYTES);
+    this.pageHashKey = host.randomBytes(PAGE_HASH_KEY_BYTES);
     this.#digestKey = digestKey;
     this.#host = host;
     this.#memory = memory;
@@ -112,7 +112,7 @@ export class PageRounds {
     const compare = (): void => {
       const compared = attempt(() => {
         if (this.#isClosed) throw this.aborted();
-        const pages = { region: this.#memory.region, firstPage, key: this.holdKey };
+        const pages = { region: this.#memory.region, firstPage, key: this.pageHashKey };
         return this.#host.removeEqualPages(pages, hashes, this.#dirtyPages);
       });
       this.#host.later(() => done(compared));

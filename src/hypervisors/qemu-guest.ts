@@ -165,7 +165,7 @@ async function launchManagedQemu(
     args: withAppendingOutputs(withoutConfinement(args), ''),
     confinement,
     workingDirectory: '',
-    writtenImages: images,
+    writableImages: images,
     mayPostcopy: false,
     permissions: {},
     filesCreatedAfterArrival: [],

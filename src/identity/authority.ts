@@ -48,7 +48,10 @@ export async function createAuthority(): Promise<Authority> {
 }
 
 /** Issues a certificate that identifies `nodeId`, as both TLS client and TLS server. */
-export async function issueNode(authority: Authority, nodeId: string): Promise<NodeIdentity> {
+export async function issueNodeIdentity(
+  authority: Authority,
+  nodeId: string,
+): Promise<NodeIdentity> {
   const keys = await generateKeys();
   const publicKey = await webcrypto.subtle.exportKey('spki', keys.publicKey);
   return {

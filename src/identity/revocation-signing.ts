@@ -40,7 +40,7 @@ export function crlFileOf(directory: string): string {
 }
 
 /** Records the serial number, so that a node can later be revoked by name. */
-export function recordIssued(directory: string, certificatePem: string): void {
+export function recordIssuedCertificate(directory: string, certificatePem: string): void {
   const certificate = new X509Certificate(certificatePem);
   const expiryText = new Date(certificate.validTo).toISOString();
   const line = `${normalizeSerial(certificate.serialNumber)} ${nodeIdOf(certificate)} ${expiryText}\n`;

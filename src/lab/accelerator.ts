@@ -17,7 +17,7 @@ export interface RequestedAccelerator {
    * Set when the demo shows compression or post-copy. Neither has a visible effect on the firmware
    * guest, whose pages are nearly empty.
    */
-  readonly prefersLinux: boolean;
+  readonly prefersLinuxGuest: boolean;
 }
 
 /**
@@ -31,7 +31,7 @@ export interface KvmBootTrials {
 
 /** Throws `ERR_DWCP_UNSUPPORTED` if `kvm` was requested and is not usable. */
 export async function chooseAccelerator(
-  { accel, disk = false, prefersLinux }: RequestedAccelerator,
+  { accel, disk = false, prefersLinuxGuest }: RequestedAccelerator,
   trials: KvmBootTrials,
 ): Promise<AcceleratorChoice> {
   if (accel === 'tcg') return { accel, system: 'linux', accelReason: null };
@@ -49,7 +49,7 @@ export async function chooseAccelerator(
   const linuxBootFailure = await trials.linux();
   if (linuxBootFailure === null) return { accel: 'kvm', system: 'linux', accelReason: null };
   const accelReason = `Linux does not boot under this machine's KVM (${linuxBootFailure})`;
-  if (disk || (prefersLinux && accel === 'auto')) {
+  if (disk || (prefersLinuxGuest && accel === 'auto')) {
     return fallBackToTcg(
       accelReason,
       'Only Linux uses the disk: leave out --disk, or use --accel tcg.',

@@ -11,7 +11,7 @@ import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
 import { AdminClient } from '../agent/admin-client.ts';
 import { humanReadableLogLine } from '../agent/log/line.ts';
-import { type Authority, createAuthority, issueNode } from '../identity/authority.ts';
+import { type Authority, createAuthority, issueNodeIdentity } from '../identity/authority.ts';
 import { saveNodeIdentity } from '../identity/files.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
@@ -131,7 +131,7 @@ export async function startDemoCluster(options: DemoClusterOptions = {}): Promis
   };
   try {
     const authority = await createAuthority();
-    const operator = await issueNode(authority, 'operator');
+    const operator = await issueNodeIdentity(authority, 'operator');
     const ports = await freePorts(nodes.length * 2);
     const hostOf = (node: string) => options.hosts?.[node] ?? '127.0.0.1';
     const addressOf = (node: string, index: number) => `${hostOf(node)}:${ports[index]}`;
@@ -191,7 +191,7 @@ async function writeAgentConfig(
   id: string,
   settings: object,
 ): Promise<void> {
-  const identity = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+  const identity = saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
   const document = {
     id,
     log: { level: 'warn' },

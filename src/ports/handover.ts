@@ -33,7 +33,7 @@ export interface StorageHandover {
   /** Why the guest's disks may stall in the migration that was checked or prepared last. */
   readonly warnings: readonly string[];
   /** False if `acquire` has nothing to do. */
-  readonly mustAcquire: boolean;
+  readonly mustAcquireLocks: boolean;
   /** Fails if the storage cannot be handed over without losing writes. Changes nothing. */
   check(parameters: StorageHandoverParameters, done: Completion<void>): void;
   /** Checks again, and does the slow work while the VM still runs. */

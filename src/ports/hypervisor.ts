@@ -253,7 +253,7 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
   /** A random key with which the destination hashes the pages that it has already received. */
-  readonly holdKey?: Uint8Array;
+  readonly pageHashKey?: Uint8Array;
   /**
    * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
    * the equal pages. Completes with their count. Absent when a migration cannot reuse earlier pages.

@@ -95,7 +95,7 @@ export interface UsedVolume {
   readonly file: string;
   readonly identity: VolumeIdentity | null;
   /** Whether `file` on this host counts as that volume, whatever its identity. */
-  readonly isNamedHere: boolean;
+  readonly isIdentifiedByLocalPath: boolean;
 }
 
 /** What the destination's log knows when a VM's disks are to be copied there. */
@@ -103,5 +103,5 @@ export interface LoggedVolumes {
   /** The ownership epoch under which the VM runs at its source. */
   readonly sourceEpoch: number;
   /** It reads every definition, so call it only for a target that exists. */
-  readonly ofOtherVms: () => Steps<readonly UsedVolume[]>;
+  readonly volumesOfOtherVms: () => Steps<readonly UsedVolume[]>;
 }

@@ -4,7 +4,11 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before } from 'node:test';
-import { createAuthority, issueNode, type NodeIdentity } from '../../src/identity/authority.ts';
+import {
+  createAuthority,
+  issueNodeIdentity,
+  type NodeIdentity,
+} from '../../src/identity/authority.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 
@@ -47,7 +51,7 @@ export function realGroup<M extends { stop(): Promise<void> }>(
     for (const id of names)
       all.push({ id, address: { host: '127.0.0.1', port: await freePort() } });
     for (const { id, address: listen } of all) {
-      const identity = await issueNode(authority, id);
+      const identity = await issueNodeIdentity(authority, id);
       const peers = all.filter((peer) => peer.id !== id);
       places.set(id, { group: 'g', dataDir: join(directory, id), listen, identity, peers });
     }

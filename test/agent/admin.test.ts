@@ -18,7 +18,7 @@ import type { MigrateOptions, MigrationProgress } from '../../src/api.ts';
 import {
   type Authority,
   createAuthority,
-  issueNode,
+  issueNodeIdentity,
   type NodeIdentity,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
@@ -48,10 +48,10 @@ let stranger: NodeIdentity;
 
 before(async () => {
   authority = await createAuthority();
-  operator = await issueNode(authority, 'operator');
-  other = await issueNode(authority, 'b');
-  stranger = await issueNode(await createAuthority(), 'operator');
-  const credentials = Credentials.of(await issueNode(authority, 'a'));
+  operator = await issueNodeIdentity(authority, 'operator');
+  other = await issueNodeIdentity(authority, 'b');
+  stranger = await issueNodeIdentity(await createAuthority(), 'operator');
+  const credentials = Credentials.of(await issueNodeIdentity(authority, 'a'));
   service = await startAdminService({ ...options, credentials });
 });
 beforeEach(() => {
@@ -239,7 +239,7 @@ test('a command whose connection breaks says that it may still take effect', asy
 
 test('a reloaded certificate is presented to new clients, and existing clients keep working', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
-  const files = saveNodeIdentity(directory, await issueNode(authority, 'a'));
+  const files = saveNodeIdentity(directory, await issueNodeIdentity(authority, 'a'));
   const credentials = Credentials.load(files);
   const own = await startAdminService({ ...options, credentials });
   const address = { host: '127.0.0.1', port: own.port };
@@ -247,7 +247,7 @@ test('a reloaded certificate is presented to new clients, and existing clients k
   try {
     await client.status();
     const before = await serialAt(own.port);
-    saveNodeIdentity(directory, await issueNode(authority, 'a'));
+    saveNodeIdentity(directory, await issueNodeIdentity(authority, 'a'));
     credentials.reload();
     assert.notEqual(await serialAt(own.port), before);
     const { certificatePem } = credentials.identity;
@@ -264,7 +264,7 @@ test('calls with a revoked operator certificate are refused on both existing and
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-admin-'));
   saveAuthority(directory, authority);
   const { crlFile } = await signNextCrl(directory, []);
-  const saved = saveNodeIdentity(join(directory, 'a'), await issueNode(authority, 'a'));
+  const saved = saveNodeIdentity(join(directory, 'a'), await issueNodeIdentity(authority, 'a'));
   const credentials = Credentials.load({ ...saved, crlFile });
   const own = await startAdminService({ ...options, credentials });
   const address = { host: '127.0.0.1', port: own.port };
@@ -273,7 +273,7 @@ test('calls with a revoked operator certificate are refused on both existing and
   const [connected, late, renewed] = [
     calls(operator),
     calls(operator),
-    calls(await issueNode(authority, 'operator')),
+    calls(await issueNodeIdentity(authority, 'operator')),
   ];
   try {
     await connected.status();

@@ -8,7 +8,7 @@ import { AdminClient } from '../../src/agent/admin-client.ts';
 import { type AgentDependencies, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { FakeNode } from './fake-node.ts';
 import { MODE_RULES } from './samples.ts';
@@ -18,7 +18,7 @@ const LOOPBACK = { host: '127.0.0.1', port: 0 };
 test('an agent starts its node from the configuration, serves admin and health requests, and stops serving on stop', async () => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-agent-'));
   try {
-    const identity = await issueNode(await createAuthority(), 'a');
+    const identity = await issueNodeIdentity(await createAuthority(), 'a');
     const config: AgentConfig = {
       id: 'a',
       listen: LOOPBACK,

@@ -8,7 +8,7 @@ import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { loadAgentConfig, parseAgentConfig } from '../../src/agent/config.ts';
 import { checkConfig } from '../../src/agent/config-check.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { checkout } from '../tidy/source-file.ts';
 
@@ -16,7 +16,7 @@ const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const env = { DWCP_NO_SETUP: '1', DWCP_LINK_STREAMS: '8' };
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-config-'));
 const file = join(directory, 'agent.yaml');
-const identity = saveNodeIdentity(directory, await issueNode(await createAuthority(), 'a'));
+const identity = saveNodeIdentity(directory, await issueNodeIdentity(await createAuthority(), 'a'));
 writeFileSync(file, JSON.stringify({ id: 'a', listen: '127.0.0.1:0', dataDir: 'data', identity }));
 after(() => rmSync(directory, { recursive: true }));
 

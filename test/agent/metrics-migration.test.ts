@@ -8,7 +8,7 @@ import { pino } from 'pino';
 import { type RunningAgent, runAgent } from '../../src/agent/agent.ts';
 import type { AgentConfig } from '../../src/agent/config.ts';
 import { agentConfigSchema } from '../../src/agent/config-schema.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { memoryGuest, startNode } from '../../src/index.ts';
 import { until } from '../util/until.ts';
@@ -64,7 +64,7 @@ before(async () => {
   const secretFile = join(directory, 'secret');
   writeFileSync(secretFile, 'ab'.repeat(32), { mode: 0o600 });
   const start = async (id: string, peer: AgentConfig['peers'][number]) => {
-    const identity = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+    const identity = saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
     const config = agentConfigSchema.parse({
       id,
       listen: LOOPBACK,

@@ -10,7 +10,7 @@ const MACHINES = {
 };
 
 async function chosen(machine: keyof typeof MACHINES, options: Partial<RequestedAccelerator>) {
-  const whole = { accel: 'auto', prefersLinux: false, ...options } as const;
+  const whole = { accel: 'auto', prefersLinuxGuest: false, ...options } as const;
   const { accel, system, accelReason } = await chooseAccelerator(whole, MACHINES[machine]);
   return `${system} under ${accel}: ${accelReason}`;
 }
@@ -25,7 +25,7 @@ test('the demo uses KVM where it works, and gives the reason when it falls back'
 });
 
 test('--accel auto falls back to TCG if the demo needs a Linux guest and Linux does not boot under KVM', async () => {
-  for (const options of [{ disk: true }, { prefersLinux: true }]) {
+  for (const options of [{ disk: true }, { prefersLinuxGuest: true }]) {
     assert.match(await chosen('paravirtual', options), /^linux under tcg: Linux does not boot/);
   }
 });
@@ -37,7 +37,7 @@ test('--accel kvm never falls back to emulation', async () => {
     code,
     hint: /--disk/,
   });
-  const options = { accel: 'kvm', prefersLinux: true } as const;
+  const options = { accel: 'kvm', prefersLinuxGuest: true } as const;
   assert.match(await chosen('paravirtual', options), /^firmware under kvm/);
 });
 

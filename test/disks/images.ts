@@ -44,7 +44,13 @@ export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
 export function unused(files: readonly string[]): ReadonlyMap<string, TargetOverwriteEvidence> {
   const identity = { isDevice: false, issued: [], inode: null, probe: null };
   const found = { identity, probes: [], localId: '', label: '' };
-  const evidence = { found, samples: null, sources: [], sourceEpoch: 2, usedAs: null };
+  const evidence = {
+    found,
+    samples: null,
+    sources: [],
+    sourceEpoch: 2,
+    overlappingUsedVolume: null,
+  };
   return new Map(files.map((file) => [file, evidence]));
 }
 

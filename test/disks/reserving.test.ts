@@ -47,7 +47,7 @@ function destination(context: TestContext) {
 test('a new image is recorded before it is opened, without an fsync on the event loop', async (context) => {
   const { files, reserve, states } = destination(context);
   const blockingSync = context.mock.method(fs, 'fsyncSync');
-  const nameSync = context.mock.method(files, 'syncName');
+  const nameSync = context.mock.method(files, 'syncParentDirectory');
   syncBuiltinESMExports();
   assert.equal(await reserve(), 'opened');
   assert.deepEqual(states(), ['arriving']);

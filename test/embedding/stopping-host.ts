@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { first, firstValueFrom } from 'rxjs';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { memoryGuest, qemuGuest, startNode } from '../../src/index.ts';
 import { until } from '../util/until.ts';
@@ -18,7 +18,7 @@ const qemu = JSON.parse(execFileSync('node', ['scripts/qemu.mjs'], { encoding: '
 const authority = await createAuthority();
 
 async function start(id: string, peer: string, port: number) {
-  const identity = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+  const identity = saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
   const dataDir = join(directory, id, 'data');
   const peers = [{ id: peer, host, port }];
   return startNode({ id, identity, dataDir, peers, qemu, listen: { host, port: 0 } });

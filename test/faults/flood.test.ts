@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import type {
   ControlChannel,
   ControlListener,
@@ -112,8 +112,8 @@ test('10,000 silent connections use little memory, block no transfer and are eve
 
 test('clients that never finish the TLS handshake do not keep a real peer from connecting', async () => {
   const authority = await createAuthority();
-  const a = createTlsControlTransport({ identity: await issueNode(authority, 'a') });
-  const identity = await issueNode(authority, 'b');
+  const a = createTlsControlTransport({ identity: await issueNodeIdentity(authority, 'a') });
+  const identity = await issueNodeIdentity(authority, 'b');
   const accepted: ControlChannel[] = [];
   const refused: RefusedConnections[] = [];
   const listen = (handshakeTimeoutMs: number, into: RefusedConnections[]) =>

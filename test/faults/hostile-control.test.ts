@@ -4,7 +4,11 @@ import { connect as connectTcp } from 'node:net';
 import { after, before, test } from 'node:test';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
 import fc from 'fast-check';
-import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../src/identity/authority.ts';
 import type {
   ControlChannel,
   ControlEvent,
@@ -25,7 +29,7 @@ const refused: RefusedConnections[] = [];
 before(async () => {
   authority = await createAuthority();
   const transport = createTlsControlTransport({
-    identity: await issueNode(authority, 'b'),
+    identity: await issueNodeIdentity(authority, 'b'),
     maxFrameBytes: FRAME_BYTES_MAX,
   });
   const outcome = await new Promise<Outcome<ControlListener>>((resolve) => {
@@ -47,7 +51,7 @@ after(() => {
  * events for that connection.
  */
 async function rawNode(): Promise<readonly [TLSSocket, ControlEvent[]]> {
-  const { certificatePem, privateKeyPem, authorityPem } = await issueNode(authority, 'a');
+  const { certificatePem, privateKeyPem, authorityPem } = await issueNodeIdentity(authority, 'a');
   const index = accepted.length;
   const socket = connectTls({
     host: '127.0.0.1',

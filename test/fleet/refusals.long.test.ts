@@ -7,7 +7,7 @@ import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { type DwcpNode, startNode } from '../../src/index.ts';
 import { freePorts } from '../../src/lab/free-ports.ts';
@@ -25,7 +25,7 @@ async function start(
   { disk = id, port = 0, authority = ours } = {},
 ): Promise<DwcpNode> {
   const keys = join(directory, `keys-${nodes.length}`);
-  const identity = saveNodeIdentity(keys, await issueNode(authority, id));
+  const identity = saveNodeIdentity(keys, await issueNodeIdentity(authority, id));
   const node = await startNode({
     id,
     peers: [],

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { expiryWarnings } from '../../src/identity/expiry.ts';
 import { saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
@@ -18,7 +18,7 @@ test('a certificate or CRL that expires within 30 days causes a warning with the
   const authority = await createAuthority();
   saveAuthority(directory, authority);
   await signNextCrl(directory, []);
-  const files = saveNodeIdentity(join(directory, 'a'), await issueNode(authority, 'a'));
+  const files = saveNodeIdentity(join(directory, 'a'), await issueNodeIdentity(authority, 'a'));
   const credentials = Credentials.load({ ...files, crlFile: crlFileOf(directory) });
   assert.deepEqual(expiryWarnings(credentials), []);
   const listEndsMs = credentials.revocationList?.nextUpdateMs ?? assert.fail();

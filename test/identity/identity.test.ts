@@ -3,7 +3,7 @@ import { chmodSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import {
   loadAuthority,
   loadNode,
@@ -17,7 +17,7 @@ after(() => rmSync(directory, { recursive: true }));
 test("a host's identity loads unchanged from its saved files, which only their owner can read", async () => {
   saveAuthority(join(directory, 'ca'), await createAuthority());
   const authority = loadAuthority(join(directory, 'ca'));
-  const identity = await issueNode(authority, 'host-a');
+  const identity = await issueNodeIdentity(authority, 'host-a');
   const files = saveNodeIdentity(join(directory, 'node'), identity);
   assert.deepEqual(loadNode(files), identity);
   for (const path of Object.values(files)) assert.equal(statSync(path).mode & 0o777, 0o600);
@@ -32,10 +32,10 @@ test('saving a CA never overwrites an existing one', async () => {
 
 test('a missing, mismatched or world-readable certificate or key is refused when the identity is loaded', async () => {
   const authority = await createAuthority();
-  const files = saveNodeIdentity(join(directory, 'bad'), await issueNode(authority, 'b'));
+  const files = saveNodeIdentity(join(directory, 'bad'), await issueNodeIdentity(authority, 'b'));
   const others = saveNodeIdentity(
     join(directory, 'others'),
-    await issueNode(await createAuthority(), 'b'),
+    await issueNodeIdentity(await createAuthority(), 'b'),
   );
   const refuses = (change: Partial<typeof files>, message: RegExp): void => {
     assert.throws(() => loadNode({ ...files, ...change }), { code: 'ERR_DWCP_IDENTITY', message });
@@ -54,6 +54,6 @@ test('a missing, mismatched or world-readable certificate or key is refused when
 test('no certificate is issued for a host id that is empty, too long or has special characters', async () => {
   const authority = await createAuthority();
   for (const id of ['', '../a', 'a b', 'a, URI:dwcp:node:b', 'x'.repeat(64)]) {
-    await assert.rejects(issueNode(authority, id), { code: 'ERR_DWCP_IDENTITY' }, id);
+    await assert.rejects(issueNodeIdentity(authority, id), { code: 'ERR_DWCP_IDENTITY' }, id);
   }
 });

@@ -1,6 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateNotary } from '../../src/identity/notary.ts';
 
@@ -13,7 +17,7 @@ async function notaryOf(
   authorityPem = authority.certificatePem,
 ) {
   return new CertificateNotary(
-    Credentials.of({ ...(await issueNode(authority, host)), authorityPem }),
+    Credentials.of({ ...(await issueNodeIdentity(authority, host)), authorityPem }),
   );
 }
 

@@ -11,7 +11,7 @@ import {
   type Authority,
   createAuthority,
   importSigningKey,
-  issueNode,
+  issueNodeIdentity,
   SIGNING_ALGORITHM,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
@@ -23,7 +23,7 @@ import {
 } from '../../src/identity/revocation-list.ts';
 import {
   crlFileOf,
-  recordIssued,
+  recordIssuedCertificate,
   serialsIssuedTo,
   signNextCrl,
 } from '../../src/identity/revocation-signing.ts';
@@ -88,8 +88,8 @@ test("the CA's record of issued certificates lists all serial numbers of a host,
   const own = authorityDirectory();
   const serials: string[] = [];
   for (const node of ['a', 'b', 'a']) {
-    const { certificatePem } = await issueNode(authority, node);
-    recordIssued(own, certificatePem);
+    const { certificatePem } = await issueNodeIdentity(authority, node);
+    recordIssuedCertificate(own, certificatePem);
     if (node === 'a')
       serials.push(normalizeSerial(new X509Certificate(certificatePem).serialNumber));
   }
@@ -131,7 +131,7 @@ async function node(): Promise<IdentityFiles & { readonly crlFile: string }> {
   made += 1;
   const own = join(directory, `node-${made}`);
   mkdirSync(own);
-  const files = saveNodeIdentity(own, await issueNode(authority, 'a'));
+  const files = saveNodeIdentity(own, await issueNodeIdentity(authority, 'a'));
   const crlFile = join(own, 'crl.pem');
   writeFileSync(crlFile, await listWith({}));
   return { ...files, crlFile };

@@ -20,7 +20,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { stringify } from 'yaml';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { until } from '../util/until.ts';
 
@@ -33,7 +33,7 @@ before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-bad-'));
   identity = saveNodeIdentity(
     join(directory, 'keys'),
-    await issueNode(await createAuthority(), 'a'),
+    await issueNodeIdentity(await createAuthority(), 'a'),
   );
 });
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { pino } from 'pino';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { type IdentityFiles, saveNodeIdentity } from '../../src/identity/files.ts';
 import {
   type DwcpNode,
@@ -29,7 +29,7 @@ before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-encryption-'));
   const authority = await createAuthority();
   const keys = async (id: string): Promise<IdentityFiles> =>
-    saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+    saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
   identities = { a: await keys('a'), b: await keys('b') };
 });
 

@@ -5,7 +5,11 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { type DwcpNode, startNode } from '../../src/index.ts';
 import { freePorts } from '../../src/lab/free-ports.ts';
@@ -33,7 +37,10 @@ export class Fleet {
   async start(name: string): Promise<DwcpNode> {
     this.#ground ??= this.#prepare();
     const { authority, ports } = await this.#ground;
-    const identity = saveNodeIdentity(join(this.directory, name), await issueNode(authority, name));
+    const identity = saveNodeIdentity(
+      join(this.directory, name),
+      await issueNodeIdentity(authority, name),
+    );
     const peers = this.#names
       .map((id, at) => ({ id, host: '127.0.0.1', port: ports[at] ?? 0 }))
       .filter(({ id }) => id !== name);

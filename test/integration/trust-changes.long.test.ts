@@ -5,7 +5,11 @@ import { copyFileSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../src/identity/authority.ts';
 import {
   type IdentityFiles,
   loadNode,
@@ -48,7 +52,7 @@ before(async () => {
   const peers: { id: string; host: string; port: number }[] = [];
   // The host with the lower id dials, so start the hosts in reverse order.
   for (const id of [...IDS].reverse()) {
-    const saved = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+    const saved = saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
     files.set(id, { ...saved, crlFile: join(directory, id, 'crl.pem') });
     giveList(id);
     const others = IDS.filter((each) => each !== id).map((each) => {
@@ -105,7 +109,7 @@ function serialOf(id: Id): string {
 }
 
 async function renew(id: Id): Promise<void> {
-  saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+  saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
   nodeOf(id).reloadIdentity();
 }
 

@@ -14,7 +14,7 @@ import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 
 /** Seven VMs crowd the first of four hosts. */
 const CROWDED: PlacementModel = {
-  resources: [{ isTransient: true, loadWeight: 10 }],
+  resources: [{ isTransient: true, overloadWeight: 10 }],
   hosts: [40, 12, 12, 12].map((capacity) => ({ capacity: [capacity], overloadThresholds: [9] })),
   vms: [1, 2, 3, 4, 5, 6, 7, 8].map((need) => {
     return { host: need === 1 ? 1 : 0, needs: [need], moveCost: need, allowed: null, service: 0 };

@@ -38,7 +38,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
   const facts = {
     self: 'a',
     to: 'b',
-    linkIsUp: true,
+    isLinkUp: true,
     isRestoredFrozen: true,
     history,
     isFrozenProcessGone: isGone,

@@ -68,7 +68,7 @@ test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only wh
     };
     const { description } = guest;
     const incoming = await ask<IncomingGuest>((done) => {
-      const options = { ...name, link: pair.target, description, onReturn: () => {} };
+      const options = { ...name, link: pair.target, description, onReturnPathBytes: () => {} };
       hypervisor.prepareIncoming(options, done);
     });
     await until(() => pair.source.counters().rdma.directStreams === 2);

@@ -8,7 +8,7 @@ import type { TestContext } from 'node:test';
 import type { RelayLine } from '../../bench/libvirt/relay-host.ts';
 import type { FetchAgentOwnership } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import type { SocketAddress } from '../../src/ports/local-sockets.ts';
 import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
 import { until } from '../util/until.ts';
@@ -26,7 +26,7 @@ export interface Pair {
 }
 
 const authority = await createAuthority();
-const [a, b] = [await issueNode(authority, 'a'), await issueNode(authority, 'b')];
+const [a, b] = [await issueNodeIdentity(authority, 'a'), await issueNodeIdentity(authority, 'b')];
 
 export async function startPair(
   t: TestContext,

@@ -10,10 +10,10 @@ import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { startRelay } from '../../src/actors/relay/start.ts';
 import { loadRelayCredentials } from '../../src/cli/relay-credentials.ts';
-import { createAuthority, issueNode } from '../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { replaceFile, saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import {
-  recordIssued,
+  recordIssuedCertificate,
   serialsIssuedTo,
   signNextCrl,
 } from '../../src/identity/revocation-signing.ts';
@@ -23,7 +23,7 @@ const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const REFUSED = /refused: .*(revoked|REVOKED)/;
 
 const authority = await createAuthority();
-const [a, b] = [await issueNode(authority, 'a'), await issueNode(authority, 'b')];
+const [a, b] = [await issueNodeIdentity(authority, 'a'), await issueNodeIdentity(authority, 'b')];
 
 /** Writes the CA's directory and b's, which has no CRL yet. */
 function createFiles(t: TestContext) {
@@ -31,7 +31,7 @@ function createFiles(t: TestContext) {
   t.after(() => rmSync(directory, { recursive: true }));
   const ca = join(directory, 'ca');
   saveAuthority(ca, authority);
-  recordIssued(ca, a.certificatePem);
+  recordIssuedCertificate(ca, a.certificatePem);
   const crl = join(directory, 'crl.pem');
   const revokeA = async (): Promise<void> => {
     const { crlFile } = await signNextCrl(ca, serialsIssuedTo(ca, 'a'));

@@ -6,7 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
-import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { type IdentityFiles, loadNode, saveNodeIdentity } from '../../src/identity/files.ts';
 import type { ControlEvent, ControlTransport } from '../../src/ports/transport.ts';
@@ -36,7 +40,7 @@ let made = 0;
 async function side(id: string): Promise<Side> {
   made += 1;
   const own = join(directory, `${made}`);
-  const saved = saveNodeIdentity(own, await issueNode(authority, id));
+  const saved = saveNodeIdentity(own, await issueNodeIdentity(authority, id));
   const files = { ...saved, revokedFile: join(own, 'revoked') };
   writeFileSync(files.revokedFile, '# nobody yet\n');
   const credentials = Credentials.load(files);
@@ -74,8 +78,8 @@ test('new handshakes use a reloaded certificate, and an established channel stay
   const [seen, back] = [events(other), events(channel)];
   const old = serialOf(b.files);
   assert.equal(await serialAt(at.port, a), old);
-  saveNodeIdentity(join(b.files.certFile, '..'), await issueNode(authority, 'b'));
-  saveNodeIdentity(join(a.files.certFile, '..'), await issueNode(authority, 'a'));
+  saveNodeIdentity(join(b.files.certFile, '..'), await issueNodeIdentity(authority, 'b'));
+  saveNodeIdentity(join(a.files.certFile, '..'), await issueNodeIdentity(authority, 'a'));
   assert.equal(await serialAt(at.port, a), old, 'files alone change nothing');
   b.credentials.reload();
   a.credentials.reload();
@@ -130,7 +134,7 @@ test('a dialler rejects a revoked serial number in any notation, and accepts the
   assert.ok(!refused.ok);
   assert.equal(refused.error.code, 'ERR_DWCP_IDENTITY');
   assert.match(refused.error.message, /certificate of b was revoked/);
-  saveNodeIdentity(join(b.files.certFile, '..'), await issueNode(authority, 'b'));
+  saveNodeIdentity(join(b.files.certFile, '..'), await issueNodeIdentity(authority, 'b'));
   b.credentials.reload();
   (await dialled(a, at.port, 'b')).close();
   at.close();
@@ -140,12 +144,12 @@ test('reloading invalid credential files, or those of another node, changes noth
   const [a, b] = [await side('a'), await side('b')];
   const at = await listening(b);
   const old = serialOf(b.files);
-  const stranger = await issueNode(authority, 'x');
+  const stranger = await issueNodeIdentity(authority, 'x');
   writeFileSync(b.files.certFile, stranger.certificatePem);
   assert.throws(() => b.credentials.reload(), { code: 'ERR_DWCP_IDENTITY' });
   writeFileSync(b.files.keyFile, stranger.privateKeyPem);
   assert.throws(() => b.credentials.reload(), /is now the certificate of "x", not of "b"/);
-  saveNodeIdentity(join(b.files.certFile, '..'), await issueNode(authority, 'b'));
+  saveNodeIdentity(join(b.files.certFile, '..'), await issueNodeIdentity(authority, 'b'));
   rmSync(b.files.revokedFile);
   assert.throws(() => b.credentials.reload(), /cannot read .*revoked: ENOENT/);
   assert.equal(await serialAt(at.port, a), old);

@@ -16,7 +16,7 @@ import {
   type Authority,
   createAuthority,
   importSigningKey,
-  issueNode,
+  issueNodeIdentity,
   SIGNING_ALGORITHM,
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
@@ -54,7 +54,7 @@ interface Side {
 async function side(id: string): Promise<Side> {
   made += 1;
   const own = join(directory, `${made}`);
-  const identity = await issueNode(authority, id);
+  const identity = await issueNodeIdentity(authority, id);
   const crlFile = join(own, 'crl.pem');
   const files = { ...saveNodeIdentity(own, identity), crlFile };
   copyFileSync(crlFileOf(directory), crlFile);
@@ -187,7 +187,7 @@ test('an expired CRL rejects every new connection, and the error names the CRL a
 test('a certificate from another CA is rejected with that reason', async () => {
   const b = await side('b');
   const at = await listening(b);
-  const identity = await issueNode(await createAuthority(), 'a');
+  const identity = await issueNodeIdentity(await createAuthority(), 'a');
   const trusting = { ...identity, authorityPem: authority.certificatePem };
   const stranger = { ...b, transport: createTlsControlTransport({ identity: trusting }) };
   assert.match(await isShownOut(stranger, at, 'b'), /from another CA/);

@@ -2,7 +2,11 @@ import assert from 'node:assert/strict';
 import { connect as connectTcp } from 'node:net';
 import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
-import { type Authority, createAuthority, issueNode } from '../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../src/identity/authority.ts';
 import type {
   ControlChannel,
   ControlEvent,
@@ -25,8 +29,8 @@ const opened: ControlChannel[] = [];
 before(async () => {
   authority = await createAuthority();
   const limits = { handshakeTimeoutMs: 60_000, maxPendingHandshakes: 2, maxBufferedBytes: 2 ** 20 };
-  a = createTlsControlTransport({ ...limits, identity: await issueNode(authority, 'a') });
-  b = createTlsControlTransport({ ...limits, identity: await issueNode(authority, 'b') });
+  a = createTlsControlTransport({ ...limits, identity: await issueNodeIdentity(authority, 'a') });
+  b = createTlsControlTransport({ ...limits, identity: await issueNodeIdentity(authority, 'b') });
   listener = await take<ControlListener>((done) =>
     b.listen({ host, port: 0 }, (channel) => accepted.push(channel), done),
   );
@@ -76,14 +80,14 @@ test('both ends are notified of a close exactly once', async () => {
 test('the listener rejects an untrusted certificate', async () => {
   const before = accepted.length;
   const stranger = createTlsControlTransport({
-    identity: await issueNode(await createAuthority(), 'a'),
+    identity: await issueNodeIdentity(await createAuthority(), 'a'),
   });
   const outcome = await ask<ControlChannel>((done) =>
     stranger.dial({ host, port: listener.port }, 'b', done),
   );
   assert.equal(errorOf(outcome).code, 'ERR_DWCP_IDENTITY');
   // A client that skips server verification still needs a certificate that the server trusts.
-  const identity = await issueNode(await createAuthority(), 'a');
+  const identity = await issueNodeIdentity(await createAuthority(), 'a');
   const socket = connect({
     host,
     port: listener.port,
@@ -108,7 +112,7 @@ test('a peer with an unexpected node id is rejected with an error that names it'
 
 test('an oversize frame closes the channel with a protocol error', async () => {
   const small = createTlsControlTransport({
-    identity: await issueNode(authority, 'small'),
+    identity: await issueNodeIdentity(authority, 'small'),
     maxFrameBytes: 100,
   });
   const arrived: ControlChannel[] = [];
@@ -150,7 +154,7 @@ test('the number of idle unauthenticated connections is limited', async () => {
 });
 
 test('idle unauthenticated connections time out', async (t) => {
-  const identity = await issueNode(authority, 'b');
+  const identity = await issueNodeIdentity(authority, 'b');
   const transport = createTlsControlTransport({ identity, handshakeTimeoutMs: 300 });
   const own = await listening({ transport });
   t.after(() => own.close());

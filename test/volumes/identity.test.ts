@@ -111,7 +111,7 @@ test("a LUN's identity is not comparable with that of a file or Ceph image, whic
 test("a VM's former device that has since been written to needs --overwrite, even if its sampled blocks are unchanged", async () => {
   const samples = { digests: [], summary: 's', isBlank: false, isWhole: false };
   const found = { ...(await device('sdy', {})), writes: '2' };
-  const evidence = { found, samples, sources: [], sourceEpoch: 2, usedAs: null };
+  const evidence = { found, samples, sources: [], sourceEpoch: 2, overlappingUsedVolume: null };
   const isLeft = (writes: string, mayOverwrite: boolean): boolean => {
     const record = { state: 'left', epoch: 2, label: '', samples: 's', writes } as ImageRecord;
     return isUnchangedFormerDevice(copiedDisk({ mayOverwrite }), record, evidence);

@@ -203,7 +203,7 @@ export const CLAIM_RULES: CoreRules = {
   'a-returning-copy-yields': (fresh) => {
     const fixture = fresh();
     const { vm, log } = fixture;
-    const copy = { ...fixture.run, isUnlogged: false };
+    const copy = { ...fixture.run, wasStartedBeforeLog: false };
     const expect = (verdict: string, when: string): void => {
       const history = log.histories.get(vm);
       const own = localProcessVerdict(copy, log.get(vm), history?.lastEpoch ?? 0);

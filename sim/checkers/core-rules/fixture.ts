@@ -81,7 +81,7 @@ export class CoreFixture extends LogFixture {
       disksOf: () => [],
       needsOf: (name) => succeeded({ facts: factsOf(name), diskHost: null }),
       bootSpec: () => succeeded(memorySpec(0)),
-      bootVersion: () => 'first',
+      bootInputsVersion: () => 'first',
     };
   }
 

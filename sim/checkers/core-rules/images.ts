@@ -42,7 +42,7 @@ const EVIDENCE = {
   found: { identity: {} },
   samples: null,
   sources: [],
-  usedAs: null,
+  overlappingUsedVolume: null,
 } as unknown as TargetOverwriteEvidence;
 
 /** Keeps only what was written durably, as after a power loss. */

@@ -72,7 +72,7 @@ export const START_RULES: CoreRules = {
       'a restart is refused without a cause',
     );
     for (const change of [
-      { bootVersion: () => 'next' },
+      { bootInputsVersion: () => 'next' },
       { isDrained: () => true },
       { isShuttingDown: () => true },
     ])

@@ -41,7 +41,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
     create: (path) => {
       if (storage.find(path) === null) storage.create({ path, format: 'raw', pageCount: 0 });
     },
-    syncName: (_, done) => storage.records.sync([], done),
+    syncParentDirectory: (_, done) => storage.records.sync([], done),
     resize: (path, sizeBytes) => {
       storage.rewrite({ path, format: 'raw', pageCount: sizeBytes / PAGE_BYTES });
     },

@@ -72,7 +72,7 @@ export class SimFeeder implements Feeder {
   }
 
   sendToSource(bytes: Uint8Array): void {
-    this.#options.incoming.onReturn(bytes);
+    this.#options.incoming.onReturnPathBytes(bytes);
   }
 
   get hasBegun(): boolean {

@@ -334,7 +334,7 @@ function spawnActors(
     boot: opened.group.boot,
     drains: placement.drains,
     lastImageEpoch: dependencies.vms.lastImageEpoch,
-    awaitsLink: (peer) => onDemandLinks.use(peer),
+    requestLinkIfDown: (peer) => onDemandLinks.use(peer),
   });
   const spawned = {
     commands,
@@ -428,7 +428,7 @@ function spawnNodeActor(
       offRecords,
       maxConcurrentMigrations,
       log,
-      awaitsLink: (peer) => onDemandLinks.use(peer),
+      requestLinkIfDown: (peer) => onDemandLinks.use(peer),
       resumeGraceMs: options.resumeGraceMs ?? NODE_DEFAULTS.resumeGraceMs,
       allowPostcopy: options.allowPostcopy ?? false,
       maxBandwidth: options.maxBandwidth ?? 0,

@@ -91,7 +91,7 @@ export async function startNodeFrom(
   rawOptions: StartNodeOptions,
   dependencies: NodeDependencies,
 ): Promise<DwcpNode> {
-  const { options, credentials, storage } = await openNode(rawOptions, dependencies);
+  const { options, credentials, storage } = await prepareNodeStart(rawOptions, dependencies);
   const { logger } = options;
   const onFatal = options.onFatal;
   const host = createNactHost({
@@ -227,7 +227,7 @@ export function checkCertificateNodeId(
  * Validates the options, loads the certificates and opens the data directory. These steps run
  * before any actor starts, and a failure leaves nothing open.
  */
-async function openNode(
+async function prepareNodeStart(
   rawOptions: StartNodeOptions,
   dependencies: NodeDependencies,
 ): Promise<OpenedNode> {

@@ -64,7 +64,7 @@ export type GroupChangeMessage =
        * Set when the change is retried after a short delay. The delay lets the log record a VM that
        * has just migrated off the host being removed. A change is delayed only once.
        */
-      readonly hasWaited?: true;
+      readonly wasRemovalDelayed?: true;
     }
   /** Joins the cluster of the host at `address`. */
   | { readonly type: 'join'; readonly address: HostPort; readonly done: ChangeCompletion }
@@ -176,11 +176,11 @@ class GroupChangeActor {
   }
 
   #begin(message: GroupChangeMessage & { type: 'change' }, context: GroupChangeContext): void {
-    const { change, done, hasWaited = false } = message;
-    if (hasWaited) this.#isDelayingRemoval = false;
+    const { change, done, wasRemovalDelayed = false } = message;
+    if (wasRemovalDelayed) this.#isDelayingRemoval = false;
     else if (!this.#isDelayingRemoval && this.#vmsWithLastCopy(change).length > 0) {
       this.#isDelayingRemoval = true;
-      const deferredMessage = { ...message, hasWaited: true } as const;
+      const deferredMessage = { ...message, wasRemovalDelayed: true } as const;
       return context.setTimer(
         'report',
         context.nowUs() + LAST_COPY_REMOVAL_DELAY_US,

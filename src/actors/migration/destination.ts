@@ -358,7 +358,7 @@ export class DestinationSession {
       onStarted: (reference) => reportProcessChange({ type: 'incomingStarted', reference }),
       onReplaced: (reference, reason) =>
         reportProcessChange({ type: 'incomingReplaced', reference, reason }),
-      onReturn: (data) => {
+      onReturnPathBytes: (data) => {
         if (!this.#sendReturnBytes(data)) void onFailure(returnPathStalledError());
       },
     };

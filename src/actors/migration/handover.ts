@@ -42,7 +42,7 @@ export function deferUntilDisksWritable(
 ): Completion<Guest> {
   return (arrived) => {
     const handover = arrived.ok ? arrived.value.handover : undefined;
-    if (!handover?.mustAcquire) return done(arrived);
+    if (!handover?.mustAcquireLocks) return done(arrived);
     handover.acquire((acquireOutcome) => {
       if (!acquireOutcome.ok) warn(acquireOutcome.error.message);
       done(arrived);

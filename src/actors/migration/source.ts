@@ -93,7 +93,7 @@ export class SourceSession {
     this.#effectRunner = new MigrationEffectRunner(parameters.migrationId, link, options);
     const history = options.ownership.history(parameters.guestName);
     this.#ownershipHistory = history;
-    const facts = { linkIsUp: link !== null, history, isFrozenProcessGone: options.guest === null };
+    const facts = { isLinkUp: link !== null, history, isFrozenProcessGone: options.guest === null };
     this.#machine = new SourceMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReportBuilder(options, this.#machine, context.nowUs());
     if (isRestoredFrozen) reportIfGuestRunning(options, context);
@@ -286,7 +286,7 @@ export class SourceSession {
       case 'askReceived': {
         const { firstPage, pageCount } = effect;
         const { migrationId } = this.#options.parameters;
-        const key = outgoing?.holdKey ?? EMPTY_BYTES;
+        const key = outgoing?.pageHashKey ?? EMPTY_BYTES;
         const message = { type: 'heldRequest', firstPage, pageCount, key } as const;
         return context.effect(() =>
           this.#effectRunner.sendEnvelope(encodeMessage(migrationId, message)),

@@ -220,7 +220,7 @@ export class GuestTable {
       guest,
       epoch,
       recordedEpoch: epoch,
-      pollOffsetUs: offsetUs,
+      pollStaggerUs: offsetUs,
       ...initialFields,
     });
     context.effect(() => this.#options.offRecords.drop(name));
@@ -317,7 +317,7 @@ export class GuestTable {
     this.#lastPollAtUs = nowUs;
     for (const managed of this.#guests.values()) {
       const isFullPollDue =
-        nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollOffsetUs);
+        nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollStaggerUs);
       if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
         this.#pollState(managed.guest, context);
       if (shouldReportImages(managed, this.#options.view))

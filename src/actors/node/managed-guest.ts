@@ -14,7 +14,7 @@ export interface ManagedGuest {
   /** The VM's current outgoing migration, or null. */
   migrationId: string | null;
   /** Shifts the VM's periodic checks against those of other VMs. */
-  readonly pollOffsetUs: number;
+  readonly pollStaggerUs: number;
   hasExited: boolean;
   /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;
@@ -39,8 +39,8 @@ export function firstFreePollOffsetUs(
   tickIntervalUs: number,
 ): number {
   const counts = new Map<number, number>();
-  for (const { pollOffsetUs } of guests)
-    counts.set(pollOffsetUs, (counts.get(pollOffsetUs) ?? 0) + 1);
+  for (const { pollStaggerUs } of guests)
+    counts.set(pollStaggerUs, (counts.get(pollStaggerUs) ?? 0) + 1);
   let offsetUs = 0;
   while (counts.get(offsetUs) === VMS_PER_POLL_TICK) offsetUs += tickIntervalUs;
   return offsetUs;

@@ -145,7 +145,7 @@ export class NodeState {
         return this.#ownership.retryPendingCommands(context);
       case 'confirmed': {
         this.#ownership.onOwnershipConfirmation(message, context);
-        const waiting = this.#ownership.takeWaitingMigration(message);
+        const waiting = this.#ownership.takePostponedMigration(message);
         return waiting === null ? undefined : this.#migrate(waiting, context);
       }
       case 'confirmAgain':

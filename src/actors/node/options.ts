@@ -34,7 +34,7 @@ export interface NodeActorOptions extends MigrationHostSettings {
    * Requests a link to `peer`, and returns true while it is being opened. Large clusters open links
    * on demand.
    */
-  readonly awaitsLink?: (peer: string) => boolean;
+  readonly requestLinkIfDown?: (peer: string) => boolean;
   readonly view: NodeView;
   readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
 }

@@ -113,7 +113,7 @@ export class NodeOwnership {
 
   /**
    * If the replicated log has yet to confirm the VM's owner, postpones the migration and returns
-   * true. {@link takeWaitingMigration} returns the request once the log has answered.
+   * true. {@link takePostponedMigration} returns the request once the log has answered.
    */
   postponeIfUnconfirmed(command: MigrateCommand): boolean {
     const { guestName } = command;
@@ -127,7 +127,7 @@ export class NodeOwnership {
   }
 
   /** Returns the migration request, if any, that waited for the log to confirm this VM's owner. */
-  takeWaitingMigration({ guest, outcome }: OwnershipConfirmation): MigrateCommand | null {
+  takePostponedMigration({ guest, outcome }: OwnershipConfirmation): MigrateCommand | null {
     if (!outcome.ok) return null;
     const { name } = guest.reference;
     const command = this.#postponedMigrations.get(name) ?? null;
@@ -222,7 +222,11 @@ export class NodeOwnership {
     if (vm === null && (isRegistration || !outcome.value.ok)) return;
     const isFromOtherCluster =
       this.#unconfirmedRecoveredVms.has(name) && this.#options.hasChangedCluster?.() === true;
-    const copy = { host, epoch: managed.epoch, isUnlogged: this.#vmsPredatingLog.has(name) };
+    const copy = {
+      host,
+      epoch: managed.epoch,
+      wasStartedBeforeLog: this.#vmsPredatingLog.has(name),
+    };
     const history = ownership.history(name);
     const lastEpoch = history?.lastEpoch ?? ownership.highestRetiredEpoch();
     switch (

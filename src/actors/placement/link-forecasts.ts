@@ -24,7 +24,7 @@ interface WatchedLink {
    * One throughput value for each second in which the link was saturated. Every
    * `RATE_SAMPLE_DURATION_SECONDS` values are averaged into one sample for the forecaster.
    */
-  perSecondRates: readonly number[];
+  saturatedRateSamples: readonly number[];
   samples: number;
 }
 
@@ -48,11 +48,12 @@ export class LinkForecasts {
       // Skip any other second.
       const rate = linkSample?.bytesPerSec.upperBound ?? null;
       if (rate === null) continue;
-      link.perSecondRates = [...link.perSecondRates, rate];
-      if (link.perSecondRates.length < RATE_SAMPLE_DURATION_SECONDS) continue;
+      link.saturatedRateSamples = [...link.saturatedRateSamples, rate];
+      if (link.saturatedRateSamples.length < RATE_SAMPLE_DURATION_SECONDS) continue;
       const mean =
-        link.perSecondRates.reduce((sum, each) => sum + each, 0) / RATE_SAMPLE_DURATION_SECONDS;
-      link.perSecondRates = [];
+        link.saturatedRateSamples.reduce((sum, each) => sum + each, 0) /
+        RATE_SAMPLE_DURATION_SECONDS;
+      link.saturatedRateSamples = [];
       link.samples += 1;
       link.forecaster.add(mean);
       this.#samples.add(peer, link.samples * RATE_SAMPLE_DURATION_SECONDS, mean);
@@ -75,7 +76,7 @@ export class LinkForecasts {
     const link = {
       meter: new PathMeter(),
       forecaster,
-      perSecondRates: [],
+      saturatedRateSamples: [],
       samples: previousSamples.length,
     };
     this.#links.set(peer, link);

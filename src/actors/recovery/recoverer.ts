@@ -35,7 +35,7 @@ export interface RecovererDependencies extends Pick<SpawnedGroup, 'forceNextEra'
   readonly random: Random;
   readonly wallMs: () => number;
   /** Opens a link that is made only on demand. True while it may still come up. */
-  readonly awaitsLink: (peer: string) => boolean;
+  readonly requestLinkIfDown: (peer: string) => boolean;
   readonly send: (peer: string, body: Uint8Array) => void;
 }
 
@@ -126,7 +126,7 @@ class Recoverer {
   }
 
   #begin(order: RecoverCommand, context: Context): void {
-    const { self, log, view, random, awaitsLink } = this.#dependencies;
+    const { self, log, view, random, requestLinkIfDown } = this.#dependencies;
     const isPbft = log.machine.eraVoting.era.engine === 'pbft';
     const refusal = isPbft
       ? pbftUnsupportedError()
@@ -137,7 +137,8 @@ class Recoverer {
     const members = log.stateAtLogEnd().hosts.list();
     const peers = new Set([...members.map(({ host }) => host), ...view.links.keys()]);
     peers.delete(self);
-    const mayBeReachable = (host: string): boolean => awaitsLink(host) || view.links.has(host);
+    const mayBeReachable = (host: string): boolean =>
+      requestLinkIfDown(host) || view.links.has(host);
     const inquiry = new SurvivorInquiry(
       { peers: () => [...peers], mayBeReachable },
       context.nowUs(),

@@ -102,7 +102,7 @@ export function hostKnowledge(
       fromDefinition(vm, (each) =>
         resolveBootSpec(vm, each, host, diskLocationFacts(dependencies)),
       ),
-    bootVersion: (vm) =>
+    bootInputsVersion: (vm) =>
       `${definitions.document(vm)?.revision} ${ownership.history(vm)?.revision ?? 0}`,
   };
 }

@@ -167,7 +167,7 @@ export class VolumeRegistry {
       host,
       files: diskFilesOf(spec),
       currentAt,
-      canStartWithoutProof: isOnDiskHost,
+      canStartWithoutSharingProof: isOnDiskHost,
     };
     for (const volume of volumesToCheck(boot, record)) {
       const volumeLookup = yield* findVolume(this.#volumeHost, volume.file);
@@ -212,7 +212,7 @@ export class VolumeRegistry {
       this.#dependencies.applied.machine.get(vm)?.epoch ?? Number.POSITIVE_INFINITY;
     return {
       sourceEpoch,
-      ofOtherVms: () => runInSlices(this.#volumeHost.clock, this.#volumesUsedByOthers(vm)),
+      volumesOfOtherVms: () => runInSlices(this.#volumeHost.clock, this.#volumesUsedByOthers(vm)),
     };
   }
 
@@ -236,7 +236,12 @@ export class VolumeRegistry {
       const identity = volumes.find((each) => each.file === file)?.identity ?? null;
       const isIdentifiedOnOtherHost =
         (host ?? self) !== self && identity !== null && hasStorageIdentity(identity);
-      return { vm, file, identity, isNamedHere: !isIdentifiedOnOtherHost && !isCephImage(file) };
+      return {
+        vm,
+        file,
+        identity,
+        isIdentifiedByLocalPath: !isIdentifiedOnOtherHost && !isCephImage(file),
+      };
     });
     const registeredFiles = new Set(
       images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]),
@@ -249,9 +254,13 @@ export class VolumeRegistry {
       ...currentVolumes,
       ...volumes
         .filter(({ file }) => isCephImage(file))
-        .map((each) => ({ ...each, vm, isNamedHere: false })),
-      ...backing.map((each) => ({ ...each, vm, isNamedHere: !hasStorageIdentity(each.identity) })),
-      ...unopenedFiles.map((file) => ({ vm, file, identity: null, isNamedHere: true })),
+        .map((each) => ({ ...each, vm, isIdentifiedByLocalPath: false })),
+      ...backing.map((each) => ({
+        ...each,
+        vm,
+        isIdentifiedByLocalPath: !hasStorageIdentity(each.identity),
+      })),
+      ...unopenedFiles.map((file) => ({ vm, file, identity: null, isIdentifiedByLocalPath: true })),
     ];
   }
 

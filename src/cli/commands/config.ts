@@ -50,6 +50,6 @@ async function runConfigShow(pathArgument: string | undefined, options: JsonOpti
 }
 
 async function loadConfigWithEnvOverrides(file: string) {
-  const { loadAgentConfig, overridingVariables } = await import('../../agent/config.ts');
-  return { config: loadAgentConfig(file), overrides: overridingVariables(process.env) };
+  const { loadAgentConfig, overridingEnvVariables } = await import('../../agent/config.ts');
+  return { config: loadAgentConfig(file), overrides: overridingEnvVariables(process.env) };
 }

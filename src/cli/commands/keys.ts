@@ -58,10 +58,10 @@ export function addKeysCommands(program: Command): void {
     .option('--dir <directory>', 'the CA directory', DEFAULT_CA_DIRECTORY)
     .option('--out <directory>', 'output directory (default: NODE inside the CA directory)')
     .action(async (node: string, options: KeysOptions) => {
-      const { issueNode } = await import('../../identity/authority.ts');
-      const { recordIssued } = await import('../../identity/revocation-signing.ts');
-      const identity = await issueNode(loadAuthority(options.dir), node);
-      recordIssued(options.dir, identity.certificatePem);
+      const { issueNodeIdentity } = await import('../../identity/authority.ts');
+      const { recordIssuedCertificate } = await import('../../identity/revocation-signing.ts');
+      const identity = await issueNodeIdentity(loadAuthority(options.dir), node);
+      recordIssuedCertificate(options.dir, identity.certificatePem);
       const files = saveNodeIdentity(options.out ?? join(options.dir, node), identity);
       printResult(options, files, Object.values(files).join('\n'));
     });

@@ -321,7 +321,7 @@ function parseDemoOptions(options: DemoCommandOptions): RequestedDemoOptions {
   const trustsPeers = options.trust !== 'none';
   const vm = {
     accel: options.accel ?? 'auto',
-    prefersLinux: allowPostcopy || mode !== 'datacenter',
+    prefersLinuxGuest: allowPostcopy || mode !== 'datacenter',
   };
   return { guest, mode, ...rest, ...vm, transport, requireTransport, electionMs, trustsPeers };
 }

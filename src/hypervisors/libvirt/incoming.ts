@@ -107,7 +107,7 @@ export function* prepareDomain(
     );
     const parameters = { destination_xml, migrate_uri: socket.uri };
     const phase = { parameters, cookie, flags: MIGRATE_FLAGS.live };
-    stopProgressWatch = host.watchStart?.(name, options.onProgress);
+    stopProgressWatch = host.watchQemuStartProgress?.(name, options.onProgress);
     const replyCookie = yield* call<Uint8Array>((done) =>
       job.connection.prepareMigration(phase, done),
     );

@@ -43,7 +43,7 @@ export interface LocalLibvirtDependencies
   readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: LibvirtDriverHost['findQemu'];
   readonly records: Pick<LibvirtDriverHost['records'], 'read'>;
-  readonly watchStart?: LibvirtDriverHost['watchStart'];
+  readonly watchQemuStartProgress?: LibvirtDriverHost['watchQemuStartProgress'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
@@ -172,7 +172,7 @@ export class HostLibvirt implements LocalLibvirt {
     done: Completion<Guest>,
     onProgress?: OnProgress,
   ): void {
-    const stopProgressWatch = this.#dependencies.watchStart?.(name, onProgress);
+    const stopProgressWatch = this.#dependencies.watchQemuStartProgress?.(name, onProgress);
     runSteps(this.#dependencies.clock, this.#start(name, spec, isHome), (started) => {
       stopProgressWatch?.();
       done(started);

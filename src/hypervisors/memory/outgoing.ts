@@ -31,8 +31,8 @@ export class MemoryOutgoing implements OutgoingMigration {
     this.#rounds = new PageRounds({ guestName, host: process.host, region, tracker }, options);
   }
 
-  get holdKey(): Uint8Array {
-    return this.#rounds.holdKey;
+  get pageHashKey(): Uint8Array {
+    return this.#rounds.pageHashKey;
   }
 
   compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {

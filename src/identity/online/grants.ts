@@ -14,7 +14,12 @@ import { withAuthorityLock } from '../authority-lock.ts';
 import { type IdentityFiles, loadAuthority, replaceFile } from '../files.ts';
 import { checkNodeId, nodeIdOf } from '../node-id.ts';
 import { normalizeSerial, readSignedCrl } from '../revocation-list.ts';
-import { crlFileOf, recordIssued, serialsIssuedTo, signNextCrl } from '../revocation-signing.ts';
+import {
+  crlFileOf,
+  recordIssuedCertificate,
+  serialsIssuedTo,
+  signNextCrl,
+} from '../revocation-signing.ts';
 import { SECRET_BYTES, sha256 } from './token.ts';
 
 const DAY_MS = 86_400_000;
@@ -141,7 +146,7 @@ export async function renewCertificate(
 export function recordCertificateIfMissing(directory: string, certificate: X509Certificate): void {
   const issuedSerials = serialsIssuedTo(directory, nodeIdOf(certificate));
   if (!issuedSerials.includes(normalizeSerial(certificate.serialNumber))) {
-    recordIssued(directory, certificate.toString());
+    recordIssuedCertificate(directory, certificate.toString());
   }
 }
 
@@ -179,7 +184,7 @@ function verifyJoinToken(
 }
 
 function recordGrant(directory: string, grant: CertificateGrant, certificatePem: string): string {
-  recordIssued(directory, certificatePem);
+  recordIssuedCertificate(directory, certificatePem);
   writeGrant(directory, nodeIdOf(new X509Certificate(certificatePem)), {
     ...grant,
     certificatePem,

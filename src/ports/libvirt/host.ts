@@ -43,7 +43,10 @@ export interface LibvirtDriverHost {
    */
   findQemu(name: string, uuid?: string): ProcessId | null;
   /** Reports the progress of the QEMU that libvirt is starting, until the returned function is called. */
-  readonly watchStart?: (name: string, onProgress: OnProgress | undefined) => () => void;
+  readonly watchQemuStartProgress?: (
+    name: string,
+    onProgress: OnProgress | undefined,
+  ) => () => void;
   /** Marks this agent's keepers for a domain. It stays the same when the agent restarts. */
   keeperProcessLabel(name: string): string;
   /** The living keepers with this label. Throws if it cannot tell. */

@@ -51,9 +51,9 @@ export type ImageFingerprints = ReadonlyMap<string, string>;
 
 export interface ImageFiles extends ImageFileQueries {
   sample(files: readonly string[], done: Completion<ImageFingerprints>): void;
-  /** Creates an empty file unless there is one. Its name is durable after `syncName`. */
+  /** Creates an empty file unless there is one. Its name is durable after `syncParentDirectory`. */
   create(file: string): void;
-  syncName(file: string, done: Completion<void>): void;
+  syncParentDirectory(file: string, done: Completion<void>): void;
   resize(file: string, sizeBytes: number): void;
   remove(file: string): void;
 }

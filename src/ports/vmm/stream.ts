@@ -28,7 +28,7 @@ export interface StreamDestinationOptions {
    * Receives the destination QEMU's return-path bytes, at most 64 KiB per call. The session carries them in order over
    * the control channel to {@link ReturnPathSource.writeReturn}.
    */
-  readonly onReturn: (bytes: Uint8Array) => void;
+  readonly onReturnPathBytes: (bytes: Uint8Array) => void;
 }
 
 export interface ReturnPathSource {

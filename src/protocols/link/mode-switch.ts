@@ -74,7 +74,7 @@ interface ActiveChange {
   readonly mode: LinkMode;
   /** The reason for a rollback, or null while the steps go forward. */
   readonly why: string | null;
-  readonly completedSteps: number;
+  readonly completedStepCount: number;
 }
 
 export class ModeSwitch {
@@ -135,12 +135,12 @@ export class ModeSwitch {
       steps: MODE_SWITCH_STEPS,
       mode: to,
       why: null,
-      completedSteps: 0,
+      completedStepCount: 0,
     });
   }
 
   #applyNextStep(activeChange: ActiveChange): readonly ModeSwitchEffect[] {
-    const step = activeChange.steps[activeChange.completedSteps];
+    const step = activeChange.steps[activeChange.completedStepCount];
     if (step === undefined) return this.#finishChange(activeChange);
     this.#activeChange = activeChange;
     return [{ type: 'apply', step, mode: activeChange.mode }];
@@ -152,20 +152,20 @@ export class ModeSwitch {
   }: ModeSwitchInput & { type: 'applied' }): readonly ModeSwitchEffect[] {
     const activeChange = this.#activeChange;
     assert(
-      activeChange !== null && activeChange.steps[activeChange.completedSteps] === step,
+      activeChange !== null && activeChange.steps[activeChange.completedStepCount] === step,
       'the result is for the current step',
     );
     if (error === null)
       return this.#applyNextStep({
         ...activeChange,
-        completedSteps: activeChange.completedSteps + 1,
+        completedStepCount: activeChange.completedStepCount + 1,
       });
     if (activeChange.why !== null) {
       this.#activeChange = null;
       return [{ type: 'restart', why: `${activeChange.why}; then ${step}: ${error}` }];
     }
     // Roll back, including the step that failed, because it may have been partly applied.
-    return this.#rollBack(activeChange, activeChange.completedSteps + 1, `${step}: ${error}`);
+    return this.#rollBack(activeChange, activeChange.completedStepCount + 1, `${step}: ${error}`);
   }
 
   #rollBack(
@@ -179,7 +179,7 @@ export class ModeSwitch {
       steps,
       mode: activeChange.change.from,
       why,
-      completedSteps: 0,
+      completedStepCount: 0,
     });
   }
 
@@ -226,7 +226,7 @@ export class ModeSwitch {
       steps: MODE_SWITCH_STEPS,
       mode: change.to,
       why: null,
-      completedSteps: 0,
+      completedStepCount: 0,
     };
     return [
       announceEffect,

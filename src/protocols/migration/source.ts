@@ -360,7 +360,7 @@ function onRecordStored(state: SourceState, token: string, outcome: Outcome<void
 }
 
 function onLinkUp(state: SourceState, peerRestarted: boolean): void {
-  state.linkIsUp = true;
+  state.isLinkUp = true;
   state.hasPeerLostDigests ||= peerRestarted && state.isPastNoReturn;
   onLinkRestored(state, peerRestarted);
   if (state.phase === 'committed' || state.phase === 'unconfirmed')
@@ -373,7 +373,7 @@ function onLinkUp(state: SourceState, peerRestarted: boolean): void {
 }
 
 function onLinkDown(state: SourceState, error: DwcpError, isRefusal: boolean): void {
-  state.linkIsUp = false;
+  state.isLinkUp = false;
   state.wasDisconnectedAfterFreeze ||= state.isPastNoReturn;
   if (state.phase === 'frozen') return enterOutcomeUnknown(state, error);
   if (state.phase === 'committed') return enterResumeUnconfirmed(state, error.message);

@@ -53,7 +53,7 @@ export interface LocalVmProcess {
    * The VM's process was started before the cluster had a replicated log, and is not registered in
    * it yet.
    */
-  readonly isUnlogged: boolean;
+  readonly wasStartedBeforeLog: boolean;
 }
 
 export type LocalProcessVerdict =
@@ -78,7 +78,7 @@ export function localProcessVerdict(
   lastEpoch: number,
 ): LocalProcessVerdict {
   if (entry?.owner === copy.host) return 'keep';
-  if (copy.isUnlogged) return entry === null ? 'register' : 'namesake';
+  if (copy.wasStartedBeforeLog) return entry === null ? 'register' : 'namesake';
   return entry === null && lastEpoch <= copy.epoch ? 'register' : 'kill';
 }
 

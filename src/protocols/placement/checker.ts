@@ -34,7 +34,7 @@ interface PlacedVm {
 
 export interface PlacementCheckerOptions {
   /** The share of a host's memory above which it counts as overloaded; default 0.8. */
-  readonly safeMemoryFraction?: number;
+  readonly overloadMemoryFraction?: number;
   /** The plan being checked. Hosts that other plans are evacuating accept no VMs. */
   readonly planId?: string;
   readonly goal?: PlanGoal;
@@ -55,7 +55,7 @@ export class PlacementChecker {
   constructor(
     cluster: Cluster,
     {
-      safeMemoryFraction = OVERLOAD_MEMORY_FRACTION,
+      overloadMemoryFraction = OVERLOAD_MEMORY_FRACTION,
       planId = '',
       goal,
     }: PlacementCheckerOptions = {},
@@ -109,12 +109,12 @@ export class PlacementChecker {
     };
     this.evaluator = new PlacementEvaluator({
       resources: [
-        { isTransient: true, loadWeight: 1 / MIB },
-        { isTransient: false, loadWeight: 0 },
+        { isTransient: true, overloadWeight: 1 / MIB },
+        { isTransient: false, overloadWeight: 0 },
       ],
       hosts: hosts.map(({ memoryBytes, cpus }) => {
         const capacity = [memoryBytes, cpus || Number.MAX_SAFE_INTEGER];
-        return { capacity, overloadThresholds: [memoryBytes * safeMemoryFraction, 0] };
+        return { capacity, overloadThresholds: [memoryBytes * overloadMemoryFraction, 0] };
       }),
       vms: this.#placedVms.map((placedVm) => this.#toProblemVm(placedVm)),
       affinities: affinities.map(({ affinity }) => affinity),

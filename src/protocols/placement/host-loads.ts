@@ -112,7 +112,7 @@ export class HostLoads {
       const overload =
         (this.#loadByHostResource[first + resource] as number) -
         (overloadThresholds[resource] as number);
-      if (overload > 0) cost += overload * (resources[resource]?.loadWeight ?? 0);
+      if (overload > 0) cost += overload * (resources[resource]?.overloadWeight ?? 0);
     }
     for (const { against, of, target, weight } of balances) {
       const free =

@@ -74,7 +74,7 @@ export function planFromAssignments(
 
 export function checkerFor(goal: PlanGoal, cluster: Cluster): PlacementChecker {
   const balanceOptions =
-    goal.type === 'rebalance' ? { safeMemoryFraction: balancedMemoryFractionMax(cluster) } : {};
+    goal.type === 'rebalance' ? { overloadMemoryFraction: balancedMemoryFractionMax(cluster) } : {};
   return new PlacementChecker(cluster, { goal, ...balanceOptions });
 }
 

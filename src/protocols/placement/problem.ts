@@ -20,7 +20,7 @@ export interface Resource {
    */
   readonly isTransient: boolean;
   /** The cost of each unit that a host uses above its overload threshold. */
-  readonly loadWeight: number;
+  readonly overloadWeight: number;
 }
 
 /** A host's hard limit (`capacity`) and overload threshold (`overloadThresholds`) for each resource. */

@@ -35,7 +35,7 @@ export function* searchRepacking(
   const evaluator = new PlacementEvaluator({
     ...problem,
     vms,
-    resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
+    resources: problem.resources.map((resource) => ({ ...resource, overloadWeight: 0 })),
     migrationCosts: { vmMoveCostWeight: 0, mostMigratedServiceWeight: 0, byHostPair: null },
   });
   const search = new LocalSearch(evaluator, seededRandomStream(1), leavingVms);

@@ -14,7 +14,7 @@ import {
 export interface CandidateHost {
   readonly host: string;
   /** If false, the host has yet to be asked. */
-  readonly isChosen: boolean;
+  readonly wasAskedToAdmit: boolean;
 }
 
 const SHOWN_REFUSALS_MAX = 5;
@@ -47,9 +47,9 @@ export class HostSearch {
       { ...this.#preference, avoidedHosts: avoided },
       this.#knowledge,
     );
-    if (best.ok) return succeeded({ host: best.value, isChosen: false });
+    if (best.ok) return succeeded({ host: best.value, wasAskedToAdmit: false });
     const [host] = this.#hostsUnsureOfAdmission;
-    if (host !== undefined) return succeeded({ host, isChosen: true });
+    if (host !== undefined) return succeeded({ host, wasAskedToAdmit: true });
     return failed(this.#refusal() ?? best.error);
   }
 
@@ -57,7 +57,7 @@ export class HostSearch {
   onAdmitAnswer(host: string, answer: VmInput): Outcome<CandidateHost> {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
     if (answer.type === 'admitted' && answer.hasNoWarnings)
-      return succeeded({ host, isChosen: true });
+      return succeeded({ host, wasAskedToAdmit: true });
     // An older release rejects the question itself.
     if (answer.type === 'admitted' || answer.error.code === 'ERR_DWCP_USAGE')
       this.#hostsUnsureOfAdmission.add(host);

@@ -31,7 +31,7 @@ export type StartPlan = BootAction | ExpectDomainAction | AdoptionPlan;
  * disks, so that a later change can be detected; `spec` must have been made from that version.
  */
 export function bootAction(vm: string, spec: StoredSpec, knowledge: HostKnowledge): BootAction {
-  return { type: 'boot', spec, version: knowledge.bootVersion(vm) };
+  return { type: 'boot', spec, version: knowledge.bootInputsVersion(vm) };
 }
 
 export function adoptionPlan(vm: string, knowledge: HostKnowledge): StartPlan {
@@ -66,7 +66,7 @@ export function refusalToStartProcess(
   const refusal = canPlanBeOverruled ? overruledStartRefusal(vm, plan, knowledge) : null;
   if (refusal !== null || plan.type === 'adopt') return refusal;
   if (plan.type === 'expectDomain') return domainStartRefusal(vm, knowledge);
-  if (knowledge.bootVersion(vm) === plan.version)
+  if (knowledge.bootInputsVersion(vm) === plan.version)
     return diskConflictRefusal(vm, plan.spec, knowledge);
   const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {

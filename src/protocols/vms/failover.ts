@@ -121,9 +121,9 @@ export class Failover extends Procedure<Phase, void> {
   #tryCandidate(candidate: Outcome<CandidateHost>, cluster: Cluster): VmEffects<void> {
     if (!candidate.ok) return this.#discardHeldCopies(cluster) ?? this.fail(candidate.error);
     const { vm, knowledge } = this;
-    const { host, isChosen } = candidate.value;
+    const { host, wasAskedToAdmit } = candidate.value;
     this.#targetHost = host;
-    if (!isChosen) return this.enter('admitting', { type: 'admit', host });
+    if (!wasAskedToAdmit) return this.enter('admitting', { type: 'admit', host });
     if (trustsPeers(knowledge)) return this.#requestTakeover();
     const hosts = knowledge.group().voters.filter((voter) => voter !== this.#targetHost);
     const request = { type: 'vouch', vm, heir: this.#targetHost } as const;

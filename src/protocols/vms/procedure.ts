@@ -70,7 +70,7 @@ export interface HostKnowledge {
   /** Whether the VM may boot on `host`, and from which files. */
   readonly bootSpec: (vm: string, host: string) => Outcome<StoredSpec>;
   /** Changes whenever the VM's definition or its current disks do. */
-  readonly bootVersion: (vm: string) => string;
+  readonly bootInputsVersion: (vm: string) => string;
 }
 
 export interface VmPlacementNeeds {
@@ -147,7 +147,9 @@ export interface FenceProof {
 export interface BootAction {
   readonly type: 'boot';
   readonly spec: StoredSpec;
-  /** The version of the VM's definition and disks (`bootVersion`) from which `spec` was made. */
+  /**
+   * The version of the VM's definition and disks (`bootInputsVersion`) from which `spec` was made.
+   */
   readonly version: string;
   /** No operator asked for this boot, so a stop that comes first prevents it. */
   readonly isRestart?: true;

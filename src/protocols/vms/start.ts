@@ -135,9 +135,9 @@ export class Start extends Procedure<Phase, VmPlace> {
 
   #tryCandidate(candidate: Outcome<CandidateHost>): VmEffects<VmPlace> {
     if (!candidate.ok) return this.fail(candidate.error);
-    const { host, isChosen } = candidate.value;
+    const { host, wasAskedToAdmit } = candidate.value;
     this.#candidateHost = host;
-    if (!isChosen) return this.enter('admitting', { type: 'admit', host });
+    if (!wasAskedToAdmit) return this.enter('admitting', { type: 'admit', host });
     const [vm, owner] = [this.vm, this.#ownerWithoutProcess];
     if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));

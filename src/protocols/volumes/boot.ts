@@ -31,7 +31,7 @@ export interface BootFacts {
   readonly files: readonly string[];
   readonly sharedDisks: readonly string[];
   /** Whether the VM could start here even if none of its disks were proven shared. */
-  readonly canStartWithoutProof: boolean;
+  readonly canStartWithoutSharingProof: boolean;
   /** The revision of the VM's history at which an operator declared its disks current. */
   readonly currentAt: number | undefined;
 }
@@ -97,7 +97,7 @@ function needsIdentityProof(
   file: string,
 ): boolean {
   return (
-    !boot.canStartWithoutProof &&
+    !boot.canStartWithoutSharingProof &&
     provenShared.includes(file) &&
     !isDeclaredShared(file, boot.sharedDisks)
   );

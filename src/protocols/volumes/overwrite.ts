@@ -16,7 +16,7 @@ export interface TargetOverwriteEvidence {
   readonly sources: readonly SourceVolume[];
   readonly sourceEpoch: number;
   /** The volume of another VM that the target is, or overlaps with. */
-  readonly usedAs: UsedVolume | null;
+  readonly overlappingUsedVolume: UsedVolume | null;
 }
 
 export interface Objection {
@@ -27,7 +27,7 @@ export interface Objection {
 /** The objection to a target that holds current data of a VM. No option overrides it. */
 export function objectionToTargetInUse(
   disk: CopiedDisk,
-  { found, sources, usedAs }: TargetOverwriteEvidence,
+  { found, sources, overlappingUsedVolume }: TargetOverwriteEvidence,
 ): Objection | null {
   const overlappingSource = sources.find(({ identity }) => overlaps(identity, found.identity));
   if (overlappingSource !== undefined) {
@@ -38,8 +38,11 @@ export function objectionToTargetInUse(
       hint,
     };
   }
-  if (usedAs === null) return null;
-  return { why: `"${usedAs.vm}" has its disk ${usedAs.file} there`, hint: otherTargetHint(disk) };
+  if (overlappingUsedVolume === null) return null;
+  return {
+    why: `"${overlappingUsedVolume.vm}" has its disk ${overlappingUsedVolume.file} there`,
+    hint: otherTargetHint(disk),
+  };
 }
 
 /** The objection to a target that is not proven to be another volume than the source. */

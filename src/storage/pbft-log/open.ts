@@ -43,7 +43,7 @@ export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
       );
       // Truncate a torn write, or new records would be appended after the torn bytes.
       const truncateTornTail: Step = (next) =>
-        disk.truncate(newestFile.name, outcome.value.endsAt, next);
+        disk.truncate(newestFile.name, outcome.value.intactEndOffset, next);
       runInSequence([...removeOlderFiles, truncateTornTail], (cleanupOutcome) =>
         done(cleanupOutcome.ok ? outcome : cleanupOutcome),
       );
@@ -55,14 +55,14 @@ function toOpenedLog(
   disk: Disk,
   { name }: DiskFile,
   bytes: Uint8Array,
-): Outcome<OpenedPbftLog & { readonly endsAt: number }> {
+): Outcome<OpenedPbftLog & { readonly intactEndOffset: number }> {
   const { records: decodedRecords, endOffset, isDamaged } = decodeWrites(bytes);
   const records = decodedRecords.map(decodeRecord).filter((record) => record !== null);
   if (isDamaged || endOffset === 0 || records.length < decodedRecords.length) {
     return failed(damagedLogError(name, endOffset));
   }
   const log = new FilePbftLog(disk, Number(LOG_FILE_PATTERN.exec(name)?.[1]), endOffset);
-  return succeeded({ log, records, endsAt: endOffset });
+  return succeeded({ log, records, intactEndOffset: endOffset });
 }
 
 function damagedLogError(name: string, offset: number): DwcpError {

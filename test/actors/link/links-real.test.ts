@@ -8,7 +8,11 @@ import {
   type ListeningPorts,
   spawnLinks,
 } from '../../../src/actors/link/spawn.ts';
-import { type Authority, createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import {
+  type Authority,
+  createAuthority,
+  issueNodeIdentity,
+} from '../../../src/identity/authority.ts';
 import {
   createPageSet,
   createRegion,
@@ -62,7 +66,7 @@ async function start(
       return null;
     },
   });
-  const identity = await issueNode(authority, nodeId);
+  const identity = await issueNodeIdentity(authority, nodeId);
   const ports = await new Promise<ListeningPorts>((resolve, reject) => {
     spawnLinks(host, {
       nodeId,

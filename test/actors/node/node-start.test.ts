@@ -4,7 +4,7 @@ import { existsSync, mkdirSync, mkdtempSync, readdirSync, rmSync } from 'node:fs
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../../src/identity/files.ts';
 import {
   type DwcpNode,
@@ -24,7 +24,7 @@ before(async () => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-start-'));
   const identity = saveNodeIdentity(
     join(directory, 'a'),
-    await issueNode(await createAuthority(), 'a'),
+    await issueNodeIdentity(await createAuthority(), 'a'),
   );
   const listen = { host: '127.0.0.1', port: 0 };
   options = { id: 'a', listen, peers: [], dataDir: join(directory, 'data'), identity };

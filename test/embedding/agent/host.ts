@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { AdminClient } from '../../../src/agent/admin-client.ts';
-import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../../src/identity/files.ts';
 import { freePorts } from '../../../src/lab/free-ports.ts';
 
@@ -25,7 +25,7 @@ export async function setUpHost(t: TestContext): Promise<Host> {
     for (const cleanUp of deferred) await cleanUp();
     rmSync(directory, { recursive: true, force: true, maxRetries: 5 });
   });
-  const identity = await issueNode(await createAuthority(), 'a');
+  const identity = await issueNodeIdentity(await createAuthority(), 'a');
   const [adminPort = 0, metricsPort = 0] = await freePorts(2);
   const config = join(directory, 'agent.yaml');
   const settings = {

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../../src/identity/authority.ts';
 import { saveAuthority, saveNodeIdentity } from '../../../src/identity/files.ts';
 import { signNextCrl } from '../../../src/identity/revocation-signing.ts';
 
@@ -19,7 +19,10 @@ before(async () => {
   saveAuthority(directory, authority);
   // With a CRL, the node also loads the X.509 library.
   const { crlFile } = await signNextCrl(directory, []);
-  const identity = { ...saveNodeIdentity(directory, await issueNode(authority, 'a')), crlFile };
+  const identity = {
+    ...saveNodeIdentity(directory, await issueNodeIdentity(authority, 'a')),
+    crlFile,
+  };
   const args = [PROGRAM, join(directory, 'data'), JSON.stringify(identity)];
   changes = JSON.parse(
     execFileSync(process.execPath, args, { encoding: 'utf8', timeout: 120_000 }),

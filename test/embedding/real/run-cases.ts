@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { realDependencies } from '../../../src/actors/assembly/real-dependencies.ts';
 import { type NodeDependencies, startNodeFrom } from '../../../src/actors/assembly/start.ts';
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
-import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../../src/identity/authority.ts';
 import { identityFiles, saveNodeIdentity } from '../../../src/identity/files.ts';
 import { reserveFreePortRange } from '../../../src/lab/free-ports.ts';
 import type { HostPort } from '../../../src/ports/transport.ts';
@@ -49,7 +49,7 @@ export class RealCluster implements TestCluster {
     this.#firstPort = await reserveFreePortRange(2 * HOSTS.length);
     const authority = await createAuthority();
     for (const host of HOSTS) {
-      saveNodeIdentity(join(this.#root, host), await issueNode(authority, host));
+      saveNodeIdentity(join(this.#root, host), await issueNodeIdentity(authority, host));
       for (const peer of peersOf(host)) {
         await this.#switchboard.addRoute(host, peer, this.#controlPort(peer));
         await this.#switchboard.addRoute(host, peer, this.#bulkPort(peer));

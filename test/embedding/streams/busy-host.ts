@@ -5,7 +5,7 @@
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { content } from '../../../bench/embedder/stream-content.ts';
-import { createAuthority, issueNode } from '../../../src/identity/authority.ts';
+import { createAuthority, issueNodeIdentity } from '../../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../../src/identity/files.ts';
 import { type DwcpNode, memoryGuest, startNode } from '../../../src/index.ts';
 import { STREAM_LIMITS } from '../../../src/protocols/streams/types.ts';
@@ -16,7 +16,7 @@ const host = '127.0.0.1';
 const authority = await createAuthority();
 
 async function start(id: string, peer: string, port: number): Promise<DwcpNode> {
-  const identity = saveNodeIdentity(join(directory, id), await issueNode(authority, id));
+  const identity = saveNodeIdentity(join(directory, id), await issueNodeIdentity(authority, id));
   const own = { id, identity, dataDir: join(directory, id, 'data'), listen: { host, port: 0 } };
   return startNode({ ...own, peers: [{ id: peer, host, port }] });
 }

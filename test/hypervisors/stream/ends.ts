@@ -32,7 +32,7 @@ export function openFeeder(
 ): Destination {
   const events: string[] = [];
   const description = { memoryBytes: ramPages * PAGE_BYTES };
-  const incoming = { ...TRANSFER, link, description, onReturn: () => {} };
+  const incoming = { ...TRANSFER, link, description, onReturnPathBytes: () => {} };
   const feeder = new QemuFeeder(
     {
       incoming: incoming as unknown as IncomingOptions,

@@ -110,7 +110,7 @@ export class MigrationWorld {
   get nowUs(): number {
     return this.#nowUs;
   }
-  get linkIsUp(): boolean {
+  get isLinkUp(): boolean {
     return this.#linkUp;
   }
 

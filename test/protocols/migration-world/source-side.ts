@@ -81,7 +81,7 @@ export class SourceSide {
   }
 
   #newMachine(isRestored: boolean): SourceMachine {
-    const { records, parameters, linkIsUp } = this.#world;
+    const { records, parameters, isLinkUp } = this.#world;
     this.#isResumed = !isRestored && records.source.has('outgoing/m1');
     const freezeRecord = records.source.get('fence/m1')?.value as FreezeRecord | undefined;
     return new SourceMachine({
@@ -90,7 +90,7 @@ export class SourceSide {
       self: 'a',
       to: 'b',
       reference: REFERENCE,
-      linkIsUp,
+      isLinkUp,
       isRestoredFrozen: isRestored,
       isResumedPrecopy: this.#isResumed,
       asked: { to: 'b', ...this.#options.asked },

@@ -141,7 +141,7 @@ test("after many snapshots, a disk's history keeps only its original file name a
 });
 
 test('a leftover process of an unowned VM is killed if its epoch is outdated, and is registered otherwise', () => {
-  const copy = { host: 'a', epoch: 2, isUnlogged: false };
+  const copy = { host: 'a', epoch: 2, wasStartedBeforeLog: false };
   const verdicts = [1, 2, 3].map((lastEpoch) => localProcessVerdict(copy, null, lastEpoch));
   assert.deepEqual(verdicts, ['register', 'register', 'kill']);
 });

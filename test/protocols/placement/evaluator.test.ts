@@ -67,8 +67,8 @@ function cost(problem: PlacementModel, hosts: readonly number[]): number {
       vms.reduce((all, { needs }, vm) => all + (hosts[vm] === host ? (needs[at] ?? 0) : 0), 0),
     );
     const free = load.map((each, at) => (capacity[at] ?? 0) - each);
-    for (const [at, { loadWeight }] of resources.entries()) {
-      sum += loadWeight * Math.max(0, (load[at] ?? 0) - (overloadThresholds[at] ?? 0));
+    for (const [at, { overloadWeight }] of resources.entries()) {
+      sum += overloadWeight * Math.max(0, (load[at] ?? 0) - (overloadThresholds[at] ?? 0));
     }
     for (const { against, of, target, weight } of balances) {
       sum += weight * Math.max(0, target * (free[against] ?? 0) - (free[of] ?? 0));
@@ -118,7 +118,7 @@ function problemOf(vmCount: number): fc.Arbitrary<PlacementModel> {
     resources: fc
       .constantFrom([true, false], [false, true])
       .map((transient) =>
-        transient.map((isTransient, at) => ({ isTransient, loadWeight: at + 1 })),
+        transient.map((isTransient, at) => ({ isTransient, overloadWeight: at + 1 })),
       ),
     hosts: fc.array(fc.record({ capacity: pair(16), overloadThresholds: pair(8) }), {
       minLength: HOSTS,

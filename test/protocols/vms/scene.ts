@@ -76,7 +76,7 @@ export class Scene {
     specOf: (vm) => this.domains.get(vm)?.spec ?? null,
     disksOf: writableDisksOfSpec,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
-    bootVersion: () => '',
+    bootInputsVersion: () => '',
     bootSpec: (_, host) =>
       this.stale.includes(host)
         ? failed(new DwcpError('ERR_DWCP_LOCAL_DISK', 'out of date'))

@@ -43,7 +43,7 @@ const BUGS: Record<string, readonly Bug[]> = {
     ['a-boot-needs-proof-of-off', 'history?.ranEpoch === entry.epoch'],
   ],
   'starts protocols/vms/boot': [
-    ['a-boot-looks-again', 'knowledge.bootVersion(vm) === plan.version', 'true'],
+    ['a-boot-looks-again', 'knowledge.bootInputsVersion(vm) === plan.version', 'true'],
   ],
   'starts protocols/vms/stop': [['a-start-sees-every-copy', 'refusal === null', 'true']],
   'starts protocols/vms/serve': [['a-request-binds-one-run', 'intendedEpoch < epoch']],

@@ -80,7 +80,7 @@ export class ActorMessageExchange implements ActorRef<PeerEvent> {
       scheduler,
       barriers: new LogBarriers(dependencies, () => this.roleMail.retryWaitingMessages()),
       resolve: (role) => resolveRole(role, dependencies),
-      awaitsLink: (to) => this.#requestLinkIfDown(to),
+      requestLinkIfDown: (to) => this.#requestLinkIfDown(to),
       send: (to, { actor, payload, role, isTell }, onAnswer) =>
         this.ask(to, { actor, role: { ...role, isTell } }, payload, onAnswer),
     });

@@ -29,7 +29,7 @@ export interface RoleMessageSenderDependencies {
   readonly barriers: LogBarriers;
   readonly resolve: (role: Role) => RoleResolution;
   /** Asks for the link to `host`, and returns true while it is down. */
-  readonly awaitsLink: (host: string) => boolean;
+  readonly requestLinkIfDown: (host: string) => boolean;
   /** Returns a function that stops waiting for the answer. */
   readonly send: (
     host: string,
@@ -124,7 +124,7 @@ export class RoleMessageSender {
     const resolution = this.#dependencies.resolve(queue.role);
     if ('waitReason' in resolution) queue.waitReason = resolution.waitReason;
     else if ('refusal' in resolution) this.#refuseOnceCaughtUp(queue, messages, resolution.refusal);
-    else if (this.#dependencies.awaitsLink(resolution.host))
+    else if (this.#dependencies.requestLinkIfDown(resolution.host))
       queue.waitReason = `${resolution.host} is unreachable`;
     else {
       queue.waitReason = null;

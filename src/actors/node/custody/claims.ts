@@ -102,12 +102,12 @@ export class VmClaimRunner {
 
   #claimKnowledgeOf(vm: string): ClaimKnowledge {
     const { options, guests, sessions } = this.#dependencies;
-    const { id: self, ownership, view, awaitsLink } = options;
+    const { id: self, ownership, view, requestLinkIfDown } = options;
     return {
       self,
       // Large clusters open links on demand, so a host without a link counts as alive until an
       // attempt to connect to it has failed.
-      isHostReachable: (host) => view.links.has(host) || awaitsLink?.(host) === true,
+      isHostReachable: (host) => view.links.has(host) || requestLinkIfDown?.(host) === true,
       entry: () => ownership.get(vm),
       history: () => ownership.history(vm),
       guest: () => guests.get(vm),

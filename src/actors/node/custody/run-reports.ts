@@ -18,7 +18,7 @@ interface RunningGuest {
   readonly guest: Guest;
   readonly epoch: number;
   /** Shifts the VM's checks against those of other VMs. */
-  readonly pollOffsetUs?: number;
+  readonly pollStaggerUs?: number;
 }
 
 export type RunReportMessage =
@@ -137,15 +137,15 @@ export class VmRunReporter {
     return this.#ownership.history(guest.reference.name) !== null;
   }
 
-  #check({ guest, epoch, pollOffsetUs = 0 }: RunningGuest, context: Context): void {
-    const run = { guest, epoch, pollOffsetUs };
+  #check({ guest, epoch, pollStaggerUs = 0 }: RunningGuest, context: Context): void {
+    const run = { guest, epoch, pollStaggerUs };
     const reportState = this.#reportStateOf(run);
     if (reportState.currentCheckCallbacks !== null || !this.#logAcceptsReports(run)) return;
     reportState.currentCheckCallbacks = reportState.nextCheckCallbacks.splice(0);
     reportState.nextCheckUs = firstAlignedTickUs(
       context.nowUs(),
       IMAGE_POLL_INTERVAL_US,
-      pollOffsetUs,
+      pollStaggerUs,
     );
     const read = context.completion<readonly OpenImage[]>((outcome) => {
       return { type: 'imagesRead', run, outcome };

@@ -134,7 +134,7 @@ export class DryRuns {
 
   #begin(id: string, command: DryRunCommand, context: NodeContext): void {
     const { guestName, done } = command;
-    if (this.#nodeOptions.awaitsLink?.(command.options.to) === true) {
+    if (this.#nodeOptions.requestLinkIfDown?.(command.options.to) === true) {
       const retryAtUs = context.nowUs() + LINK_POLL_US;
       return context.setTimer(`dry-run-${id}`, retryAtUs, { ...command, type: 'dryRun', id });
     }

@@ -101,7 +101,7 @@ export class MigrationQueue {
     const { migrationId, guestName, options } = command;
     const admissionError = this.#dependencies.admission.refusalToSend(guestName, options.to);
     const isLinkOpening =
-      this.#dependencies.options.awaitsLink?.(options.to) &&
+      this.#dependencies.options.requestLinkIfDown?.(options.to) &&
       admissionError?.code === 'ERR_DWCP_PEER_UNREACHABLE';
     const awaitsFirstConnection =
       !isLinkOpening &&

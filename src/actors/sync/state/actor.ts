@@ -31,7 +31,7 @@ interface PublishRequest extends Pick<PublishOptions, 'to' | 'onProgress'> {
   readonly done: Completion<readonly StateProgress[]>;
 }
 
-export type StateActorMessage =
+export type BulkStateActorMessage =
   | PeerEvent
   | HostsChangedMessage
   | PublishRequest
@@ -43,7 +43,7 @@ export type StateActorMessage =
  */
 export type StateNamespace = 'state' | 'catch-up';
 
-type Context = ActorContext<StateActorMessage>;
+type Context = ActorContext<BulkStateActorMessage>;
 
 export class BulkStateActor {
   readonly #dependencies: ProtocolDependencies;
@@ -62,7 +62,7 @@ export class BulkStateActor {
     this.#core = new BulkStateDistributor(dependencies.self, dependencies.random.stream(space));
   }
 
-  receive(message: StateActorMessage, context: Context): void {
+  receive(message: BulkStateActorMessage, context: Context): void {
     const input = this.#inputOf(message);
     if (input === null) return;
     for (const effect of this.#core.step({ ...input, nowUs: context.nowUs() }))
@@ -73,7 +73,7 @@ export class BulkStateActor {
     for (const transfer of this.#transfers.values()) transfer.close();
   }
 
-  #inputOf(event: StateActorMessage): BulkStateInput | null {
+  #inputOf(event: BulkStateActorMessage): BulkStateInput | null {
     switch (event.type) {
       case 'hosts':
         this.#hosts = new Set(this.#dependencies.group.hosts());

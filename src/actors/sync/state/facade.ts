@@ -25,7 +25,7 @@ import { handlerFailedError } from '../../embedder/guarded.ts';
 import type { ActorRef } from '../../host/system.ts';
 import { spawnHostWatchingActor } from '../../membership/actor-body.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
-import { BulkStateActor, type StateActorMessage, type StateNamespace } from './actor.ts';
+import { BulkStateActor, type BulkStateActorMessage, type StateNamespace } from './actor.ts';
 
 const STATE_BYTES_MAX = SHARED_STATE_LIMITS.chunks * SHARED_STATE_LIMITS.chunkBytes;
 
@@ -40,7 +40,7 @@ export class StateFacade implements SharedState {
   readonly #calls = new PendingCalls();
   readonly #namesBeingPublished = new Set<string>();
   #spawnedActor: {
-    readonly actor: ActorRef<StateActorMessage>;
+    readonly actor: ActorRef<BulkStateActorMessage>;
     readonly dependencies: ProtocolDependencies;
   } | null = null;
 
@@ -49,7 +49,7 @@ export class StateFacade implements SharedState {
     this.protocol = {
       routePrefix: space,
       spawn: (host, dependencies) => {
-        const actor = spawnHostWatchingActor<StateActorMessage>(
+        const actor = spawnHostWatchingActor<BulkStateActorMessage>(
           host,
           space,
           dependencies.group,

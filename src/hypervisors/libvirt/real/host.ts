@@ -63,7 +63,7 @@ export function realDomainHost(
     findUnmetNeeds: realFindUnmetNeeds(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
-    watchStart: (name, onProgress) => {
+    watchQemuStartProgress: (name, onProgress) => {
       const pid = (): number | null => {
         const qemuLookup = attempt(() => findQemu(socket, name));
         return qemuLookup.ok ? (qemuLookup.value?.pid ?? null) : null;

@@ -76,8 +76,8 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#runner = new SourceRunner(dependencies, machine, (effect) => this.#perform(effect));
   }
 
-  get holdKey(): Uint8Array {
-    return this.#rounds.holdKey;
+  get pageHashKey(): Uint8Array {
+    return this.#rounds.pageHashKey;
   }
 
   compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {

@@ -104,7 +104,7 @@ function* openMemoryTransfer(
       offer,
       ...linkEncodingState(options),
       isPlainTcp: dedicated !== null,
-      isBaseline: options.profile === 'v1',
+      isBenchmarkBaseline: options.profile === 'v1',
       copiesDisks: hasDisks(options),
       hasBitmaps: confirmedBitmapsOf(options).length > 0,
       stagingBytes: stagingBytesFor(offer, options.digestKey),

@@ -27,7 +27,7 @@ export interface ConfinedStartOptions {
   /** Its account is the one that `admitAccount` returned. */
   readonly confinement: Confinement;
   /** The images that the VM writes to. */
-  readonly writtenImages: readonly string[];
+  readonly writableImages: readonly string[];
   readonly mayPostcopy: boolean;
   readonly onProgress?: OnProgress | undefined;
 }
@@ -54,7 +54,7 @@ export async function launchConfined(start: ConfinedStartOptions): Promise<Runni
     );
   }
   const confinedArgs = [
-    ...withoutImageReopening(args, start.writtenImages),
+    ...withoutImageReopening(args, start.writableImages),
     ...(start.mayPostcopy ? EARLY_USERFAULTFD_ARGS : []),
     ...sandboxArgs,
     ...privilegeDropArguments(confinement, await readQemuHelp(qemu)),

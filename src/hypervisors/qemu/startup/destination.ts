@@ -204,7 +204,7 @@ export class DestinationQemu {
         args: withAppendingOutputs(argsAndDescriptors.args, workingDirectory),
         runDirectory,
         descriptors: argsAndDescriptors.descriptors,
-        writtenImages: writableImageFiles(parameters.vm?.drives ?? []),
+        writableImages: writableImageFiles(parameters.vm?.drives ?? []),
         mayPostcopy: this.#dependencies.mayPostcopy,
         filesCreatedAfterArrival: files.filesCreatedAfterArrival,
         onProgress: this.#dependencies.onProgress,

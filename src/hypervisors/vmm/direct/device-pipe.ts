@@ -31,7 +31,7 @@ export class DeviceStatePipe implements Feeder {
   }
 
   sendToSource(bytes: Uint8Array): void {
-    this.#incomingOptions.onReturn(bytes);
+    this.#incomingOptions.onReturnPathBytes(bytes);
   }
 
   replace(qemuSocketPath: string): void {

@@ -31,7 +31,7 @@ export interface SourceDrives {
   readonly declaredSharedFiles: ReadonlySet<string>;
   /** The directory against which relative paths resolve. */
   readonly workingDirectory?: string;
-  readonly lost?: SourcePathResolver['unlinkedFilePaths'];
+  readonly lost?: SourcePathResolver['fdPathByLostFile'];
 }
 
 export function* findDisks(
@@ -50,7 +50,7 @@ export function* findDisks(
   );
   const paths = {
     resolve: (file: string) => resolveImagePath(file, workingDirectory),
-    unlinkedFilePaths: lost,
+    fdPathByLostFile: lost,
   };
   const media = new Map<string, Medium>();
   for (const [name, medium] of mediaByDiskName(drives))

@@ -52,7 +52,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
-  readonly holdKey?: Uint8Array;
+  readonly pageHashKey?: Uint8Array;
   readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
   readonly #dependencies: OutgoingWithDisksDependencies;
   /** On the direct path this includes memory modules, which the description leaves out. */
@@ -73,7 +73,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
-    if (memory.holdKey) this.holdKey = memory.holdKey;
+    if (memory.pageHashKey) this.pageHashKey = memory.pageHashKey;
     if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
     this.#totalMemoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);

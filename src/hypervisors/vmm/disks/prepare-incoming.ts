@@ -210,7 +210,7 @@ class IncomingPreparation {
     const { files, records } = this.#dependencies.host;
     const found = files.inspect(target.file);
     const mayBeNewFile = target.holds === 'zeros' && !found?.isDevice;
-    if (mayBeNewFile) yield* call<void>((done) => files.syncName(target.file, done));
+    if (mayBeNewFile) yield* call<void>((done) => files.syncParentDirectory(target.file, done));
     yield* call<void>((done) => records.writeAll([record], done));
     const untouchedCheck = attempt(() => checkTargetUntouched(target, found, files));
     if (untouchedCheck.ok) return;

@@ -47,7 +47,7 @@ export function* examineTargets(
     });
     const foundVolume = incoming.hasMedium ? null : yield* findVolume(volumes, file);
     if (foundVolume === null) continue;
-    otherVmVolumes ??= logged === undefined ? [] : yield* logged.ofOtherVms();
+    otherVmVolumes ??= logged === undefined ? [] : yield* logged.volumesOfOtherVms();
     // A return to a file that dwcp has a record of should not wait for samples.
     const needsThoroughCheck =
       foundVolume.identity.isDevice ||
@@ -67,7 +67,7 @@ export function* examineTargets(
       samples,
       sources: sourceVolumes,
       sourceEpoch,
-      usedAs: conflictingVolume,
+      overlappingUsedVolume: conflictingVolume,
     });
   }
   return { fingerprints, evidence };
@@ -94,7 +94,9 @@ function* findUsedVolumeByPath(
   usedVolumes: readonly UsedVolume[],
   { localId, identity }: FoundVolume,
 ): Steps<UsedVolume | null> {
-  for (const volume of usedVolumes.filter(({ isNamedHere }) => isNamedHere)) {
+  for (const volume of usedVolumes.filter(
+    ({ isIdentifiedByLocalPath }) => isIdentifiedByLocalPath,
+  )) {
     const other = yield* findVolume(host, volume.file);
     if (other && (other.localId === localId || overlaps(other.identity, identity))) return volume;
   }

@@ -40,7 +40,7 @@ export class QemuHandover implements StorageHandover {
     this.#dependencies = dependencies;
   }
 
-  get mustAcquire(): boolean {
+  get mustAcquireLocks(): boolean {
     return this.#dependencies.storage.hasCephClient();
   }
 

@@ -104,7 +104,7 @@ export class QemuFeeder implements Feeder {
   }
 
   sendToSource(bytes: Uint8Array): void {
-    this.#options.incoming.onReturn(bytes);
+    this.#options.incoming.onReturnPathBytes(bytes);
   }
 
   get canFeedReplacement(): boolean {

@@ -18,7 +18,7 @@ export function awaitPeerResumeConfirmation(state: SourceState): void {
   state.enterPhase('committed', `${to} owns the VM, waiting for confirmation that it runs there`);
   state.resumeConfirmationDeadlineUs = state.nowUs + SWITCHOVER_OUTCOME_TIMEOUT_US;
   state.setTimer('outcome', OUTCOME_QUERY_RETRY_US);
-  if (!state.linkIsUp) return enterResumeUnconfirmed(state, `${to} is not connected`);
+  if (!state.isLinkUp) return enterResumeUnconfirmed(state, `${to} is not connected`);
   if (state.options.isRestoredFrozen) askWhetherVmResumed(state);
 }
 

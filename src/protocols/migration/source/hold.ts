@@ -103,7 +103,7 @@ export function onCutoverRequested(state: SourceState): void {
     state.phase === 'idle' || (state.phase === 'proposing' && !state.isReattaching);
   if (isBeforeInitialPreflight) return beginCutover(state, hold);
   hold.phases.enter('preflight');
-  if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
+  if (!state.isLinkUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   state.emit({ type: 'recheck' });
   // Catch up with the VM while the checks run.
   resumeHeldRounds(state);
@@ -116,7 +116,7 @@ export function onPreflightRecheckDone(state: SourceState, outcome: Outcome<void
   // A destination that is still preparing is making the same check now.
   if (!hold.canPeerRecheckAdmission || state.phase !== 'precopy')
     return confirmCutoverInLog(state, hold);
-  if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
+  if (!state.isLinkUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   hold.phases.enter('admitting');
   hold.admissionRecheckSerial += 1;
   state.send({ type: 'recheck', serial: hold.admissionRecheckSerial });
@@ -157,7 +157,7 @@ export function onCutoverLogCheckDone(state: SourceState, outcome: Outcome<Owner
   if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
   if (!outcome.value.ok)
     return abortUnlessIrreversible(state, prepareRefusedError(state, outcome.value));
-  if (!state.linkIsUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
+  if (!state.isLinkUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   beginCutover(state, hold);
 }
 

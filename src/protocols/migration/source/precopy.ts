@@ -34,7 +34,7 @@ const DESTINATION_LOAD_TIMEOUT_US = 60_000_000;
 
 export function beginProposingMigration(state: SourceState): void {
   const { to } = state.options;
-  if (!state.linkIsUp) return state.finish({ type: 'stayed', error: peerUnreachableError(to) });
+  if (!state.isLinkUp) return state.finish({ type: 'stayed', error: peerUnreachableError(to) });
   state.enterPhase('proposing', 'recording the migration in the cluster log');
   state.proposeDeadlineUs = state.nowUs + PROPOSE_TIMEOUT_MS * 1000;
   proposePrepare(state);
@@ -51,7 +51,7 @@ export function onPrepareApplied(state: SourceState, outcome: Outcome<OwnershipA
   if (state.phase !== 'proposing') return;
   if (state.isReattaching) {
     // If the peer has not connected since this agent restarted, wait for it as after a broken link.
-    const isPeerUnconnected = !state.linkIsUp && state.linkOutage === null;
+    const isPeerUnconnected = !state.isLinkUp && state.linkOutage === null;
     if (isPeerUnconnected) onLinkInterrupted(state, peerUnreachableError(state.options.to));
     return onRepeatedPrepareApplied(state, outcome);
   }
@@ -69,7 +69,7 @@ export function onPrepareApplied(state: SourceState, outcome: Outcome<OwnershipA
 
 function askDestinationToPrepare(state: SourceState): void {
   const { parameters, to } = state.options;
-  if (!state.linkIsUp) return beginAbort(state, peerUnreachableError(to), false);
+  if (!state.isLinkUp) return beginAbort(state, peerUnreachableError(to), false);
   state.enterPhase('preparing', 'waiting for the destination to prepare');
   state.send({ type: 'prepareRequest', parameters });
   state.setTimer('prepare', prepareTimeoutUs(parameters));
@@ -127,7 +127,7 @@ export function onOutgoingOpened(
   if (state.pendingAbortError !== null) return abortAndResumeVm(state);
   // The destination lost its incoming VM while we were opening the transfer, so start over. If the
   // link is down, `onLinkRestored` does that after reconnecting.
-  if (state.isTransferLost) return state.linkIsUp ? reopenTransfer(state) : undefined;
+  if (state.isTransferLost) return state.isLinkUp ? reopenTransfer(state) : undefined;
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
   const noDirectPathReason = outcome.value?.memory?.reason ?? null;
   if (state.hold !== null && noDirectPathReason !== null) {

@@ -106,7 +106,7 @@ export function onVmResumedForReattach(state: SourceState, outcome: Outcome<void
 }
 
 function askToReattach(state: SourceState): void {
-  if (!state.linkIsUp) return;
+  if (!state.isLinkUp) return;
   state.hashesRequestedCount = 0;
   state.hashesReceivedCount = 0;
   state.hashesComparedCount = 0;

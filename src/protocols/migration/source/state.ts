@@ -51,7 +51,7 @@ export class SourceState {
   phase: SourcePhase = 'idle';
   progressText = 'not started';
   nowUs = 0;
-  linkIsUp: boolean;
+  isLinkUp: boolean;
   /** The operation in progress, if any. An abort waits for it if it could still affect the VM. */
   pendingOperation: SourceOperation | 'persistFreeze' | 'awaitStorage' | 'linger' | null = null;
   storageHandover: StorageHandoverSteps = NO_STORAGE_HANDOVER;
@@ -234,7 +234,7 @@ export class SourceState {
 
   constructor(options: SourceOptions) {
     this.options = options;
-    this.linkIsUp = options.linkIsUp;
+    this.isLinkUp = options.isLinkUp;
     this.vmHistory = options.history ?? null;
     this.isFrozenProcessGone = options.isFrozenProcessGone ?? false;
     this.isPostcopy = options.isPostcopy ?? false;
@@ -289,7 +289,7 @@ export class SourceState {
    * handled by timeouts, or repeated after reconnecting.
    */
   send(message: MigrationMessage): void {
-    if (this.linkIsUp) this.emit({ type: 'send', after: null, message });
+    if (this.isLinkUp) this.emit({ type: 'send', after: null, message });
   }
 
   setTimer(id: string, afterUs: number): void {

@@ -277,7 +277,7 @@ export interface SourceMigrationSpec {
 
 export interface SourceOptions extends SourceMigrationSpec {
   readonly self: string;
-  readonly linkIsUp: boolean;
+  readonly isLinkUp: boolean;
   /**
    * The record of the VM's past owners, from this host's copy of the replicated log when the
    * migration begins.

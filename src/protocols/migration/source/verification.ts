@@ -62,7 +62,7 @@ export function startStrictVerification(state: SourceState): void {
 export function startVerification(state: SourceState): void {
   // Skip comparing the two hosts' pages if the destination is unreachable or has restarted. It
   // would never answer, and the VM's paused process would be kept here until the timeout.
-  if (!state.linkIsUp || state.hasPeerLostDigests) {
+  if (!state.isLinkUp || state.hasPeerLostDigests) {
     return onVerificationFailed(state, peerUnreachableError(state.options.to));
   }
   state.enterPhase('verifying', 'the VM runs at the destination, verifying the transferred data');

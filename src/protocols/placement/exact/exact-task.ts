@@ -83,7 +83,7 @@ function buildEvacuationModel(checker: PlacementChecker, subject: string): Place
   const problem = modelWithoutClosedHosts(checker, (origin) => origin === from);
   return {
     ...problem,
-    resources: problem.resources.map((resource) => ({ ...resource, loadWeight: 0 })),
+    resources: problem.resources.map((resource) => ({ ...resource, overloadWeight: 0 })),
     vms: problem.vms.map((vm) => ({ ...vm, moveCost: vm.host === from ? -1 : 0 })),
     migrationCosts: { vmMoveCostWeight: 1, mostMigratedServiceWeight: 0, byHostPair: null },
   };
@@ -117,7 +117,7 @@ function rescaleToMib(problem: PlacementModel): PlacementModel {
     ...problem,
     resources: problem.resources.map((each, at) => ({
       ...each,
-      loadWeight: each.loadWeight * unitOf(at),
+      overloadWeight: each.overloadWeight * unitOf(at),
     })),
     hosts: problem.hosts.map(({ capacity, overloadThresholds }) => ({
       capacity: rescaleAmounts(capacity),

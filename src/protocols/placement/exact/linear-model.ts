@@ -30,7 +30,7 @@ export function formatLinearProgram(problem: PlacementModel): string {
     }
   }
   for (const [host, { capacity, overloadThresholds }] of hosts.entries()) {
-    for (const [resource, { isTransient, loadWeight }] of resources.entries()) {
+    for (const [resource, { isTransient, overloadWeight }] of resources.entries()) {
       const vmsHoldingResource = vms.filter((vm) => isTransient && vm.host === host);
       const reservedAmount = vmsHoldingResource.reduce(
         (sum, { needs }) => sum + (needs[resource] ?? 0),
@@ -48,7 +48,7 @@ export function formatLinearProgram(problem: PlacementModel): string {
       constraints.push(
         `${wrapTerms([...load(host, resource), `- ${overloadVariable}`])} <= ${overloadThresholds[resource]}`,
       );
-      costTerms.push(...formatTerms([[loadWeight, overloadVariable]]));
+      costTerms.push(...formatTerms([[overloadWeight, overloadVariable]]));
     }
     for (const [at, { against, of, target, weight }] of balances.entries()) {
       // The variable `shortfallVariable` is this host's shortfall of resource `of` under the balance rule:

@@ -16,7 +16,7 @@ export interface SourcePathResolver {
   /** Makes the path of an image absolute. */
   readonly resolve: (file: string) => string;
   /** For each open file that was removed or replaced, a path that still leads to it, or null. */
-  readonly unlinkedFilePaths: ReadonlyMap<string, string | null>;
+  readonly fdPathByLostFile: ReadonlyMap<string, string | null>;
 }
 
 /** The medium by its file, with the node that holds the image, or the reason why none can be copied. */
@@ -70,22 +70,22 @@ function nodeToCopy(top: BlockNode, nodes: readonly BlockNode[]): BlockNode | un
  */
 function layersForReopening(
   chain: readonly NodeImage[],
-  { resolve, unlinkedFilePaths }: SourcePathResolver,
+  { resolve, fdPathByLostFile }: SourcePathResolver,
 ): Pick<Medium, 'layers' | 'copyObstacle'> {
   const images = chain.filter(({ format }) => !FILTER_DRIVERS.has(format));
   const paths = images.map((image) => resolve(filePathOfImageName(image.file)));
   const hasExplicitBacking = images.some(
     (image) => 'backing' in (formatDriverNodesOf(image.file)[0] ?? {}),
   );
-  if (!hasExplicitBacking && !paths.some((path) => unlinkedFilePaths.has(path))) return {};
-  const unreachableImagePath = paths.find((path) => unlinkedFilePaths.get(path) === null);
+  if (!hasExplicitBacking && !paths.some((path) => fdPathByLostFile.has(path))) return {};
+  const unreachableImagePath = paths.find((path) => fdPathByLostFile.get(path) === null);
   if (unreachableImagePath !== undefined)
     return { copyObstacle: `${unreachableImagePath} was renamed or replaced while the VM ran` };
   if (!images.slice(1).every(usesWholeFile))
     return { copyObstacle: 'it uses only a part of a backing file' };
   const layers = images.map((image, at): ImageLayer => {
     const path = paths[at] as string;
-    return { file: unlinkedFilePaths.get(path) ?? path, format: formatOf(image) };
+    return { file: fdPathByLostFile.get(path) ?? path, format: formatOf(image) };
   });
   return { layers };
 }

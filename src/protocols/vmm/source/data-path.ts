@@ -28,7 +28,7 @@ export interface PreparedDestinationFacts extends LinkEncodingState {
   /** Both hosts trust the network, so the link is unencrypted, and it runs over TCP. */
   readonly isPlainTcp: boolean;
   /** The benchmark baseline was asked for, which only the engine has. */
-  readonly isBaseline: boolean;
+  readonly isBenchmarkBaseline: boolean;
   readonly copiesDisks: boolean;
   /** QEMU's stream has dirty bitmaps in it, so dwcp cannot parse it. Default false. */
   readonly hasBitmaps?: boolean;
@@ -108,7 +108,7 @@ function chooseStreamRoute(
     return streamDataPath(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
   if (previousFailure !== null) return pathThroughEngine(`${reason}; ${previousFailure}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
-  if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBaseline) {
+  if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBenchmarkBaseline) {
     return pathThroughEngine(reason);
   }
   const pathWithoutDedicatedConnection = (why: string): DataPath =>

@@ -19,7 +19,7 @@ const PREPARED: PreparedDestinationFacts = {
   sendsUnencodedPages: false,
   hasBandwidthLimit: false,
   isPlainTcp: false,
-  isBaseline: false,
+  isBenchmarkBaseline: false,
   copiesDisks: false,
   previousFailure: null,
   awaitsSwitchover: true,
@@ -84,7 +84,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
   for (const [path, reason] of [
     [choose({ isPlainTcp: false }), /^private$/],
     [choose({ copiesDisks: true }), /^private$/],
-    [choose({ isBaseline: true }), /^private$/],
+    [choose({ isBenchmarkBaseline: true }), /^private$/],
     [choose({}, true), /^private$/],
     [choose({ sendsUnencodedPages: false }), /because the link compresses$/],
     [choose({ hasBandwidthLimit: true }), /because the link has a bandwidth limit$/],

@@ -64,20 +64,23 @@ export function findLostFiles(
 }
 
 /**
- * Throws for a lost file that the migration cannot do without. `knownPaths` lists those that were lost
- * when the VM was described, and are therefore copied or compared.
+ * Throws for a lost file that the migration cannot do without. `alreadyLostPaths` lists those that
+ * were lost when the VM was described, and are therefore copied or compared.
  */
 export function refuseLostFiles(
   drive: DriveDefinition,
   files: readonly string[],
   lostFiles: FdPathByLostFile,
-  knownPaths: readonly string[],
+  alreadyLostPaths: readonly string[],
 ): void {
   if (isFirmware(drive)) return;
   for (const [depth, file] of files.entries()) {
     const open = lostFiles.get(file);
     const isWritableTopLayer = depth === 0 && drive.medium?.isReadOnly === false;
-    if (open === undefined || (open !== null && !isWritableTopLayer && knownPaths.includes(file)))
+    if (
+      open === undefined ||
+      (open !== null && !isWritableTopLayer && alreadyLostPaths.includes(file))
+    )
       continue;
     if (TEMPORARY_OVERLAY_PATTERN.test(file)) throw temporaryOverlayError(drive);
     const what = `cannot migrate the VM: the file that QEMU has open for disk "${deviceIdOf(drive.name)}" is not ${file} any more: that file was renamed, replaced or removed while the VM ran`;

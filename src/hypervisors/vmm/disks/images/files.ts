@@ -40,7 +40,7 @@ export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   freeSpaceFor,
   sample: (files, done) => completeFromPromise(() => readImageFingerprints(files), done),
   create: (file) => appendFileSync(file, '', { mode: 0o600 }),
-  syncName: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
+  syncParentDirectory: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
   resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
   remove: (file) => rmSync(file, { force: true }),
 };
