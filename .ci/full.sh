@@ -48,7 +48,7 @@ if [[ -n $hash ]]; then
 else
   echo 'ci: this is not a clean checkout, so no record is read or kept' >&2
   commit='dirty tree' records=$(mktemp -d)
-  trap 'rm -r "$records"' EXIT
+  trap 'stop_stages; rm -r "$records"' EXIT
 fi
 
 if [[ $* == --list ]]; then report "${all[@]}"; fi

@@ -11,9 +11,10 @@ stop_stages() {
   for pid in $(jobs -p); do kill "$pid" 2>/dev/null || true; done
   wait
 }
-trap 'stop_stages; exit 129' HUP
-trap 'stop_stages; exit 130' INT
-trap 'stop_stages; exit 143' TERM
+trap stop_stages EXIT
+trap 'exit 129' HUP
+trap 'exit 130' INT
+trap 'exit 143' TERM
 
 # stage NAME COMMAND...
 stage() {

@@ -6,7 +6,7 @@ import { pathToFileURL } from 'node:url';
 
 const SHARES_A_PROCESS = /^dist\/test\/(?:protocols|sim|embedding\/simulated)\//;
 /** A file that may change its process, or has set-up at its top level, would affect the others. */
-const NEEDS_OWN_PROCESS = /\bprocess\.|^(?:await|before|after|mock)/m;
+const NEEDS_OWN_PROCESS = /\bprocess\.|\(process,|^(?:const .*= )?await|^(?:before|after|mock)/m;
 
 /** Returns the programs that run `files`. A program for several files is written to `outDirectory`. */
 export function groupByProcess(root, files, outDirectory) {

@@ -61,8 +61,8 @@ export function isVerifiedAfterResume({
 }
 
 /**
- * The terms of a copy that has started over `attempt` times. It needs a transfer id of its own,
- * because chunks and acknowledgements of the abandoned copy may still be on the link.
+ * The parameters of a copy that has started over `attempt` times. It needs a transfer id of its
+ * own, because chunks and acknowledgements of the abandoned copy may still be on the link.
  */
 export function parametersForAttempt(
   parameters: MigrationParameters,
