@@ -31,7 +31,7 @@ import type { ClusterRecovery } from './ports/recovery.ts';
 import type { Flags } from './ports/rollout.ts';
 import type { HostPort } from './ports/transport.ts';
 import type { Vms, WaitingVm } from './ports/vms.ts';
-import type { CallOptions } from './util/open-calls.ts';
+import type { CallOptions } from './util/pending-calls.ts';
 
 export type * from './api/actors.ts';
 export type * from './api/documents.ts';
@@ -52,7 +52,7 @@ export type * from './ports/recovery.ts';
 export type * from './ports/shutdown.ts';
 export type { QemuBinary } from './ports/vmm/host.ts';
 export type * from './ports/vms.ts';
-export type { CallOptions } from './util/open-calls.ts';
+export type { CallOptions } from './util/pending-calls.ts';
 
 /**
  * dwcp on one host: a member of the cluster that manages this host's VMs. {@link startNode} starts

@@ -139,7 +139,7 @@ export type {
 } from './ports/vms.ts';
 export type { DiskSpace } from './ports/warnings.ts';
 export { DwcpError, type DwcpErrorOptions, type ErrorCode } from './util/errors.ts';
-export type { CallOptions } from './util/open-calls.ts';
+export type { CallOptions } from './util/pending-calls.ts';
 
 /**
  * Starts this host's whole agent from its configuration file: the node, the admin port for the `dwcp`

@@ -2,9 +2,10 @@
  * A leak test: three agents that are never restarted migrate a VM in a circle, and their resource
  * use must not grow.
  */
-import { RoundRobinMigrator } from '../../src/lab/carousel.ts';
+
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
+import { RoundRobinMigrator } from '../../src/lab/round-robin-migrator.ts';
 import { assert } from '../../src/util/assert.ts';
 import { numberInRange } from '../../src/util/input/number.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
@@ -54,15 +55,15 @@ async function endure(
       return { ...resource, host, read, samples: [] as number[] };
     }),
   );
-  const carousel = new RoundRobinMigrator(cluster);
-  await carousel.startVmWhenReady('vm', 'a', GUEST);
+  const migrator = new RoundRobinMigrator(cluster);
+  await migrator.startVmWhenReady('vm', 'a', GUEST);
   const startedMs = performance.now();
   const share = (): number => (performance.now() - startedMs) / (seconds * 1000);
   let migrationCount = 0;
   for (let taken = 0; taken < SAMPLES.min || share() < 1; taken += 1) {
     // Complete each circle, so that the VM is on the same host at every sample.
     do {
-      const { verified } = await carousel.migrateToNextHost('vm', { maxDowntimeMs: TIMEOUT_MS });
+      const { verified } = await migrator.migrateToNextHost('vm', { maxDowntimeMs: TIMEOUT_MS });
       migrationCount += 1;
       assert(verified === true, `the memory of move ${migrationCount} is equal on both hosts`);
     } while (migrationCount % hosts.length > 0 || share() < (taken + 1) / SAMPLES.max);

@@ -5,14 +5,14 @@
  * bytes longer.
  */
 
-import { simNotary } from '../../sim/fleet/notary.ts';
+import { simHostSigner } from '../../sim/fleet/host-signer.ts';
 import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
 import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
 import { committableWithHugePagesBytes } from '../../src/hypervisors/free-memory.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
-import { CertificateNotary } from '../../src/identity/notary.ts';
+import { CertificateHostSigner } from '../../src/identity/host-signer.ts';
 import { PROBE_INTERVAL_US } from '../../src/protocols/membership/membership.ts';
 import {
   SUSPICION_CONFIRMATIONS,
@@ -61,10 +61,10 @@ export async function measureSimulated(
     guests: 1,
     guestBytes: 2 ** 30,
   });
-  const proofBytes = new CertificateNotary(Credentials.of(identity)).sign(body).length;
+  const proofBytes = new CertificateHostSigner(Credentials.of(identity)).sign(body).length;
   let window: { membership: Traffic; records: Traffic } | null = null;
   const fleet = new SteadyFleet(hosts, 1, {
-    notaryOf: (host) => simNotary(host, proofBytes),
+    hostSignerOf: (host) => simHostSigner(host, proofBytes),
     onSend: (message) => window?.membership.count(encodeMembership(message)),
     recordHostsMax: RECORD_HOSTS_MAX,
     records: {

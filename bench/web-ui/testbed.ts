@@ -3,9 +3,9 @@
  * web UI and lists the fake hosts and VMs.
  */
 import { fileURLToPath } from 'node:url';
-import { RoundRobinMigrator } from '../../src/lab/carousel.ts';
 import { startDemoCluster } from '../../src/lab/cluster.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
+import { RoundRobinMigrator } from '../../src/lab/round-robin-migrator.ts';
 import { assert } from '../../src/util/assert.ts';
 import { BUMP_EPOCHS_SIGNAL } from './crowd.ts';
 
@@ -32,20 +32,20 @@ export async function withTestbed<T>(work: (testbed: Testbed) => Promise<T>): Pr
     program: (node) => (node === 'a' ? CROWDED_AGENT : null),
     settings: { group: { electionMs: TIMEOUT_MS } },
   });
-  const carousel = new RoundRobinMigrator(cluster);
+  const migrator = new RoundRobinMigrator(cluster);
   const pid = cluster.pid('a');
   const migrate = async (): Promise<number> => {
-    const { verified, totalMs } = await carousel.migrateToNextHost('vm', {
+    const { verified, totalMs } = await migrator.migrateToNextHost('vm', {
       maxDowntimeMs: TIMEOUT_MS,
     });
     assert(verified === true, 'the memory is equal on both hosts');
     return totalMs;
   };
   return withCleanUp(cluster.stop, async () => {
-    await carousel.startVmWhenReady('vm', 'a', GUEST);
+    await migrator.startVmWhenReady('vm', 'a', GUEST);
     return work({
       pid,
-      link: async () => new URL(await carousel.client('a').openPage()),
+      link: async () => new URL(await migrator.client('a').openPage()),
       bumpEpochs: () => void process.kill(pid, BUMP_EPOCHS_SIGNAL),
       roundTrip: async () => (await migrate()) + (await migrate()),
     });

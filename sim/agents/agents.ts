@@ -7,7 +7,7 @@ import { Ledger } from '../checkers/ledger.ts';
 import { ModeChanges } from '../checkers/mode-changes.ts';
 import { Nonces } from '../checkers/nonces.ts';
 import { PageWriteChecker } from '../checkers/page-writes.ts';
-import { simNotary } from '../fleet/notary.ts';
+import { simHostSigner } from '../fleet/host-signer.ts';
 import { GuestLog } from '../hypervisor/guest-log.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import { type GuestSpec, type GuestWorld, HostGuests } from '../hypervisor/host-guests.ts';
@@ -211,7 +211,7 @@ export class SimAgents {
           this.haltedHosts.add(host.name);
           this.#exit(host, error);
         },
-        notary: simNotary(host.name),
+        hostSigner: simHostSigner(host.name),
         figures: () => FIGURES,
         control: simControl(tcp, host),
         bulk,

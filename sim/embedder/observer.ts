@@ -3,7 +3,7 @@
 import type { DwcpNode } from '../../src/api.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
-import type { PendingCallObserver } from '../../src/util/open-calls.ts';
+import type { PendingCallObserver } from '../../src/util/pending-calls.ts';
 import type { SimEventLoop } from '../event-loop/event-loop.ts';
 import { after } from '../event-loop/timers.ts';
 import type { SimHost } from '../world/host.ts';

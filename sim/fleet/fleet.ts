@@ -2,7 +2,7 @@
  * Runs the product's membership and host-record state machines on many hosts, which join, leave,
  * crash and restart.
  */
-import type { Notary } from '../../src/ports/group/notary.ts';
+import type { HostSigner } from '../../src/ports/group/host-signer.ts';
 import { INCARNATIONS_PER_BOOT } from '../../src/protocols/membership/incarnation.ts';
 import { Membership, PROBE_INTERVAL_US } from '../../src/protocols/membership/membership.ts';
 import { GossipRings } from '../../src/protocols/membership/rings.ts';
@@ -16,7 +16,7 @@ import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import { forge } from './forger.ts';
-import { simNotary } from './notary.ts';
+import { simHostSigner } from './host-signer.ts';
 import { post } from './post.ts';
 import { FleetRecords, type FleetRecordsOptions } from './records.ts';
 import { FleetReplicas } from './replicas.ts';
@@ -25,7 +25,7 @@ import { FleetWatch } from './watch.ts';
 export interface FleetOptions {
   /** Creates the membership state machine. Tests override it to plant a bug. */
   readonly make: (options: ConstructorParameters<typeof Membership>[0]) => Membership;
-  readonly notaryOf: (host: string) => Notary;
+  readonly hostSignerOf: (host: string) => HostSigner;
   /** All hosts are in the group and stay there, and no host forges. */
   readonly isSteady: boolean;
   readonly onSend: (message: MembershipMessage) => void;
@@ -39,7 +39,7 @@ export interface FleetOptions {
 
 const DEFAULTS: FleetOptions = {
   make: (options) => new Membership(options),
-  notaryOf: simNotary,
+  hostSignerOf: simHostSigner,
   isSteady: false,
   onSend: () => {},
   recordHostsMax: 100,
@@ -94,11 +94,11 @@ export class Fleet {
     const { name } = host;
     const bootCount = this.#nextBootCount(host);
     if (!this.#options.isSteady) this.replicas.boot(host);
-    const notary = this.#options.notaryOf(name);
+    const hostSigner = this.#options.hostSignerOf(name);
     if (this.world.hosts.length <= this.#options.recordHostsMax)
-      this.records.boot(host, notary, bootCount);
+      this.records.boot(host, hostSigner, bootCount);
     const core = this.#options.make({
-      notary,
+      hostSigner,
       self: name,
       incarnation: (bootCount - 1) * INCARNATIONS_PER_BOOT,
       random: host.random('membership'),

@@ -5,7 +5,7 @@ import { recordBytesToSign } from '../../src/protocols/sync/record-table.ts';
 import type { RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
-import { simNotary } from './notary.ts';
+import { simHostSigner } from './host-signer.ts';
 
 /** An incarnation and a version that no honest host reaches. */
 export const FORGED: number = 2 ** 50;
@@ -15,7 +15,7 @@ export function forge(world: World): void {
   const [forger, { name: victim }, { name: reader }] = [anyHost(), anyHost(), anyHost()];
   if (!forger.up || forger.paused || forger.name === victim || forger.name === reader) return;
   world.sometimes('a host spoke for another');
-  const { sign } = simNotary(forger.name);
+  const { sign } = simHostSigner(forger.name);
   const proof = sign(incarnationSigningInput(victim, FORGED));
   const statements = [{ member: victim, health: 'dead', incarnation: FORGED, proof } as const];
   const message: MembershipMessage = {

@@ -2,7 +2,7 @@
  * Runs the product's host-record state machine on each host of a fleet, and tracks what each host
  * really wrote.
  */
-import type { Notary } from '../../src/ports/group/notary.ts';
+import type { HostSigner } from '../../src/ports/group/host-signer.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import { GOSSIP_ROUND_INTERVAL_US, HostRecordGossip } from '../../src/protocols/sync/records.ts';
 import type { SimHost } from '../world/host.ts';
@@ -25,10 +25,10 @@ export class FleetRecords {
     this.#options = options;
   }
 
-  boot(host: SimHost, notary: Notary, bootCount: number): void {
+  boot(host: SimHost, hostSigner: HostSigner, bootCount: number): void {
     const { name: self } = host;
     const random = host.random('records');
-    const core = new HostRecordGossip({ self, bootCount, notary, random });
+    const core = new HostRecordGossip({ self, bootCount, hostSigner, random });
     this.cores.set(self, core);
     host.on<RecordMessage>('records', (message, from) =>
       this.step(host, { type: 'received', from, message }),

@@ -167,7 +167,7 @@ export class HostGuests {
     );
   }
 
-  protect(reference: GuestReference): void {
+  markManaged(reference: GuestReference): void {
     const process = this.find(reference);
     if (process) process.isProtected = true;
   }

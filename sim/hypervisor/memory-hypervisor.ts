@@ -50,8 +50,8 @@ export class MemoryHypervisorModel implements Hypervisor {
     this.#guests.answer(done, () => succeeded(null));
   }
 
-  protect(reference: GuestReference): void {
-    this.#guests.protect(reference);
+  markManaged(reference: GuestReference): void {
+    this.#guests.markManaged(reference);
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

@@ -4,7 +4,7 @@
  */
 import type { Clock } from '../ports/clock.ts';
 import type { HostFigures } from '../ports/group/host-record.ts';
-import type { Notary } from '../ports/group/notary.ts';
+import type { HostSigner } from '../ports/group/host-signer.ts';
 import type { Ownership } from '../ports/group/ownership.ts';
 import type { Random } from '../ports/random.ts';
 import type { Storage } from '../ports/storage.ts';
@@ -40,7 +40,7 @@ export interface ProtocolDependencies {
   readonly ownership: Ownership;
   readonly applied: Pick<AppliedLog, 'machine' | 'entryListeners' | 'status'>;
   readonly view: NodeView;
-  readonly notary: Notary;
+  readonly hostSigner: HostSigner;
   readonly labels: Readonly<Record<string, string>>;
   readonly figures: () => HostFigures;
   /** The configured limit on the memory of this host's VMs; 0 or absent is none. */

@@ -5,7 +5,7 @@
 import { pino } from 'pino';
 import { checkCertificateNodeId } from '../actors/assembly/start.ts';
 import { validateNodeOptions } from '../actors/options/accept.ts';
-import { parseFlagRules } from '../actors/rollout/forms.ts';
+import { parseFlagRules } from '../actors/rollout/schemas.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { expiryWarnings } from '../identity/expiry.ts';
 import { nodeOptions } from './agent.ts';

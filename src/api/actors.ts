@@ -1,6 +1,6 @@
 /** The embedder's own actors. One instance of each runs on every node that lists it in `actors`. */
 import type { DwcpNode } from '../api.ts';
-import type { CallOptions } from '../util/open-calls.ts';
+import type { CallOptions } from '../util/pending-calls.ts';
 
 /**
  * A protobuf message type: a protobufjs `Type`, or a class that pbjs or ts-proto generated. A

@@ -1,6 +1,6 @@
 /** The embedder's own values in the replicated log. */
 import type { Observable } from 'rxjs';
-import type { CallOptions } from '../util/open-calls.ts';
+import type { CallOptions } from '../util/pending-calls.ts';
 import type { Lease } from './elections.ts';
 
 /** The options of a collection. */

@@ -1,6 +1,6 @@
 /** Byte streams of any length between hosts, over the native transport. */
 import type { Readable, Writable } from 'node:stream';
-import type { CallOptions } from '../util/open-calls.ts';
+import type { CallOptions } from '../util/pending-calls.ts';
 
 /** Opens streams to other hosts, and accepts theirs. */
 export interface Streams {

@@ -156,7 +156,7 @@ class MemoryHypervisor implements Hypervisor {
     setImmediate(() => done(refusal === null ? succeeded(null) : failed(refusal)));
   }
 
-  protect({ socketPath }: GuestReference): void {
+  markManaged({ socketPath }: GuestReference): void {
     const file = readGuestPidFile(socketPath);
     if (file !== null && !file.isProtected) recordGuest(socketPath, { ...file, isProtected: true });
   }

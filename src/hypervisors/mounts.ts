@@ -58,8 +58,8 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
     kind: hypervisor.kind,
     adopt: (reference, done) => hypervisor.adopt(reference, done),
     kill: (reference, done) => hypervisor.kill(reference, done),
-    protect: (reference) => {
-      hypervisor.protect?.(reference);
+    markManaged: (reference) => {
+      hypervisor.markManaged?.(reference);
       // A full disk must not stop the VM. The next agent or VM tries again.
       used.recordMountsOf(nullOnError(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
     },

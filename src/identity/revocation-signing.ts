@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import type { X509Certificate as Certificate, Extension, X509CrlEntryParams } from '@peculiar/x509';
 import { DwcpError } from '../util/errors.ts';
 import { type Authority, importSigningKey, SIGNING_ALGORITHM } from './authority.ts';
+import { CRL_VALIDITY_DAYS } from './crl-validity.ts';
 import { loadAuthority, replaceFile } from './files.ts';
-import { CRL_VALIDITY_DAYS } from './list-days.ts';
 import { nodeIdOf } from './node-id.ts';
 import {
   CRL_NUMBER_OID,

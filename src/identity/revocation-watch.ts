@@ -1,5 +1,5 @@
 /** Watches the revocation files, so that a change takes effect without a reload. */
-import { untilAlignedTickMs } from '../util/beat.ts';
+import { untilAlignedTickMs } from '../util/aligned-ticks.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { Credentials } from './credentials.ts';
 

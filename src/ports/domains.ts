@@ -109,14 +109,16 @@ export interface DomainStartQuery {
 }
 
 export interface DomainHook {
-  /** Why the last `guard` failed. Until one succeeds, no domain may start or arrive on this host. */
+  /** Why `guardDomains` last failed. Until it succeeds, no domain may start or arrive here. */
   readonly problem?: DwcpError | null;
   /** The UUIDs about which the installed hook asks. It lets all other domains pass. */
   guardedUuids(): readonly string[];
   /** Installs the hook for these UUIDs, durably, if libvirt is installed. It need not be running. */
-  guard(uuids: readonly string[], done: Completion<void>): void;
+  guardDomains(uuids: readonly string[], done: Completion<void>): void;
   /** Answers the hook until the returned function is called. A failure refuses the start. */
-  serve(answer: (question: DomainStartQuery, done: Completion<void>) => void): () => void;
+  answerStartQueries(
+    answer: (question: DomainStartQuery, done: Completion<void>) => void,
+  ): () => void;
 }
 
 /** This host's libvirt. A call about a domain waits while the hook runs for that domain. */

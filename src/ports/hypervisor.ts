@@ -22,9 +22,9 @@ import type {
   MigrationRequestOptions,
 } from './guest-description.ts';
 import type { GuestKind, ProcessKind } from './guest-kinds.ts';
-import type { StorageHandover } from './handover.ts';
 import type { DigestKey, Digests } from './memory.ts';
 import type { OpenImage } from './ownership/history.ts';
+import type { StorageHandover } from './storage-handover.ts';
 import type { TransferProfile } from './transfer-profile.ts';
 import type {
   BulkLink,
@@ -67,7 +67,7 @@ export interface Hypervisor {
    * Marks the process as a managed VM, so that it is never killed as an orphan, even if its record
    * is lost. Never throws.
    */
-  protect?(reference: GuestReference): void;
+  markManaged?(reference: GuestReference): void;
   /** Kills the processes of unfinished starts and migrations, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
@@ -365,7 +365,7 @@ export interface IncomingGuest {
   /** The current process. See {@link IncomingOptions.onStarted} and {@link IncomingOptions.onReplaced}. */
   readonly reference: GuestReference;
   /** Repeats the admission check for a cutover. Absent if the VM needs nothing but its memory. */
-  recheck?(done: Completion<void>): void;
+  recheckAdmission?(done: Completion<void>): void;
   /**
    * Called once the source reports that everything is sent. Completes when the guest could run. In post-copy `resume`
    * comes first, and this call completes when all memory has arrived.

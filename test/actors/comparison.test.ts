@@ -6,7 +6,7 @@ import { MigrationHistory } from '../../src/actors/placement/migration-history.t
 import {
   type MigrationEnded,
   MigrationOrderExecutor,
-} from '../../src/actors/placement/ordered-migrations.ts';
+} from '../../src/actors/placement/order-executor.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
 import { receiptFromWire } from '../../src/agent/admin/migration-wire.ts';

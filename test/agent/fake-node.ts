@@ -26,7 +26,7 @@ import type {
 import type { Flags } from '../../src/ports/rollout.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { PendingCalls } from '../../src/util/open-calls.ts';
+import { PendingCalls } from '../../src/util/pending-calls.ts';
 import { FORECASTS, MODE_CHANGE, PLAN, RECEIPT, RULES, STATUS, VERDICT } from './samples.ts';
 
 export class FakeNode implements DwcpNode {

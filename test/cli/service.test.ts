@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { hostRemovedError } from '../../src/actors/consensus/owner-records.ts';
 import { EXIT_PERMANENT_FAILURE } from '../../src/agent/lifecycle/exit-status.ts';
-import { SystemdNotifier } from '../../src/agent/lifecycle/service-manager.ts';
+import { SystemdNotifier } from '../../src/agent/lifecycle/systemd-notifier.ts';
 import { agentUnitText } from '../../src/cli/systemd-unit.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 

@@ -9,7 +9,7 @@ import { after, before, mock, test } from 'node:test';
 import { VerifyingOwnership } from '../../src/actors/era/verifying-ownership.ts';
 import { ReplicaDisk } from '../../src/actors/raft/disk.ts';
 import { StateSnapshotCarrier } from '../../src/actors/sync/state/carrier.ts';
-import { StateFacade } from '../../src/actors/sync/state/facade.ts';
+import { SharedStateFacade } from '../../src/actors/sync/state/facade.ts';
 import type { StateName } from '../../src/ports/group/shared-state.ts';
 import { DEFAULT_LIMITS } from '../../src/protocols/raft/limits.ts';
 import type { OpenRaftLog } from '../../src/protocols/raft/log-storage.ts';
@@ -59,7 +59,7 @@ async function giveVote(host: string): Promise<void> {
 }
 
 test('a Raft snapshot is sent to a new voter as one compressed bulk transfer, whose files are then removed', async (context) => {
-  const published = context.mock.method(StateFacade.prototype, 'publish');
+  const published = context.mock.method(SharedStateFacade.prototype, 'publish');
   const written = context.mock.method(ReplicaDisk.prototype, 'write');
   await fleet.start('b');
   await giveVote('b');
@@ -77,11 +77,11 @@ test('a Raft snapshot is sent to a new voter as one compressed bulk transfer, wh
 });
 
 test('a Raft snapshot whose bulk transfer is corrupt is discarded and sent again in chunks', async (context) => {
-  const { read } = StateFacade.prototype;
+  const { read } = SharedStateFacade.prototype;
   const spoiled = context.mock.method(
-    StateFacade.prototype,
+    SharedStateFacade.prototype,
     'read',
-    async function (this: StateFacade, state: StateName) {
+    async function (this: SharedStateFacade, state: StateName) {
       return (await read.call(this, state))?.fill(0, 100, 200) ?? null;
     },
   );
@@ -91,7 +91,7 @@ test('a Raft snapshot whose bulk transfer is corrupt is discarded and sent again
 });
 
 test('a host that cannot store a bulk transfer receives the Raft snapshot in chunks', async (context) => {
-  const published = context.mock.method(StateFacade.prototype, 'publish');
+  const published = context.mock.method(SharedStateFacade.prototype, 'publish');
   await fleet.start('d');
   writeFileSync(shelfOf('d'), 'no folder');
   await giveVote('d');
@@ -101,7 +101,7 @@ test('a host that cannot store a bulk transfer receives the Raft snapshot in chu
 });
 
 test('a host without bulk transfers, like the first release, receives the Raft snapshot in chunks', async (context) => {
-  const published = context.mock.method(StateFacade.prototype, 'publish');
+  const published = context.mock.method(SharedStateFacade.prototype, 'publish');
   context.mock.method(StateSnapshotCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
   await fleet.start('e');
   await giveVote('e');

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
-import { RealInspector } from '../../src/hypervisors/qemu/real/inspector.ts';
+import { RealQemuInspector } from '../../src/hypervisors/qemu/real/inspector.ts';
 import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { writeTpmRecord } from '../../src/hypervisors/qemu/tpm/record.ts';
 
@@ -15,7 +15,7 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
   const record = { qmpPath: '', memoryBytes: 4096, machine: {}, args: [], sharedDisks: ['/a'] };
   run.writeGuestRecord(record);
   const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;
-  const inspector = new RealInspector(qemu, record, true);
+  const inspector = new RealQemuInspector(qemu, record, true);
   assert.equal(inspector.imagePathContext().sharedFiles, inspector.imagePathContext().sharedFiles);
 
   run.writeGuestRecord({ ...record, sharedDisks: ['/b'] });

@@ -8,8 +8,8 @@ import { test } from 'node:test';
 import { fingerprintOfImage } from '../../src/hypervisors/image-files.ts';
 import { readFileFingerprint } from '../../src/hypervisors/vmm/disks/contents/content.ts';
 import { hashBootFiles } from '../../src/hypervisors/vmm/disks/contents/named-files.ts';
-import { memoizingQmpClient } from '../../src/hypervisors/vmm/qmp-snapshot.ts';
-import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
+import { memoizingQmpClient } from '../../src/hypervisors/vmm/memoizing-qmp.ts';
+import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';
 import { applySettings } from '../../src/protocols/vmm/settings.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -62,8 +62,8 @@ test("only the migration capabilities and parameters that differ from QEMU's cur
   };
   const capabilities = { events: false, xbzrle: true };
   const parameters = { 'downtime-limit': 300, 'max-cpu-throttle': 99 };
-  const dialogue = applySettings({ capabilities, parameters });
-  await toPromise<void>((done) => runDialogue({ execute }, dialogue, done));
+  const sequence = applySettings({ capabilities, parameters });
+  await toPromise<void>((done) => runQmpSequence({ execute }, sequence, done));
   assert.deepEqual(sent, [
     { capabilities: [{ capability: 'events', state: false }] },
     { 'downtime-limit': 300 },

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { identifyProcess } from '../../src/hypervisors/process-control.ts';
 import { watchProgress } from '../../src/hypervisors/process-progress.ts';
-import { dryRunArguments } from '../../src/hypervisors/qemu/host-files/trial-options.ts';
+import { dryRunArguments } from '../../src/hypervisors/qemu/host-files/dry-run-arguments.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { SlowProcessReport } from '../../src/ports/vmm/progress.ts';

@@ -18,8 +18,8 @@ import {
 import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
-import type { Dialogue } from '../../src/protocols/vmm/dialogue.ts';
+import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';
+import type { QmpSequence } from '../../src/protocols/vmm/qmp-sequence.ts';
 import { applySettings, readMigrationSettings } from '../../src/protocols/vmm/settings.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { testQemu } from '../disks/images.ts';
@@ -111,8 +111,8 @@ test("the host's CPU features are reported as unknown if QEMU is missing or fail
 
 test('a setting that this QEMU refuses does not keep the others from being restored', () =>
   withQemu([], async (qmp) => {
-    const run = <T>(dialogue: Dialogue<T>) =>
-      toPromise<T>((done) => runDialogue(qmp, dialogue, done));
+    const run = <T>(sequence: QmpSequence<T>) =>
+      toPromise<T>((done) => runQmpSequence(qmp, sequence, done));
     const found = await run(readMigrationSettings());
     await run(applySettings({ capabilities: { 'x-ignore-shared': true }, parameters: {} }));
     // Preemption needs post-copy, which is off.

@@ -16,11 +16,11 @@ import {
   createMissingDirectories,
   requireDirectoryAvailable,
 } from '../../src/hypervisors/qemu/host-files/directories.ts';
-import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
 import {
   dryRunArguments,
   supportsDryRun,
-} from '../../src/hypervisors/qemu/host-files/trial-options.ts';
+} from '../../src/hypervisors/qemu/host-files/dry-run-arguments.ts';
+import { writePidFile } from '../../src/hypervisors/qemu/host-files/pid-file.ts';
 import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { privilegeDropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';

@@ -19,7 +19,7 @@ import { describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import { readDrives } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import { runDialogue } from '../../src/hypervisors/vmm/run-dialogue.ts';
+import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ReturnPathFilter } from '../../src/protocols/vmm/return-path.ts';
 import { prepareMigration, throttleMigration } from '../../src/protocols/vmm/settings.ts';
@@ -159,9 +159,9 @@ test('QEMU throttles the vCPUs only once it is asked to, and stops when the migr
   const qmp = await open(running);
   t.after(() => qmp.close());
   await toPromise((done) =>
-    runDialogue(qmp, prepareMigration('source', { mayThrottle: true }), done),
+    runQmpSequence(qmp, prepareMigration('source', { mayThrottle: true }), done),
   );
-  await toPromise((done) => runDialogue(qmp, throttleMigration(0), done));
+  await toPromise((done) => runQmpSequence(qmp, throttleMigration(0), done));
   // This migration never converges, because the guest dirties more than the downtime limit allows.
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 400_000, 'downtime-limit': 1 });
   const sink = createServer((near) => void near.resume().on('error', () => {}));
@@ -176,7 +176,7 @@ test('QEMU throttles the vCPUs only once it is asked to, and stops when the migr
   await new Promise((resolve) => setTimeout(resolve, 4000));
   assert.equal(await status(qmp), 'active');
   assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
-  await toPromise((done) => runDialogue(qmp, throttleMigration(60), done));
+  await toPromise((done) => runQmpSequence(qmp, throttleMigration(60), done));
   await until(async () => (await throttled()) === 60, 'a throttle of 60 %', {
     withinMs: 180_000,
     seen: throttled,

@@ -98,7 +98,7 @@ test('a QEMU with a damaged record counts as an orphan only if it was never reco
   writeFileSync(join(run.directory, 'guest.json'), '');
   const isKilled = (...recorded: string[]) => isOrphan(run.describe('/qmp'), new Set(recorded));
   assert.deepEqual([isKilled(), isKilled('/qmp')], [true, false]);
-  run.protect();
+  run.markManaged();
   assert.equal(isKilled(), false);
 });
 

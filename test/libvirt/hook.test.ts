@@ -35,12 +35,12 @@ async function installed(t: TestContext) {
   const hook = newHook();
   const questions: DomainStartQuery[] = [];
   const refusal = failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'not here', { hint: 'Go there.' }));
-  const stop = hook.serve((question, done) => {
+  const stop = hook.answerStartQueries((question, done) => {
     questions.push(question);
     done(question.migrationId === null ? refusal : succeeded(undefined));
   });
   t.after(stop);
-  await toPromise<void>((done) => hook.guard([UUID], done));
+  await toPromise<void>((done) => hook.guardDomains([UUID], done));
   const run = (operation: string, xml = domain(UUID)): Promise<string> =>
     new Promise((resolve) => {
       const args = [NAME, operation, 'begin', '-'];
@@ -86,7 +86,7 @@ test("a starting agent restores a hook that was deleted or disabled, before it h
   stop();
   for (const damage of [() => rmSync(file), () => chmodSync(file, 0o644)]) {
     damage();
-    newHook().serve(() => {})();
+    newHook().answerStartQueries(() => {})();
     assert.match(await run('migrate'), /managed by the cluster/);
   }
 });
@@ -94,7 +94,7 @@ test("a starting agent restores a hook that was deleted or disabled, before it h
 test('a hook that cannot be written is reported as a problem until a write succeeds', async (t) => {
   const { root, hook } = await installed(t);
   const hooks = join(root, 'etc/libvirt/hooks');
-  const guard = () => toPromise<void>((done) => hook.guard([UUID], done));
+  const guard = () => toPromise<void>((done) => hook.guardDomains([UUID], done));
   rmSync(hooks, { recursive: true });
   writeFileSync(hooks, '');
   await assert.rejects(guard(), (error) => error === hook.problem);

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { DestinationMachine } from '../../src/protocols/migration/destination.ts';
-import { type SourceInput, SourceMachine } from '../../src/protocols/migration/source.ts';
+import { DestinationStateMachine } from '../../src/protocols/migration/destination.ts';
+import { type SourceInput, SourceStateMachine } from '../../src/protocols/migration/source.ts';
 import type { MigrationMessage, MigrationParameters } from '../../src/protocols/migration/types.ts';
 import { claimRefusal } from '../../src/protocols/ownership/claim.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../src/util/errors.ts';
@@ -28,7 +28,7 @@ function failure(code: ErrorCode): SourceInput {
   };
 }
 
-function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
+function restoredSource(isGone: boolean, isPostcopy = false): SourceStateMachine {
   const parameters = {
     ...NAME,
     memoryBytes: 4096,
@@ -43,7 +43,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
     history,
     isFrozenProcessGone: isGone,
   };
-  const source = new SourceMachine({
+  const source = new SourceStateMachine({
     ...facts,
     isPostcopy,
     parameters,
@@ -53,7 +53,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceMachine {
   return source;
 }
 
-function sourceAfter(...inputs: SourceInput[]): SourceMachine {
+function sourceAfter(...inputs: SourceInput[]): SourceStateMachine {
   const source = restoredSource(false);
   for (const input of inputs) source.step({ ...input, nowUs: 0 });
   return source;
@@ -63,7 +63,7 @@ function sourceAfter(...inputs: SourceInput[]): SourceMachine {
 function answerOfRestartedDestination(): MigrationMessage {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false };
   const begin = { type: 'arrived', record, isAlive: false } as const;
-  const destination = new DestinationMachine({
+  const destination = new DestinationStateMachine({
     migrationId: 'm1',
     self: 'b',
     from: 'a',
@@ -141,7 +141,7 @@ test("a post-copy migration ends when its source process is gone, even if the VM
 test('a destination that restarted during post-copy does not claim to have all memory', () => {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: true };
   const begin = { type: 'arrived', record, isAlive: true } as const;
-  const destination = new DestinationMachine({
+  const destination = new DestinationStateMachine({
     migrationId: 'm1',
     self: 'b',
     from: 'a',
@@ -157,7 +157,7 @@ test('a destination that restarted during post-copy does not claim to have all m
 test('a restarted destination retries taking over a paused VM a limited number of times', () => {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false, isHeld: true };
   const begin = { type: 'arrived', record, isAlive: true } as const;
-  const destination = new DestinationMachine({
+  const destination = new DestinationStateMachine({
     migrationId: 'm1',
     self: 'b',
     from: 'a',

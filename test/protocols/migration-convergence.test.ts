@@ -9,7 +9,7 @@ import {
 import {
   DIRTY_DIP_WINDOW_ROUNDS,
   DirtyTrendTracker,
-} from '../../src/protocols/migration/ladder-trend.ts';
+} from '../../src/protocols/migration/dirty-trend.ts';
 
 const MB = 1e6;
 

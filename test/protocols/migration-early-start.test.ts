@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
   type DestinationInput,
-  DestinationMachine,
+  DestinationStateMachine,
 } from '../../src/protocols/migration/destination.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { assertMigrated } from './migration-scenes.ts';
@@ -58,7 +58,7 @@ test('the migration is aborted if the destination QEMU never starts', () => {
 test('a slow destination start is abandoned only once its migration is aborted', () => {
   const { parameters } = waiting();
   const begin = { type: 'asked', parameters } as const;
-  const machine = new DestinationMachine({
+  const machine = new DestinationStateMachine({
     migrationId: 'm1',
     self: 'b',
     from: 'a',

@@ -3,12 +3,12 @@ import { describe, it } from 'node:test';
 import fc from 'fast-check';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { PRECOPY_ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
+import { DIRTY_DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/dirty-trend.ts';
 import {
   ConvergenceLadder,
   type ConvergenceRemedy,
   type LadderDecision,
 } from '../../src/protocols/migration/ladder.ts';
-import { DIRTY_DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/ladder-trend.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 

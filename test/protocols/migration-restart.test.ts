@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import {
   type DestinationInput,
-  DestinationMachine,
+  DestinationStateMachine,
 } from '../../src/protocols/migration/destination.ts';
 import { attemptNumberOf, parametersForAttempt } from '../../src/protocols/migration/page-space.ts';
 import type { MigrationParameters, VerifyMode } from '../../src/protocols/migration/types.ts';
@@ -38,7 +38,7 @@ const READY = {
  */
 function receiving(): (input: DestinationInput) => readonly string[] {
   const begin = { type: 'asked', parameters: PARAMETERS } as const;
-  const machine = new DestinationMachine({
+  const machine = new DestinationStateMachine({
     migrationId: 'm1',
     self: 'b',
     from: 'a',
@@ -185,7 +185,7 @@ describe('a memory copy that restarts from the beginning', () => {
   /** The transfer ids at which the destination listens, and to which its reply sends the source. */
   function secondAttempt(parameters: MigrationParameters) {
     const begin = { type: 'asked', parameters } as const;
-    const machine = new DestinationMachine({
+    const machine = new DestinationStateMachine({
       migrationId: 'm1',
       self: 'b',
       from: 'a',

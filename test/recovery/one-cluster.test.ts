@@ -8,7 +8,7 @@ import {
   allowNewCluster,
   keepPeersFileUpdated,
   optionsToJoinFormerPeers,
-} from '../../src/actors/assembly/founder.ts';
+} from '../../src/actors/assembly/former-peers.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
 import { areSiblingClusters } from '../../src/protocols/consensus/introduction.ts';

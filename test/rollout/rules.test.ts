@@ -7,7 +7,7 @@ import { pino } from 'pino';
 import { LinkRates } from '../../src/actors/placement/link-rates.ts';
 import { MigrationHistory } from '../../src/actors/placement/migration-history.ts';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
-import { parseRolloutOrder, ROLLOUT_DOCUMENT_KIND } from '../../src/actors/rollout/forms.ts';
+import { parseRolloutOrder, ROLLOUT_DOCUMENT_KIND } from '../../src/actors/rollout/schemas.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
 import { watchFlagsFile } from '../../src/agent/rollout/flags-file.ts';
 import type { FlagRule } from '../../src/ports/rollout.ts';
@@ -20,7 +20,7 @@ import {
   withMigrationObservations,
 } from '../../src/protocols/rollout/rollout.ts';
 import { evaluateStep } from '../../src/protocols/rollout/verdict.ts';
-import { PendingCalls } from '../../src/util/open-calls.ts';
+import { PendingCalls } from '../../src/util/pending-calls.ts';
 import { seededRandomStream } from '../../src/util/seeded-stream.ts';
 
 const flag = 'encoding-v3';

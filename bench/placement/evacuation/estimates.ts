@@ -2,7 +2,7 @@
  * Compares the estimated durations of migrations with the real ones. Plans estimate before a
  * migration, and the web UI during it.
  */
-import { MigrationSummarizer } from '../../../src/agent/web-ui/migration-story.ts';
+import { MigrationSummarizer } from '../../../src/agent/web-ui/migration-summarizer.ts';
 import type { MigrationProgress, MigrationReceipt } from '../../../src/api.ts';
 import type { Interval, PlannedMove } from '../../../src/ports/placement.ts';
 import type { BenchResult } from '../../document.ts';

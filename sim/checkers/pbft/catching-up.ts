@@ -49,9 +49,9 @@ export class CatchingUp implements Observer {
     const court = this.#court;
     const { member = 0, body } = decodeStatement(court.domain, signed.statement) ?? {};
     if (body?.type !== 'newView') return;
-    const { view, isCheckingForLostVotes } = this.#pbft.status();
+    const { view, isCheckingRollback } = this.#pbft.status();
     const mayDropMessage =
-      isCheckingForLostVotes || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
+      isCheckingRollback || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
     if (mayDropMessage || body.view <= Math.max(view, this.#provenView)) return;
     const isValid =
       court.isSignatureValid(signatureCheckOf(member, signed)) &&

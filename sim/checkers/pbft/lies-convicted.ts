@@ -66,9 +66,9 @@ export class LiesConvicted implements Observer {
   #onStatement(signed: SignedStatement): void {
     const { member = 0, body } = decodeStatement(this.#court.domain, signed.statement) ?? {};
     if (body === undefined || !this.#liars.has(member) || this.#convicted.has(member)) return;
-    const { stable, isCheckingForLostVotes } = this.#pbft.status();
+    const { stable, isCheckingRollback } = this.#pbft.status();
     const mayDropMessage =
-      isCheckingForLostVotes || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
+      isCheckingRollback || this.#checking >= PBFT_LIMITS.unverifiedPerSenderMax;
     if (mayDropMessage || this.#judged.has(signed.statement)) return;
     this.#judged.add(signed.statement);
     if (!('vote' in body)) return this.#judge([signed]);

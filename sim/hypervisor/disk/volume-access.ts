@@ -2,7 +2,7 @@
  * What stands between the hosts and a shared volume: a write cache on each host that QEMU never
  * flushes, or Ceph's lock, which outlives its holder.
  */
-import type { HandoverStorageControl } from '../../../src/ports/handover.ts';
+import type { HandoverStorageControl } from '../../../src/ports/storage-handover.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { World } from '../../world/world.ts';
 import type { GuestProcess } from '../guest-process.ts';

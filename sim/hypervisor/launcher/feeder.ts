@@ -1,10 +1,10 @@
 /**
- * The `Feeder` port for the QEMU model's migration stream; see `native/qemu/target.h`. Pages
+ * The `MigrationStreamFeeder` port for the QEMU model's migration stream; see `native/qemu/target.h`. Pages
  * stay in the stream here, but are lost with their QEMU as those in its memory are.
  */
 
 import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
-import type { Feeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
@@ -19,7 +19,7 @@ interface Socket {
   readonly channel: Channel;
 }
 
-export class SimFeeder implements Feeder {
+export class SimFeeder implements MigrationStreamFeeder {
   readonly acceptsSeparatePages: boolean;
   readonly #guests: HostGuests;
   readonly #options: QemuFeederOptions;
@@ -91,7 +91,7 @@ export class SimFeeder implements Feeder {
     this.#pump();
   }
 
-  fedPageDigests(): ReturnType<Feeder['fedPageDigests']> {
+  fedPageDigests(): ReturnType<MigrationStreamFeeder['fedPageDigests']> {
     if (!this.#records.some(({ type }) => type === RECORD.devices)) return null;
     const { description, digestKey } = this.#options.incoming;
     const memory = new SimMemory(description.memoryBytes / PAGE_BYTES);

@@ -61,7 +61,7 @@ class SimLauncher implements QemuLauncher {
   }
 
   protectFromOrphanKill({ socketPath }: GuestReference): void {
-    qemuRecordsOf(this.#guests.host).find(socketPath)?.run.protect();
+    qemuRecordsOf(this.#guests.host).find(socketPath)?.run.markManaged();
   }
 
   runDirectories(): readonly RunDirectory[] {

@@ -9,7 +9,7 @@ import type {
   DiskDeduplicationOffer,
   LaunchedQemu,
 } from '../../../src/ports/qemu/launch.ts';
-import type { Feeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import type { MigrationSettings } from '../../../src/ports/vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../../../src/ports/vmm/ram.ts';
 import { assert } from '../../../src/util/assert.ts';
@@ -135,7 +135,7 @@ export class SimSlot implements DestinationSlot {
     return { host, region: new SimRegion(ram) };
   }
 
-  openStreamFeeder(options: QemuFeederOptions): Feeder {
+  openStreamFeeder(options: QemuFeederOptions): MigrationStreamFeeder {
     return new SimFeeder(this.#guests, options);
   }
 

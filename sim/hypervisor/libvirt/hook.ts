@@ -25,14 +25,14 @@ export class SimHook implements DomainHook {
     return this.#uuids;
   }
 
-  guard(uuids: readonly string[], done: Completion<void>): void {
+  guardDomains(uuids: readonly string[], done: Completion<void>): void {
     this.#guests.answer(done, () => {
       this.#uuids = uuids;
       return succeeded(undefined);
     });
   }
 
-  serve(answer: Answer): () => void {
+  answerStartQueries(answer: Answer): () => void {
     this.#answer = answer;
     return () => {
       this.#answer = null;

@@ -2,8 +2,8 @@
  * The `QemuProcess` port for the QEMU model. An instance does not survive a restart of its agent.
  */
 
-import type { HandoverStorageControl } from '../../../src/ports/handover.ts';
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
+import type { HandoverStorageControl } from '../../../src/ports/storage-handover.ts';
 import type { DedicatedConnection } from '../../../src/ports/transport.ts';
 import type {
   PauseCause,

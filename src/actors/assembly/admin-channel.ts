@@ -3,7 +3,7 @@
  * command works through any agent. It is not part of the public API.
  */
 import type { DwcpNode } from '../../api.ts';
-import type { PendingCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 import type { VmSubsystem } from '../vms/spawn.ts';
 

@@ -4,7 +4,7 @@ import type { GuestHandle, StartNodeOptions } from '../../api.ts';
 import type { DomainHandle } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { Completion } from '../../util/errors.ts';
-import type { CallOptions, PendingCalls } from '../../util/open-calls.ts';
+import type { CallOptions, PendingCalls } from '../../util/pending-calls.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 import { validateGuestName } from '../options/accept.ts';
 import type { SpawnedNode } from './spawn.ts';

@@ -10,7 +10,7 @@ import type { ActorHost } from '../host/system.ts';
 import { forecastActor, LinkForecasts } from '../placement/link-forecasts.ts';
 import type { PeerProtocol } from '../protocols.ts';
 import { NodeFlags } from '../rollout/flags.ts';
-import { StateFacade } from '../sync/state/facade.ts';
+import { SharedStateFacade } from '../sync/state/facade.ts';
 import {
   RunningNode,
   type RunningNodeDependencies,
@@ -33,7 +33,7 @@ export class NodeAssembly {
   readonly protocols: readonly PeerProtocol[];
   readonly #options: AssemblyOptions;
   readonly #dependencies: AssemblyDependencies;
-  readonly #stateFacade: StateFacade;
+  readonly #sharedStateFacade: SharedStateFacade;
   readonly #flags: NodeFlags;
   readonly #embedder: EmbedderServices;
 
@@ -41,12 +41,12 @@ export class NodeAssembly {
   constructor(options: AssemblyOptions, dependencies: AssemblyDependencies) {
     this.#options = options;
     this.#dependencies = dependencies;
-    this.#stateFacade = new StateFacade(dependencies.stateStore);
+    this.#sharedStateFacade = new SharedStateFacade(dependencies.stateStore);
     this.#flags = new NodeFlags(options.id);
     this.#embedder = new EmbedderServices(options);
     const perNodeProtocols = [
       this.#flags.protocol,
-      this.#stateFacade.protocol,
+      this.#sharedStateFacade.protocol,
       ...this.#embedder.protocols,
     ];
     this.protocols = [...BASE_PROTOCOLS, ...perNodeProtocols];
@@ -56,7 +56,7 @@ export class NodeAssembly {
     const forecasts = new LinkForecasts(node.view, this.#dependencies.linkSamples);
     this.#dependencies.host.spawn(forecastActor(forecasts));
     const facades = {
-      state: this.#stateFacade,
+      state: this.#sharedStateFacade,
       flags: this.#flags,
       embedder: this.#embedder,
       forecasts,
@@ -72,7 +72,7 @@ export class NodeAssembly {
   /** Stops the actors, and waits for the state store's pending writes. */
   async close(): Promise<void> {
     await shutDownActors(this.#dependencies.host);
-    await this.#stateFacade.close();
+    await this.#sharedStateFacade.close();
   }
 }
 

@@ -4,7 +4,7 @@ import { DEFAULT_MODE_THRESHOLDS } from '../../protocols/link/mode-classifier.ts
 import { DEFAULT_MODE_CHANGE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { encryptionPolicy } from '../link/encryption.ts';
 import type { ModeRules, PeerOptions, spawnLinks } from '../link/spawn.ts';
-import type { PeerBook } from '../membership/peers.ts';
+import type { PeerAddressBook } from '../membership/peer-address-book.ts';
 import type { SpawnNodeOptions } from './spawn.ts';
 
 type LinksOptions = Parameters<typeof spawnLinks>[1];
@@ -12,7 +12,7 @@ type LinksOptions = Parameters<typeof spawnLinks>[1];
 export function linksOptions(
   options: SpawnNodeOptions,
   { control, bulk, random }: Pick<LinksOptions, 'control' | 'bulk' | 'random'>,
-  peerBook: PeerBook,
+  peerAddressBook: PeerAddressBook,
 ): Omit<LinksOptions, 'report' | 'onListening'> {
   const { id, listen, log } = options;
   return {
@@ -21,7 +21,7 @@ export function linksOptions(
     bulk,
     random,
     log,
-    peers: peerBook.opened().map((peer) => peerOptionsFor(options, peer)),
+    peers: peerAddressBook.opened().map((peer) => peerOptionsFor(options, peer)),
     controlListen: listen,
     bulkListen: { host: listen.host, port: options.bulkPort ?? 0 },
     streams: options.streams ?? NODE_DEFAULTS.streams,

@@ -13,7 +13,7 @@ import {
   onAbortOrTimeout,
   type PendingCalls,
   validateAbortSignal,
-} from '../../util/open-calls.ts';
+} from '../../util/pending-calls.ts';
 import { newMigrationIds } from '../ids.ts';
 import type { SpawnedNode } from './spawn.ts';
 

@@ -15,7 +15,7 @@ import { rankHosts } from '../../protocols/placement/verdicts.ts';
 import { unknownVmError } from '../../protocols/vms/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { PendingCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import type { NodeCommands } from './commands.ts';

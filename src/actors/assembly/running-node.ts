@@ -46,7 +46,11 @@ import {
 } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import { type CallOptions, type PendingCallObserver, PendingCalls } from '../../util/open-calls.ts';
+import {
+  type CallOptions,
+  type PendingCallObserver,
+  PendingCalls,
+} from '../../util/pending-calls.ts';
 import { agentUnavailableError } from '../calls.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
@@ -61,7 +65,7 @@ import {
 } from '../options/accept.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
-import type { StateFacade } from '../sync/state/facade.ts';
+import type { SharedStateFacade } from '../sync/state/facade.ts';
 import { peerStatus } from '../view/view.ts';
 import { registerPeerAdminChannel } from './admin-channel.ts';
 import { adoptHandle } from './adopt-handle.ts';
@@ -96,7 +100,7 @@ export interface RunningNodeDependencies {
 }
 
 interface Facades {
-  readonly state: StateFacade;
+  readonly state: SharedStateFacade;
   readonly flags: NodeFlags;
   readonly forecasts: LinkForecasts;
   readonly embedder: EmbedderServices;

@@ -29,10 +29,10 @@ import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { RdmaPlan } from '../link/rdma.ts';
 import type { LinkReport } from '../link/reports.ts';
 import { type ListeningPorts, spawnLinks } from '../link/spawn.ts';
+import { HostAddressSync } from '../membership/host-address-sync.ts';
 import { membershipProtocol } from '../membership/membership.ts';
 import { OnDemandLinks } from '../membership/on-demand-links.ts';
-import { PeerBook, readLearnedPeers } from '../membership/peers.ts';
-import { HostAddressSync } from '../membership/residence.ts';
+import { PeerAddressBook, readLearnedPeers } from '../membership/peer-address-book.ts';
 import { VmEndReports } from '../node/custody/end-reports.ts';
 import { VmOffRecords } from '../node/custody/off-records.ts';
 import type { CpuBudget } from '../node/governor.ts';
@@ -80,7 +80,8 @@ export interface SpawnNodeOptions
  * The node's I/O interfaces, already open. The caller closes them after the actors have stopped,
  * except `bulk`, which the actors close.
  */
-export interface SpawnNodeDependencies extends Pick<ProtocolDependencies, 'notary' | 'figures'> {
+export interface SpawnNodeDependencies
+  extends Pick<ProtocolDependencies, 'hostSigner' | 'figures'> {
   readonly random: Random;
   readonly wallMs: () => number;
   readonly storage: Storage;
@@ -116,7 +117,7 @@ export interface SpawnedNode {
   /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
   readonly stateDigest: () => StateDigest;
   readonly members: () => readonly GroupMember[];
-  readonly peers: PeerBook;
+  readonly peers: PeerAddressBook;
   readonly ports: ListeningPorts;
 }
 
@@ -139,7 +140,7 @@ export function spawnNode(
     if (!recovered.ok) return done(recovered);
     readLearnedPeers(storage, (storedPeers) => {
       if (!storedPeers.ok) return done(storedPeers);
-      const peers = new PeerBook({
+      const peers = new PeerAddressBook({
         self: id,
         configured: options.peers,
         learnedPeers:
@@ -178,7 +179,7 @@ interface LoadedNodeState {
   readonly endReports: VmEndReports | null;
   readonly recovery: RecoveredNodeState;
   readonly group: OpenedGroup;
-  readonly peers: PeerBook;
+  readonly peers: PeerAddressBook;
 }
 
 function spawnActors(
@@ -194,7 +195,7 @@ function spawnActors(
   const { bootCount, formerIdentity } = opened.group.boot;
   const groupDependencies = { ...dependencies, flags: view.flags };
   const spawnedGroup = spawnConsensusGroup(host, options, groupDependencies, opened.group, links);
-  const { ownership, routes, steward, log, guard } = spawnedGroup;
+  const { ownership, routes, eraChangeProposer, log, guard } = spawnedGroup;
   const onDemandLinks = new OnDemandLinks(host, {
     self: options.id,
     log,
@@ -247,8 +248,8 @@ function spawnActors(
   for (const { routePrefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
       links.send(peer, { from: routePrefix, to: routePrefix, body });
-    const { random, storage, notary, figures } = dependencies;
-    const shared = { self: options.id, random, storage, ownership, view, notary, figures };
+    const { random, storage, hostSigner, figures } = dependencies;
+    const shared = { self: options.id, random, storage, ownership, view, hostSigner, figures };
     const group = {
       bootCount,
       hosts: () => log.machine.hosts.list().map(({ host }) => host),
@@ -257,7 +258,7 @@ function spawnActors(
         peers.has(peer) || !log.hasCaughtUp || log.machine.hosts.get(peer) !== null,
       needLink: (peer: string) => void onDemandLinks.use(peer),
       suspect: (peer: string, reason: string) =>
-        void steward.tell({ type: 'suspected', host: peer, reason }),
+        void eraChangeProposer.tell({ type: 'suspected', host: peer, reason }),
       setNeighbours: (hosts: readonly string[]) => onDemandLinks.setNeighbours(hosts),
     };
     const limits = { memoryLimitBytes: options.placement?.memoryBytes };
@@ -307,7 +308,7 @@ function spawnActors(
     self: options.id,
     log,
     ownership,
-    steward,
+    eraChangeProposer,
     isConnected,
     healthOf,
     dialHost: call,

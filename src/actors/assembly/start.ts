@@ -5,7 +5,7 @@ import type { DwcpNode, StartNodeOptions } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { Credentials } from '../../identity/credentials.ts';
 import { credentialsExpireWithin } from '../../identity/expiry.ts';
-import { CertificateNotary } from '../../identity/notary.ts';
+import { CertificateHostSigner } from '../../identity/host-signer.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { HostFigures } from '../../ports/group/host-record.ts';
 import type { Random } from '../../ports/random.ts';
@@ -18,7 +18,7 @@ import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { createLinkSampleStore } from '../../system/link-samples.ts';
 import { lastResolvedAddressOf, resolveHost } from '../../transports/host-names.ts';
-import { FileStateStore } from '../../transports/state/file-shelf.ts';
+import { FileStateStore } from '../../transports/state/file-state-store.ts';
 import type { SharedPortAlpnService } from '../../transports/tls-control.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
@@ -31,7 +31,7 @@ import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDownActors } from './assembly.ts';
-import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './founder.ts';
+import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './former-peers.ts';
 import { FileBackedHostIdentity } from './host-identity.ts';
 import { whenRecoveredVmsListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
@@ -144,7 +144,7 @@ export async function startNodeFrom(
         vms: dependencies.makeVmPorts(options),
         cpuUsedUs: processCpuUs,
         wallMs: () => dependencies.clock.wallMs(),
-        notary: new CertificateNotary(credentials),
+        hostSigner: new CertificateHostSigner(credentials),
         figures: dependencies.figures,
         openRaftLog: snapshotCarrier.serving(raftLog.open),
         capacity: dependencies.capacity,

@@ -8,7 +8,7 @@ import type {
   VmSpec,
   Vms,
 } from '../../ports/vms.ts';
-import type { PendingCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { NodeCommands } from './commands.ts';
 

@@ -40,7 +40,7 @@ export interface GroupChangeActorOptions {
    * The actor that handles changes which need several hosts' consent or a new log: switching the
    * consensus engine, and every change under PBFT.
    */
-  readonly steward: ActorRef<{
+  readonly eraChangeProposer: ActorRef<{
     readonly type: 'change';
     readonly change: GroupChange;
     readonly done: Completion<void>;
@@ -214,7 +214,7 @@ class GroupChangeActor {
   #requestEraChange(change: GroupChange, onChanged: ChangeCompletion): void {
     const done: Completion<void> = (outcome) =>
       onChanged(outcome.ok ? succeeded(membersOf(this.#options)) : outcome);
-    if (this.#options.steward.tell({ type: 'change', change, done }) !== 'accepted')
+    if (this.#options.eraChangeProposer.tell({ type: 'change', change, done }) !== 'accepted')
       done(failed(changeInProgressError(change.type)));
   }
 

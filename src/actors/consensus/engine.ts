@@ -10,7 +10,7 @@ import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { MigrationFlagTracker } from '../view/flag-choices.ts';
+import type { MigrationFlagTracker } from '../view/migration-flag-tracker.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ReplicaCommand } from './messages.ts';
 import type { StoredReplicaIdentity } from './owner-records.ts';

@@ -10,9 +10,9 @@ import type { ActorRef, Spawner } from '../host/system.ts';
 import { AppliedLog, type EraStart, type ReplicaHooks } from './applied-log.ts';
 import { type DepartureMessage, type DepartureOptions, departureActor } from './departure.ts';
 import type { EngineDependencies } from './engine.ts';
+import { type ClusterGate, LogBackedOwnership } from './log-backed-ownership.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
-import { type ClusterGate, LogBackedOwnership } from './owner-port.ts';
 import {
   type AgentBoot,
   type EraLogPosition,

@@ -7,8 +7,8 @@
 import type { Storage } from '../../ports/storage.ts';
 import type { TellResult } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
+import type { ClusterGate } from './log-backed-ownership.ts';
 import type { OwnerMessage } from './owner.ts';
-import type { ClusterGate } from './owner-port.ts';
 import { lockOutOlderReleases } from './owner-records.ts';
 
 export interface UpgradeWatchDependencies {

@@ -1,6 +1,6 @@
 /** Validates `CallOptions`, which may come from plain JavaScript. */
 import { record, type Validator, validateInput } from '../../util/input/validator.ts';
-import type { CallOptions } from '../../util/open-calls.ts';
+import type { CallOptions } from '../../util/pending-calls.ts';
 
 const timeoutValidator: Validator<number> = {
   allowed: 'a number of milliseconds, 0 or more',

@@ -1,6 +1,6 @@
 import type { DwcpNode } from '../../api.ts';
 import type { DwcpError } from '../../util/errors.ts';
-import type { PendingCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
 
 /** What the embedder's actors, documents and streams get from a running node. */
 export interface EmbedderDependencies {

@@ -23,11 +23,11 @@ export class EmbedderServices {
   /** Throws if an actor's definition is invalid. */
   constructor(options: Pick<StartNodeOptions, 'actors'> & StreamsSettings) {
     this.#actors = new EmbedderActors(options.actors ?? [], (dependencies, scheduler) => {
-      const { succession } = this.#actors;
-      this.#eachVm = new EachVm(dependencies, { scheduler, gate: this.gate, succession });
+      const { restartTracker } = this.#actors;
+      this.#eachVm = new EachVm(dependencies, { scheduler, gate: this.gate, restartTracker });
       dependencies.view.embedderPreparations = this.#eachVm;
     });
-    this.#streams = new EmbedderStreams(options, this.#actors.succession);
+    this.#streams = new EmbedderStreams(options, this.#actors.restartTracker);
     this.protocols = [this.#actors, this.#documents, this.#streams].flatMap(
       ({ protocols }) => protocols,
     );
@@ -40,7 +40,7 @@ export class EmbedderServices {
     return {
       actor: this.#actors.start(dependencies),
       eachVm: this.#eachVm.start(dependencies),
-      ...this.#documents.start(dependencies, this.#actors.succession),
+      ...this.#documents.start(dependencies, this.#actors.restartTracker),
       streams: this.#streams.start(dependencies),
     };
   }

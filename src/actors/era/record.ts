@@ -5,8 +5,8 @@
  */
 import { dwcp } from '#wire';
 import type { Storage } from '../../ports/storage.ts';
+import type { InheritedState } from '../../protocols/consensus/era-transition.ts';
 import { chainFromWire, chainToWire } from '../../protocols/consensus/hand-over.ts';
-import type { InheritedState } from '../../protocols/consensus/succession.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 export interface EraRecord extends InheritedState {

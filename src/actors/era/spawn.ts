@@ -12,35 +12,39 @@ import { changeInProgressError } from '../consensus/change-errors.ts';
 import { outdatedDirectoryError } from '../consensus/cluster-errors.ts';
 import { OwnIntroductionStore } from '../consensus/cluster-records.ts';
 import type { EngineWiring } from '../consensus/engine.ts';
-import { Gatekeeper, INTRODUCTION_ACTOR_PATH } from '../consensus/gatekeeper.ts';
 import type { ReplicaCommand } from '../consensus/messages.ts';
 import type { OwnerMessage } from '../consensus/owner.ts';
 import { storeExcludedMarker } from '../consensus/owner-records.ts';
+import { INTRODUCTION_ACTOR_PATH, PeerAdmission } from '../consensus/peer-admission.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { LinkAdmissionGuard } from '../link/spawn.ts';
 import type { PeerEvent } from '../router.ts';
+import {
+  type EraChangeProposerMessage,
+  type EraChangeProposerOptions,
+  eraChangeProposerActor,
+} from './change-proposer.ts';
 import { KEY_EXCHANGE_ACTOR_PATH, keyExchangeActor } from './key-exchange.ts';
 import type { EraDependencies, OpenedGroup } from './open.ts';
 import { SignedRunAttestations } from './run-attestations.ts';
-import { type StewardMessage, type StewardOptions, stewardActor } from './steward.ts';
-import { ERA_ACTOR_PATH, eraTransitionActor } from './successor.ts';
 import { EngineSwitch } from './switch.ts';
+import { ERA_ACTOR_PATH, eraTransitionActor } from './transition.ts';
 import { VerifyingOwnership } from './verifying-ownership.ts';
 
 export interface SpawnGroupOptions
   extends EraDependencies,
     OpenedGroup,
     Pick<EngineWiring, 'electionMs' | 'send' | 'report' | 'onHalt'>,
-    Pick<StewardOptions, 'trust' | 'quarantineAt'> {
+    Pick<EraChangeProposerOptions, 'trust' | 'quarantineAt'> {
   readonly dataDir: string;
 }
 
 export interface SpawnedGroup {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
-  readonly steward: ActorRef<StewardMessage>;
-  readonly guard: LinkAdmissionGuard & Pick<Gatekeeper, 'predatesDataFormat3'>;
+  readonly eraChangeProposer: ActorRef<EraChangeProposerMessage>;
+  readonly guard: LinkAdmissionGuard & Pick<PeerAdmission, 'predatesDataFormat3'>;
   readonly replica: ActorRef<ReplicaCommand>;
   readonly owner: ActorRef<OwnerMessage>;
   /** Stores `machine` as the first state of the next era, and then has the agent restart. */
@@ -56,7 +60,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
     report({ code }, message),
   );
   let { isExcluded } = boot;
-  const gatekeeper: Gatekeeper = new Gatekeeper({
+  const peerAdmission: PeerAdmission = new PeerAdmission({
     host,
     send,
     storedIntroduction: introduction,
@@ -79,17 +83,19 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   const engineSwitch: EngineSwitch = new EngineSwitch(era, {
     actors,
     nonce: boot.nonce,
-    mayVote: () => gatekeeper.mayVote,
+    mayVote: () => peerAdmission.mayVote,
     electionMs,
     send,
     report,
     onHalt,
-    onSuspicion: (suspect, reason) => steward.tell({ type: 'suspected', host: suspect, reason }),
-    onConviction: (conviction) => steward.tell({ type: 'convicted', convictions: [conviction] }),
+    onSuspicion: (suspect, reason) =>
+      eraChangeProposer.tell({ type: 'suspected', host: suspect, reason }),
+    onConviction: (conviction) =>
+      eraChangeProposer.tell({ type: 'convicted', convictions: [conviction] }),
   });
   const owner = spawnOwner(actors, {
     ...options,
-    gate: gatekeeper,
+    gate: peerAdmission,
     voters: era.eraConfiguration.initialVoters,
     eraStart: era.eraStart,
     isJoined: boot.isJoined,
@@ -100,7 +106,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   });
   const { log } = owner;
   log.setDivergedAt(divergedAt);
-  gatekeeper.watch(log);
+  peerAdmission.watch(log);
   const auditor = actors.spawn(auditorActor({ ...options, log }));
   const ownership = new VerifyingOwnership(
     host,
@@ -110,8 +116,8 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   );
   const eraTransition = actors.spawn(eraTransitionActor({ ...options, log, engineSwitch }));
   const keyExchange = actors.spawn(keyExchangeActor({ ...options, log }));
-  const steward = actors.spawn(
-    stewardActor({
+  const eraChangeProposer = actors.spawn(
+    eraChangeProposerActor({
       ...options,
       log,
       ownership,
@@ -122,8 +128,8 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
   return {
     ownership,
     log,
-    steward,
-    guard: gatekeeper,
+    eraChangeProposer,
+    guard: peerAdmission,
     replica: engineSwitch,
     owner: owner.actor,
     forceNextEra: (machine, done) => {
@@ -134,7 +140,7 @@ export function spawnGroup(actors: ActorHost, options: SpawnGroupOptions): Spawn
       replica: engineSwitch,
       [ERA_ACTOR_PATH]: eraTransition,
       [KEY_EXCHANGE_ACTOR_PATH]: keyExchange,
-      [INTRODUCTION_ACTOR_PATH]: gatekeeper,
+      [INTRODUCTION_ACTOR_PATH]: peerAdmission,
       [DIGEST_ACTOR_PATH]: auditor,
     },
   };

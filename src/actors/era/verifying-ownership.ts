@@ -27,7 +27,7 @@ interface WaitingCommit {
 }
 
 export class VerifyingOwnership implements Ownership {
-  /** The hosts that are suspected or convicted of misbehaviour. Updated by `steward.ts`. */
+  /** The hosts that are suspected or convicted of misbehaviour. Updated by `change-proposer.ts`. */
   reputes: readonly HostRepute[] = [];
   readonly runAttestations: RunAttestations | undefined;
   readonly #self: string;

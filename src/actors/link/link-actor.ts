@@ -3,7 +3,7 @@
 import type { SpawnOptions } from '../host/system.ts';
 import { failUnreadRequests } from '../host/unread.ts';
 import { linkLostError } from './errors.ts';
-import type { LinkOptions } from './greeter.ts';
+import type { LinkOptions } from './handshake-factory.ts';
 import { Link } from './link.ts';
 import type { LinkMessage } from './messages.ts';
 

@@ -7,8 +7,8 @@ import {
   type EncodingFacts,
   isBandwidthProbeUseful,
 } from '../../protocols/link/encoding.ts';
-import type { PathSample } from '../../protocols/link/mode-path.ts';
 import { NetworkRateEstimator, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
+import type { PathSample } from '../../protocols/link/path-meter.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinksOptions } from './spawn.ts';
 

@@ -17,10 +17,10 @@ import {
   refusalEffects,
 } from '../../protocols/link/handshake.ts';
 import { hmacSha256 } from '../../system/hmac.ts';
-import { nextAlignedTickUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Terminated } from '../host/system.ts';
-import { refuseIfNameTaken } from './calls.ts';
+import { refuseIfNameTaken } from './address-announcer.ts';
 import { CONTENT_CACHE_FEATURE } from './content.ts';
 import { LinkDialler } from './dialler.ts';
 import {
@@ -31,7 +31,7 @@ import {
   peerNotReadingError,
   protocolViolationError,
 } from './errors.ts';
-import { LinkHandshakeFactory, type LinkOptions } from './greeter.ts';
+import { LinkHandshakeFactory, type LinkOptions } from './handshake-factory.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
 import { LinkModeController, MODES_FEATURE } from './modes.ts';
 import { LinkReportQueue } from './report-queue.ts';

@@ -2,8 +2,8 @@
 import type { ControlChannel, ControlEvent } from '../../ports/transport.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext, Terminated } from '../host/system.ts';
-import type { StreamEventRelay } from './bulk-inbox.ts';
 import type { LinkCommand } from './reports.ts';
+import type { StreamEventRelay } from './stream-event-relay.ts';
 
 export type LinkMessage =
   | LinkCommand

@@ -13,7 +13,6 @@ import {
   type ModePolicy,
   type ModePreference,
 } from '../../protocols/link/mode-governor.ts';
-import { PathMeter, type PathSample } from '../../protocols/link/mode-path.ts';
 import { type LinkSettings, resolveLinkSettings } from '../../protocols/link/mode-settings.ts';
 import {
   ModeSwitch,
@@ -21,7 +20,8 @@ import {
   type ModeSwitchInput,
   type ModeSwitchStep,
 } from '../../protocols/link/mode-switch.ts';
-import { nextAlignedTickUs } from '../../util/beat.ts';
+import { PathMeter, type PathSample } from '../../protocols/link/path-meter.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { LinkCodecSelector } from './link-codec.ts';
 import type { LinkContext } from './messages.ts';

@@ -16,11 +16,11 @@ import {
   NONCE_BYTES,
   verifyJoinAccept,
 } from '../../protocols/link/stream-join.ts';
-import { nextAlignedTickUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { backoffUs } from './backoff.ts';
-import type { StreamEventRelay } from './bulk-inbox.ts';
+import type { StreamEventRelay } from './stream-event-relay.ts';
 
 export interface StreamOptions {
   readonly name: string;

@@ -6,10 +6,13 @@
  */
 import type { dwcp } from '#wire';
 import type { BulkDialOptions, BulkLink } from '../../ports/transport.ts';
-import { StreamCountTuner, type StreamTunerEffect } from '../../protocols/link/climber.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { LaneMeter } from '../../protocols/link/lane-meter.ts';
 import type { LinkSettings } from '../../protocols/link/mode-settings.ts';
+import {
+  StreamCountTuner,
+  type StreamTunerEffect,
+} from '../../protocols/link/stream-count-tuner.ts';
 import {
   encodeJoinAccept,
   type JoinKey,

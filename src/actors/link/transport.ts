@@ -11,12 +11,12 @@ import { unverifiedNodeIdOf } from '../../protocols/link/stream-join.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
-import { StreamEventRelay } from './bulk-inbox.ts';
-import { AddressAnnouncer } from './calls.ts';
+import { AddressAnnouncer } from './address-announcer.ts';
 import { linkActor } from './link-actor.ts';
 import type { LinkMessage } from './messages.ts';
-import { TrackingControlTransport } from './owned-control.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
+import { StreamEventRelay } from './stream-event-relay.ts';
+import { TrackingControlTransport } from './tracking-transport.ts';
 
 export type TransportMessage =
   | { readonly type: 'listening'; readonly outcome: Outcome<ControlListener> }
@@ -171,7 +171,7 @@ class Transport {
   #onChannel(channel: ControlChannel, context: Context): void {
     const { nodeId, onUnlinkedPeerDial } = this.#options;
     // The host with the lower id dials the link, and here that is us. So this incoming connection
-    // can only be the peer announcing its address (see `calls.ts`).
+    // can only be the peer announcing its address (see `address-announcer.ts`).
     if (nodeId < channel.peer) return this.#addressAnnouncer.answer(channel);
     const onDemandPeer = this.#links.has(channel.peer)
       ? null

@@ -3,16 +3,16 @@
  * only in large ones.
  */
 import type { MigrationPhase } from '../../api.ts';
-import { logFeedersOf } from '../../protocols/membership/feeders.ts';
 import { chooseLogSources } from '../../protocols/membership/log-sources.ts';
+import { logUpstreamsOf } from '../../protocols/membership/upstreams.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { NodeView } from '../view/view.ts';
-import type { PeerBook } from './peers.ts';
+import type { PeerAddressBook } from './peer-address-book.ts';
 
 export interface LinkNeedsDependencies {
   readonly self: string;
   readonly log: AppliedLog;
-  readonly peers: PeerBook;
+  readonly peers: PeerAddressBook;
   readonly view: NodeView;
 }
 
@@ -35,13 +35,13 @@ export class LinkNeeds {
    * The hosts from which this host should fetch the replicated log. The list is computed on demand,
    * and reset to null when the cluster's membership changes.
    */
-  #cachedLogFeederHosts: readonly string[] | null = null;
+  #cachedLogUpstreamHosts: readonly string[] | null = null;
   #leaderLastSeenUs: number | null = null;
 
   constructor(dependencies: LinkNeedsDependencies) {
     this.#dependencies = dependencies;
     dependencies.log.hostListeners.push(() => {
-      this.#cachedLogFeederHosts = null;
+      this.#cachedLogUpstreamHosts = null;
     });
   }
 
@@ -103,8 +103,8 @@ export class LinkNeeds {
   }
 
   wanted(nowUs: number, isDown: (peer: string) => boolean): ReadonlySet<string> {
-    const { self, peers: peerBook } = this.#dependencies;
-    const peers = peerBook.list().map(({ id }) => id);
+    const { self, peers: peerAddressBook } = this.#dependencies;
+    const peers = peerAddressBook.list().map(({ id }) => id);
     if (this.#leaderLastSeenUs === null || !this.isNonVoterWithoutLeader)
       this.#leaderLastSeenUs = nowUs;
     const leaderlessUs = nowUs - this.#leaderLastSeenUs;
@@ -114,7 +114,7 @@ export class LinkNeeds {
       : chooseLogSources({
           self,
           voters,
-          feeders: this.#logFeederHosts(voters),
+          upstreams: this.#logUpstreamHosts(voters),
           peers,
           isDown,
           leaderlessUs,
@@ -134,28 +134,28 @@ export class LinkNeeds {
     return new Set(
       peers.filter(
         (peer) =>
-          !peerBook.isLargeCluster ||
+          !peerAddressBook.isLargeCluster ||
           this.#isPbftActiveOrPending ||
-          peerBook.isConfigured(peer) ||
+          peerAddressBook.isConfigured(peer) ||
           needed.has(peer),
       ),
     );
   }
 
-  #logFeederHosts(voters: readonly string[]): readonly string[] {
+  #logUpstreamHosts(voters: readonly string[]): readonly string[] {
     const { self, log, peers } = this.#dependencies;
-    if (this.#cachedLogFeederHosts !== null) return this.#cachedLogFeederHosts;
+    if (this.#cachedLogUpstreamHosts !== null) return this.#cachedLogUpstreamHosts;
     const nonVoters = log.machine.hosts
       .list()
       .filter(({ role }) => role === 'none')
       .sort((a, b) => a.number - b.number)
       .map(({ host }) => host);
-    this.#cachedLogFeederHosts = logFeedersOf(self, {
+    this.#cachedLogUpstreamHosts = logUpstreamsOf(self, {
       voters,
       nonVoters,
       fanOutMax: peers.meshHostsMax,
     });
-    return this.#cachedLogFeederHosts;
+    return this.#cachedLogUpstreamHosts;
   }
 
   /**

@@ -33,7 +33,7 @@ export const membershipProtocol: PeerProtocol = {
       dependencies.group,
       () => new MembershipActor(dependencies),
     );
-    dependencies.notary.onRenewed(() => actor.tell({ type: 'renewed' }));
+    dependencies.hostSigner.onRenewed(() => actor.tell({ type: 'renewed' }));
     return actor;
   },
 };
@@ -43,11 +43,11 @@ class MembershipActor {
   readonly #core: Membership;
 
   constructor(dependencies: ProtocolDependencies) {
-    const { self, random, group, notary } = dependencies;
+    const { self, random, group, hostSigner } = dependencies;
     this.#dependencies = dependencies;
     this.#core = new Membership({
       self,
-      notary,
+      hostSigner,
       incarnation: group.bootCount * INCARNATIONS_PER_BOOT,
       random: random.stream('membership'),
     });

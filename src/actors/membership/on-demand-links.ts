@@ -3,9 +3,13 @@ import { assert } from '../../util/assert.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerEvent, PeerLinks } from '../router.ts';
 import { spawnHostWatchingActor } from './actor-body.ts';
-import { KEEP_LINK_ACTOR_PATH, LinkKeeper, type LinkKeeperMessage } from './link-keeper.ts';
+import {
+  KEEP_LINK_ACTOR_PATH,
+  LinkLeaseManager,
+  type LinkLeaseManagerMessage,
+} from './link-lease-manager.ts';
 import { LinkNeeds, type LinkNeedsDependencies } from './link-needs.ts';
-import { LogSourceFilter } from './log-gate.ts';
+import { LogSourceFilter } from './log-source-filter.ts';
 
 type Routes = Readonly<Record<string, ActorRef<PeerEvent>>>;
 
@@ -30,7 +34,7 @@ export class OnDemandLinks {
    * original.
    */
   readonly routes: Routes;
-  readonly #linkKeeper: ActorRef<LinkKeeperMessage>;
+  readonly #linkLeaseManager: ActorRef<LinkLeaseManagerMessage>;
   readonly #dependencies: OnDemandLinksDependencies;
   readonly #needs: LinkNeeds;
   #planRunState = { isRunning: false };
@@ -42,7 +46,7 @@ export class OnDemandLinks {
     const { replica } = dependencies.routes;
     assert(replica !== undefined, 'the routes include a replica or a follower');
     const logSourceFilter = new LogSourceFilter(replica, (peer) => needs.maySupplyLog(peer));
-    const keeper = new LinkKeeper({
+    const keeper = new LinkLeaseManager({
       ...dependencies,
       needs,
       isPlanning: () => this.#planRunState.isRunning,
@@ -50,7 +54,7 @@ export class OnDemandLinks {
     });
     const addHostListener = (listener: () => void): void =>
       void dependencies.log.hostListeners.push(listener);
-    this.#linkKeeper = spawnHostWatchingActor<LinkKeeperMessage>(
+    this.#linkLeaseManager = spawnHostWatchingActor<LinkLeaseManagerMessage>(
       host,
       'link-keeper',
       { onHostsChanged: addHostListener },
@@ -59,13 +63,13 @@ export class OnDemandLinks {
     this.routes = {
       ...dependencies.routes,
       replica: logSourceFilter,
-      [KEEP_LINK_ACTOR_PATH]: this.#linkKeeper,
+      [KEEP_LINK_ACTOR_PATH]: this.#linkLeaseManager,
     };
   }
 
   setNeighbours(hosts: readonly string[]): void {
     this.#needs.gossipNeighbours = hosts;
-    this.#linkKeeper.tell({ type: 'poll' });
+    this.#linkLeaseManager.tell({ type: 'poll' });
   }
 
   /**
@@ -97,7 +101,7 @@ export class OnDemandLinks {
   use(peer: string): boolean {
     if (!this.#dependencies.peers.isLinkedOnDemand(peer)) return false;
     // Mark the link as in use even if it is already up, because the peer may be about to close it.
-    if (this.#needs.use(peer)) this.#linkKeeper.tell({ type: 'poll' });
+    if (this.#needs.use(peer)) this.#linkLeaseManager.tell({ type: 'poll' });
     return this.isIdle(peer);
   }
 
@@ -112,7 +116,7 @@ export class OnDemandLinks {
       if (!this.#dependencies.peers.isLargeCluster) return actor.tell(message);
       // If the planner's mailbox is full, try again the next time the links are checked.
       const onLinksSettled = (): void => void (actor.tell(message) === 'full' && tell(message));
-      return this.#linkKeeper.tell({ type: 'survey', onLinksSettled });
+      return this.#linkLeaseManager.tell({ type: 'survey', onLinksSettled });
     };
     return { ...planner, actor: { path: actor.path, incarnation: actor.incarnation, tell } };
   }

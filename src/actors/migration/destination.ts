@@ -16,8 +16,8 @@ import type { VmOwnership } from '../../ports/ownership/types.ts';
 import {
   type DestinationEffect,
   type DestinationInput,
-  DestinationMachine,
   type DestinationResult,
+  DestinationStateMachine,
   vmNameAndEpoch,
 } from '../../protocols/migration/destination.ts';
 import {
@@ -29,11 +29,9 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
-import { DestinationStatusBuilder } from './destination-report.ts';
+import { DestinationStatusBuilder } from './destination-status.ts';
 import { EmbedderPreparation } from './embedder-preparation.ts';
 import { recheckIncoming, resumeRecoveredGuest } from './guest-operations.ts';
-import { deferUntilDisksWritable } from './handover.ts';
-import { MigrationSideDetacher } from './open-side.ts';
 import { guestDescriptionOf } from './parameters.ts';
 import {
   missedQemuStartError,
@@ -46,6 +44,8 @@ import {
   type SessionLinkEvent,
   tooLateToCancelError,
 } from './shell.ts';
+import { MigrationSideDetacher } from './side-detacher.ts';
+import { deferUntilDisksWritable } from './storage-handover.ts';
 import { sessionPath } from './wire.ts';
 
 export type DestinationMessage =
@@ -64,7 +64,7 @@ type Context = ActorContext<DestinationMessage>;
 
 export class DestinationSession {
   readonly #options: DestinationSessionOptions;
-  readonly #machine: DestinationMachine;
+  readonly #machine: DestinationStateMachine;
   readonly #effectRunner: MigrationEffectRunner<DestinationMessage>;
   readonly #migrationSide: MigrationSideDetacher;
   readonly #embedderPreparation: EmbedderPreparation;
@@ -95,7 +95,7 @@ export class DestinationSession {
       startCause: begin,
       needsEmbedderPreparation: needsPreparation,
     };
-    this.#machine = new DestinationMachine(machine);
+    this.#machine = new DestinationStateMachine(machine);
     this.#statusBuilder = new DestinationStatusBuilder(options, this.#machine);
     this.#step({ type: 'start' }, context);
     // Pass in the VM's current ownership, because the migration's `prepare` entry in the replicated
@@ -406,7 +406,7 @@ export class DestinationSession {
 
   #finish(result: DestinationResult, context: Context): void {
     this.#isFinished = true;
-    context.effect(() => this.#receivedGuest?.handover?.ended());
+    context.effect(() => this.#receivedGuest?.handover?.onMigrationEnded());
     this.#publishStatus(result, context);
     context.effect(() => this.#options.onFinished(succeeded(result)));
     context.stop(context.self);

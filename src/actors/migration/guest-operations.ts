@@ -8,7 +8,6 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
-import { preflightGuestAndStorage } from './handover.ts';
 import { decodeFreezeRecord } from './records.ts';
 import {
   postcopyInterruptedError,
@@ -16,6 +15,7 @@ import {
   sourceGoneError,
 } from './session-errors.ts';
 import type { SourceSessionOptions } from './source-options.ts';
+import { preflightGuestAndStorage } from './storage-handover.ts';
 
 /** With `isRepeat`, this is the check for the cutover of a held migration. */
 export function preflight(
@@ -73,8 +73,8 @@ export function reportIfGuestRunning(
 }
 
 export function recheckIncoming(incoming: IncomingGuest, done: Completion<void>): void {
-  if (incoming.recheck === undefined) done(succeeded(undefined));
-  else incoming.recheck(done);
+  if (incoming.recheckAdmission === undefined) done(succeeded(undefined));
+  else incoming.recheckAdmission(done);
 }
 
 /** Takes a measure to make pre-copy converge. */
@@ -194,7 +194,7 @@ export function runPostcopy(
   if (outgoing?.postcopy !== undefined) return outgoing.postcopy(done);
   if (guest?.hasLeft === undefined) return done(failed(sourceGoneError(parameters.guestName)));
   // The destination may have all of the VM, and lack only its disks.
-  guest.handover?.unlock();
+  guest.handover?.unlockImages();
   guest.hasLeft((hasLeftOutcome) => {
     if (!hasLeftOutcome.ok) return done(hasLeftOutcome);
     done(hasLeftOutcome.value ? succeeded(undefined) : failed(postcopyInterruptedError(from)));

@@ -8,8 +8,8 @@ import { estimateTimeLeftMs } from '../../protocols/forecast/duration.ts';
 import type { RoundRates } from '../../protocols/migration/source/types.ts';
 import type {
   PageComparisonResult,
-  SourceMachine,
   SourcePhase,
+  SourceStateMachine,
 } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
@@ -42,7 +42,7 @@ const PHASES_AFTER_DOWNTIME: ReadonlySet<SourcePhase> = new Set([
 export class SourceReportBuilder {
   readonly receivedWarnings: ReceivedWarnings;
   readonly #options: SourceSessionOptions;
-  readonly #machine: SourceMachine;
+  readonly #machine: SourceStateMachine;
   readonly #goodputMeter = new GoodputMeter();
   readonly #compressionMeter = new CompressionRatioMeter();
   readonly #startedAtUs: number;
@@ -55,7 +55,7 @@ export class SourceReportBuilder {
   #downtimeMs = 0;
   #cutoverDurationMs: number | null = null;
 
-  constructor(options: SourceSessionOptions, machine: SourceMachine, nowUs: number) {
+  constructor(options: SourceSessionOptions, machine: SourceStateMachine, nowUs: number) {
     this.#options = options;
     this.#machine = machine;
     this.#startedAtUs = nowUs;

@@ -13,8 +13,8 @@ import type { OperationWithoutResult } from '../../protocols/migration/source/ty
 import {
   type SourceEffect,
   type SourceInput,
-  SourceMachine,
   type SourceResult,
+  SourceStateMachine,
 } from '../../protocols/migration/source.ts';
 import type { FrozenCopyStatus } from '../../protocols/ownership/claim.ts';
 import { assert } from '../../util/assert.ts';
@@ -39,10 +39,8 @@ import {
   stopForPostcopy,
   unfreeze,
 } from './guest-operations.ts';
-import { prepareAndOpenOutgoing } from './handover.ts';
-import { type HeldMigrationStage, holdStageOf, PendingCutovers } from './hold.ts';
-import { MigrationSideDetacher } from './open-side.ts';
 import { OutgoingRecordWrites } from './outgoing-record-writes.ts';
+import { type HeldMigrationStage, holdStageOf, PendingCutovers } from './pending-cutovers.ts';
 import { needsImmediateStatus } from './progress.ts';
 import { returnPathGapError } from './session-errors.ts';
 import {
@@ -52,8 +50,10 @@ import {
   type SessionLinkEvent,
   tooLateToCancelError,
 } from './shell.ts';
+import { MigrationSideDetacher } from './side-detacher.ts';
 import { buildOutgoingOptions, type SourceSessionOptions } from './source-options.ts';
 import { SourceReportBuilder } from './source-report.ts';
+import { prepareAndOpenOutgoing } from './storage-handover.ts';
 import { encodeMessage, sessionPath } from './wire.ts';
 
 export type SourceMessage =
@@ -70,7 +70,7 @@ type Context = ActorContext<SourceMessage>;
 
 export class SourceSession {
   readonly #options: SourceSessionOptions;
-  readonly #machine: SourceMachine;
+  readonly #machine: SourceStateMachine;
   readonly #effectRunner: MigrationEffectRunner<SourceMessage>;
   /**
    * Reassembles the bytes that the destination QEMU sends back (QEMU's return path). Null while no
@@ -94,7 +94,7 @@ export class SourceSession {
     const history = options.ownership.history(parameters.guestName);
     this.#ownershipHistory = history;
     const facts = { isLinkUp: link !== null, history, isFrozenProcessGone: options.guest === null };
-    this.#machine = new SourceMachine({ ...options, self: from, ...facts });
+    this.#machine = new SourceStateMachine({ ...options, self: from, ...facts });
     this.#report = new SourceReportBuilder(options, this.#machine, context.nowUs());
     if (isRestoredFrozen) reportIfGuestRunning(options, context);
     if (isRestoredFrozen || isResumedPrecopy || options.guest === null)
@@ -422,7 +422,8 @@ export class SourceSession {
 
   #finish(result: SourceResult, context: Context): void {
     this.#isFinished = true;
-    if (this.#outgoing !== null) context.effect(() => this.#options.guest?.handover?.ended());
+    if (this.#outgoing !== null)
+      context.effect(() => this.#options.guest?.handover?.onMigrationEnded());
     if (result.type !== 'moved') this.#cutovers.answer(failed(result.error), context);
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);

@@ -5,7 +5,7 @@
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
-import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/beat.ts';
+import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
@@ -207,7 +207,7 @@ export class GuestTable {
    * record is missing because the data directory was emptied or restored from a backup.
    */
   #protectFromOrphanCleanup({ reference }: Guest, context: NodeContext): void {
-    context.effect(() => this.#options.hypervisors.get(reference.kind)?.protect?.(reference));
+    context.effect(() => this.#options.hypervisors.get(reference.kind)?.markManaged?.(reference));
   }
 
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {

@@ -61,7 +61,7 @@ function problemOf({
   const quorum = pbftQuorumOf(voters.length);
   if (voters.length - missingVoters.length < quorum)
     return `no quorum: ${unreachableText}, and ${quorum} of ${voters.length} hosts must agree`;
-  if (status.isCheckingForLostVotes)
+  if (status.isCheckingRollback)
     return 'this host has restarted, and is checking its last votes with the other voters';
   if (status.stuckReason !== null) return `${CLUSTER_STUCK_TEXT}: ${status.stuckReason}`;
   return status.clusterActiveView === null

@@ -9,9 +9,9 @@ import {
   LinkForecaster,
   RATE_SAMPLE_DURATION_SECONDS,
 } from '../../protocols/forecast/link-forecast.ts';
-import { PathMeter } from '../../protocols/link/mode-path.ts';
+import { PathMeter } from '../../protocols/link/path-meter.ts';
 import type { LinkSampleStore } from '../../system/link-samples.ts';
-import { nextAlignedTickUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { NodeView } from '../view/view.ts';
 

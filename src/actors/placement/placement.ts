@@ -11,7 +11,7 @@ import type { Cluster, HostFacts } from '../../protocols/placement/cluster.ts';
 import { buildExactSolverTask } from '../../protocols/placement/exact/exact-task.ts';
 import type { PlannedSteps } from '../../protocols/placement/planning.ts';
 import type { MigrationAttempt, OrderInput } from '../../protocols/placement/plans/orders.ts';
-import { supportsDryRun } from '../../protocols/placement/plans/plan-checks.ts';
+import { supportsDryRun } from '../../protocols/placement/plans/plan-dry-runs.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import {
   type OrderForSourceHost,
@@ -23,14 +23,14 @@ import { type InterruptibleWork, runSlice } from '../../util/slices.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PeerEvent } from '../router.ts';
-import { PlanChecker, type PlanCheckMessage } from './checked-plans.ts';
 import type { Drains } from './drains.ts';
 import { HostTable } from './hosts.ts';
 import {
   type MigrationEnded,
   MigrationOrderExecutor,
   type OrderExecutorDependencies,
-} from './ordered-migrations.ts';
+} from './order-executor.ts';
+import { PlanChecker, type PlanCheckMessage } from './plan-checker.ts';
 import { PlanRecords } from './plan-records.ts';
 import { decodePlacement, encodePlacement, type PlacementMessage } from './wire.ts';
 

@@ -8,7 +8,7 @@ import type {
   MigrationAttempt,
   PlanMigrationOrder,
 } from '../../protocols/placement/plans/orders.ts';
-import type { DryRunReport } from '../../protocols/placement/plans/plan-checks.ts';
+import type { DryRunReport } from '../../protocols/placement/plans/plan-dry-runs.ts';
 import { HELD_MIGRATION_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { amount, name } from '../schemas.ts';

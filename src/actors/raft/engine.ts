@@ -24,9 +24,9 @@ import {
   storeInitialVoters,
 } from '../consensus/owner-records.ts';
 import type { ActorRef } from '../host/system.ts';
-import { SnapshotCourier } from './courier.ts';
+import { BulkSnapshotRouter } from './bulk-snapshot-router.ts';
 import { followerActor } from './following/follower.ts';
-import { ReplicaRouter } from './following/member.ts';
+import { ReplicaRouter } from './following/replica-router.ts';
 import type { ReplicaMessage } from './messages.ts';
 import { timingFor } from './options.ts';
 import { spawnReplica } from './replica.ts';
@@ -135,7 +135,7 @@ function spawnOwnReplica(
   const { carrier } = log;
   if (carrier === undefined) return spawn(options.send);
   const isClusterMember = (peer: string): boolean => options.log.machine.hosts.get(peer) !== null;
-  return new SnapshotCourier(
+  return new BulkSnapshotRouter(
     { group, send: options.send, report, log: log.log, carrier, isClusterMember },
     spawn,
   );

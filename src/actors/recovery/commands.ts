@@ -5,7 +5,7 @@ import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { nodeId, operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { PendingCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
 import { agentUnavailableError } from '../calls.ts';
 import type { OpenedGroup } from '../era/open.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';

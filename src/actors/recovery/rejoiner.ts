@@ -14,7 +14,7 @@ import type { GroupChangeMessage } from '../consensus/changes.ts';
 import { REJOIN_KEY } from '../consensus/owner-records.ts';
 import type { SpawnedGroup } from '../era/spawn.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
-import type { PeerBook } from '../membership/peers.ts';
+import type { PeerAddressBook } from '../membership/peer-address-book.ts';
 import type { NodeView } from '../view/view.ts';
 
 export interface RejoinerDependencies extends Pick<SpawnedGroup, 'log' | 'replica' | 'owner'> {
@@ -22,7 +22,7 @@ export interface RejoinerDependencies extends Pick<SpawnedGroup, 'log' | 'replic
   readonly isJoined: boolean;
   readonly storage: Storage;
   readonly view: NodeView;
-  readonly peers: PeerBook;
+  readonly peers: PeerAddressBook;
   readonly changes: ActorRef<GroupChangeMessage>;
 }
 

@@ -3,11 +3,11 @@
  */
 import { FEATURE_FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
-import { firstAlignedTickUs } from '../../util/beat.ts';
+import { firstAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
-import type { MigrationObserved } from '../view/flag-choices.ts';
+import type { MigrationObserved } from '../view/migration-flag-tracker.ts';
 import type { Rollouts } from './rollouts.ts';
 
 /**

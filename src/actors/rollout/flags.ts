@@ -17,13 +17,13 @@ import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { PendingCalls } from '../../util/open-calls.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
 import type { PeerEvent } from '../router.ts';
 import { rolloutActor } from './actor.ts';
-import { parseFlagRules, parseRolloutOrder } from './forms.ts';
 import { Rollouts } from './rollouts.ts';
+import { parseFlagRules, parseRolloutOrder } from './schemas.ts';
 
 export class NodeFlags {
   readonly protocol: PeerProtocol = {

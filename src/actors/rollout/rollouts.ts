@@ -10,8 +10,8 @@ import {
   withMigrationObservations,
 } from '../../protocols/rollout/rollout.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
-import type { MigrationObserved } from '../view/flag-choices.ts';
-import { parseMigrationObservation, ROLLOUT_DOCUMENT_KIND } from './forms.ts';
+import type { MigrationObserved } from '../view/migration-flag-tracker.ts';
+import { parseMigrationObservation, ROLLOUT_DOCUMENT_KIND } from './schemas.ts';
 
 export class Rollouts extends Shelf<Rollout> {
   constructor(dependencies: ShelfDependencies) {

@@ -9,7 +9,7 @@ import {
   HostRecordGossip,
   predatesBoot,
 } from '../../protocols/sync/records.ts';
-import { firstAlignedTickUs } from '../../util/beat.ts';
+import { firstAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { ActorContext } from '../host/system.ts';
 import { type HostsChangedMessage, spawnHostWatchingActor } from '../membership/actor-body.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
@@ -39,11 +39,11 @@ class HostRecordActor {
   readonly #peersWithLoggedForgery = new Set<string>();
 
   constructor(dependencies: ProtocolDependencies, context: Context) {
-    const { self, group, notary, random, view } = dependencies;
+    const { self, group, hostSigner, random, view } = dependencies;
     this.#dependencies = dependencies;
     this.#core = new HostRecordGossip({
       self,
-      notary,
+      hostSigner,
       bootCount: group.bootCount,
       random: random.stream('records'),
     });

@@ -23,7 +23,7 @@ import type { DwcpError } from '../../util/errors.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
-import { MigrationFlagTracker } from './flag-choices.ts';
+import { MigrationFlagTracker } from './migration-flag-tracker.ts';
 
 /** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;

@@ -8,7 +8,7 @@ import type { Fencing, VmHostServices } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
 import { HostFencer, type HostFencerInput, hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
-import { nextAlignedTickUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 

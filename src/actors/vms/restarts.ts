@@ -12,7 +12,7 @@ import {
 } from '../../protocols/vms/restart/loop.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
-import { nextAlignedTickUs } from '../../util/beat.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { VmEndReports } from '../node/custody/end-reports.ts';

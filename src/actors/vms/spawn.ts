@@ -36,12 +36,12 @@ import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn
 import type { StartChecks } from './adoption.ts';
 import { askAllHosts } from './ask-all.ts';
 import { definitionOf, maybeSnapshottedImages, unloggedSnapshotError } from './boot-spec.ts';
+import { VmDefinitionReader } from './definition-reader.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
 import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
 import { diskLocationFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
-import { VmDefinitionReader } from './listings.ts';
 import {
   type PortAction,
   type ProcedureDependencies,

@@ -1,7 +1,7 @@
 /** The process of an agent that is a service: its signals, its exit status, and systemd. */
 import { type Logger, pino } from 'pino';
 import { logDestination } from '../log/destination.ts';
-import { SystemdNotifier } from './service-manager.ts';
+import { SystemdNotifier } from './systemd-notifier.ts';
 
 interface SignalledAgent {
   reloadIdentity(): void;

@@ -8,7 +8,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { prepareRejoin } from '../admin/recovery.ts';
 import { type AgentDependencies, type RunningAgent, runAgent } from '../agent.ts';
 import type { AgentConfig } from '../config.ts';
-import { EmbedderRun } from './program-run.ts';
+import { EmbedderRun } from './embedder-run.ts';
 
 export interface RestartingAgentDependencies extends Omit<AgentDependencies, 'rejoin'> {
   readonly onStart: StartAgentOptions['onStart'];

@@ -8,7 +8,7 @@ import {
   type HostReports,
 } from '../inventory.ts';
 import type { WebUiAction } from './actions.ts';
-import { MigrationSummarizer, type MigrationSummary } from './migration-story.ts';
+import { MigrationSummarizer, type MigrationSummary } from './migration-summarizer.ts';
 
 export const VIEWS = ['moves', 'vms', 'inventory', 'hosts', 'group'] as const;
 export type View = (typeof VIEWS)[number];

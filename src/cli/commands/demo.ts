@@ -93,7 +93,7 @@ export function addDemoCommand(program: Command): void {
       new Option('--inside <wan>', 'internal: the network namespaces to run in').hideHelp(),
     )
     .action(async (options: DemoCommandOptions) => {
-      if (options.page) return (await import('../demo/page-demo.ts')).runWebUiDemo(options);
+      if (options.page) return (await import('../demo/web-ui-demo.ts')).runWebUiDemo(options);
       const { runDemoCommand } = await import('../demo/command.ts');
       await runDemoCommand(options);
     });

@@ -6,7 +6,7 @@ import { createServer } from 'node:net';
 import { networkInterfaces } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
-import { isWildcardAddress } from '../../actors/membership/peers.ts';
+import { isWildcardAddress } from '../../actors/membership/peer-address-book.ts';
 import { configPath } from '../../agent/config-file.ts';
 import { isLibvirtInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';

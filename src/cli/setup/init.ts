@@ -3,7 +3,7 @@
 import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
-import { allowNewCluster, formerPeersOf } from '../../actors/assembly/founder.ts';
+import { allowNewCluster, formerPeersOf } from '../../actors/assembly/former-peers.ts';
 import { GROUP_VALIDATORS } from '../../actors/options/accept.ts';
 import { createAuthority } from '../../identity/authority.ts';
 import { loadAuthority, saveAuthority } from '../../identity/files.ts';

@@ -26,9 +26,9 @@ import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
-import { QemuHandover } from '../vmm/handover/handover.ts';
+import { QemuStorageHandover } from '../vmm/handover/handover.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
-import { dialogueSteps } from '../vmm/run-dialogue.ts';
+import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
 import { DomainDataPathSelector } from './direct/memory.ts';
 import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
@@ -53,7 +53,7 @@ const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this do
 export class DomainGuest implements Guest {
   readonly reference: DomainReference;
   readonly description: GuestDescription;
-  readonly handover: QemuHandover;
+  readonly handover: QemuStorageHandover;
   readonly #domain: Domain;
   readonly #memory: DomainDataPathSelector;
   readonly #disks: DomainDisks;
@@ -77,7 +77,7 @@ export class DomainGuest implements Guest {
     const { host, pid } = domain;
     const { clock } = host;
     const { storage } = domain.process;
-    this.handover = new QemuHandover({ vm: name, monitor: domain, storage, clock });
+    this.handover = new QemuStorageHandover({ vm: name, monitor: domain, storage, clock });
     this.#memory = new DomainDataPathSelector(
       { ram: host.ram, clock, process: domain },
       arrivesOnDirectPath,
@@ -145,7 +145,7 @@ export class DomainGuest implements Guest {
   /** Begin has checked the domain in `describe`, and its job blocks changes during a hold. */
   preflight(_: PreflightOptions, done: Completion<void>): void {
     this.#domain.run(
-      dialogueSteps(this.#domain, checkMigratableRunState(this.reference.name)),
+      qmpSequenceSteps(this.#domain, checkMigratableRunState(this.reference.name)),
       done,
     );
   }

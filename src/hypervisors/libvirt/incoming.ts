@@ -22,7 +22,7 @@ import type { LibvirtDriverHost, StreamSocket } from '../../ports/libvirt/host.t
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Digests, DigestTable } from '../../ports/memory.ts';
 import type { ByteReceiveEvent, SharedStorageOffer } from '../../ports/transport.ts';
-import type { Feeder } from '../../ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder } from '../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { emulatedTpms, withPersistentTpm } from '../../protocols/libvirt/definition.ts';
@@ -173,7 +173,7 @@ export class DomainIncoming implements IncomingGuest {
   readonly #options: IncomingOptions;
   readonly #socket: StreamSocket;
   readonly #memory: ArrivingMemory | null;
-  readonly #streamFeeder: Feeder;
+  readonly #streamFeeder: MigrationStreamFeeder;
   readonly #diskDeduplicationOffer: SharedStorageOffer;
   readonly #returnPath = new ReturnPathFilter();
   #exitPollTimer: Timer | null = null;
@@ -225,7 +225,7 @@ export class DomainIncoming implements IncomingGuest {
     this.#watchQemu();
   }
 
-  recheck(done: Completion<void>): void {
+  recheckAdmission(done: Completion<void>): void {
     this.#domain.run(checkHostNeedsAtCutover(this.#domain), done);
   }
 

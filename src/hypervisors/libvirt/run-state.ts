@@ -3,14 +3,14 @@ import type { LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import { type DomainState, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
 import type { IncomingDomainRecord, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import { DomainArrival } from '../../protocols/libvirt/arrival.ts';
+import { MigrationRollback } from '../../protocols/libvirt/migration-rollback.ts';
 import type {
   OperationEffect,
   OperationInput,
   StartInput,
 } from '../../protocols/libvirt/operations.ts';
-import { MigrationRollback } from '../../protocols/libvirt/reclaim.ts';
-import { command, runCommands } from '../../protocols/vmm/dialogue.ts';
 import type { Machine } from '../../protocols/vmm/machine.ts';
+import { command, runCommands } from '../../protocols/vmm/qmp-sequence.ts';
 import { setCapabilitiesCommand } from '../../protocols/vmm/settings.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import {
@@ -22,7 +22,7 @@ import {
   tryCall,
 } from '../../util/steps.ts';
 import { StateMachineRunner } from '../vmm/machine-runner.ts';
-import { dialogueSteps } from '../vmm/run-dialogue.ts';
+import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
@@ -53,7 +53,7 @@ function restoreMigrationSettings(
   { downtimeLimitMs }: OutgoingDomainRecord,
 ): Steps<unknown> {
   const limit = command('migrate-set-parameters', { 'downtime-limit': downtimeLimitMs });
-  return dialogueSteps(
+  return qmpSequenceSteps(
     domain,
     runCommands(setCapabilitiesCommand({ 'x-ignore-shared': false }), limit),
   );

@@ -2,8 +2,8 @@
  * The real implementation of `QemuProcess`, using a QMP socket, signals and the VM's run directory.
  */
 
-import type { HandoverStorageControl } from '../../ports/handover.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
+import type { HandoverStorageControl } from '../../ports/storage-handover.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
 import type {
   PauseCause,

@@ -98,7 +98,7 @@ export class RunDirectoryRecords {
     this.#files.rename(this.#path(RELEASED_RECORD_FILE), this.#path(GUEST_RECORD_FILE));
   }
 
-  protect(): void {
+  markManaged(): void {
     this.#files.write(this.#path(NOT_ORPHAN_MARKER_FILE), '');
   }
 

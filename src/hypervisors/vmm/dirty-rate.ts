@@ -1,10 +1,10 @@
 /** Measures a VM's dirty rate by having QEMU sample pages for one second. */
 import type { Clock } from '../../ports/clock.ts';
 import type { QemuProcess } from '../../ports/vmm/process.ts';
-import { runCommand } from '../../protocols/vmm/dialogue.ts';
+import { runCommand } from '../../protocols/vmm/qmp-sequence.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type Steps, sleep } from '../../util/steps.ts';
-import { dialogueSteps } from './run-dialogue.ts';
+import { qmpSequenceSteps } from './run-qmp-sequence.ts';
 
 const POLL_INTERVAL_MS = 100;
 const POLLS_MAX = 50;
@@ -19,13 +19,13 @@ export function* measureDirtyRate(
   process: Pick<QemuProcess, 'execute' | 'reference'>,
   clock: Clock,
 ): Steps<number> {
-  yield* dialogueSteps(
+  yield* qmpSequenceSteps(
     process,
     runCommand('calc-dirty-rate', { 'calc-time': 1, 'sample-pages': 4096 }),
   );
   for (let polls = 0; polls < POLLS_MAX; polls += 1) {
     yield* sleep(clock, POLL_INTERVAL_MS);
-    const answer = yield* dialogueSteps(process, runCommand<DirtyRateReply>('query-dirty-rate'));
+    const answer = yield* qmpSequenceSteps(process, runCommand<DirtyRateReply>('query-dirty-rate'));
     if (answer.status !== 'measured') continue;
     // QEMU does not sample RAM smaller than 128 MiB, and reports -1 instead.
     const mibPerSec = answer['dirty-rate'] ?? -1;

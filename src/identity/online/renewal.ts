@@ -5,13 +5,13 @@
  */
 import { randomInt, X509Certificate } from 'node:crypto';
 import { readFileSync } from 'node:fs';
-import { untilAlignedTickMs } from '../../util/beat.ts';
+import { untilAlignedTickMs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Address } from '../../util/input/address.ts';
 import { withAuthorityLock } from '../authority-lock.ts';
 import type { Credentials } from '../credentials.ts';
+import { CRL_VALIDITY_DAYS } from '../crl-validity.ts';
 import { type IdentityFiles, replaceFile } from '../files.ts';
-import { CRL_VALIDITY_DAYS } from '../list-days.ts';
 import { nodeIdOf } from '../node-id.ts';
 import { parseRevocationList, type RevocationList } from '../revocation-list.ts';
 import { crlFileOf, signNextCrl } from '../revocation-signing.ts';

@@ -1,6 +1,6 @@
 /** Shared state: named byte arrays that one host writes and sends to other hosts of its cluster. */
 import type { Completion, DwcpError } from '../../util/errors.ts';
-import type { CallOptions } from '../../util/open-calls.ts';
+import type { CallOptions } from '../../util/pending-calls.ts';
 import type { BulkLink } from '../transport.ts';
 
 export const SHARED_STATE_LIMITS = {

@@ -3,11 +3,11 @@
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { Clock } from '../clock.ts';
 import type { DomainHook } from '../domains.ts';
-import type { HandoverStorageControl } from '../handover.ts';
 import type { GuestReference, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
+import type { HandoverStorageControl } from '../storage-handover.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
-import type { Feeder, QemuFeederOptions } from '../vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmetNeeds } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
@@ -172,7 +172,7 @@ export interface DomainStreams {
   openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): MigrationStreamCarrier;
   openDigests(vm: StreamedVm, key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
   /** As `DestinationSlot.openStreamFeeder`. */
-  openStreamFeeder(options: QemuFeederOptions, pid: number): Feeder;
+  openStreamFeeder(options: QemuFeederOptions, pid: number): MigrationStreamFeeder;
   /** Digests of a destination QEMU's own memory. */
   openDestinationDigests(pid: number, options: IncomingOptions): RamDigests;
 }

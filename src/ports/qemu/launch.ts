@@ -6,7 +6,7 @@
 import type { Completion } from '../../util/errors.ts';
 import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
-import type { Feeder, QemuFeederOptions } from '../vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess } from '../vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../vmm/ram.ts';
 import type { MigrationWarnings } from '../warnings.ts';
@@ -91,7 +91,7 @@ export interface DestinationSlot {
    * Starts passing the received migration stream to QEMU. Throws if the link to the source is
    * closed, or no QEMU listens for the stream.
    */
-  openStreamFeeder(options: QemuFeederOptions): Feeder;
+  openStreamFeeder(options: QemuFeederOptions): MigrationStreamFeeder;
   /**
    * Offers the disks that both hosts see, so that the source can send a memory page that equals a
    * block of such a disk as a reference to that block.

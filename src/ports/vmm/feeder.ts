@@ -14,7 +14,7 @@ export interface QemuFeederOptions {
 }
 
 /** Brings QEMU's migration stream from the link to the waiting QEMU. */
-export interface Feeder {
+export interface MigrationStreamFeeder {
   /** The source may send the pages separately, to be written straight into QEMU's memory. */
   readonly acceptsSeparatePages?: boolean;
   /** True while a replacement QEMU could still get the whole VM, be it by starting over. */

@@ -4,8 +4,8 @@
  */
 
 import type { Completion, DwcpError } from '../../util/errors.ts';
-import type { HandoverStorageControl } from '../handover.ts';
 import type { GuestReference } from '../hypervisor.ts';
+import type { HandoverStorageControl } from '../storage-handover.ts';
 import type { DedicatedConnection } from '../transport.ts';
 
 export type QmpArguments = Readonly<Record<string, unknown>>;

@@ -3,7 +3,7 @@
  * the stream count: the bytes per stream in each interval, and whether the link was saturated.
  */
 import type { BulkLinkLanes } from '../../ports/transport.ts';
-import type { LaneThroughputSample, StreamTunerInput } from './climber.ts';
+import type { LaneThroughputSample, StreamTunerInput } from './stream-count-tuner.ts';
 
 /**
  * A lane is a slot for one bulk stream. The stream may reconnect under a new id in the same lane.

@@ -5,7 +5,7 @@
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
 import { assert } from '../../util/assert.ts';
-import type { MeasurementBounds, PathSample } from './mode-path.ts';
+import type { MeasurementBounds, PathSample } from './path-meter.ts';
 
 export interface ModeThresholds {
   /** A fast link with a round-trip time below this is classified as a `datacenter` link. */

@@ -1,7 +1,7 @@
 /** What a link has learned about its network's rate, from probes and from its own transfers. */
 import type { ProbeProgress } from '../../ports/transport.ts';
 import { isSlowerThanEncoder } from './encoding.ts';
-import type { MeasurementBounds } from './mode-path.ts';
+import type { MeasurementBounds } from './path-meter.ts';
 
 /** The most filler that a probe sends. */
 export const PROBE_BYTES: number = 4 * 2 ** 20;

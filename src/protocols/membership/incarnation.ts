@@ -2,7 +2,7 @@
  * Hosts sign their SWIM incarnation numbers. No other host can then declare a dead host alive, or
  * declare a live host dead with an incarnation too high to refute.
  */
-import type { Notary } from '../../ports/group/notary.ts';
+import type { HostSigner } from '../../ports/group/host-signer.ts';
 import type { MemberUpdate } from './types.ts';
 
 /** Each refutation raises the incarnation by one. A restart jumps to the next multiple of this. */
@@ -15,10 +15,11 @@ export function incarnationSigningInput(member: string, incarnation: number): Ui
 }
 
 export function hasValidIncarnationProof(
-  notary: Notary,
+  hostSigner: HostSigner,
   { member, incarnation, proof }: MemberUpdate,
 ): boolean {
   return (
-    proof !== null && notary.isSignedBy(member, incarnationSigningInput(member, incarnation), proof)
+    proof !== null &&
+    hostSigner.isSignedBy(member, incarnationSigningInput(member, incarnation), proof)
   );
 }

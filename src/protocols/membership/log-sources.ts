@@ -1,13 +1,14 @@
 /** Chooses the peers from which a non-voter tries to read the log. */
-import { rankFeeders } from './feeders.ts';
+
 import { nameHash } from './name-hash.ts';
+import { rankUpstreams } from './upstreams.ts';
 
 export interface LogSourceFacts {
   readonly self: string;
   /** The voters as this host last heard of them. */
   readonly voters: readonly string[];
-  /** The hosts assigned to supply this host with the log, best first. See `logFeedersOf`. */
-  readonly feeders: readonly string[];
+  /** The hosts assigned to supply this host with the log, best first. See `logUpstreamsOf`. */
+  readonly upstreams: readonly string[];
   readonly peers: readonly string[];
   readonly isDown: (peer: string) => boolean;
   /** How long this host has been without a known leader. */
@@ -27,13 +28,13 @@ const EXTRA_SOURCE_ROTATION_US = 5_000_000;
 export function chooseLogSources({
   self,
   voters,
-  feeders,
+  upstreams,
   peers,
   isDown,
   leaderlessUs,
 }: LogSourceFacts): readonly string[] {
   const salt = nameHash(self, 0);
-  const rankedSources = [...new Set([...feeders, ...rankFeeders(self, voters)])];
+  const rankedSources = [...new Set([...upstreams, ...rankUpstreams(self, voters)])];
   const firstUpIndex = rankedSources.findIndex((peer) => !isDown(peer));
   const sources = firstUpIndex < 0 ? rankedSources : rankedSources.slice(0, firstUpIndex + 1);
   const searchRound = Math.floor(leaderlessUs / EXTRA_SOURCE_ROTATION_US);
@@ -41,7 +42,7 @@ export function chooseLogSources({
   // There is still no leader, so also try other peers in turn. The assigned source may be up but
   // have no log to serve, or all voters may have been replaced while this host was offline.
   const extraSources = [
-    feeders[searchRound % feeders.length],
+    upstreams[searchRound % upstreams.length],
     peers[(salt + searchRound) % peers.length],
   ];
   return [...sources, ...extraSources.filter((peer) => peer !== undefined)];

@@ -10,7 +10,7 @@
  * still hears from some other host. An isolated host cannot tell whether its peers or its own
  * network failed.
  */
-import type { Notary } from '../../ports/group/notary.ts';
+import type { HostSigner } from '../../ports/group/host-signer.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import { GossipQueue } from './gossip.ts';
 import { hasValidIncarnationProof, incarnationSigningInput } from './incarnation.ts';
@@ -31,7 +31,7 @@ export interface MembershipOptions {
   /** Must be higher than any incarnation that this host used before it restarted. */
   readonly incarnation: number;
   readonly random: RandomStream;
-  readonly notary: Notary;
+  readonly hostSigner: HostSigner;
 }
 
 export const PROBE_INTERVAL_US = 1_000_000;
@@ -70,7 +70,7 @@ type DigestMismatch = {
 export class Membership {
   readonly #self: string;
   readonly #random: RandomStream;
-  readonly #notary: Notary;
+  readonly #hostSigner: HostSigner;
   readonly #members = new MemberTable();
   readonly #gossipQueue = new GossipQueue();
   readonly #probeTargetPicker: ProbeTargetPicker;
@@ -99,8 +99,8 @@ export class Membership {
   #nowUs = 0;
   #effects: MembershipEffect[] = [];
 
-  constructor({ self, incarnation, random, notary }: MembershipOptions) {
-    this.#notary = notary;
+  constructor({ self, incarnation, random, hostSigner }: MembershipOptions) {
+    this.#hostSigner = hostSigner;
     this.#self = self;
     this.#setOwnIncarnation(incarnation);
     this.#random = random;
@@ -153,7 +153,7 @@ export class Membership {
   }
 
   #setOwnIncarnation(incarnation: number): void {
-    const proof = this.#notary.sign(incarnationSigningInput(this.#self, incarnation));
+    const proof = this.#hostSigner.sign(incarnationSigningInput(this.#self, incarnation));
     this.#members.set(this.#self, { health: 'alive', incarnation, proof, suspicion: null });
     this.#peersWithSameDigest.clear();
   }
@@ -450,7 +450,7 @@ export class Membership {
       return;
     }
     const isIncarnationRaised = incarnation > known.incarnation;
-    if (isIncarnationRaised && !hasValidIncarnationProof(this.#notary, statement)) return;
+    if (isIncarnationRaised && !hasValidIncarnationProof(this.#hostSigner, statement)) return;
     const { proof } = isIncarnationRaised ? statement : known;
     const accusers = new Set(accuser === undefined ? [] : [accuser]);
     const suspicion = health === 'suspect' ? { sinceUs: this.#nowUs, accusers } : null;
@@ -481,7 +481,7 @@ export class Membership {
     const { health, incarnation } = statement;
     if (incarnation < this.#incarnation) return;
     if (health === 'alive' && incarnation === this.#incarnation) return;
-    if (incarnation > this.#incarnation && !hasValidIncarnationProof(this.#notary, statement))
+    if (incarnation > this.#incarnation && !hasValidIncarnationProof(this.#hostSigner, statement))
       return;
     this.#setOwnIncarnation(incarnation + 1);
     if (health !== 'alive') this.#adjustLocalHealth(1);

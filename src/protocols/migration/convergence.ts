@@ -7,7 +7,7 @@
 import type { Interval } from '../../ports/placement.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { estimateTimeLeftMs } from '../forecast/duration.ts';
-import type { DirtyBytesTrend } from './ladder-trend.ts';
+import type { DirtyBytesTrend } from './dirty-trend.ts';
 
 export interface ConvergenceInput {
   /** Rounds done so far; the first sends everything. */

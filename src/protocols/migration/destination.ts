@@ -77,7 +77,7 @@ export type {
   PreparedGuest,
 } from './destination/types.ts';
 
-export class DestinationMachine {
+export class DestinationStateMachine {
   readonly #state: DestinationState;
 
   constructor(options: DestinationOptions) {

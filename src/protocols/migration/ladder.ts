@@ -20,7 +20,7 @@ import {
   type ConvergenceInput,
   decideConvergence,
 } from './convergence.ts';
-import { type DirtyBytesTrend, DirtyTrendTracker } from './ladder-trend.ts';
+import { type DirtyBytesTrend, DirtyTrendTracker } from './dirty-trend.ts';
 
 export interface LadderOptions {
   /** The downtime allowed at the start. */

@@ -107,7 +107,7 @@ export type {
   SourceResult,
 } from './source/types.ts';
 
-export class SourceMachine {
+export class SourceStateMachine {
   readonly #state: SourceState;
 
   constructor(options: SourceOptions) {

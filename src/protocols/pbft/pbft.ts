@@ -36,7 +36,7 @@ export function createPbft(options: PbftOptions): Pbft {
       primary: state.primary,
       clusterActiveView: clusterActiveView(state),
       halted: state.haltReason,
-      isCheckingForLostVotes: state.isCheckingRollback,
+      isCheckingRollback: state.isCheckingRollback,
       stuckReason: state.stallReason,
       pending: state.pendingRequests.size,
       waiting: state.ownRequests.count,

@@ -268,7 +268,7 @@ export interface PbftStatus extends ViewStatus {
    */
   readonly clusterActiveView: number | null;
   readonly halted: string | null;
-  readonly isCheckingForLostVotes: boolean;
+  readonly isCheckingRollback: boolean;
   /**
    * Why the cluster executes nothing, or null. It is set once as many views in a row have failed as
    * there are voters, so every voter has been tried as primary. The replicas keep trying.

@@ -11,7 +11,7 @@ import { PlacementChecker } from './checker.ts';
 import { costAfterAssignment, type HostAssignment, reorderToSatisfyRules } from './choices.ts';
 import type { Cluster, MigrationRoute } from './cluster.ts';
 import { smallestConflictingRuleSet } from './conflict.ts';
-import { balancedMemoryFractionMax, balanceMemory } from './levelling.ts';
+import { balancedMemoryFractionMax, balanceMemory } from './memory-balance.ts';
 import { searchRepacking } from './repacking.ts';
 import { DemandEstimator, uncontendedBytesPerSec } from './schedule/demands.ts';
 import { estimateTimetable } from './schedule/timetable.ts';

@@ -8,8 +8,8 @@
 import type { ElectionState } from '../consensus/election-state.ts';
 import { isVoter, voterSetsOf } from './configuration/configuration.ts';
 import { type VoteResult, voteResult } from './configuration/quorum.ts';
-import { coversLostTail } from './damage.ts';
 import type { PreVoteReply, PreVoteRequest, VoteReply, VoteRequest } from './data.ts';
+import { coversLostTail } from './lost-tail.ts';
 import { dropForwardedReads } from './reads/read-drop.ts';
 import { expireForwardedReads } from './reads/read-index.ts';
 import {

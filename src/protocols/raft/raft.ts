@@ -16,6 +16,7 @@ import { onApplied } from './apply.ts';
 import type { Entry } from './data.ts';
 import { onWritesDurable } from './durable.ts';
 import { electionStateOf, onElectionTimer, startPreVote } from './election.ts';
+import { transferLeadership } from './leadership-transfer.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { wakeIfNeeded } from './quiescence.ts';
 import { startRead } from './reads/read-index.ts';
@@ -28,7 +29,6 @@ import { onSnapshotChunkRead } from './snapshots/transfer.ts';
 import { start } from './start.ts';
 import { ReplicaState } from './state.ts';
 import { statusOf } from './status.ts';
-import { transferLeadership } from './succession.ts';
 import type { Effect, Input, Raft, RaftOptions, Timed } from './types.ts';
 
 /** Creates a replica from its stored state. Its first input must be `start`. */

@@ -5,11 +5,11 @@
 import type { RandomStream } from '../../ports/random.ts';
 import { assert } from '../../util/assert.ts';
 import { ConfigurationHistory } from './configuration/history.ts';
-import { lostTailEndOf } from './damage.ts';
 import type { Configuration, Entry, LogIndex, Message, ReplicaId, Snapshot, Term } from './data.ts';
 import { DiskQueue } from './disk-queue.ts';
 import { checkedLimits, checkedTiming } from './limits.ts';
 import { type LogPosition, RaftLog } from './log.ts';
+import { lostTailEndOf } from './lost-tail.ts';
 import { ReadQueue } from './reads/read-queue.ts';
 import type { FollowerProgress } from './replication/progress.ts';
 import type { Effect, RaftLimits, RaftOptions, RaftTiming, Restored, Role } from './types.ts';
@@ -71,7 +71,7 @@ export class ReplicaState {
   readonly votes: Map<ReplicaId, boolean> = new Map();
   /** The leader asked for this election, so voters may vote although they just heard from it. */
   isTransferCampaign = false;
-  /** This election needs every voter's vote, because a log has a corrupt tail. See `damage.ts`. */
+  /** This election needs every voter's vote, because a log has a corrupt tail. See `lost-tail.ts`. */
   isUnanimousCampaign = false;
   /** The voters in {@link votes} that granted a pre-vote although their log's tail is corrupt. */
   readonly damagedPreVoters: Set<ReplicaId> = new Set();

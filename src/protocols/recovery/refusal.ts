@@ -1,7 +1,7 @@
 /** Decides whether a host may force a recovery, from what it and the hosts that it reaches know. */
 import { DwcpError } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { findReachableQuorum } from './election.ts';
+import { findReachableQuorum } from './reachable-quorum.ts';
 import { hasNewerLog, isOriginalMember, type Survivor } from './survivors.ts';
 
 const RECOVER_COMMAND = 'dwcp group recover --host-is-fenced';

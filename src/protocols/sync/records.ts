@@ -9,7 +9,7 @@
  *
  * The exchange is stateless, so a lost message costs only one round.
  */
-import type { Notary } from '../../ports/group/notary.ts';
+import type { HostSigner } from '../../ports/group/host-signer.ts';
 import type { RandomStream } from '../../ports/random.ts';
 import { type LocalRecord, RecordTable, recordBytesToSign } from './record-table.ts';
 import type {
@@ -23,7 +23,7 @@ export interface HostRecordGossipOptions {
   readonly self: string;
   /** How often this host has started. */
   readonly bootCount: number;
-  readonly notary: Notary;
+  readonly hostSigner: HostSigner;
   readonly random: RandomStream;
 }
 
@@ -118,13 +118,13 @@ export class HostRecordGossip {
   }
 
   #write(body: Uint8Array): readonly RecordEffect[] {
-    const { self: host, notary, random } = this.#options;
+    const { self: host, hostSigner, random } = this.#options;
     this.#renewalIntervalFraction = this.get(host) === null ? random.below(1_000) / 1_000 : 1;
     this.#ownRecordVersion += 1;
     const unsignedRecord = { host, version: this.#ownRecordVersion, body };
     const record = {
       ...unsignedRecord,
-      proof: notary.sign(recordBytesToSign(unsignedRecord)),
+      proof: hostSigner.sign(recordBytesToSign(unsignedRecord)),
       writtenUs: this.#nowUs,
     };
     this.#table.set(record);
@@ -212,10 +212,10 @@ export class HostRecordGossip {
   }
 
   #onRecord(from: string, record: TransmittedRecord): readonly RecordEffect[] {
-    const { self, notary } = this.#options;
+    const { self, hostSigner } = this.#options;
     const { host, version, body, proof, ageMs } = record;
     if (!this.#hosts.has(host) || !this.#table.isNewer(record)) return [];
-    if (!notary.isSignedBy(host, recordBytesToSign(record), proof))
+    if (!hostSigner.isSignedBy(host, recordBytesToSign(record), proof))
       return [{ type: 'forged', from, host }];
     // A peer has a newer record of this host than we do, written before our disk was replaced. Do
     // not store it, but make sure that our next version is higher.

@@ -6,12 +6,12 @@ import type {
 } from '../../ports/vmm/process.ts';
 import {
   command,
-  type Dialogue,
   type QmpCommand,
+  type QmpSequence,
   runCommand,
   runCommands,
   tryCommands,
-} from './dialogue.ts';
+} from './qmp-sequence.ts';
 
 /**
  * The largest `downtime-limit` that QEMU accepts. It is set once the VM is paused, so that QEMU
@@ -81,7 +81,7 @@ export interface MigrationFeatures {
   readonly mayPostcopy?: boolean;
 }
 
-export function* readMigrationSettings(): Dialogue<MigrationSettings> {
+export function* readMigrationSettings(): QmpSequence<MigrationSettings> {
   const answers = yield* runCommands(
     command('query-migrate-capabilities'),
     command('query-migrate-parameters'),
@@ -123,7 +123,7 @@ export function needsSwitchoverAck(features: MigrationFeatures): boolean {
 export function* prepareMigration(
   side: 'source' | 'destination',
   features: MigrationFeatures = {},
-): Dialogue<void> {
+): QmpSequence<void> {
   yield* runCommands(...commandsToPrepare(yield* readMigrationSettings(), side, features));
 }
 
@@ -170,7 +170,7 @@ export function commandsToPrepare(
  * Tunes QEMU's auto-converge to throttle by `percent`. For 0 the trigger is set to its maximum and the throttle to its
  * minimum of 1%. QEMU lifts the throttle when the migration ends.
  */
-export function* throttleMigration(percent: number): Dialogue<void> {
+export function* throttleMigration(percent: number): QmpSequence<void> {
   yield* runCommand('migrate-set-parameters', {
     'throttle-trigger-threshold': percent === 0 ? 100 : 1,
     'cpu-throttle-initial': Math.max(1, percent),
@@ -183,7 +183,7 @@ export function* throttleMigration(percent: number): Dialogue<void> {
  * Applies every setting that this QEMU accepts. Settings from another host may need a feature that
  * this QEMU lacks, and one refused setting must not leave dwcp's own values in place.
  */
-export function* applySettings({ capabilities, parameters }: MigrationSettings): Dialogue<void> {
+export function* applySettings({ capabilities, parameters }: MigrationSettings): QmpSequence<void> {
   // QEMU answers much faster than it reads, so only the changes are sent.
   const currentSettings = yield* readMigrationSettings();
   const changed = filterRecord(

@@ -5,7 +5,7 @@ import type { AgentOptions } from '../../../sim/agents/agent-options.ts';
 import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
 import type { ActorDefinition, DwcpNode } from '../../../src/api.ts';
-import { PendingCalls } from '../../../src/util/open-calls.ts';
+import { PendingCalls } from '../../../src/util/pending-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
 
 const SECOND_US = 1_000_000;

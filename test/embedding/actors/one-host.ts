@@ -8,7 +8,7 @@ import type { PeerProtocol } from '../../../src/actors/protocols.ts';
 import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
-import { PendingCalls } from '../../../src/util/open-calls.ts';
+import { PendingCalls } from '../../../src/util/pending-calls.ts';
 
 export interface OneHost {
   readonly actor: DwcpNode['actor'];

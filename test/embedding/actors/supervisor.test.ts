@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Scheduler } from '../../../src/actors/embedder/actors/scheduler.ts';
 import { Supervisor } from '../../../src/actors/embedder/actors/supervisor.ts';
-import { ActorRestartTracker } from '../../../src/actors/embedder/succession.ts';
+import { ActorRestartTracker } from '../../../src/actors/embedder/restart-tracker.ts';
 import type { ActorTools, DwcpNode } from '../../../src/api.ts';
 import { QUEUE_LENGTH_MAX } from '../../../src/protocols/messaging/types.ts';
 
@@ -39,7 +39,7 @@ test('due timers that are replaced while an async handler runs do not accumulate
   const supervisor = new Supervisor(definition, scheduler as Scheduler, 'a', assert.ifError);
   supervisor.start({
     node: { id: 'a' } as DwcpNode,
-    succession: new ActorRestartTracker(),
+    restartTracker: new ActorRestartTracker(),
     onException: assert.ifError,
     send: () => {},
     createLocalDelivery: deliveryOf,

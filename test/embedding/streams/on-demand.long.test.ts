@@ -2,10 +2,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
+import { ActorRestartTracker } from '../../../src/actors/embedder/restart-tracker.ts';
 import { EmbedderStreams } from '../../../src/actors/embedder/streams/facade.ts';
-import { ActorRestartTracker } from '../../../src/actors/embedder/succession.ts';
 import type { DwcpNode, Streams } from '../../../src/api.ts';
-import { PendingCalls } from '../../../src/util/open-calls.ts';
+import { PendingCalls } from '../../../src/util/pending-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
 
 const STEP_US = 100_000;

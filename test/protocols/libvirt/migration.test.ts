@@ -7,7 +7,7 @@ import {
   readDomainLaunch,
   redirectsSpiceViewers,
 } from '../../../src/protocols/libvirt/launch.ts';
-import { MigrationRollback } from '../../../src/protocols/libvirt/reclaim.ts';
+import { MigrationRollback } from '../../../src/protocols/libvirt/migration-rollback.ts';
 import { DomainSource, type DomainSourceTag } from '../../../src/protocols/libvirt/source.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 

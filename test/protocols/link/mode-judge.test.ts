@@ -7,7 +7,7 @@ import {
   DEFAULT_MODE_THRESHOLDS,
   ModeClassifier,
 } from '../../../src/protocols/link/mode-classifier.ts';
-import type { MeasurementBounds, PathSample } from '../../../src/protocols/link/mode-path.ts';
+import type { MeasurementBounds, PathSample } from '../../../src/protocols/link/path-meter.ts';
 
 const GBIT = 125e6;
 const exactly = (value: number): MeasurementBounds => ({ lowerBound: value, upperBound: value });

@@ -7,8 +7,8 @@ import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../../src/ports/memory.ts
 import {
   type DestinationEffect,
   type DestinationInput,
-  DestinationMachine,
   type DestinationOptions,
+  DestinationStateMachine,
 } from '../../../src/protocols/migration/destination.ts';
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import type {
@@ -21,7 +21,7 @@ import { GONE, REFERENCE, type WorldOptions } from './migration-script.ts';
 import type { MigrationWorld } from './migration-world.ts';
 
 export class DestinationSide {
-  machine: DestinationMachine | null = null;
+  machine: DestinationStateMachine | null = null;
   readonly #world: MigrationWorld;
   readonly #options: WorldOptions;
 
@@ -76,7 +76,7 @@ export class DestinationSide {
   }
 
   #begin(begin: DestinationOptions['startCause']): void {
-    this.machine = new DestinationMachine({
+    this.machine = new DestinationStateMachine({
       migrationId: 'm1',
       self: 'b',
       from: 'a',

@@ -9,13 +9,13 @@ import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership
 import type {
   DestinationEffect,
   DestinationInput,
-  DestinationMachine,
+  DestinationStateMachine,
 } from '../../../src/protocols/migration/destination.ts';
 import type {
   PageComparisonResult,
   SourceEffect,
   SourceInput,
-  SourceMachine,
+  SourceStateMachine,
 } from '../../../src/protocols/migration/source.ts';
 import type {
   MigrationMessage,
@@ -94,10 +94,10 @@ export class MigrationWorld {
     this.stepSource({ type: 'start' });
   }
 
-  get source(): SourceMachine {
+  get source(): SourceStateMachine {
     return this.#source.machine;
   }
-  get destination(): DestinationMachine | null {
+  get destination(): DestinationStateMachine | null {
     return this.#destination.machine;
   }
   /** The result of the verification, once the guest has migrated. */

@@ -8,7 +8,7 @@ import {
   type PageComparisonResult,
   type SourceEffect,
   type SourceInput,
-  SourceMachine,
+  SourceStateMachine,
 } from '../../../src/protocols/migration/source.ts';
 import type { FreezeRecord } from '../../../src/protocols/migration/types.ts';
 import { failed, type Outcome, succeeded } from '../../../src/util/errors.ts';
@@ -21,7 +21,7 @@ const ABORT: OwnershipCommand = {
 };
 
 export class SourceSide {
-  machine: SourceMachine;
+  machine: SourceStateMachine;
   /**
    * Null while the session runs. A restarted agent has no session unless it had frozen the guest.
    */
@@ -80,11 +80,11 @@ export class SourceSide {
     }
   }
 
-  #newMachine(isRestored: boolean): SourceMachine {
+  #newMachine(isRestored: boolean): SourceStateMachine {
     const { records, parameters, isLinkUp } = this.#world;
     this.#isResumed = !isRestored && records.source.has('outgoing/m1');
     const freezeRecord = records.source.get('fence/m1')?.value as FreezeRecord | undefined;
-    return new SourceMachine({
+    return new SourceStateMachine({
       parameters: isRestored ? { ...parameters, verify: 'off' } : parameters,
       isPostcopy: isRestored && (freezeRecord?.postcopy ?? false),
       self: 'a',

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import fc from 'fast-check';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { encodeIntroduction } from '../../../src/actors/consensus/cluster-wire.ts';
-import { Gatekeeper } from '../../../src/actors/consensus/gatekeeper.ts';
+import { PeerAdmission } from '../../../src/actors/consensus/peer-admission.ts';
 import {
   type BatchCommand,
   LEASE_LIMITS,
@@ -188,7 +188,7 @@ test('a host with data format 4 can connect only until leases are enabled', () =
   const known = { identity: machine.upgrade.identity, directoryId: 'a', starts: [] };
   const start = { directoryId: 'a', bootCount: 1, history: [] };
   const idle = () => null;
-  const gate = new Gatekeeper({
+  const gate = new PeerAdmission({
     host: 'a',
     start,
     storedIntroduction: known,

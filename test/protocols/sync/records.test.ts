@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { simNotary } from '../../../sim/fleet/notary.ts';
+import { simHostSigner } from '../../../sim/fleet/host-signer.ts';
 import {
   decodeRecords,
   decodeReport,
@@ -25,7 +25,7 @@ class Row {
     const random = { below: (count: number) => count - 1 };
     this.cores.set(
       self,
-      new HostRecordGossip({ self, bootCount, random, notary: simNotary(self) }),
+      new HostRecordGossip({ self, bootCount, random, hostSigner: simHostSigner(self) }),
     );
     this.step(self, { type: 'hosts', hosts: new Set('abc') });
     this.step(self, { type: 'peers', peers: self === 'b' ? [] : ['b'] });

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { logFeedersOf } from '../../../src/protocols/membership/feeders.ts';
 import { GossipRings } from '../../../src/protocols/membership/rings.ts';
+import { logUpstreamsOf } from '../../../src/protocols/membership/upstreams.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
 
@@ -31,17 +31,17 @@ const unlinked = (name: string) =>
 const hasLeader = (name: string) =>
   group.runs(name) && group.node(name).ownership.group().leader !== null;
 
-function feederOf(name: string): string | undefined {
+function upstreamOf(name: string): string | undefined {
   if (VOTERS.includes(name)) return undefined;
-  return logFeedersOf(name, { voters: VOTERS, nonVoters: OTHERS, fanOutMax: FED_MAX })[0];
+  return logUpstreamsOf(name, { voters: VOTERS, nonVoters: OTHERS, fanOutMax: FED_MAX })[0];
 }
 
 /** True if the host follows the log, and has only the links that docs/internals/links.md lists. */
 function isFrugal(name: string): boolean {
   const isNeeded = (peer: string) =>
     neighboursOf(name).includes(peer) ||
-    feederOf(name) === peer ||
-    feederOf(peer) === name ||
+    upstreamOf(name) === peer ||
+    upstreamOf(peer) === name ||
     (peer !== name && VOTERS.includes(name) && VOTERS.includes(peer));
   return hasLeader(name) && linksOf(name).sort().join() === NAMES.filter(isNeeded).join();
 }
@@ -99,11 +99,11 @@ test('migrations and plans open links on demand, and the links close afterwards'
 });
 
 test('a host that receives the log from a non-voter gets it from another host when that non-voter dies', () => {
-  const feeder = feederOf('q') ?? assert.fail();
-  assert.ok(OTHERS.includes(feeder));
-  group.host(feeder).crash();
+  const upstream = upstreamOf('q') ?? assert.fail();
+  assert.ok(OTHERS.includes(upstream));
+  group.host(upstream).crash();
   group.adopts('q', 'vm4');
-  group.agents.restart(group.host(feeder));
+  group.agents.restart(group.host(upstream));
   group.until(() => NAMES.every(hasLeader), 'all follow again', 10);
 });
 

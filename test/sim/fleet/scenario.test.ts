@@ -3,7 +3,7 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { simNotary } from '../../../sim/fleet/notary.ts';
+import { simHostSigner } from '../../../sim/fleet/host-signer.ts';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import { fleetScenario } from '../../../sim/scenarios/fleet.ts';
 import { CausalContext } from '../../../src/protocols/crdt/causal-context.ts';
@@ -103,10 +103,10 @@ describe('the fleet scenario', () => {
   for (const what of ['incarnation', 'record']) {
     it(`catches hosts that accept any signature on a forged ${what}`, () => {
       const scenario = fleetScenario({
-        notaryOf: (self) => ({
-          ...simNotary(self),
+        hostSignerOf: (self) => ({
+          ...simHostSigner(self),
           isSignedBy: (host, text, proof) =>
-            Buffer.from(text).includes(what) || simNotary(self).isSignedBy(host, text, proof),
+            Buffer.from(text).includes(what) || simHostSigner(self).isSignedBy(host, text, proof),
         }),
       });
       const pattern = new RegExp(what);

@@ -19,7 +19,7 @@ import type { Delivery } from './instance.ts';
 import { LogBarriers } from './log-barriers.ts';
 import { OpenAsks } from './open-asks.ts';
 import { Peer } from './peer.ts';
-import { NOT_ROLE_HOLDER_REFUSAL, RoleMessageSender } from './role-mail.ts';
+import { NOT_ROLE_HOLDER_REFUSAL, RoleMessageSender } from './role-message-sender.ts';
 import { Scheduler } from './scheduler.ts';
 import { Supervisor } from './supervisor.ts';
 

@@ -8,26 +8,26 @@ import {
 } from '../../../protocols/messaging/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import type { CallOptions, PendingCalls } from '../../../util/open-calls.ts';
+import type { CallOptions, PendingCalls } from '../../../util/pending-calls.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
+import { ActorRestartTracker } from '../restart-tracker.ts';
 import { startupGates } from '../startup-gate.ts';
-import { ActorRestartTracker } from '../succession.ts';
 import { describeAddress, validateActorAddress } from './address.ts';
 import { decode, encode } from './codec.ts';
 import { type AnyActor, checkActors, checkActorType } from './define.ts';
 import { ActorMessageExchange } from './exchange.ts';
 import { ACTORS_PATH_PREFIX } from './peer.ts';
-import type { RoleMessage } from './role-mail.ts';
+import type { RoleMessage } from './role-message-sender.ts';
 import type { Scheduler } from './scheduler.ts';
 
 const ASK_TIMEOUT_MS = 30_000;
 
 export class EmbedderActors {
   readonly protocols: readonly PeerProtocol[];
-  readonly succession: ActorRestartTracker = new ActorRestartTracker();
+  readonly restartTracker: ActorRestartTracker = new ActorRestartTracker();
   readonly #definitions: readonly AnyActor[];
   #messageExchange: ActorMessageExchange | null = null;
 
@@ -58,7 +58,7 @@ export class EmbedderActors {
       actorExchange.supervisors.get(definition.name)?.start({
         node,
         onException,
-        succession: this.succession,
+        restartTracker: this.restartTracker,
         send: (host, message) =>
           createActorHandle(actorExchange, calls, definition, host).tell(message),
         createLocalDelivery: (payload) => actorExchange.createLocalDelivery(subject, payload),

@@ -5,7 +5,7 @@ import type { ReplyOrRefusal } from '../../../protocols/messaging/types.ts';
 import { QUEUE_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { guardedAbortController } from '../guarded-signal.ts';
-import type { ActorRestartTracker, CallingActorInstance } from '../succession.ts';
+import type { ActorRestartTracker, CallingActorInstance } from '../restart-tracker.ts';
 import { decode, encode } from './codec.ts';
 import type { AnyActor } from './define.ts';
 import type { ActorTimers } from './timers.ts';
@@ -26,7 +26,7 @@ export interface InstanceDependencies {
   readonly node: DwcpNode;
   readonly timers: ActorTimers;
   readonly send: (host: string, message: unknown) => void;
-  readonly succession: ActorRestartTracker;
+  readonly restartTracker: ActorRestartTracker;
   readonly isStopped: () => boolean;
   /** The promise that `isAwaitingNextState` stood for has resolved. */
   readonly onNextStateResolved: () => void;
@@ -73,7 +73,7 @@ export class ActorInstance implements CallingActorInstance {
   }
 
   start(): void {
-    this.#dependencies.succession.removeBackgroundCaller(this);
+    this.#dependencies.restartTracker.removeBackgroundCaller(this);
     this.#run(() => this.#dependencies.definition.initialState({ ...this.#tools }));
   }
 
@@ -93,7 +93,7 @@ export class ActorInstance implements CallingActorInstance {
   /** Makes this instance's tools and its pending promise do nothing. */
   end(): void {
     this.#hasEnded = true;
-    this.#dependencies.succession.addBackgroundCaller(this);
+    this.#dependencies.restartTracker.addBackgroundCaller(this);
   }
 
   refuseUnanswered(cause: Refusal): void {
@@ -107,7 +107,7 @@ export class ActorInstance implements CallingActorInstance {
 
   #run(code: () => unknown): void {
     try {
-      const state = this.#dependencies.succession.run(this, code);
+      const state = this.#dependencies.restartTracker.run(this, code);
       if (isThenable(state)) this.#awaitNextState(state);
       else this.#setState(state);
     } catch (thrown) {
@@ -117,18 +117,18 @@ export class ActorInstance implements CallingActorInstance {
 
   #setState(state: unknown): void {
     this.#state = state;
-    if (!this.hasEnded) this.#dependencies.succession.started(this);
+    if (!this.hasEnded) this.#dependencies.restartTracker.started(this);
   }
 
   #awaitNextState(next: PromiseLike<unknown>): void {
-    const { succession, onNextStateResolved } = this.#dependencies;
+    const { restartTracker, onNextStateResolved } = this.#dependencies;
     this.#isAwaitingNextState = true;
-    succession.addBackgroundCaller(this);
+    restartTracker.addBackgroundCaller(this);
     const onStateResolved = (state: unknown): void => {
       if (this.hasEnded) return;
       this.#setState(state);
       this.#isAwaitingNextState = false;
-      succession.removeBackgroundCaller(this);
+      restartTracker.removeBackgroundCaller(this);
       onNextStateResolved();
     };
     Promise.resolve(next).then(onStateResolved, (thrown) => this.#crash(thrown));
@@ -147,7 +147,7 @@ export class ActorInstance implements CallingActorInstance {
     try {
       contextCall();
     } catch (thrown) {
-      if (this.#dependencies.succession.isRunning(this)) throw thrown;
+      if (this.#dependencies.restartTracker.isRunning(this)) throw thrown;
       this.#crash(thrown);
     }
   }

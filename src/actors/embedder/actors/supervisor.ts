@@ -18,7 +18,7 @@ import { type ActorTimer, ActorTimers } from './timers.ts';
 
 export interface SupervisorDependencies extends Pick<EmbedderDependencies, 'node' | 'onException'> {
   readonly send: InstanceDependencies['send'];
-  readonly succession: InstanceDependencies['succession'];
+  readonly restartTracker: InstanceDependencies['restartTracker'];
   /** Makes the delivery of a timer's message. */
   readonly createLocalDelivery: (payload: Uint8Array) => Delivery;
 }
@@ -131,7 +131,7 @@ export class Supervisor implements Job {
       timers: this.#timers,
       send: dependencies.send,
       isStopped: () => this.#scheduler.isStopped,
-      succession: dependencies.succession,
+      restartTracker: dependencies.restartTracker,
       onNextStateResolved: () => {
         this.#stallWatch.onActorUnblocked();
         if (this.#mailbox.size > 0) this.#scheduler.schedule(this);
@@ -150,7 +150,7 @@ export class Supervisor implements Job {
     const text = describeThrown(thrown);
     const crashRefusal = refusal('ERR_DWCP_HANDLER_FAILED', `the actor crashed: ${text}`);
     instance.end();
-    dependencies.succession.recordCrash(instance, text);
+    dependencies.restartTracker.recordCrash(instance, text);
     instance.refuseUnanswered(crashRefusal);
     this.#instance = null;
     this.#stallWatch.onActorUnblocked();

@@ -4,7 +4,7 @@ import { assert } from '../../../util/assert.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { Elections } from '../elections/facade.ts';
-import type { ActorRestartTracker } from '../succession.ts';
+import type { ActorRestartTracker } from '../restart-tracker.ts';
 import { observeDocumentChanges } from './changes.ts';
 import { Collection, type CollectionDependencies } from './collection.ts';
 import { DocumentProposer } from './proposer.ts';
@@ -32,14 +32,14 @@ export class EmbedderDocuments {
 
   start(
     embedder: EmbedderDependencies,
-    succession: ActorRestartTracker,
+    restartTracker: ActorRestartTracker,
   ): Pick<DwcpNode, 'documents' | 'elect'> {
     assert(
       this.#collectionDependencies !== null && this.#dependencies !== null,
       'a running node has its protocols',
     );
     const { calls, onException } = embedder;
-    const elections = new Elections(this.#dependencies, embedder, succession);
+    const elections = new Elections(this.#dependencies, embedder, restartTracker);
     this.#elections = elections;
     const dependencies = { ...this.#collectionDependencies, calls, onException };
     return {

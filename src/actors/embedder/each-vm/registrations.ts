@@ -1,13 +1,13 @@
 /** The registrations of `eachVm`, which the restart of an actor neither doubles nor leaves a gap in. */
 import type { Scheduler } from '../actors/scheduler.ts';
+import type { ActorOutage, ActorRestartTracker, SupersededCheck } from '../restart-tracker.ts';
 import type { StartupGate } from '../startup-gate.ts';
-import type { ActorOutage, ActorRestartTracker, SupersededCheck } from '../succession.ts';
 import type { Registration } from './registration.ts';
 
 export interface RegistrationsDependencies {
   readonly scheduler: Scheduler;
   readonly gate: StartupGate;
-  readonly succession: ActorRestartTracker;
+  readonly restartTracker: ActorRestartTracker;
 }
 
 /** An actor whose crash has ended a `prepare`, and which is expected to register again. */
@@ -53,10 +53,10 @@ export class EachVmRegistrations implements Iterable<Registration> {
   /** Returns the function that ends the registration. */
   add(registration: Registration): () => void {
     const { signal, prepare } = registration;
-    const { succession } = this.#dependencies;
+    const { restartTracker } = this.#dependencies;
     const [isSuperseded, outageOf] = [
-      succession.trackUnnamedRegistration(),
-      succession.trackCallerOutage(),
+      restartTracker.trackUnnamedRegistration(),
+      restartTracker.trackCallerOutage(),
     ];
     const end = (): void => {
       if (!this.#activeRegistrations.delete(registration)) return;

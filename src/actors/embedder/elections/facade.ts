@@ -10,7 +10,7 @@ import type { ProtocolDependencies } from '../../protocols.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { collectionNameValidator } from '../documents/arguments.ts';
-import type { ActorRestartTracker, SupersededCheck } from '../succession.ts';
+import type { ActorRestartTracker, SupersededCheck } from '../restart-tracker.ts';
 import { Candidate, type CandidateDependencies } from './candidate.ts';
 import { noLeasesUnderPbftError } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
@@ -40,9 +40,9 @@ export class Elections {
   constructor(
     dependencies: ProtocolDependencies,
     { onException }: EmbedderDependencies,
-    succession: ActorRestartTracker,
+    restartTracker: ActorRestartTracker,
   ) {
-    this.#restartTracker = succession;
+    this.#restartTracker = restartTracker;
     const { self, applied, clock } = dependencies;
     this.#dependencies = {
       self,

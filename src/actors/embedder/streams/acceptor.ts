@@ -1,5 +1,5 @@
 /** One call of `streams.accept`: its handler, and the open streams that its signal ends. */
-import type { SupersededCheck } from '../succession.ts';
+import type { SupersededCheck } from '../restart-tracker.ts';
 import type { StreamHandler, StreamReader } from './reader.ts';
 
 export interface AcceptorDependencies {

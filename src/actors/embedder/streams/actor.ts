@@ -11,8 +11,8 @@ import {
   type StreamsEffect,
   type StreamsInput,
 } from '../../../protocols/streams/types.ts';
+import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { assert } from '../../../util/assert.ts';
-import { nextAlignedTickUs } from '../../../util/beat.ts';
 import { type DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';

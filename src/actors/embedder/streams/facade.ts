@@ -6,14 +6,14 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { callable, formatValue, validateInput } from '../../../util/input/validator.ts';
-import { onAbortOrTimeout } from '../../../util/open-calls.ts';
+import { onAbortOrTimeout } from '../../../util/pending-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
 import { EMBEDDER_FEATURE } from '../feature.ts';
-import type { ActorRestartTracker } from '../succession.ts';
+import type { ActorRestartTracker } from '../restart-tracker.ts';
 import { Acceptor } from './acceptor.ts';
 import { StreamsActor, type StreamsActorMessage } from './actor.ts';
 import type { StreamEndDependencies } from './ends.ts';
@@ -47,9 +47,9 @@ export class EmbedderStreams {
   #deliverToActor: (message: StreamsActorMessage) => void = () => {};
   #onException: EmbedderDependencies['onException'] = () => {};
 
-  constructor(settings: StreamsSettings, succession: ActorRestartTracker) {
+  constructor(settings: StreamsSettings, restartTracker: ActorRestartTracker) {
     this.#settings = settings;
-    this.#restartTracker = succession;
+    this.#restartTracker = restartTracker;
   }
 
   start({ calls, onException }: EmbedderDependencies): Streams {

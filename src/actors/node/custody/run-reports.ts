@@ -7,7 +7,7 @@
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
-import { firstAlignedTickUs } from '../../../util/beat.ts';
+import { firstAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
 import { migrationIdOfAttempt } from '../../ids.ts';

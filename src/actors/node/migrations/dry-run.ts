@@ -18,13 +18,13 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-import { preflightGuestAndStorage } from '../../migration/handover.ts';
 import {
   buildMigrationParameters,
   describeForMigration,
   firstRoundBytesOf,
 } from '../../migration/parameters.ts';
 import { ReceivedWarnings } from '../../migration/received-warnings.ts';
+import { preflightGuestAndStorage } from '../../migration/storage-handover.ts';
 import { decodeMessage, encodeParameters, sessionPath } from '../../migration/wire.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';

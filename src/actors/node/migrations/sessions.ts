@@ -24,7 +24,7 @@ import type {
   DestinationSessionOptions,
   DestinationSpec,
 } from '../../migration/destination-options.ts';
-import type { HeldMigrationStage } from '../../migration/hold.ts';
+import type { HeldMigrationStage } from '../../migration/pending-cutovers.ts';
 import {
   migrationEndedError,
   type SessionCommand,

@@ -6,7 +6,7 @@
  *   polls a voter -> receives one snapshot -> receives entries as they are committed
  *
  * In a large cluster it reads from a non-voter that joined earlier: see
- * `protocols/membership/feeders.ts`. A follower keeps no log on disk. After a restart it fetches a
+ * `protocols/membership/upstreams.ts`. A follower keeps no log on disk. After a restart it fetches a
  * snapshot again, and starts nothing until it has one.
  */
 
@@ -15,7 +15,7 @@ import type { Random } from '../../../ports/random.ts';
 import type { SnapshotHasher } from '../../../protocols/consensus/application.ts';
 import type { OwnershipMachine } from '../../../protocols/ownership/machine.ts';
 import type { Command } from '../../../protocols/raft/types.ts';
-import { nextAlignedTickUs } from '../../../util/beat.ts';
+import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { failed, succeeded } from '../../../util/errors.ts';
 import { noQuorumError, type ReplicaStatus } from '../../consensus/messages.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';

@@ -5,17 +5,17 @@
  */
 import { join } from 'node:path';
 import type { OpenRaftLog, SnapshotCarrier } from '../../../protocols/raft/log-storage.ts';
-import { FileStateStore } from '../../../transports/state/file-shelf.ts';
+import { FileStateStore } from '../../../transports/state/file-state-store.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { StateFacade } from './facade.ts';
+import { SharedStateFacade } from './facade.ts';
 
 export class StateSnapshotCarrier implements SnapshotCarrier {
-  readonly state: StateFacade;
+  readonly state: SharedStateFacade;
   #activeDeliveryCount = 0;
 
   constructor(dataDir: string) {
-    this.state = new StateFacade(new FileStateStore(join(dataDir, 'catch-up')), 'catch-up');
+    this.state = new SharedStateFacade(new FileStateStore(join(dataDir, 'catch-up')), 'catch-up');
   }
 
   /**

@@ -18,7 +18,7 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { nodeId } from '../../../util/input/name.ts';
 import { validateInput } from '../../../util/input/validator.ts';
-import { type CallOptions, PendingCalls } from '../../../util/open-calls.ts';
+import { type CallOptions, PendingCalls } from '../../../util/pending-calls.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { handlerFailedError } from '../../embedder/guarded.ts';
@@ -29,7 +29,7 @@ import { BulkStateActor, type BulkStateActorMessage, type StateNamespace } from 
 
 const STATE_BYTES_MAX = SHARED_STATE_LIMITS.chunks * SHARED_STATE_LIMITS.chunkBytes;
 
-export class StateFacade implements SharedState {
+export class SharedStateFacade implements SharedState {
   /**
    * The transfer actor's registration, which the host uses to spawn it and route messages to it.
    */

@@ -60,7 +60,7 @@ export class HookUuidList {
     const isListStillEmpty = uuids.length === 0 && this.#installedUuidsJoined === '';
     if (this.#hook === undefined || isListStillEmpty) return done(succeeded(undefined));
     this.#installedUuidsJoined = uuids.join();
-    this.#hook.guard(uuids, done);
+    this.#hook.guardDomains(uuids, done);
   }
 }
 

@@ -6,7 +6,7 @@ import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
-import { nextAlignedTickUs } from '../../../util/beat.ts';
+import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import type { Completion, Outcome } from '../../../util/errors.ts';
 import { type InterruptibleWork, runSlice } from '../../../util/slices.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
@@ -74,7 +74,7 @@ class DomainWatcher {
   constructor(dependencies: WatchDependencies, context: Context) {
     const { libvirt, knowledge, domains, run } = dependencies;
     this.#dependencies = dependencies;
-    this.stopServingHook = libvirt.hook.serve((question, done) => {
+    this.stopServingHook = libvirt.hook.answerStartQueries((question, done) => {
       run(new AdmitDomainStart(question, knowledge), (verdict) => {
         if (verdict.ok) domains.allowed(question.name);
         else

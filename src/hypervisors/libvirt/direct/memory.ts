@@ -16,7 +16,7 @@ import { cannotHoldMigrationError } from '../../../protocols/migration/unholdabl
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import { call, type Steps } from '../../../util/steps.ts';
-import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import { qmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import {
   type DeviceStateMigrationOpener,
   DirectDomainOutgoing,
@@ -49,7 +49,7 @@ export class DomainDataPathSelector {
     const { hold = false, sharedRam, mayGoDirect: mayUseDirectPath = () => true } = options;
     if (sharedRam) checkMayAddSharedRam(domain);
     const shared = ram.find(process.reference.pid);
-    const nestedVirtProblem = yield* dialogueSteps(process, nestingObstacle());
+    const nestedVirtProblem = yield* qmpSequenceSteps(process, nestingObstacle());
     const obstacle =
       shared === null
         ? 'its RAM is not shared'
@@ -83,7 +83,7 @@ export class DomainDataPathSelector {
     openDeviceMigration: DeviceStateMigrationOpener,
   ): Steps<OutgoingMigration> {
     const { process } = this.#dependencies;
-    const mustRecheckNestedVirt = yield* dialogueSteps(
+    const mustRecheckNestedVirt = yield* qmpSequenceSteps(
       process,
       checkNestingAtStart(process.reference.name),
     );

@@ -27,9 +27,9 @@ import {
   disksOf,
   nvramFilesOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
-import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
+import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
@@ -37,7 +37,7 @@ import { NO_DISKS, pickDiskDescription, readDiskParameters } from '../../vmm/dis
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { parseDrives } from '../../vmm/inventory.ts';
-import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import { qmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { withDiskReactivation } from './reactivation.ts';
 
 export interface DomainDisksDependencies {
@@ -76,7 +76,7 @@ export class DomainDisks extends GuestDisks {
     const hasPerDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;
     if (disks.length === 0 && !hasPerDiskChoices) return { launch: { disks: NO_DISKS }, disks: [] };
     const declared = declaredSharedFiles(domain, sharedPaths);
-    const blocks = yield* dialogueSteps(monitor, runCommand('query-block'));
+    const blocks = yield* qmpSequenceSteps(monitor, runCommand('query-block'));
     const source = { process: monitor, files: host.files, declaredSharedFiles: new Set(declared) };
     const found = yield* findDisks(
       { ...source, drives: drivesWithLibvirtNames(blocks, disks) },
@@ -87,7 +87,7 @@ export class DomainDisks extends GuestDisks {
     if (diskParameters.copied.length > 0)
       checkNoCheckpointLost(
         diskParameters,
-        parseBlockNodes(yield* dialogueSteps(monitor, runCommand('query-named-block-nodes'))),
+        parseBlockNodes(yield* qmpSequenceSteps(monitor, runCommand('query-named-block-nodes'))),
       );
     const { contents } = host;
     const files =

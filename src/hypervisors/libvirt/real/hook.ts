@@ -59,7 +59,7 @@ export class RealHook implements DomainHook, HookState {
     );
   }
 
-  guard(uuids: readonly string[], done: Completion<void>): void {
+  guardDomains(uuids: readonly string[], done: Completion<void>): void {
     completeFromPromise(async () => {
       try {
         if (isLibvirtInstalled(this.#socket) || this.#isInstalledByThisAgent())
@@ -83,10 +83,10 @@ export class RealHook implements DomainHook, HookState {
     fs.renameSync(`${file}.new`, file);
   }
 
-  serve(answer: DomainStartQueryHandler): () => void {
+  answerStartQueries(answer: DomainStartQueryHandler): () => void {
     this.#startQueryHandler = answer;
     const uuids = this.guardedUuids();
-    if (uuids.length > 0 || this.#isInstalledByThisAgent()) this.guard(uuids, () => {});
+    if (uuids.length > 0 || this.#isInstalledByThisAgent()) this.guardDomains(uuids, () => {});
     return () => {
       this.#startQueryHandler = null;
       this.#startQueryPipe?.destroy();

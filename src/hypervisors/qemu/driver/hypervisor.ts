@@ -138,7 +138,7 @@ export class QemuHypervisor implements Hypervisor {
     });
   }
 
-  protect(reference: GuestReference): void {
+  markManaged(reference: GuestReference): void {
     this.#dependencies.launcher.protectFromOrphanKill(reference);
   }
 

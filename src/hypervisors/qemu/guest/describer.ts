@@ -17,7 +17,7 @@ import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps, startCall } from '../../../util/steps.ts';
-import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import { qmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import type { InspectedDataPathFacts } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import type { MigrationSettingsRestorer } from './settings-restorer.ts';
@@ -81,7 +81,7 @@ export class GuestDescriber {
     );
     const settings = yield* originalSettings;
     const ram = yield* probe;
-    const obstacle = ram.obstacle ?? (yield* dialogueSteps(process, nestingObstacle()));
+    const obstacle = ram.obstacle ?? (yield* qmpSequenceSteps(process, nestingObstacle()));
     // `mayGoDirect` reads the feature flag that lets dwcp copy the RAM itself, bypassing QEMU's
     // stream. Read the flag at most once and keep the value, so that the migration uses the same
     // method that is announced to the destination here.

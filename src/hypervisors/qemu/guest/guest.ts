@@ -25,17 +25,17 @@ import {
   type RunStateTag,
   RunStateTracker,
 } from '../../../protocols/qemu/source/run-state.ts';
-import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { parseOpenImages } from '../../../protocols/vmm/open-images.ts';
+import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
-import { QemuHandover } from '../../vmm/handover/handover.ts';
+import { QemuStorageHandover } from '../../vmm/handover/handover.ts';
 import { StateMachineRunner } from '../../vmm/machine-runner.ts';
-import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
+import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { openOutgoing } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import { GuestDescriber } from './describer.ts';
@@ -47,7 +47,7 @@ export class QemuGuest implements Guest {
   readonly description: GuestDescription;
   readonly process: QemuProcess;
   readonly settings: MigrationSettingsRestorer;
-  readonly handover: QemuHandover;
+  readonly handover: QemuStorageHandover;
   needs: GuestNeeds = { cpu: null, blocker: null };
   readonly #dependencies: QemuGuestDependencies;
   readonly #describer: GuestDescriber;
@@ -69,7 +69,12 @@ export class QemuGuest implements Guest {
     this.process = process;
     this.settings = new MigrationSettingsRestorer(dependencies);
     const { storage, reference } = process;
-    this.handover = new QemuHandover({ vm: reference.name, monitor: process, storage, clock });
+    this.handover = new QemuStorageHandover({
+      vm: reference.name,
+      monitor: process,
+      storage,
+      clock,
+    });
     this.#dependencies = dependencies;
     this.#describer = new GuestDescriber(dependencies, this.settings);
     this.#shutdownWatch = new ShutdownWatch(process);
@@ -228,7 +233,7 @@ export class QemuGuest implements Guest {
     if (!this.settings.isRestoring) yield* this.#describer.probeRamOnce();
     // Skip these extra QMP queries during a migration, where they could add to the downtime.
     if (!this.settings.isMigrating) yield* call<void>((done) => this.refreshNeeds(done));
-    const { running } = yield* dialogueSteps(
+    const { running } = yield* qmpSequenceSteps(
       process,
       runCommand<{ readonly running: unknown }>('query-status'),
     );
@@ -243,19 +248,19 @@ export class QemuGuest implements Guest {
 
   /** Any other state, such as an I/O error or a finished migration, is not an operator's pause. */
   *#unpause(): Steps<void> {
-    const { status } = yield* dialogueSteps(
+    const { status } = yield* qmpSequenceSteps(
       this.process,
       runCommand<{ readonly status: unknown }>('query-status'),
     );
-    if (status === 'paused') yield* dialogueSteps(this.process, runCommand('cont'));
-    if (status === 'suspended') yield* dialogueSteps(this.process, runCommand('system_wakeup'));
+    if (status === 'paused') yield* qmpSequenceSteps(this.process, runCommand('cont'));
+    if (status === 'suspended') yield* qmpSequenceSteps(this.process, runCommand('system_wakeup'));
   }
 
   *#preflight(options: PreflightOptions): Steps<void> {
     const { inspector, disks } = this.#dependencies;
     const { allowPostcopy, launchJson, isRepeat } = options;
     const isDirect = allowPostcopy !== true && this.#offersDirectPath(launchJson);
-    const runStateCheck = startDialogueSteps(
+    const runStateCheck = startQmpSequenceSteps(
       this.process,
       checkMigratableRunState(this.reference.name),
     );

@@ -10,12 +10,12 @@ import {
   restoreSettings,
   settingsToSave,
 } from '../../../protocols/qemu/source/saved-settings.ts';
-import { runCommand } from '../../../protocols/vmm/dialogue.ts';
+import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { readMigrationSettings } from '../../../protocols/vmm/settings.ts';
 import { isMigrationOver, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
-import { dialogueSteps } from '../../vmm/run-dialogue.ts';
+import { qmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 
 /** `due`: dwcp's migration has ended, but QEMU's settings are not restored yet. */
@@ -107,14 +107,14 @@ export class MigrationSettingsRestorer {
   *#readOriginalSettings(): Steps<MigrationSettings> {
     const { process, files } = this.#dependencies;
     return originalSettings(
-      yield* dialogueSteps(process, readMigrationSettings()),
+      yield* qmpSequenceSteps(process, readMigrationSettings()),
       files.savedMigrationSettings(),
     );
   }
 
   *#save(source: MigrationSettings | null): Steps<MigrationSettings> {
     const { process, files } = this.#dependencies;
-    const currentSettings = yield* dialogueSteps(process, readMigrationSettings());
+    const currentSettings = yield* qmpSequenceSteps(process, readMigrationSettings());
     files.saveMigrationSettings(
       settingsToSave(currentSettings, files.savedMigrationSettings(), source),
     );
@@ -126,9 +126,9 @@ export class MigrationSettingsRestorer {
     if (!this.isDue) return;
     // Check first, because in post-copy the VM runs long before QEMU's migration ends, and QEMU
     // would not refuse the change.
-    const info = parseMigrationInfo(yield* dialogueSteps(process, runCommand('query-migrate')));
+    const info = parseMigrationInfo(yield* qmpSequenceSteps(process, runCommand('query-migrate')));
     if (!isMigrationOver(info) || !this.isDue) return;
-    yield* dialogueSteps(process, restoreSettings(files.savedMigrationSettings()));
+    yield* qmpSequenceSteps(process, restoreSettings(files.savedMigrationSettings()));
     if (this.#mayHaveCrashLeftovers) yield* call<void>((done) => disks.removeLeftovers(done));
     this.#mayHaveCrashLeftovers = false;
     files.forgetMigrationSettings();

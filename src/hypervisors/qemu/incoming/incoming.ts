@@ -130,7 +130,7 @@ export class QemuIncoming implements IncomingQemu {
     return this.#qemu.guest.reference;
   }
 
-  recheck(done: Completion<void>): void {
+  recheckAdmission(done: Completion<void>): void {
     if (this.#currentQemu?.recheckResources) this.#currentQemu.recheckResources(done);
     else this.#answer(done, succeeded(undefined));
   }

@@ -13,7 +13,7 @@ import {
 import { prepareMigration } from '../../../protocols/vmm/settings.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../../util/errors.ts';
-import { runDialogue } from '../../vmm/run-dialogue.ts';
+import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 
 export interface DestinationStartRequest {
   readonly slot: DestinationSlot;
@@ -66,8 +66,8 @@ export function startDestination(
           step({ type: 'launched', outcome });
         });
       case 'configure': {
-        const dialogue = prepareMigration('destination', effect.features);
-        return runDialogue(qemu().guest.process, dialogue, answer);
+        const sequence = prepareMigration('destination', effect.features);
+        return runQmpSequence(qemu().guest.process, sequence, answer);
       }
       case 'execute':
         return qemu().guest.process.execute(effect.command, effect.args, answer);

@@ -7,7 +7,7 @@ import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hyperviso
 import type { Digests, DigestTable } from '../../../ports/memory.ts';
 import type { DestinationSlot, DiskDeduplicationOffer } from '../../../ports/qemu/launch.ts';
 import type { ExpectedConnection } from '../../../ports/transport.ts';
-import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
@@ -31,7 +31,7 @@ export interface TransferDependencies extends Omit<QemuFeederOptions, 'qemuSocke
 
 export class IncomingTransfers {
   readonly endpoint: IncomingEndpoint;
-  readonly feeder: Feeder;
+  readonly feeder: MigrationStreamFeeder;
   readonly #slot: DestinationSlot;
   readonly #options: IncomingOptions;
   /**

@@ -20,11 +20,11 @@ import {
 import { commandsOnVmArrival, configureInterface } from './configure.ts';
 import { type OpenedTapQueues, TapDeviceOpener } from './devices.ts';
 import { NetworkHook } from './hook.ts';
-import { onceIncomingVmLoaded } from './inherited-arrival.ts';
 import { isOpenInQemu, macvtapDeviceNumber } from './open-interfaces.ts';
 import { checkNonTapBackendsAllowed } from './other-backends.ts';
 import { PendingCommands } from './pending-commands.ts';
 import { type HostNetwork, incompatibleNetworkError, planTap, type TapPlan } from './plan.ts';
+import { onceIncomingVmLoaded } from './recovered-arrival.ts';
 import { rewriteTaps, tapOptions, withDescriptors } from './tap-options.ts';
 
 export interface NetworkDependencies {

@@ -16,13 +16,13 @@ import { readConsoleUrls } from '../consoles/listening.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { QemuGuest } from '../guest/guest.ts';
-import { RecoveredNetworkArrival } from '../network/inherited-arrival.ts';
 import { PendingCommands } from '../network/pending-commands.ts';
+import { RecoveredNetworkArrival } from '../network/recovered-arrival.ts';
 import type { RealQemuProcess } from '../process.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { QemuWithSwtpm } from '../tpm/qemu-process.ts';
 import { guestFiles } from './files.ts';
-import { RealInspector } from './inspector.ts';
+import { RealQemuInspector } from './inspector.ts';
 import { sourceMemory } from './source-memory.ts';
 
 export interface RealQemuGuestDependencies {
@@ -41,7 +41,7 @@ export class RealQemuGuest extends QemuGuest {
   readonly runDirectory: string;
   consoles: readonly string[] = [];
   readonly #process: RealQemuProcess;
-  readonly #inspector: RealInspector;
+  readonly #inspector: RealQemuInspector;
   readonly #args: readonly string[];
   readonly #networkArrival: RecoveredNetworkArrival;
   #hostPageBytes: number | null = null;
@@ -60,7 +60,7 @@ export class RealQemuGuest extends QemuGuest {
       qmp,
       cannotAccessDataDirectory(reference.pid),
     );
-    const inspector = new RealInspector(process, record, directUnderKvm);
+    const inspector = new RealQemuInspector(process, record, directUnderKvm);
     const description: GuestDescription = {
       kind: 'qemu',
       name: reference.name,

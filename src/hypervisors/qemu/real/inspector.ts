@@ -34,8 +34,8 @@ import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../vmm/disks/images/files.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
+import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { memoizingQmpClient } from '../../vmm/qmp-snapshot.ts';
 import { checkSource } from '../checks/source.ts';
 import { inlineConfigFiles } from '../config-files.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
@@ -63,7 +63,7 @@ import { describeChangeSince, type WatchedVmConfig } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
 import { readTpmRecord, tpmRecordChangeStamp, tpmStateOf } from '../tpm/record.ts';
 
-export class RealInspector implements QemuInspector {
+export class RealQemuInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
   readonly #pid: number;
   readonly #record: QemuRecord;

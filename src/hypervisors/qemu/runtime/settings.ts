@@ -2,8 +2,9 @@
  * The settings that a monitor can change and QEMU's migration does not carry. Both hosts read them
  * in the same way. A source sends only names and values, and the destination chooses the commands.
  */
-import { command, type QmpCommand } from '../../../protocols/vmm/dialogue.ts';
+
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
+import { command, type QmpCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { driveName, type QmpBlockInfo, type QmpBlockNode } from './blocks.ts';

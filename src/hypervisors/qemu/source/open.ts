@@ -12,8 +12,8 @@ import {
   enableBitmapMigration,
   parseCarriedBitmaps,
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
-import { runCommand } from '../../../protocols/vmm/dialogue.ts';
 import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { needsSwitchoverAck } from '../../../protocols/vmm/settings.ts';
 import {
   chooseDataPath,
@@ -32,7 +32,7 @@ import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests
 import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
-import { dialogueSteps, startDialogueSteps } from '../../vmm/run-dialogue.ts';
+import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState, openDedicatedConnection } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceDependencies, SourceVm } from './runner.ts';
@@ -91,7 +91,7 @@ function* openMemoryTransfer(
   const { mayPostcopy = false } = options;
   const { name, machine } = vm.description;
   const offer = decodeQemuEndpoint(options.endpoint).memory;
-  const pendingNoMigrationCheck = startDialogueSteps(vm.process, checkNoMigration(name));
+  const pendingNoMigrationCheck = startQmpSequenceSteps(vm.process, checkNoMigration(name));
   const stopDeduplication = yield* call<() => void>((done) =>
     vm.memory.enableSharedDiskReferences(options, done),
   );
@@ -153,8 +153,8 @@ function* openStream(
   try {
     const controlsSwitchover = path.route !== 'whole';
     const features = { controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
-    yield* dialogueSteps(process, prepareStreamMigration(context.settings, features));
-    yield* dialogueSteps(
+    yield* qmpSequenceSteps(process, prepareStreamMigration(context.settings, features));
+    yield* qmpSequenceSteps(
       process,
       enableBitmapMigration(confirmedBitmapsOf(context.options), false),
     );
@@ -191,10 +191,16 @@ function* openDirect(
   const pendingTrackedRam = startCall<TrackedRam>((done) => memory.trackRam(done));
   let dependencies: SourceDependencies & { readonly mayRunNestedGuest: boolean };
   try {
-    const nestedGuestCheck = startDialogueSteps(process, checkNestingAtStart(description.name));
-    yield* dialogueSteps(process, prepareDirectPathMigration(context.settings, context.hasDisks));
+    const nestedGuestCheck = startQmpSequenceSteps(process, checkNestingAtStart(description.name));
+    yield* qmpSequenceSteps(
+      process,
+      prepareDirectPathMigration(context.settings, context.hasDisks),
+    );
     const mayRunNestedGuest = yield* nestedGuestCheck;
-    yield* dialogueSteps(process, enableBitmapMigration(confirmedBitmapsOf(context.options), true));
+    yield* qmpSequenceSteps(
+      process,
+      enableBitmapMigration(confirmedBitmapsOf(context.options), true),
+    );
     dependencies = {
       ...(yield* checkAndRecordRunState(context, false)),
       mayRunNestedGuest,
@@ -226,7 +232,7 @@ function* checkAndRecordRunState(
   defersSwitchover: boolean,
 ): Steps<SourceDependencies> {
   const { process, files } = context.vm;
-  const status = runStateOf(yield* dialogueSteps(process, runCommand('query-status')));
+  const status = runStateOf(yield* qmpSequenceSteps(process, runCommand('query-status')));
   const refusal = refusalOfRunState(context.vm.description.name, status);
   if (refusal !== null) throw refusal;
   const isPausedByOperator = !isLiveRunState(status);

@@ -29,7 +29,7 @@ import {
   POSTCOPY_UNACKED_WINDOW_BYTES,
   passThroughCarrier,
 } from '../../vmm/carrier.ts';
-import { runDialogue } from '../../vmm/run-dialogue.ts';
+import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
@@ -70,7 +70,7 @@ export class StreamOutgoing implements OutgoingMigration {
 
   throttle(percent: number, done: Completion<void>): void {
     const { vm, options } = this.#dependencies;
-    if (options.mayThrottle) return runDialogue(vm.process, throttleMigration(percent), done);
+    if (options.mayThrottle) return runQmpSequence(vm.process, throttleMigration(percent), done);
     const what =
       'cannot throttle the vCPUs of the VM: the migration was started without --throttle';
     vm.memory.host.later(() =>

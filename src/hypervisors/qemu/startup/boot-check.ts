@@ -12,7 +12,7 @@ import { admitAccount } from '../confinement/admission.ts';
 import { resolveConfinement } from '../confinement/confinement.ts';
 import { checkImageOwners } from '../disks/confined-images.ts';
 import { refuseStaleImagesInArgs } from '../disks/images/stale.ts';
-import { dryRunArguments } from '../host-files/trial-options.ts';
+import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import { parseDefinedTaps } from '../network/defined-taps.ts';
 import { VmNetworks } from '../network/vm-networks.ts';
 import { checkDefinedVmFilesAllowed } from './allowed-files.ts';

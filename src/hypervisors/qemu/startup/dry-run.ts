@@ -13,15 +13,15 @@ import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
-import { supportsDryRun } from '../host-files/trial-options.ts';
+import { supportsDryRun } from '../host-files/dry-run-arguments.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { checkIncomingVmFilesAllowed } from './allowed-files.ts';
 import type { QemuHostSettings } from './destination.ts';
+import { withDryRunImages } from './dry-run-images.ts';
 import { killRunProcesses } from './managed.ts';
 import { filesNeededOnArrival } from './needed-files.ts';
 import { RealDestinationSlot } from './slot.ts';
-import { withDryRunImages } from './trial-images.ts';
 
 const QUIT_TIMEOUT_MS = 3_000;
 

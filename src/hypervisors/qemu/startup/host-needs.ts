@@ -21,7 +21,7 @@ import {
   requireDirectoryAvailable,
   type SourcePermissions,
 } from '../host-files/directories.ts';
-import { dryRunArguments } from '../host-files/trial-options.ts';
+import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths, monitorSocketsByLinkPath } from '../monitors.ts';
 import { type ConfinedStartOptions, launchConfined } from './confined-start.ts';

@@ -88,7 +88,7 @@ export class RealLauncher implements QemuLauncher {
   }
 
   protectFromOrphanKill({ socketPath }: GuestReference): void {
-    attempt(() => QemuRunDirectories.in(this.#host.dataDir).find(socketPath)?.run.protect());
+    attempt(() => QemuRunDirectories.in(this.#host.dataDir).find(socketPath)?.run.markManaged());
   }
 
   runDirectories(): readonly RunDirectory[] {

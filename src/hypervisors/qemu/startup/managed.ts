@@ -12,8 +12,8 @@ import { identifyProcess, kill, type ProcessIdentity } from '../../process-contr
 import { expandShortSymlink } from '../../short-path.ts';
 import { pidsWithArgument } from '../../vmm/find-process.ts';
 import { earlyExitError, openQmp, qmpArgument } from '../../vmm/launch.ts';
+import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { memoizingQmpClient } from '../../vmm/qmp-snapshot.ts';
 import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { RealQemuGuest } from '../real/guest.ts';

@@ -16,7 +16,7 @@ import type {
   LaunchedQemu,
 } from '../../../ports/qemu/launch.ts';
 import type { SharedStorageOffer } from '../../../ports/transport.ts';
-import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -39,7 +39,7 @@ import {
 } from '../direct/early-ram.ts';
 import { AgentOwnedRam } from '../direct/own-ram.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
-import { dryRunArguments } from '../host-files/trial-options.ts';
+import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import {
   type DestinationParameters,
   SUPPORTED_SOURCE_EXPECTATIONS,
@@ -178,7 +178,7 @@ export class RealDestinationSlot implements DestinationSlot {
     };
   }
 
-  openStreamFeeder(options: QemuFeederOptions): Feeder {
+  openStreamFeeder(options: QemuFeederOptions): MigrationStreamFeeder {
     return new QemuFeeder(options, () => this.#qemu().pid);
   }
 

@@ -4,10 +4,10 @@
  */
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { ByteReceiver } from '../../../ports/transport.ts';
-import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
 
-export class DeviceStatePipe implements Feeder {
+export class DeviceStatePipe implements MigrationStreamFeeder {
   readonly #incomingOptions: IncomingOptions;
   readonly #onEvent: QemuFeederOptions['onEvent'];
   #receiver: ByteReceiver | null;

@@ -21,7 +21,7 @@ import {
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { readOutgoingDisks } from '../disk-parameters.ts';
-import { runDialogue } from '../run-dialogue.ts';
+import { runQmpSequence } from '../run-qmp-sequence.ts';
 import { DiskSender } from './disk-sender.ts';
 import { applyImageChanges } from './image-changes.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
@@ -54,7 +54,7 @@ export class GuestDisks implements SourceDisks {
    */
   startNbdServer(done: Completion<void>): void {
     const { monitor, processDisks } = this.#dependencies;
-    runDialogue(
+    runQmpSequence(
       monitor,
       startNbdServer(processDisks.socketPath, processDisks.hasNbdSocket()),
       done,
@@ -66,7 +66,7 @@ export class GuestDisks implements SourceDisks {
   }
 
   stopNbdServer(done: Completion<void>): void {
-    runDialogue(
+    runQmpSequence(
       this.#dependencies.monitor,
       stopNbdServer(this.#dependencies.processDisks.hasNbdSocket()),
       done,
@@ -74,7 +74,7 @@ export class GuestDisks implements SourceDisks {
   }
 
   removeLeftovers(done: Completion<void>): void {
-    runDialogue(
+    runQmpSequence(
       this.#dependencies.monitor,
       cleanUpAfterDiskCopy(this.#dependencies.processDisks.hasNbdSocket()),
       done,

@@ -5,19 +5,19 @@
  */
 import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import {
-  command,
-  type Dialogue,
-  runCommand,
-  tryCommands,
-} from '../../../protocols/vmm/dialogue.ts';
-import {
   addBitmapArguments,
   homeBitmapName,
   mayHaveHomeBitmap,
 } from '../../../protocols/vmm/disks/bitmaps.ts';
+import {
+  command,
+  type QmpSequence,
+  runCommand,
+  tryCommands,
+} from '../../../protocols/vmm/qmp-sequence.ts';
 import { parseDrives } from '../inventory.ts';
 
-export function* addHomeBitmaps(targets: readonly TargetImage[], epoch: number): Dialogue<void> {
+export function* addHomeBitmaps(targets: readonly TargetImage[], epoch: number): QmpSequence<void> {
   const media = parseDrives(yield* runCommand('query-block'), '/').flatMap(
     ({ medium }) => medium ?? [],
   );

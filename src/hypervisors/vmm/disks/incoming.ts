@@ -54,7 +54,7 @@ import {
 } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { StateMachineRunner } from '../machine-runner.ts';
-import { runDialogue } from '../run-dialogue.ts';
+import { runQmpSequence } from '../run-qmp-sequence.ts';
 import { forAllDisks, forAllDisksSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
 import { applyImageChanges, writeRecords } from './image-changes.ts';
@@ -158,10 +158,10 @@ export class IncomingWithDisks implements IncomingGuest {
     return this.#dependencies.memory.reference;
   }
 
-  recheck(done: Completion<void>): void {
+  recheckAdmission(done: Completion<void>): void {
     const { memory, clock } = this.#dependencies;
     const targetCheck = this.#checkTargetsIntact();
-    if (targetCheck.ok && memory.recheck) memory.recheck(done);
+    if (targetCheck.ok && memory.recheckAdmission) memory.recheckAdmission(done);
     else clock.setTimer(clock.nowUs(), () => done(targetCheck));
   }
 
@@ -292,7 +292,7 @@ export class IncomingWithDisks implements IncomingGuest {
         return memory.loaded((loaded) => done(loaded.ok ? this.#checkTargetsIntact() : loaded));
       case 'addHomeBitmaps':
         if (memory.process === undefined) return done(succeeded(undefined));
-        return runDialogue(memory.process, addHomeBitmaps(targets, migration.epoch), done);
+        return runQmpSequence(memory.process, addHomeBitmaps(targets, migration.epoch), done);
       case 'settleRecords': {
         const files = targets.map(({ file }) => file);
         this.#pendingImageRecordWrite = writeRecords(

@@ -5,38 +5,41 @@ import type {
   StorageHandover,
   StorageHandoverParameters,
   StorageHandoverSteps,
-} from '../../../ports/handover.ts';
+} from '../../../ports/storage-handover.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { NO_STORAGE_HANDOVER } from '../../../protocols/migration/source/types.ts';
-import { type HandoverPlan, planHandover } from '../../../protocols/vmm/handover/plan.ts';
+import {
+  planStorageHandover,
+  type StorageHandoverPlan,
+} from '../../../protocols/vmm/handover/plan.ts';
 import { locksNotYetAcquired, requestRbdLocks } from '../../../protocols/vmm/handover/rbd.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
-import { dialogueSteps } from '../run-dialogue.ts';
+import { qmpSequenceSteps } from '../run-qmp-sequence.ts';
 
 const POLL_INTERVAL_MS = 5;
 /** Shorter than the source's wait for word that the VM runs. */
 const LOCK_ACQUIRE_TIMEOUT_US = 8_000_000;
 
-export interface HandoverDependencies {
+export interface StorageHandoverDependencies {
   readonly vm: string;
   readonly monitor: Pick<QemuProcess, 'execute'>;
   readonly storage: HandoverStorageControl;
   readonly clock: Clock;
 }
 
-export class QemuHandover implements StorageHandover {
+export class QemuStorageHandover implements StorageHandover {
   steps: StorageHandoverSteps = NO_STORAGE_HANDOVER;
   warnings: readonly string[] = [];
-  readonly #dependencies: HandoverDependencies;
+  readonly #dependencies: StorageHandoverDependencies;
   #filesToFlush: readonly string[] = [];
   #runningFlushCount = 0;
   /** The kernel reports a failed write only once, so a later flush would seem to succeed. */
   #flushError: DwcpError | null = null;
   #staleCephClientExpiryUs = 0;
 
-  constructor(dependencies: HandoverDependencies) {
+  constructor(dependencies: StorageHandoverDependencies) {
     this.#dependencies = dependencies;
   }
 
@@ -68,15 +71,15 @@ export class QemuHandover implements StorageHandover {
     });
   }
 
-  unlock(): void {
+  unlockImages(): void {
     this.#dependencies.monitor.execute('blockdev-set-active', { active: false }, () => {});
   }
 
-  acquire(done: Completion<void>): void {
+  acquireLocks(done: Completion<void>): void {
     runSteps(this.#dependencies.clock, this.#acquireRbdLocks(), done);
   }
 
-  ended(): void {
+  onMigrationEnded(): void {
     const { clock, storage } = this.#dependencies;
     this.#staleCephClientExpiryUs = clock.nowUs() + storage.cephStaleClientMs * 1000;
   }
@@ -85,16 +88,16 @@ export class QemuHandover implements StorageHandover {
     launchJson = '{}',
     disks = [],
     allowPostcopy,
-  }: StorageHandoverParameters): Steps<HandoverPlan> {
+  }: StorageHandoverParameters): Steps<StorageHandoverPlan> {
     const { vm, monitor, storage } = this.#dependencies;
     const { copied } = readDiskParameters({ launch: JSON.parse(launchJson), disks });
-    const plan = planHandover({
+    const plan = planStorageHandover({
       vm,
       copiedFiles: copied.map(({ file }) => file),
       mayPostcopy: allowPostcopy === true,
       resolve: (file) => storage.resolve(file),
     });
-    return yield* dialogueSteps(monitor, plan);
+    return yield* qmpSequenceSteps(monitor, plan);
   }
 
   *#check(parameters: StorageHandoverParameters): Steps<void> {
@@ -128,12 +131,12 @@ export class QemuHandover implements StorageHandover {
   *#acquireRbdLocks(): Steps<void> {
     const { vm, monitor, clock } = this.#dependencies;
     const deadlineUs = clock.nowUs() + LOCK_ACQUIRE_TIMEOUT_US;
-    let pendingLocks = yield* dialogueSteps(monitor, requestRbdLocks());
+    let pendingLocks = yield* qmpSequenceSteps(monitor, requestRbdLocks());
     while (pendingLocks.length > 0 && clock.nowUs() < deadlineUs) {
       yield* sleep(clock, POLL_INTERVAL_MS);
-      pendingLocks = yield* dialogueSteps(monitor, locksNotYetAcquired(pendingLocks));
+      pendingLocks = yield* qmpSequenceSteps(monitor, locksNotYetAcquired(pendingLocks));
     }
-    this.ended();
+    this.onMigrationEnded();
     if (pendingLocks.length === 0) return;
     const what = `"${vm}" cannot write to ${pendingLocks.map(({ image }) => image).join(', ')} yet: the source has not released Ceph's lock, which expires after about 30 s`;
     throw new DwcpError('ERR_DWCP_TIMEOUT', what);

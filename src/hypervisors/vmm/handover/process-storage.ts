@@ -3,7 +3,7 @@ import { spawn } from 'node:child_process';
 import type { BigIntStats } from 'node:fs';
 import { open, readdir, stat } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
-import type { HandoverStorageControl } from '../../../ports/handover.ts';
+import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';

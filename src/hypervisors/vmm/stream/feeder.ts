@@ -20,7 +20,7 @@ import type {
   DedicatedConnection,
   PageReceiver,
 } from '../../../ports/transport.ts';
-import type { Feeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
+import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -41,7 +41,7 @@ interface SeparatePageTransfer {
   readonly firstRamPage: number | null;
 }
 
-export class QemuFeeder implements Feeder {
+export class QemuFeeder implements MigrationStreamFeeder {
   readonly acceptsSeparatePages: boolean;
   readonly #options: QemuFeederOptions;
   /** The current QEMU's process. */

@@ -3,10 +3,10 @@
  * machine share them.
  */
 
-import type { StorageHandoverSteps } from '../../../ports/handover.ts';
 import type { DigestKey, DigestRun } from '../../../ports/memory.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { Interval } from '../../../ports/placement.ts';
+import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { ConvergenceLadder } from '../ladder.ts';

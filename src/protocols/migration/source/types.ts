@@ -1,5 +1,5 @@
 /** Inputs, effects and results of the source's half of a migration. */
-import type { StorageHandoverSteps } from '../../../ports/handover.ts';
+
 import type {
   IncomingEndpoint,
   OutgoingMigration,
@@ -8,6 +8,7 @@ import type {
 import type { DigestKey, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
+import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { ConvergenceRemedy } from '../ladder.ts';
 import type { CommonEffect, CommonInput, FreezeRecord, MigrationParameters } from '../types.ts';

@@ -16,7 +16,7 @@ import {
   migrationsInProgress,
 } from '../cluster.ts';
 import { DemandEstimator } from '../schedule/demands.ts';
-import { MigrationScheduler } from '../schedule/traffic.ts';
+import { MigrationScheduler } from '../schedule/migration-scheduler.ts';
 import {
   awaitsCutover,
   deferredToCutoverProblem,

@@ -7,7 +7,7 @@ import {
   migrationsInProgress,
 } from '../cluster.ts';
 import { type BandwidthDemand, DemandEstimator } from './demands.ts';
-import { MigrationScheduler } from './traffic.ts';
+import { MigrationScheduler } from './migration-scheduler.ts';
 
 /**
  * One migration's place in the simulated schedule. Times are infinite if its duration is unknown,

@@ -1,5 +1,5 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
-import { command, type Dialogue, runCommands } from '../../vmm/dialogue.ts';
+import { command, type QmpSequence, runCommands } from '../../vmm/qmp-sequence.ts';
 import { setCapabilitiesCommand, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../../vmm/source/prepare.ts';
 
@@ -30,7 +30,7 @@ export function parseCarriedBitmaps(
 export function* enableBitmapMigration(
   carriedBitmaps: readonly CarriedBitmaps[],
   isDirect: boolean,
-): Dialogue<void> {
+): QmpSequence<void> {
   if (carriedBitmaps.length === 0) return;
   const mapping = carriedBitmaps.map(({ node, alias, names }) => {
     return { 'node-name': node, alias, bitmaps: names.map((name) => ({ name, alias: name })) };

@@ -1,7 +1,7 @@
 /** Which of QEMU's migration settings are saved before a migration, and put back after it. */
 import type { SavedMigrationSettings } from '../../../ports/qemu/guest.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
-import { command, type Dialogue } from '../../vmm/dialogue.ts';
+import { command, type QmpSequence } from '../../vmm/qmp-sequence.ts';
 import {
   ANNOUNCE_SELF_ARGUMENTS,
   applySettings,
@@ -43,7 +43,7 @@ export function settingsToSave(
   return { capabilities, parameters: filterRecord(parameters, isChanged) };
 }
 
-export function* restoreSettings(saved: SavedMigrationSettings | null): Dialogue<void> {
+export function* restoreSettings(saved: SavedMigrationSettings | null): QmpSequence<void> {
   const settings =
     saved === 'unknown' ? leftoverCapabilityResets(yield* readMigrationSettings()) : saved;
   // Announce the VM on the network again, because a destination QEMU announces it as soon as it has

@@ -1,9 +1,9 @@
 /** The follower's handling of the leader's messages: appends, heartbeats and `timeoutNow`. */
 import { assert } from '../../../util/assert.ts';
-import { clearLostTailIfCovered } from '../damage.ts';
 import type { AppendRequest, Heartbeat, LogIndex, ReplicaId, TimeoutNow } from '../data.ts';
 import { startElection } from '../election.ts';
 import type { LogPosition } from '../log.ts';
+import { clearLostTailIfCovered } from '../lost-tail.ts';
 import { acceptQuiescence } from '../quiescence.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';

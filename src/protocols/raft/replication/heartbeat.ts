@@ -5,11 +5,11 @@
  */
 import { assert } from '../../../util/assert.ts';
 import { highestQuorumValue } from '../configuration/quorum.ts';
+import { expireLeadershipTransfer, handOverLeadership } from '../leadership-transfer.ts';
 import { endQuiescence, quiesceIfAccepted, quiescenceToAnnounce } from '../quiescence.ts';
 import { answerRead } from '../reads/read-release.ts';
 import { becomeFollower } from '../role.ts';
 import type { ReplicaState } from '../state.ts';
-import { expireLeadershipTransfer, handOverLeadership } from '../succession.ts';
 import type { FollowerProgress } from './progress.ts';
 
 export function onHeartbeatTimer(state: ReplicaState): void {

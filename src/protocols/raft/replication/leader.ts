@@ -1,11 +1,11 @@
 /** The leader's handling of its followers' replies. */
 
 import type { AppendReply, HeartbeatReply, LogIndex, SnapshotReply } from '../data.ts';
+import { continueLeadershipTransfer } from '../leadership-transfer.ts';
 import { recordPeerQuiescence } from '../quiescence.ts';
 import { discardUnusedSnapshots } from '../snapshots/pins.ts';
 import { onSnapshotProgress, resendOfferIfStalled } from '../snapshots/transfer.ts';
 import type { ReplicaState } from '../state.ts';
-import { continueLeadershipTransfer } from '../succession.ts';
 import { advanceCommit } from './commit.ts';
 import { recordFollowerContact } from './heartbeat.ts';
 import type { FollowerProgress } from './progress.ts';

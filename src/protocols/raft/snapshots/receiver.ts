@@ -5,8 +5,8 @@
  * same.
  */
 
-import { clearLostTailIfCovered } from '../damage.ts';
 import type { ReplicaId, Snapshot, SnapshotChunk, SnapshotOffer } from '../data.ts';
+import { clearLostTailIfCovered } from '../lost-tail.ts';
 import { advanceFollowerCommit } from '../replication/commit.ts';
 import { recordLeaderContact } from '../replication/follower.ts';
 import type { PartialSnapshot, ReplicaState } from '../state.ts';

@@ -1,6 +1,6 @@
 /** The NBD server from which dwcp reads a running QEMU's disks. QEMU allows only one such server. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type Dialogue, runCommand } from '../dialogue.ts';
+import { type QmpSequence, runCommand } from '../qmp-sequence.ts';
 import { isDwcpName, isPassBitmap } from './bitmaps.ts';
 import { parseBlockNodes, parseExportIds } from './block-nodes.ts';
 
@@ -9,7 +9,7 @@ import { parseBlockNodes, parseExportIds } from './block-nodes.ts';
  * `hasLeftoverServer` says that dwcp's server from an earlier migration still runs and must be stopped
  * first.
  */
-export function* startNbdServer(path: string, hasLeftoverServer: boolean): Dialogue<void> {
+export function* startNbdServer(path: string, hasLeftoverServer: boolean): QmpSequence<void> {
   const foreignExportId = parseExportIds(yield* runCommand('query-block-exports')).find(
     (id) => !isDwcpName(id),
   );
@@ -27,7 +27,7 @@ export function* startNbdServer(path: string, hasLeftoverServer: boolean): Dialo
  * Cleans up after a disk copy: stops dwcp's NBD server, if it runs, and removes the temporary dirty
  * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
  */
-export function* cleanUpAfterDiskCopy(isNbdServerRunning: boolean): Dialogue<void> {
+export function* cleanUpAfterDiskCopy(isNbdServerRunning: boolean): QmpSequence<void> {
   if (isNbdServerRunning) yield* runCommand('nbd-server-stop');
   for (const { name: node, bitmaps } of parseBlockNodes(
     yield* runCommand('query-named-block-nodes'),
@@ -42,6 +42,6 @@ export function* cleanUpAfterDiskCopy(isNbdServerRunning: boolean): Dialogue<voi
  * Stops dwcp's NBD server and removes its temporary dirty bitmaps. Does nothing if no such server
  * runs.
  */
-export function* stopNbdServer(isNbdServerRunning: boolean): Dialogue<void> {
+export function* stopNbdServer(isNbdServerRunning: boolean): QmpSequence<void> {
   if (isNbdServerRunning) yield* cleanUpAfterDiskCopy(true);
 }

@@ -1,24 +1,24 @@
 /** Decides from QEMU's block nodes what it takes to hand their storage to another host. */
 
-import type { StorageHandoverSteps } from '../../../ports/handover.ts';
+import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type Fields, fieldsOf, textOf } from '../answers.ts';
-import type { Dialogue } from '../dialogue.ts';
 import { displayName } from '../disks/ceph-names.ts';
 import { FILE_DRIVERS, filePathOfImageName } from '../disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../open-images.ts';
+import type { QmpSequence } from '../qmp-sequence.ts';
 import { findRbdLocks, queryBlockNodes } from './rbd.ts';
 
 /** Network drivers that cache writes inside QEMU, where only QEMU could flush them. */
 const WRITE_CACHING_DRIVERS: ReadonlySet<unknown> = new Set(['rbd', 'gluster']);
 
-export interface HandoverPlan extends Omit<StorageHandoverSteps, 'slowForUs'> {
+export interface StorageHandoverPlan extends Omit<StorageHandoverSteps, 'slowForUs'> {
   /** The files that QEMU never flushes. */
   readonly files: readonly string[];
   readonly warnings: readonly string[];
 }
 
-export interface HandoverFacts {
+export interface StorageHandoverFacts {
   readonly vm: string;
   readonly copiedFiles: readonly string[];
   readonly mayPostcopy: boolean;
@@ -26,7 +26,9 @@ export interface HandoverFacts {
 }
 
 /** Throws if writes could be lost. */
-export function* planHandover(facts: HandoverFacts): Dialogue<HandoverPlan> {
+export function* planStorageHandover(
+  facts: StorageHandoverFacts,
+): QmpSequence<StorageHandoverPlan> {
   const nodes = yield* queryBlockNodes();
   const noFlushNodes = nodes.filter(({ cache }) => fieldsOf(cache)['no-flush'] === true);
   refuseUnsafeWriteCaches(facts.vm, noFlushNodes);
@@ -52,7 +54,7 @@ export function* planHandover(facts: HandoverFacts): Dialogue<HandoverPlan> {
   return { ...steps, files, warnings };
 }
 
-function sharedFiles(nodes: readonly Fields[], facts: HandoverFacts): readonly string[] {
+function sharedFiles(nodes: readonly Fields[], facts: StorageHandoverFacts): readonly string[] {
   return nodes
     .filter(({ drv }) => FILE_DRIVERS.has(drv))
     .map(({ file }) => facts.resolve(filePathOfImageName(textOf(file))))

@@ -3,8 +3,14 @@
  * it first writes, and an idle guest may do so after the source is gone. So dwcp writes zero bytes.
  */
 import { type Fields, fieldsOf, listOf, textOf } from '../answers.ts';
-import { command, type Dialogue, runCommand, runCommands, tryCommands } from '../dialogue.ts';
 import { displayName } from '../disks/ceph-names.ts';
+import {
+  command,
+  type QmpSequence,
+  runCommand,
+  runCommands,
+  tryCommands,
+} from '../qmp-sequence.ts';
 
 /** Other drivers complete an empty write without telling the node below. So does detect-zeroes. */
 const PASS_THROUGH_DRIVERS: ReadonlySet<unknown> = new Set([
@@ -22,11 +28,11 @@ export interface RbdLock {
   readonly drive: string | null;
 }
 
-export function* queryBlockNodes(): Dialogue<readonly Fields[]> {
+export function* queryBlockNodes(): QmpSequence<readonly Fields[]> {
   return listOf(yield* runCommand('query-named-block-nodes', { flat: true }));
 }
 
-export function* findRbdLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLock[]> {
+export function* findRbdLocks(nodes: readonly Fields[]): QmpSequence<readonly RbdLock[]> {
   const images = nodes.filter(({ drv, ro }) => drv === 'rbd' && ro === false);
   if (images.length === 0) return [];
   const drives = listOf(yield* runCommand('query-blockstats'));
@@ -43,7 +49,7 @@ export function* findRbdLocks(nodes: readonly Fields[]): Dialogue<readonly RbdLo
 }
 
 /** Starts an empty write on each RBD drive, and returns their locks. This host must own the VM. */
-export function* requestRbdLocks(): Dialogue<readonly RbdLock[]> {
+export function* requestRbdLocks(): QmpSequence<readonly RbdLock[]> {
   const isRunning = fieldsOf(yield* runCommand('query-status'))['running'] === true;
   // QEMU aborts on a write to an inactive node. Before version 10, only resuming activates them.
   const [isActive] = isRunning
@@ -62,7 +68,7 @@ export function* requestRbdLocks(): Dialogue<readonly RbdLock[]> {
 }
 
 /** The locks on whose drives no write has completed, neither dwcp's nor the guest's. */
-export function* locksNotYetAcquired(locks: readonly RbdLock[]): Dialogue<readonly RbdLock[]> {
+export function* locksNotYetAcquired(locks: readonly RbdLock[]): QmpSequence<readonly RbdLock[]> {
   const unwrittenDrives = listOf(yield* runCommand('query-blockstats'))
     .filter(({ stats }) => fieldsOf(stats)['wr_operations'] === 0)
     .map(qemuIoDriveArgOf);

@@ -9,8 +9,8 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { fieldsOf, listOf } from '../answers.ts';
-import { command, type Dialogue, type QmpCommand, runCommand } from '../dialogue.ts';
 import { isRefusal } from '../machine.ts';
+import { command, type QmpCommand, type QmpSequence, runCommand } from '../qmp-sequence.ts';
 
 /** `impossible` includes an emulated CPU, all of whose writes go through QEMU's page tables. */
 type NestedGuestUsage = 'impossible' | 'unused' | 'used' | 'unknown';
@@ -31,7 +31,7 @@ const DIRECT_PATH_OBSTACLES: Readonly<Record<NestedGuestUsage, string | null>> =
 };
 
 /** Says why nested guests rule the direct path out. Null if they do not. */
-export function* nestingObstacle(): Dialogue<string | null> {
+export function* nestingObstacle(): QmpSequence<string | null> {
   return DIRECT_PATH_OBSTACLES[yield* readNesting()];
 }
 
@@ -39,7 +39,7 @@ export function* nestingObstacle(): Dialogue<string | null> {
  * The check just before tracking begins. Returns whether the pause must repeat it with
  * `QUERY_NESTING`, and throws if the direct path is no longer safe.
  */
-export function* checkNestingAtStart(vm: string): Dialogue<boolean> {
+export function* checkNestingAtStart(vm: string): QmpSequence<boolean> {
   const nesting = yield* readNesting();
   const error = errorForNestingUsage(vm, nesting);
   if (error !== null) throw error;
@@ -60,7 +60,7 @@ function errorForNestingUsage(vm: string, nesting: NestedGuestUsage): DwcpError 
   });
 }
 
-function* readNesting(): Dialogue<NestedGuestUsage> {
+function* readNesting(): QmpSequence<NestedGuestUsage> {
   const accelerator =
     (yield* runIfSupported(command('query-kvm'))) ??
     (yield* runIfSupported(command('query-accelerators')));
@@ -88,7 +88,7 @@ function parseNesting(answer: unknown): NestedGuestUsage {
 }
 
 /** Null if QEMU refuses the command. */
-function* runIfSupported({ command: name, args }: QmpCommand): Dialogue<unknown> {
+function* runIfSupported({ command: name, args }: QmpCommand): QmpSequence<unknown> {
   try {
     return yield* runCommand(name, args);
   } catch (error) {

@@ -5,7 +5,7 @@
 
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { command, type Dialogue, runCommand, runCommands } from '../dialogue.ts';
+import { command, type QmpSequence, runCommand, runCommands } from '../qmp-sequence.ts';
 import { commandsToPrepare, type MigrationFeatures, throttleMigration } from '../settings.ts';
 import {
   isMigrationOver,
@@ -35,19 +35,19 @@ export function throwIfAlreadyMigrating(vm: string, info: MigrationInfo): void {
   });
 }
 
-export function* checkMigratableRunState(vm: string): Dialogue<void> {
+export function* checkMigratableRunState(vm: string): QmpSequence<void> {
   const refusal = refusalOfRunState(vm, runStateOf(yield* runCommand('query-status')));
   if (refusal !== null) throw refusal;
 }
 
-export function* checkNoMigration(vm: string): Dialogue<void> {
+export function* checkNoMigration(vm: string): QmpSequence<void> {
   throwIfAlreadyMigrating(vm, parseMigrationInfo(yield* runCommand('query-migrate')));
 }
 
 export function* prepareStreamMigration(
   currentSettings: MigrationSettings,
   features: MigrationFeatures,
-): Dialogue<void> {
+): QmpSequence<void> {
   const limits = command('migrate-set-parameters', {
     // Turn off QEMU's own bandwidth limit. dwcp's rate limit and flow control already slow QEMU
     // down, and a second limit would only mask them.
@@ -62,7 +62,7 @@ export function* prepareStreamMigration(
 export function* prepareDirectPathMigration(
   currentSettings: MigrationSettings,
   hasDisks: boolean,
-): Dialogue<void> {
+): QmpSequence<void> {
   yield* runCommands(
     ...commandsToPrepare(currentSettings, 'source', { hasDisks, isDirect: true }),
     command('migrate-set-parameters', {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Dialogue } from '../../../../src/protocols/vmm/dialogue.ts';
+import type { QmpSequence } from '../../../../src/protocols/vmm/qmp-sequence.ts';
 import {
   checkNestingAtStart,
   nestedGuestSwitchoverError,
@@ -10,13 +10,13 @@ import { DwcpError, failed, succeeded } from '../../../../src/util/errors.ts';
 import { REFUSAL, TIMEOUT } from './bench.ts';
 
 /** Answers by command or property. QEMU refuses whatever `answers` lacks. */
-function play<T>(dialogue: Dialogue<T>, answers: Readonly<Record<string, unknown>>): T {
-  let next = dialogue.next([]);
+function play<T>(sequence: QmpSequence<T>, answers: Readonly<Record<string, unknown>>): T {
+  let next = sequence.next([]);
   while (!next.done) {
     const found = next.value.map(
       ({ command, args }) => answers[String(args['property'] ?? command)] ?? REFUSAL,
     );
-    next = dialogue.next(
+    next = sequence.next(
       found.map((each) => (each instanceof DwcpError ? failed(each) : succeeded(each))),
     );
   }

@@ -1,0 +1,141 @@
+/**
+ * Implements `Ownership`, the interface through which the agent reads and changes who may run each
+ * VM. Reads use the locally applied log, and proposals go to the owner actor.
+ */
+import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  VmOwnership,
+} from '../../ports/ownership/types.ts';
+import { type Completion, DwcpError, failed } from '../../util/errors.ts';
+import type { ActorRef } from '../host/system.ts';
+import type { AppliedLog, OwnershipListener } from './applied-log.ts';
+import { pbftDisabledError } from './change-errors.ts';
+import { stateDivergedError } from './cluster-errors.ts';
+import type { EngineDependencies } from './engine.ts';
+import type { OwnerMessage } from './owner.ts';
+import type { PeerAdmission } from './peer-admission.ts';
+
+export type ClusterGate = Pick<
+  PeerAdmission,
+  'identity' | 'hasSentIntroduction' | 'refusalToStartVm'
+>;
+
+export interface LogBackedOwnershipDependencies extends Pick<EngineDependencies, 'host' | 'flags'> {
+  readonly log: AppliedLog;
+  readonly owner: ActorRef<OwnerMessage>;
+  readonly gate?: ClusterGate;
+}
+
+export class LogBackedOwnership implements Ownership {
+  readonly #dependencies: LogBackedOwnershipDependencies;
+  readonly #log: AppliedLog;
+
+  constructor(dependencies: LogBackedOwnershipDependencies) {
+    this.#dependencies = dependencies;
+    this.#log = dependencies.log;
+  }
+
+  propose(
+    command: OwnershipCommand,
+    timeoutMs: number | null,
+    done: Completion<OwnershipAnswer>,
+  ): void {
+    const refusal = this.#refusalOf(command);
+    if (refusal !== null) return done(failed(refusal));
+    // Check again when the answer arrives. Meanwhile this host may have found that its replicated
+    // state differs from the majority's, or that a peer still belongs to an older cluster that may
+    // run the same VMs. Reporting failure is safe, because no VM is started.
+    const onAnswer: Completion<OwnershipAnswer> = (outcome) => {
+      const untrustedResultError = this.#divergedOrSplitClusterError(command);
+      done(untrustedResultError === null ? outcome : failed(untrustedResultError));
+    };
+    const tellResult = this.#dependencies.owner.tell({
+      type: 'propose',
+      command,
+      timeoutMs,
+      done: onAnswer,
+    });
+    if (tellResult === 'accepted') return;
+    const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
+    done(
+      failed(
+        new DwcpError(
+          code,
+          `this host cannot accept the request: ${tellResult === 'full' ? 'too many requests are queued' : 'its agent is stopping'}`,
+          { hint: 'Check the agent with "dwcp status", then try again.' },
+        ),
+      ),
+    );
+  }
+
+  get(vm: string): VmOwnership | null {
+    return this.#log.machine.get(vm);
+  }
+
+  list(): readonly VmOwnership[] {
+    return this.#log.machine.list();
+  }
+
+  onChange(listener: OwnershipListener): void {
+    this.#log.ownershipListeners.push(listener);
+  }
+
+  hasCaughtUp(): boolean {
+    return this.#log.hasCaughtUp;
+  }
+
+  history(vm: string): VmHistory | null {
+    return this.#log.machine.histories.get(vm);
+  }
+
+  highestRetiredEpoch(): number {
+    return this.#log.machine.highestUnregisteredVmEpoch;
+  }
+
+  group(): GroupView {
+    return { ...this.#log.group(), cluster: this.#clusterView() };
+  }
+
+  #clusterView(): ClusterView {
+    const { machine, hostsWithOtherDigest, divergedAt } = this.#log;
+    const identity = this.#dependencies.gate?.identity ?? machine.upgrade.identity;
+    const problem = this.#divergenceError() ?? this.#dependencies.gate?.refusalToStartVm() ?? null;
+    return {
+      identity,
+      upgradeWaitsFor:
+        identity === null || this.#log.hasCaughtUp ? machine.upgrade.hostsBlockingUpgrade() : [],
+      disagreeing: hostsWithOtherDigest,
+      isOutvoted: divergedAt !== null,
+      problem: problem === null ? null : `${problem.message}. ${problem.hint}`,
+    };
+  }
+
+  #refusalOf(command: OwnershipCommand): DwcpError | null {
+    const leavesRaft =
+      command.type === 'consent' && this.#log.machine.eraVoting.era.engine === 'raft';
+    if (leavesRaft && this.#dependencies.flags?.isOn('pbft') === false)
+      return pbftDisabledError(command.host);
+    return this.#divergedOrSplitClusterError(command);
+  }
+
+  /**
+   * Returns an error if this host must not act on a command's result. That is so if its replicated
+   * state differs from the majority's, or if the command starts a VM while a peer still belongs to
+   * an older cluster of the same hosts, which may be running that VM.
+   */
+  #divergedOrSplitClusterError({ type }: OwnershipCommand): DwcpError | null {
+    const startsVm = type === 'register' || type === 'claim';
+    return (
+      this.#divergenceError() ??
+      (startsVm ? (this.#dependencies.gate?.refusalToStartVm() ?? null) : null)
+    );
+  }
+
+  #divergenceError(): DwcpError | null {
+    const { divergedAt } = this.#log;
+    return divergedAt === null ? null : stateDivergedError(this.#dependencies.host, divergedAt);
+  }
+}

@@ -1,0 +1,287 @@
+/**
+ * The address book of this host's peers: the configured ones, and the cluster's hosts at their
+ * addresses in the log. Learned addresses are persisted, because a follower must reach a voter
+ * before it can receive the log.
+ */
+import type { PeerAddress } from '../../api.ts';
+import type { GroupHost } from '../../ports/ownership/types.ts';
+import type { Storage } from '../../ports/storage.ts';
+import type { HostPort } from '../../ports/transport.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { address as addressForm } from '../../util/input/address.ts';
+import type { ActorRef } from '../host/system.ts';
+import type { PeerOptions } from '../link/spawn.ts';
+import type { TransportMessage } from '../link/transport.ts';
+
+const LEARNED_PEERS_KEY = 'peers/met';
+/**
+ * Clusters up to this size link every pair of hosts. In larger ones, this is also the most hosts
+ * that one host forwards the replicated log to.
+ */
+const FULL_MESH_HOSTS_MAX = 32;
+
+interface LearnedPeer extends PeerAddress {
+  /** The peer was a voter or a learner when this host last received the log. */
+  readonly isSeated?: boolean;
+}
+
+export interface PeerAddressBookOptions {
+  readonly self: string;
+  readonly configured: readonly PeerAddress[];
+  /** The peers that this host had learned before it restarted. See {@link readPeers}. */
+  readonly learnedPeers: readonly LearnedPeer[];
+  /** Overrides {@link FULL_MESH_HOSTS_MAX}, so that a simulation needs fewer hosts. */
+  readonly meshHostsMax?: number | undefined;
+  readonly storage: Storage;
+  readonly linkOptionsFor: (peer: PeerAddress) => PeerOptions;
+}
+
+export class PeerAddressBook {
+  readonly #options: PeerAddressBookOptions;
+  readonly #learnedPeers: Map<string, LearnedPeer>;
+  /** The peers, other than configured ones, whose link is neither up nor being dialled. */
+  readonly #undialledPeers: Set<string>;
+  #listeningTransport: {
+    readonly transport: ActorRef<TransportMessage>;
+    readonly ownAddress: HostPort;
+  } | null = null;
+
+  constructor(options: PeerAddressBookOptions) {
+    this.#options = options;
+    this.#learnedPeers = new Map(options.learnedPeers.map((peer) => [peer.id, peer]));
+    for (const { id } of options.configured) this.#learnedPeers.delete(id);
+    this.#undialledPeers = new Set(this.isLargeCluster ? this.#learnedPeers.keys() : []);
+  }
+
+  get meshHostsMax(): number {
+    return this.#options.meshHostsMax ?? FULL_MESH_HOSTS_MAX;
+  }
+
+  /** In a large cluster, links to learned peers are opened only on demand. */
+  get isLargeCluster(): boolean {
+    const { configured } = this.#options;
+    return (
+      this.#learnedPeers.size > 0 &&
+      1 + configured.length + this.#learnedPeers.size > this.meshHostsMax
+    );
+  }
+
+  has(id: string): boolean {
+    return this.#learnedPeers.has(id) || this.isConfigured(id);
+  }
+
+  isConfigured(id: string): boolean {
+    return this.#options.configured.some((peer) => peer.id === id);
+  }
+
+  isLinkedOnDemand(id: string): boolean {
+    return this.isLargeCluster && this.#learnedPeers.has(id);
+  }
+
+  isClosed(id: string): boolean {
+    return this.#undialledPeers.has(id);
+  }
+
+  /** The peers whose link is up or being dialled. */
+  opened(): readonly PeerAddress[] {
+    return this.list().filter(({ id }) => !this.#undialledPeers.has(id));
+  }
+
+  consensusMembers(): readonly string[] {
+    return [...this.#learnedPeers.values()].flatMap(({ id, isSeated }) =>
+      isSeated === true ? [id] : [],
+    );
+  }
+
+  /** All peers, with the configured ones first. */
+  list(): readonly PeerAddress[] {
+    return [...this.#options.configured, ...this.#learnedPeers.values()];
+  }
+
+  /** This host's listening address. Null until it is listening. */
+  get own(): HostPort | null {
+    return this.#listeningTransport?.ownAddress ?? null;
+  }
+
+  setTransport(transport: ActorRef<TransportMessage>, ownAddress: HostPort): void {
+    this.#listeningTransport = { transport, ownAddress };
+    for (const { id } of this.opened()) this.#addToTransport(id);
+  }
+
+  open(id: string): void {
+    if (this.#undialledPeers.delete(id)) this.#addToTransport(id);
+  }
+
+  close(id: string): void {
+    if (!this.isLinkedOnDemand(id)) return;
+    this.#undialledPeers.add(id);
+    this.#listeningTransport?.transport.tell({ type: 'removePeer', peer: id });
+  }
+
+  /**
+   * Asks a peer to dial us. This is needed because only the host with the lower name dials a link.
+   */
+  askPeerToDial(id: string): void {
+    const address = this.list().find((peer) => peer.id === id);
+    const links = this.#listeningTransport;
+    if (
+      id > this.#options.self ||
+      !address ||
+      links === null ||
+      isWildcardAddress(links.ownAddress.host)
+    )
+      return;
+    links.transport.tell({
+      type: 'call',
+      address,
+      peer: id,
+      ownAddress: links.ownAddress,
+      done: () => {},
+    });
+  }
+
+  /**
+   * A host without a link has dialled us. Returns the options for its link, or null if it is
+   * unknown.
+   */
+  acceptDialFrom(id: string): PeerOptions | null {
+    const peer = this.#learnedPeers.get(id);
+    this.#undialledPeers.delete(id);
+    return peer === undefined ? null : this.#options.linkOptionsFor(peer);
+  }
+
+  /** Notes the address that a host or an operator gave, and opens the link to that host. */
+  learnPeerAndOpenLink(id: string, address: HostPort): void {
+    if (
+      this.#recordAddress({
+        ...this.#learnedPeers.get(id),
+        id,
+        host: address.host,
+        port: address.port,
+      })
+    )
+      this.#store();
+    this.open(id);
+  }
+
+  /** Updates the stored peer addresses from the cluster's host list, and forgets removed hosts. */
+  updateHosts(hosts: readonly GroupHost[], wasDismissed: (host: string) => boolean): void {
+    const changedHosts = hosts.filter(({ host: id, address, role }) => {
+      // The log has an empty address for a host that has not announced one.
+      const knownAddress = addressForm.read(address) ?? this.#learnedPeers.get(id);
+      return (
+        knownAddress !== undefined &&
+        this.#recordAddress({
+          id,
+          host: knownAddress.host,
+          port: knownAddress.port,
+          isSeated: role !== 'none',
+        })
+      );
+    });
+    for (const id of [...this.#learnedPeers.keys()].filter(wasDismissed)) this.forget(id);
+    if (!this.isLargeCluster) for (const id of [...this.#undialledPeers]) this.open(id);
+    if (changedHosts.length > 0) this.#store();
+  }
+
+  forget(id: string): void {
+    this.#learnedPeers.delete(id);
+    this.#undialledPeers.delete(id);
+    this.#listeningTransport?.transport.tell({ type: 'dismiss', peer: id });
+    this.#store();
+  }
+
+  /**
+   * Stores a peer's address, and returns true if anything changed. Never overrides an address from
+   * the configuration.
+   */
+  #recordAddress(peer: LearnedPeer): boolean {
+    const { id, host, port, isSeated } = peer;
+    const knownPeer = this.#learnedPeers.get(id);
+    if (id === this.#options.self || this.isConfigured(id)) return false;
+    if (knownPeer?.host === host && knownPeer.port === port && knownPeer.isSeated === isSeated)
+      return false;
+    this.#learnedPeers.set(id, peer);
+    if (knownPeer === undefined) this.#undialledPeers.add(id);
+    else if (!this.#undialledPeers.has(id)) this.#addToTransport(id);
+    return true;
+  }
+
+  #addToTransport(id: string): void {
+    const peer = this.#learnedPeers.get(id);
+    if (peer)
+      this.#listeningTransport?.transport.tell({
+        type: 'addPeer',
+        peer: this.#options.linkOptionsFor(peer),
+      });
+  }
+
+  /**
+   * Announces this host to the host at `address`. Completes with that host's id once the two are
+   * peers.
+   */
+  call(address: HostPort, done: Completion<string>): void {
+    const links = this.#listeningTransport;
+    if (links === null || isWildcardAddress(links.ownAddress.host))
+      return done(failed(noReachableAddressError(links?.ownAddress)));
+    const onAnnounced: Completion<string> = (outcome) => {
+      if (outcome.ok) this.learnPeerAndOpenLink(outcome.value, address);
+      done(outcome);
+    };
+    const tellResult = links.transport.tell({
+      type: 'call',
+      address,
+      ownAddress: links.ownAddress,
+      done: onAnnounced,
+    });
+    if (tellResult !== 'accepted')
+      done(
+        failed(
+          new DwcpError('ERR_DWCP_CLOSED', 'the agent was stopped', {
+            hint: 'Start the agent again, then repeat the request.',
+          }),
+        ),
+      );
+  }
+
+  #store(): void {
+    const bytes = new TextEncoder().encode(JSON.stringify([...this.#learnedPeers.values()]));
+    // A lost write is harmless: after a restart, addresses are learned again from the replicated
+    // log or when a peer announces itself.
+    this.#options.storage.put(LEARNED_PEERS_KEY, bytes, () => {});
+  }
+}
+
+export function readLearnedPeers(storage: Storage, done: Completion<readonly PeerAddress[]>): void {
+  storage.list('peers/', (listing) => {
+    if (!listing.ok) return done(listing);
+    const record = listing.value.find(({ key }) => key === LEARNED_PEERS_KEY);
+    done(succeeded(record === undefined ? [] : parseStoredPeers(record.value)));
+  });
+}
+
+function parseStoredPeers(bytes: Uint8Array): readonly PeerAddress[] {
+  try {
+    const list: unknown = JSON.parse(new TextDecoder().decode(bytes));
+    return Array.isArray(list) ? list.filter(isPeer) : [];
+  } catch {
+    return [];
+  }
+}
+
+function isPeer(value: unknown): value is PeerAddress {
+  const { id, host, port } = (value ?? {}) as Partial<PeerAddress>;
+  return typeof id === 'string' && typeof host === 'string' && Number.isInteger(port);
+}
+
+/** Whether `host` is a wildcard listen address, which peers cannot dial. */
+export function isWildcardAddress(host: string): boolean {
+  return host === '0.0.0.0' || host === '::' || host === '';
+}
+
+function noReachableAddressError(ownAddress: HostPort | undefined): DwcpError {
+  const what = `this host listens on ${ownAddress?.host ?? 'nothing yet'}, which is not an address that other hosts can connect to`;
+  return new DwcpError('ERR_DWCP_CONFIG', what, {
+    hint: 'Set listen to an address that the other hosts can reach, and restart the agent.',
+  });
+}

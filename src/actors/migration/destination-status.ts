@@ -1,0 +1,69 @@
+/** Builds the destination's status of a migration from what the source reports about its rounds. */
+import type { HoldStatus } from '../../api.ts';
+import {
+  type DestinationResult,
+  type DestinationStateMachine,
+  initialParameters,
+  vmNameAndEpoch,
+} from '../../protocols/migration/destination.ts';
+import type { MigrationMessage } from '../../protocols/migration/types.ts';
+import { toMigrationFault } from '../view/view.ts';
+import type { DestinationSessionOptions } from './destination-options.ts';
+import { EMPTY_TRANSFER_PROGRESS, finalPhase, PUBLIC_PHASE_OF_DESTINATION } from './progress.ts';
+import type { SessionStatus } from './shell.ts';
+
+type RoundDone = MigrationMessage & { type: 'roundDone' };
+
+export class DestinationStatusBuilder {
+  readonly #options: DestinationSessionOptions;
+  readonly #machine: DestinationStateMachine;
+  #lastRoundReport: RoundDone | null = null;
+
+  constructor(options: DestinationSessionOptions, machine: DestinationStateMachine) {
+    this.#options = options;
+    this.#machine = machine;
+  }
+
+  get isHeld(): boolean {
+    return initialParameters(this.#options.begin)?.isHeld === true;
+  }
+
+  recordRoundDone(message: RoundDone): void {
+    this.#lastRoundReport = message;
+  }
+
+  status(result: DestinationResult | null, isLinked: boolean): SessionStatus {
+    const { migrationId, from, to, begin } = this.#options;
+    const { phase, reason, failure } = this.#machine;
+    const { round = 0, remainingBytes = 0 } = this.#lastRoundReport ?? {};
+    return {
+      ...EMPTY_TRANSFER_PROGRESS,
+      remainingBytes,
+      migrationId,
+      guest: vmNameAndEpoch(begin).guestName,
+      from,
+      to,
+      side: 'destination',
+      phase: result === null ? PUBLIC_PHASE_OF_DESTINATION[phase] : finalPhase(result),
+      round,
+      totalBytes: initialParameters(begin)?.memoryBytes ?? 0,
+      goodputBytesPerSec: 0,
+      etaMs: null,
+      reason,
+      hold: this.#holdStatus(isLinked),
+      error: toMigrationFault(result?.type === 'refused' ? result.error : failure),
+      receipt: null,
+    };
+  }
+
+  #holdStatus(isLinked: boolean): HoldStatus | null {
+    const { cutoverAt = null } = initialParameters(this.#options.begin) ?? {};
+    const { phase } = this.#machine;
+    if (!this.isHeld || phase === 'discarding' || phase === 'finished') return null;
+    const isCuttingOver = phase !== 'preparing' && phase !== 'receiving';
+    const reportedDowntimeMs = this.#lastRoundReport?.heldDowntimeMs ?? null;
+    const isHolding = phase === 'receiving' && reportedDowntimeMs !== null;
+    const downtimeMs = isHolding && isLinked ? reportedDowntimeMs : null;
+    return { isHolding, downtimeMs, cutoverAt, isCuttingOver, problem: null };
+  }
+}

@@ -1,0 +1,66 @@
+/**
+ * Hands a VM's shared storage from a migration's source to its destination. Hosts that share a
+ * volume share neither its caches nor its locks.
+ *
+ *   source       prepare -> writeBack* -> (pause) -> flush -> (freeze) -> release
+ *   destination  (commit, resume) -> acquireLocks
+ *
+ * Nothing leaves the source before the commit, so an abort has nothing to take back.
+ */
+import type { Completion } from '../util/errors.ts';
+import type { DiskDescription } from './guest-description.ts';
+
+export interface StorageHandoverParameters {
+  readonly launchJson?: string;
+  /** The disks that are copied, and so are not handed over. */
+  readonly disks?: readonly DiskDescription[];
+  readonly allowPostcopy?: boolean;
+}
+
+/** The steps that a VM's storage needs. Most VMs need none, and none then adds to their downtime. */
+export interface StorageHandoverSteps {
+  readonly flushes: boolean;
+  readonly releases: boolean;
+  /** Only the guest's next write can acquire a lock, so the source must wait a while for that. */
+  readonly lingers: boolean;
+  /** For this long, the storage would delay the handover by waiting for a killed process. */
+  readonly slowForUs: number;
+}
+
+export interface StorageHandover {
+  /** As of the last `prepare`. */
+  readonly steps: StorageHandoverSteps;
+  /** Why the guest's disks may stall in the migration that was checked or prepared last. */
+  readonly warnings: readonly string[];
+  /** False if `acquireLocks` has nothing to do. */
+  readonly mustAcquireLocks: boolean;
+  /** Fails if the storage cannot be handed over without losing writes. Changes nothing. */
+  check(parameters: StorageHandoverParameters, done: Completion<void>): void;
+  /** Checks again, and does the slow work while the VM still runs. */
+  prepare(parameters: StorageHandoverParameters, done: Completion<void>): void;
+  /** Gives up the image locks that a paused QEMU took back when its stream broke. Needs QEMU 10. */
+  unlockImages(): void;
+  /** Starts writing cached data out, to shorten `flush`, which reports any error. */
+  writeBack(): void;
+  /** Completes when every write so far has reached the storage. */
+  flush(done: Completion<void>): void;
+  /** Lets the frozen VM give up its locks on request, until it is thawed or killed. */
+  release(): void;
+  /** Completes when the VM, which this host must own, can write. After an error it may stall. */
+  acquireLocks(done: Completion<void>): void;
+  /** A migration has ended, so the VM's process on the other host is being killed. */
+  onMigrationEnded(): void;
+}
+
+/** What a handover needs from the kernel that runs a QEMU. */
+export interface HandoverStorageControl {
+  /** Resolves one of QEMU's file names. */
+  resolve(file: string): string;
+  /** Writes the host's page cache of these open files to their storage. */
+  flush(files: readonly string[], done: Completion<void>): void;
+  hasCephClient(): boolean;
+  /** How long after a migration Ceph may still count the killed process among its clients. */
+  readonly cephStaleClientMs: number;
+  /** Lets the Ceph client of the frozen process run, and nothing else. That outlives the agent. */
+  thawCephClientOnly(done: Completion<void>): void;
+}
