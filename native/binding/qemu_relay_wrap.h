@@ -3,32 +3,27 @@
 #pragma once
 #include <napi.h>
 
-#include <memory>
-
+#include "binding/running_relay.h"
 #include "qemu/device_gate.h"
 #include "qemu/source.h"
 #include "qemu/target.h"
 
 namespace dwcp {
 
-// The JavaScript class QemuSource(onEvents, listenPath, controlPath, blockBytesMin, firstBlocks,
-// stagingBytes).
+// The JavaScript class QemuSource(onEvents, listenPath, nonPageStreamPath, blockBytesMin,
+// leadingRamBlocks, stagingBytes).
 class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
   explicit QemuSourceWrap(const Napi::CallbackInfo& info);
-  ~QemuSourceWrap() override;
 
  private:
   Napi::Value Pages(const Napi::CallbackInfo& info);
   void SetReading(const Napi::CallbackInfo& info);
   void AwaitCarried(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
-  void Stop();
 
-  std::shared_ptr<qemu::Source> source_;
-  Napi::ThreadSafeFunction notify_;
-  bool closed_ = false;
+  RunningRelay<qemu::Source> source_;
 };
 
 // The JavaScript class QemuTarget(onEvents, listenPath, qemuPath, pid, ramPages, digestKey).
@@ -36,7 +31,6 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
   explicit QemuTargetWrap(const Napi::CallbackInfo& info);
-  ~QemuTargetWrap() override;
 
  private:
   Napi::Value Ram(const Napi::CallbackInfo& info);
@@ -46,11 +40,8 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   Napi::Value Replace(const Napi::CallbackInfo& info);
   void TakeConnection(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
-  void Stop();
 
-  std::shared_ptr<qemu::Target> target_;
-  Napi::ThreadSafeFunction notify_;
-  bool closed_ = false;
+  RunningRelay<qemu::Target> target_;
 };
 
 // The JavaScript class DeviceGate(onEvents, listenPath, onwardPath).
@@ -58,15 +49,12 @@ class DeviceGateWrap : public Napi::ObjectWrap<DeviceGateWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
   explicit DeviceGateWrap(const Napi::CallbackInfo& info);
-  ~DeviceGateWrap() override;
 
  private:
   void Open(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
-  void Stop();
 
-  std::shared_ptr<qemu::DeviceGate> gate_;
-  Napi::ThreadSafeFunction notify_;
+  RunningRelay<qemu::DeviceGate> gate_;
 };
 
 }  // namespace dwcp

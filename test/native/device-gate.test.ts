@@ -5,6 +5,8 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { type DeviceGateEvent, openDeviceGate } from '../../src/native.ts';
 import { until } from '../util/until.ts';
 
@@ -87,3 +89,19 @@ for (const [what, rest] of [
     assert.ok(arrived().length <= whileRunning(false).length);
   });
 }
+
+test('a gate that cannot be opened does not keep its listener alive', async () => {
+  setFlagsFromString('--expose-gc');
+  const collectGarbage = runInNewContext('gc');
+  const failToOpen = () => {
+    const paths = { listenPath: '/nonexistent/qemu', forwardSocketPath: '/nonexistent/onward' };
+    const listener = () => {};
+    assert.throws(() => openDeviceGate(paths, listener), /No such file/);
+    return new WeakRef(listener);
+  };
+  const listener = failToOpen();
+  await until(() => {
+    collectGarbage();
+    return listener.deref() === undefined;
+  });
+});
