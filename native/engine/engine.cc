@@ -172,7 +172,10 @@ void Engine::Tick(IoLoop* loop, uint64_t now_us) {
   }
   for (Stream* stream : late) stream->OnSetupTimeout();
   if (loop != first_loop()) return;
-  for (auto& entry : links_) entry.second->Tick(now_us);
+  for (auto& [id, link] : links_) {
+    link->Tick(now_us);
+    if (link->pool().FreeIfIdle(now_us)) loop->TrimHeapLater();
+  }
   for (auto& listener : listeners_) static_cast<Listener*>(listener.get())->SetPaused(false);
   ReportRefusals(now_us);
 }

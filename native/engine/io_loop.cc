@@ -1,6 +1,7 @@
 #include "engine/io_loop.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <pthread.h>
 #include <sys/epoll.h>
 #include <sys/eventfd.h>
@@ -8,6 +9,7 @@
 
 #include <mutex>
 #include <system_error>
+#include <utility>
 
 #include "engine/engine.h"
 
@@ -68,6 +70,7 @@ void IoLoop::Run() {
   int timeout_ms = -1;
   uint64_t last_event_us = 0;
   while (!engine_->stopping()) {
+    if (std::exchange(is_trim_due_, false)) malloc_trim(0);
     const int count =
         epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()), timeout_ms);
     for (int i = 0; i < count; i++) {

@@ -34,6 +34,9 @@ class IoLoop {
   void DeleteLater(std::unique_ptr<Pollable> object) {
     pending_deletes_.push_back(std::move(object));
   }
+  // Returns the heap's free memory to the kernel, once this thread has released the engine's lock.
+  // glibc would keep it in the arena of each thread that a migration used.
+  void TrimHeapLater() { is_trim_due_ = true; }
 
   uint32_t stream_count = 0;
 
@@ -44,6 +47,7 @@ class IoLoop {
   int epoll_fd_ = -1;
   int wake_fd_ = -1;
   uint64_t last_tick_us_ = 0;
+  bool is_trim_due_ = false;
   std::unique_ptr<Pollable> wake_;
   std::vector<std::unique_ptr<Pollable>> pending_deletes_;
   std::vector<PageCrc> page_crcs_;

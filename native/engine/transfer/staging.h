@@ -177,6 +177,7 @@ class BufferPool {
  public:
   explicit BufferPool(size_t chunk_bytes) : chunk_bytes_(chunk_bytes) {}
   Buffer* Take(PayloadKind payload_kind = PayloadKind::kAnything) {
+    was_used_ = true;
     std::vector<Buffer*>& own = FreeOf(payload_kind);
     // Reencrypt turns buffers into the first kind. Turning them back keeps the pool from growing.
     if (own.empty() && payload_kind == PayloadKind::kCiphertext &&
@@ -201,7 +202,7 @@ class BufferPool {
     DWCP_CHECK(!buffer->pooled, "a buffer is given back once");
     DWCP_CHECK(buffer->writers == 0, "no stream still sends a buffer that is given back");
     buffer->meta_bytes = buffer->payload_bytes = buffer->raw_bytes = buffer->page_count = 0;
-    buffer->pooled = true;
+    buffer->pooled = was_used_ = true;
     buffer->refusable_pages = buffer->stored_pages = 0;
     // A socket may still have to deliver these bytes. It keeps the pages that are unmapped here.
     if (buffer->payload_kind == PayloadKind::kCiphertext && !buffer->consumed) buffer->Free();
@@ -210,6 +211,19 @@ class BufferPool {
     buffer->source_pin.reset();
     buffer->follows.reset();
     FreeOf(buffer->payload_kind).push_back(buffer);
+  }
+  // Frees the payloads of a pool that has been unused for a while, and returns whether it had any.
+  // Otherwise a host would keep the buffers of its busiest moment with every peer.
+  bool FreeIfIdle(uint64_t now_us) {
+    if (std::exchange(was_used_, false)) used_us_ = now_us;
+    if (now_us - used_us_ < kIdleUs) return false;
+    bool has_freed = false;
+    for (const auto& buffer : all_) {
+      if (!buffer->pooled || buffer->capacity == 0) continue;
+      buffer->Free();
+      has_freed = true;
+    }
+    return has_freed;
   }
   // Applies to buffers that are taken from now on. Buffers in use keep their size.
   void SetChunkBytes(size_t chunk_bytes) { chunk_bytes_ = chunk_bytes; }
@@ -222,12 +236,15 @@ class BufferPool {
  private:
   // Left for receiving, so that a link that is busy both ways does not keep converting buffers.
   static constexpr size_t kSpareMax = 4;
+  static constexpr uint64_t kIdleUs = 5000000;
 
   std::vector<Buffer*>& FreeOf(PayloadKind payload_kind) {
     return free_[static_cast<size_t>(payload_kind)];
   }
 
   size_t chunk_bytes_;
+  bool was_used_ = false;
+  uint64_t used_us_ = 0;
   std::vector<std::unique_ptr<Buffer>> all_;
   std::array<std::vector<Buffer*>, 2> free_;
 };
