@@ -1,7 +1,9 @@
-/** The errors that an operator gets when a cluster change is rejected. */
-import type { GroupMember } from '../../ports/group/group.ts';
+/** Why a cluster change is rejected, and the errors that the operator then gets. */
+import type { GroupMember, MembershipChange } from '../../ports/group/group.ts';
 import type { OwnershipRefusal } from '../../ports/ownership/types.ts';
+import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 
 const REFUSAL_MESSAGES: Partial<Record<OwnershipRefusal, string>> = {
   unknownVm: 'no such VM is registered',
@@ -11,6 +13,77 @@ const REFUSAL_MESSAGES: Partial<Record<OwnershipRefusal, string>> = {
   unfitMotion: "the cluster's hosts changed in the meantime",
   eraOver: 'another change to the cluster was accepted first',
 };
+
+/** Refuses a change that names an unsuitable host, or would lose a VM or the quorum. */
+export function membershipRefusal(
+  change: MembershipChange,
+  members: readonly GroupMember[],
+  vmsWithLastCopy: readonly string[],
+): DwcpError | null {
+  if (change.type !== 'add') {
+    const departingMember = members.find(({ host }) => host === change.host);
+    if (
+      departingMember === undefined ||
+      (change.type === 'replace' && departingMember.vote !== 'yes')
+    ) {
+      return unknownHostError(
+        change.host,
+        change.type === 'replace' ? 'is not a voter' : 'is not in the cluster',
+      );
+    }
+    if (departingMember.vms.length > 0 && change.hostIsFenced !== true)
+      return hostOwnsVmsError(departingMember);
+    if (departingMember.vms.length > 0 && departingMember.connected !== false)
+      return hostStillAliveError(departingMember);
+    if (vmsWithLastCopy.length > 0) return hostHoldsLastCopiesError(change.host, vmsWithLastCopy);
+  }
+  if (change.type !== 'remove') {
+    const host = newcomerOf(change);
+    const newcomer = members.find((member) => member.host === host);
+    if (newcomer === undefined) return unknownHostError(host, 'has not joined the cluster');
+    if (newcomer.connected === false) return notConnectedError(host);
+  }
+  return quorumRefusal(change, members);
+}
+
+function quorumRefusal(
+  change: MembershipChange,
+  members: readonly GroupMember[],
+): DwcpError | null {
+  const newcomer = newcomerOf(change);
+  const voters = members.filter(({ host, vote }) => {
+    if (host === newcomer) return change.type !== 'remove';
+    return vote === 'yes' && (change.type === 'add' || host !== change.host);
+  });
+  if (voters.length === 0) {
+    const what = `cannot remove "${change.host}": it is the last voter`;
+    return new DwcpError('ERR_DWCP_CONFIG', what, {
+      hint: 'Make another host a voter first, with: dwcp group add HOST',
+    });
+  }
+  if (hasMajority(voters, ({ connected }) => connected !== false)) return null;
+  const unreachableVoters = voters
+    .filter(({ connected }) => connected === false)
+    .map(({ host }) => host);
+  const what = `the cluster would lose its quorum: it would have ${voters.length} voters, and ${unreachableVoters.join(', ')} cannot be reached`;
+  return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
+    hint: `Bring back enough of ${unreachableVoters.join(', ')} for a quorum, or replace the dead hosts first.`,
+  });
+}
+
+export function newcomerOf(change: MembershipChange): string {
+  return change.type === 'replace' ? change.by : change.host;
+}
+
+export function alreadyInClusterError(self: string, voters: string): DwcpError {
+  return new DwcpError(
+    'ERR_DWCP_CONFIG',
+    `"${self}" is already in a cluster, whose voters are ${voters}`,
+    {
+      hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
+    },
+  );
+}
 
 export function changeRejectedError(code: OwnershipRefusal): DwcpError {
   return new DwcpError(
@@ -41,7 +114,7 @@ export function unknownHostError(host: string, why: string): DwcpError {
   });
 }
 
-export function notConnectedError(host: string): DwcpError {
+function notConnectedError(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', `"${host}" is not connected to this host`, {
     hint: `Check that the agent on ${host} is running and is a peer of the voters.`,
   });

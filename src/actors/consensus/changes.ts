@@ -14,21 +14,17 @@ import type {
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostCommand, OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import { hasMajority } from '../../protocols/consensus/quorum.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {
+  alreadyInClusterError,
   changeInProgressError,
   changeRejectedError,
-  hostHoldsLastCopiesError,
-  hostOwnsVmsError,
-  hostStillAliveError,
+  membershipRefusal,
+  newcomerOf,
   noLeaderError,
-  notConnectedError,
-  unknownHostError,
   upgradeRequiredError,
 } from './change-errors.ts';
 
@@ -228,13 +224,7 @@ class GroupChangeActor {
       this.#activeChange !== null
         ? busyErrorFor(this.#activeChange.change)
         : log.machine.hosts.list().length > 0
-          ? new DwcpError(
-              'ERR_DWCP_CONFIG',
-              `"${self}" is already in a cluster, whose voters are ${voters}`,
-              {
-                hint: `To join another cluster, remove this host from its current one and give it an empty data directory. ${KEEP_OLD_DATA_DIRECTORY_HINT}`,
-              },
-            )
+          ? alreadyInClusterError(self, voters)
           : null;
     if (refusal !== null) return context.effect(() => done(failed(refusal)));
     const startedAtUs = context.nowUs();
@@ -349,57 +339,8 @@ class GroupChangeActor {
     if (leader === null) return noLeaderError(problem);
     const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(commandOf(change));
     if (hostsNeedingUpgrade.length > 0) return upgradeRequiredError(hostsNeedingUpgrade);
-    if (change.type !== 'add') {
-      const departingMember = members.find(({ host }) => host === change.host);
-      if (
-        departingMember === undefined ||
-        (change.type === 'replace' && departingMember.vote !== 'yes')
-      ) {
-        return unknownHostError(
-          change.host,
-          change.type === 'replace' ? 'is not a voter' : 'is not in the cluster',
-        );
-      }
-      if (departingMember.vms.length > 0 && change.hostIsFenced !== true)
-        return hostOwnsVmsError(departingMember);
-      if (departingMember.vms.length > 0 && departingMember.connected !== false)
-        return hostStillAliveError(departingMember);
-      const vmsWithLastCopy = this.#vmsWithLastCopy(change);
-      if (vmsWithLastCopy.length > 0) return hostHoldsLastCopiesError(change.host, vmsWithLastCopy);
-    }
-    if (change.type !== 'remove') {
-      const host = newcomerOf(change);
-      const newcomer = members.find((member) => member.host === host);
-      if (newcomer === undefined) return unknownHostError(host, 'has not joined the cluster');
-      if (newcomer.connected === false) return notConnectedError(host);
-    }
-    return quorumRefusal(change, members);
+    return membershipRefusal(change, members, this.#vmsWithLastCopy(change));
   }
-}
-
-function quorumRefusal(
-  change: MembershipChange,
-  members: readonly GroupMember[],
-): DwcpError | null {
-  const newcomer = newcomerOf(change);
-  const voters = members.filter(({ host, vote }) => {
-    if (host === newcomer) return change.type !== 'remove';
-    return vote === 'yes' && (change.type === 'add' || host !== change.host);
-  });
-  if (voters.length === 0) {
-    const what = `cannot remove "${change.host}": it is the last voter`;
-    return new DwcpError('ERR_DWCP_CONFIG', what, {
-      hint: 'Make another host a voter first, with: dwcp group add HOST',
-    });
-  }
-  if (hasMajority(voters, ({ connected }) => connected !== false)) return null;
-  const unreachableVoters = voters
-    .filter(({ connected }) => connected === false)
-    .map(({ host }) => host);
-  const what = `the cluster would lose its quorum: it would have ${voters.length} voters, and ${unreachableVoters.join(', ')} cannot be reached`;
-  return new DwcpError('ERR_DWCP_NO_QUORUM', what, {
-    hint: `Bring back enough of ${unreachableVoters.join(', ')} for a quorum, or replace the dead hosts first.`,
-  });
 }
 
 function hasTakenEffect(
@@ -415,10 +356,6 @@ function hasTakenEffect(
   if (change.type === 'join') return members.some(({ host }) => host === change.host);
   if (change.type === 'remove') return !voters.includes(change.host);
   return isVoter(newcomerOf(change)) && (change.type === 'add' || !voters.includes(change.host));
-}
-
-function newcomerOf(change: MembershipChange): string {
-  return change.type === 'replace' ? change.by : change.host;
 }
 
 function commandOf(change: MembershipChange): HostCommand {
