@@ -89,3 +89,29 @@ test('reserving an existing target image fails, and keeps its old record, if ano
   assert.match(await reserve(), /changed while it was being reserved/);
   assert.deepEqual(states(), ['left']);
 });
+
+test('a migration reuses the empty image and the staged record that a stopped agent left', async (context) => {
+  const { file, records, reservedTargets, reserve, states } = destination(context);
+  await reserve();
+  const path = records.all()[0]?.path ?? '';
+  fs.renameSync(path, `${path}.staged`);
+  fs.truncateSync(file);
+  reservedTargets.clear();
+  assert.equal(await reserve(), 'opened');
+  assert.deepEqual([states(), fs.existsSync(`${path}.staged`)], [['arriving'], false]);
+});
+
+test('a partial image is emptied off the event loop before its space is reserved', async (context) => {
+  const { file, files, records, reserve } = destination(context);
+  const partial = join(records.directoryOf('old'), 'disk.raw');
+  records.createDirectory('old');
+  fs.writeFileSync(partial, Buffer.alloc(4 * MIB, 1));
+  const migration = { vm: 'old', migrationId: 'failed', epoch: 2 };
+  for (const { record } of markImagesOutdated([copiedDisk({ file: partial })], migration, files))
+    records.write({ ...record, state: 'arriving', isAbandoned: true });
+  const full = { ...files.freeSpaceFor(file), freeBytes: 0, sizeBytes: 0 };
+  files.freeSpaceFor = () => full;
+  files.resize = (path) => assert.equal(fs.statSync(path).size, 0);
+  assert.equal(await reserve(), 'opened');
+  assert.deepEqual([fs.existsSync(partial), records.of('old')], [false, []]);
+});

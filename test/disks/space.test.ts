@@ -4,9 +4,16 @@ import { appendFileSync, existsSync, mkdtempSync, rmSync, utimesSync } from 'nod
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
+import {
+  applyImageChanges,
+  deletePartialImages,
+} from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import {
+  IncomingWithDisks,
+  type IncomingWithDisksDependencies,
+} from '../../src/hypervisors/vmm/disks/incoming.ts';
 import type { ImageStore, TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import {
   deletePartialImage,
@@ -19,6 +26,9 @@ import {
   selectImagesToReclaim,
 } from '../../src/protocols/vmm/disks/space.ts';
 import { chooseTargets, targetFile } from '../../src/protocols/vmm/disks/targets.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { toPromise } from '../../src/util/promised.ts';
 import { copiedDisk, MIB, unused } from './images.ts';
 
 const NO_SPACE_ERROR = { code: 'ERR_DWCP_NO_ROOM' };
@@ -102,4 +112,31 @@ test('a partial image is deleted to free space for a new migration, but not a co
     [partial],
   );
   assert.throws(() => deleted(4), NO_SPACE_ERROR);
+});
+
+test('a failed migration deletes its large image in the background, and no other takes it meanwhile', async () => {
+  const target = copying('vm', 6);
+  const succeed = (done: Completion<void>) => done(succeeded(undefined));
+  const incoming = new IncomingWithDisks({
+    memory: { discard: succeed },
+    disks: [{ target, offer: {}, writer: { receive: () => {}, close: succeed } }],
+    migration: { vm: 'vm' },
+    options: { description: { launch: {}, sizeBytes: MIB, pageBytes: 4096 }, transferId: 1 },
+    host: store,
+    clock: systemClock(),
+    reservedTargets: new Set(),
+  } as unknown as IncomingWithDisksDependencies);
+  const discarded = toPromise<void>((done) => incoming.discard(done));
+  assert.throws(() => choose('vm', 1), /a process uses it/);
+  await discarded;
+  assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
+});
+
+test('a file that replaces a partial image during its deletion stays', async () => {
+  const file = failed('vm', 2);
+  const deleted = toPromise<void>((done) => deletePartialImages(store, [{ file }], done));
+  rmSync(file);
+  appendFileSync(file, 'precious');
+  await deleted;
+  assert.equal(store.files.inspect(file)?.fileBytes, 8);
 });

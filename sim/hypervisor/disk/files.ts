@@ -45,6 +45,10 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
     resize: (path, sizeBytes) => {
       storage.rewrite({ path, format: 'raw', pageCount: sizeBytes / PAGE_BYTES });
     },
+    empty: (path, done) => {
+      storage.rewrite({ path, format: 'raw', pageCount: 0 });
+      done(succeeded(undefined));
+    },
     remove: (file) => storage.remove(file),
   };
 }

@@ -55,6 +55,8 @@ export interface ImageFiles extends ImageFileQueries {
   create(file: string): void;
   syncParentDirectory(file: string, done: Completion<void>): void;
   resize(file: string, sizeBytes: number): void;
+  /** Truncates a file without blocking the agent. Until `done`, `inspect` reports it as busy. */
+  empty(file: string, done: Completion<void>): void;
   remove(file: string): void;
 }
 

@@ -3,9 +3,14 @@
  */
 import type { Closable } from '../../../ports/vmm/disk-host.ts';
 import type { ImageStore } from '../../../ports/vmm/disk-images.ts';
-import type { ImageChange, RecordWrite } from '../../../protocols/vmm/disks/records.ts';
+import {
+  deletePartialImage,
+  type ImageChange,
+  type RecordWrite,
+} from '../../../protocols/vmm/disks/records.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { attempt } from '../../../util/steps.ts';
+import { attempt, callWithThrowAsFailure } from '../../../util/steps.ts';
+import { forAllDisksSettled } from './fan-out.ts';
 
 /** Throws at the first change that fails. */
 export function applyImageChanges(store: ImageStore, changes: readonly ImageChange[]): void {
@@ -24,6 +29,28 @@ export function writeRecords(
   if (recordsOutcome.ok) return records.writeAll(recordsOutcome.value, done);
   done(recordsOutcome);
   return null;
+}
+
+/** Freeing the blocks of a large image takes seconds, so that part runs off the event loop. */
+export function deletePartialImages(
+  store: ImageStore,
+  images: readonly { readonly file: string }[],
+  done: Completion<void>,
+): void {
+  forAllDisksSettled(images, ({ file }, deleted) => emptyAndDelete(store, file, deleted), done);
+}
+
+function emptyAndDelete(store: ImageStore, file: string, done: Completion<void>): void {
+  const { files } = store;
+  const identity = files.identityOf(file);
+  const deleteIfUntouched = (): void => {
+    if (files.identityOf(file) === identity && files.inspect(file)?.fileBytes === 0)
+      applyImageChanges(store, deletePartialImage(file));
+  };
+  callWithThrowAsFailure<void>(
+    (emptied) => files.empty(file, emptied),
+    (outcome) => done(outcome.ok ? attempt(deleteIfUntouched) : outcome),
+  );
 }
 
 function applyChange({ files, records }: ImageStore, change: ImageChange): void {

@@ -33,7 +33,6 @@ import {
 } from '../../../protocols/vmm/disks/incoming.ts';
 import { createTargetIntactCheck } from '../../../protocols/vmm/disks/intact.ts';
 import {
-  deletePartialImage,
   keepImageForRetry,
   type MigrationIdentity,
   markImagesCurrent,
@@ -57,7 +56,7 @@ import { StateMachineRunner } from '../machine-runner.ts';
 import { runQmpSequence } from '../run-qmp-sequence.ts';
 import { forAllDisks, forAllDisksSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
-import { applyImageChanges, writeRecords } from './image-changes.ts';
+import { applyImageChanges, deletePartialImages, writeRecords } from './image-changes.ts';
 
 /**
  * An image on this host that receives one of the VM's disks. It is reserved for this migration and
@@ -109,6 +108,8 @@ export class IncomingWithDisks implements IncomingGuest {
   #onSuspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
   #pendingImageRecordWrite: Closable | null = null;
+  /** Set while partial images are deleted. A retry needs their paths and space, so a discard waits. */
+  #deferredAnswers: IncomingEffect[] | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -222,7 +223,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   #perform(effect: IncomingEffect): void {
-    const { memory, disks, options, clock } = this.#dependencies;
+    const { memory, options, clock } = this.#dependencies;
     switch (effect.type) {
       case 'run':
         return this.#run(effect.task, (outcome) => {
@@ -234,10 +235,7 @@ export class IncomingWithDisks implements IncomingGuest {
         });
         return;
       case 'keepForRetry':
-        // Errors, such as a full disk, are ignored: the record written when the image was reserved
-        // already marks it as incomplete.
-        for (const { target } of disks) attempt(() => this.#keepPartialImage(target));
-        return;
+        return this.#keepPartialImages();
       case 'takeOver':
         assert(memory[effect.takeover] !== undefined, 'a VM with disks can be paused');
         return memory[effect.takeover]?.(this.#onArrived);
@@ -251,17 +249,31 @@ export class IncomingWithDisks implements IncomingGuest {
         return options.onFailure(effect.error);
       case 'loaded':
       case 'discarded':
+        if (this.#deferredAnswers !== null) return void this.#deferredAnswers.push(effect);
         for (const done of this.#pendingCallbacks[effect.type].splice(0)) done(effect.outcome);
     }
   }
 
-  /** Keeps the image of a failed migration for a retry, unless it fills its file system. */
-  #keepPartialImage(target: TargetImage): void {
-    const { host, migration } = this.#dependencies;
+  /**
+   * Keeps the images of a failed migration for a retry, unless they fill their file system. Errors,
+   * such as a full disk, are ignored: each image is already recorded as incomplete.
+   */
+  #keepPartialImages(): void {
+    const { disks, host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
-    if (isPartial && isPartialImageTooLarge(target, this.#diskSpaceView))
-      applyImageChanges(host, deletePartialImage(target.file));
-    else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
+    const tooLarge: TargetImage[] = [];
+    for (const { target } of disks) {
+      attempt(() => {
+        if (isPartial && isPartialImageTooLarge(target, this.#diskSpaceView)) tooLarge.push(target);
+        else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
+      });
+    }
+    const answers: IncomingEffect[] = [];
+    this.#deferredAnswers = answers;
+    deletePartialImages(host, tooLarge, () => {
+      this.#deferredAnswers = null;
+      for (const answer of answers) this.#perform(answer);
+    });
   }
 
   #flush(done: Completion<void>): void {

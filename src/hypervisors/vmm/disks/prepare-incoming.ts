@@ -18,7 +18,6 @@ import {
   type PreparationEffect,
 } from '../../../protocols/vmm/disks/preparation.ts';
 import {
-  deletePartialImage,
   type ImageChange,
   type MigrationIdentity,
   reserveImage,
@@ -49,7 +48,7 @@ import {
   type Steps,
 } from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
-import { applyImageChanges } from './image-changes.ts';
+import { applyImageChanges, deletePartialImages } from './image-changes.ts';
 import { type IncomingRamReceiver, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
@@ -187,13 +186,13 @@ class IncomingPreparation {
     };
     const targets = chooseTargetImages(parameters, this.#targetFindings, host, arrival);
     const { files, records } = host;
-    for (const { file } of selectImagesToReclaim(targets, { ...arrival, files, records }))
-      applyImageChanges(host, deletePartialImage(file));
+    const partialImages = selectImagesToReclaim(targets, { ...arrival, files, records });
     this.#targets = targets;
     for (const target of targets) reservedTargets.add(target);
     const chosen = targets
       .filter(({ hasMedium }) => !hasMedium)
       .map((target) => ({ target, found: files.inspect(target.file) }));
+    yield* call<void>((done) => deletePartialImages(host, partialImages, done));
     if (chosen.length > 0) yield* call<void>((done) => records.prepare(arrival.vm, done));
     for (const { target, found } of chosen) {
       checkTargetUntouched(target, found, files);

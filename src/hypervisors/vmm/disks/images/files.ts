@@ -3,8 +3,11 @@
  */
 import {
   appendFileSync,
+  close,
   existsSync,
+  ftruncate,
   lstatSync,
+  openSync,
   realpathSync,
   rmSync,
   statfsSync,
@@ -12,13 +15,16 @@ import {
   truncateSync,
 } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { promisify } from 'node:util';
 import { syncPaths } from '../../../../native.ts';
 import type {
+  FoundImage,
   FreeSpace,
   ImageFiles,
   ImageFingerprints,
 } from '../../../../ports/vmm/disk-images.ts';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
+import type { Completion } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import {
   fileIdentityOf,
@@ -29,7 +35,7 @@ import {
 } from '../../../image-files.ts';
 
 export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
-  inspect: inspectImage,
+  inspect,
   identityOf: fileIdentityOf,
   identityOrRealPathOf,
   isDevice: (file) => isDevice(filePathOfImageName(file)),
@@ -42,8 +48,37 @@ export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   create: (file) => appendFileSync(file, '', { mode: 0o600 }),
   syncParentDirectory: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
   resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
+  empty,
   remove: (file) => rmSync(file, { force: true }),
 };
+
+/** The files that are being emptied, by identity. Reading one could block until it is empty. */
+const emptyingImages = new Map<string | null, FoundImage>();
+/** One file is emptied at a time, because the log needs the thread pool too. */
+let lastEmptying: Promise<void> = Promise.resolve();
+
+function inspect(file: string): FoundImage | null {
+  const emptying = emptyingImages.size > 0 ? emptyingImages.get(fileIdentityOf(file)) : null;
+  return emptying ?? inspectImage(file);
+}
+
+function empty(file: string, done: Completion<void>): void {
+  const [identity, found] = [fileIdentityOf(file), inspect(file)];
+  // Opened at once, because the path may name another file later.
+  const fd = openSync(file, 'r+');
+  if (identity !== null && found !== null) emptyingImages.set(identity, { ...found, isBusy: true });
+  const emptying = lastEmptying
+    .then(() => promisify(ftruncate)(fd, 0))
+    .finally(() => promisify(close)(fd));
+  lastEmptying = emptying.catch(() => {});
+  completeFromPromise(
+    () => emptying,
+    (outcome) => {
+      emptyingImages.delete(identity);
+      done(outcome);
+    },
+  );
+}
 
 function identityOrRealPathOf(file: string): string {
   const directory = dirname(file);
