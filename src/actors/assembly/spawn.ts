@@ -15,15 +15,13 @@ import type { BulkTransport, ControlTransport, HostPort } from '../../ports/tran
 import type { VmHostServices } from '../../ports/vms.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
-import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
 import { LARGE_DISKS_FEATURE } from '../../protocols/vmm/disks/copied-disks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
-import { configuredInitialVoters } from '../consensus/voters.ts';
-import { type OpenedGroup, openGroup } from '../era/open.ts';
+import type { OpenedGroup } from '../era/open.ts';
 import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { RdmaPlan } from '../link/rdma.ts';
@@ -32,14 +30,12 @@ import { type ListeningPorts, spawnLinks } from '../link/spawn.ts';
 import { HostAddressSync } from '../membership/host-address-sync.ts';
 import { membershipProtocol } from '../membership/membership.ts';
 import { OnDemandLinks } from '../membership/on-demand-links.ts';
-import { PeerAddressBook, readLearnedPeers } from '../membership/peer-address-book.ts';
-import { VmEndReports } from '../node/custody/end-reports.ts';
+import type { PeerAddressBook } from '../membership/peer-address-book.ts';
 import { VmOffRecords } from '../node/custody/off-records.ts';
 import type { CpuBudget } from '../node/governor.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
 import type { NodeActorOptions } from '../node/options.ts';
-import { type Hypervisors, type RecoveredNodeState, recover } from '../node/recovery.ts';
-import { upgradeDataDirectory } from '../node/upgrade.ts';
+import type { Hypervisors } from '../node/recovery.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
@@ -52,7 +48,8 @@ import { VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
 import { HostVolumes, VOLUMES_FEATURE } from '../volumes/volumes.ts';
 import { NodeCommands } from './commands.ts';
-import { linksOptions, peerOptionsFor } from './link-options.ts';
+import { linksOptions } from './link-options.ts';
+import { type LoadedNodeState, loadNodeState } from './load-state.ts';
 import { withHostRecord } from './members.ts';
 import { recoveredView } from './recovered-view.ts';
 
@@ -131,55 +128,10 @@ export function spawnNode(
   dependencies: SpawnNodeDependencies,
   done: Completion<SpawnedNode>,
 ): void {
-  const { storage } = dependencies;
-  const voters = configuredInitialVoters(options);
-  const { id } = options;
-  const { bootId } = dependencies.vms;
-  const endReports = bootId === undefined ? null : new VmEndReports(id, bootId, storage);
-  recoverLocalState(dependencies, endReports, options.dataDir, (recovered) => {
-    if (!recovered.ok) return done(recovered);
-    readLearnedPeers(storage, (storedPeers) => {
-      if (!storedPeers.ok) return done(storedPeers);
-      const peers = new PeerAddressBook({
-        self: id,
-        configured: options.peers,
-        learnedPeers:
-          storedPeers.value.length > 0 ? storedPeers.value : (options.formerPeers ?? []),
-        meshHostsMax: options.meshHostsMax,
-        storage,
-        linkOptionsFor: (peer) => peerOptionsFor(options, peer),
-      });
-      const opened: Completion<OpenedGroup> = (group) => {
-        if (!group.ok) return done(group);
-        const { bootCount, cluster } = group.value.boot;
-        if (bootCount > 1 && !supportsFormat4(cluster.history.at(-2)?.nonce ?? ''))
-          endReports?.markAllEndsUnexplained();
-        const openedState = { recovery: recovered.value, group: group.value, peers, endReports };
-        spawnActors(host, options, dependencies, openedState, done);
-      };
-      openGroup({ ...dependencies, host: id }, voters, options.group?.consensus ?? 'raft', opened);
-    });
+  loadNodeState(options, dependencies, (loaded) => {
+    if (!loaded.ok) return done(loaded);
+    spawnActors(host, options, dependencies, loaded.value, done);
   });
-}
-
-function recoverLocalState(
-  { storage, hypervisors }: SpawnNodeDependencies,
-  endReports: VmEndReports | null,
-  dataDir: string,
-  done: Completion<RecoveredNodeState>,
-): void {
-  upgradeDataDirectory(storage, dataDir, (upgraded) => {
-    if (!upgraded.ok) return done(upgraded);
-    if (endReports === null) recover(storage, hypervisors, done);
-    else endReports.read(() => recover(storage, hypervisors, done, endReports));
-  });
-}
-
-interface LoadedNodeState {
-  readonly endReports: VmEndReports | null;
-  readonly recovery: RecoveredNodeState;
-  readonly group: OpenedGroup;
-  readonly peers: PeerAddressBook;
 }
 
 function spawnActors(
