@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { buildMigrationParameters } from '../../src/actors/migration/parameters.ts';
-import { decodeParameters, encodeParameters } from '../../src/actors/migration/wire.ts';
+import { encodeParameters } from '../../src/actors/migration/wire.ts';
+import { decodeParameters } from '../../src/actors/migration/wire-decode.ts';
 import {
   checkArguments,
   requireArgumentLimits,

@@ -19,7 +19,8 @@ import {
   validateBandwidth,
   validateMigrateOptions,
 } from '../options/accept.ts';
-import { decodeParameters, encodeParameters } from './wire.ts';
+import { encodeParameters } from './wire.ts';
+import { decodeParameters } from './wire-decode.ts';
 
 /** A queued migration. */
 export interface QueuedMigrationRecord {

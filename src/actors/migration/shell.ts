@@ -21,7 +21,8 @@ import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import { encodeRecordValue } from './records.ts';
-import { addWarnings, decodeMessage, encodeMessage } from './wire.ts';
+import { addWarnings, encodeMessage } from './wire.ts';
+import { decodeMessage } from './wire-decode.ts';
 
 /**
  * Messages from the node to the actor that runs one migration. None is lost, because the mailbox

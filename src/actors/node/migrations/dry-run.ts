@@ -25,7 +25,8 @@ import {
 } from '../../migration/parameters.ts';
 import { ReceivedWarnings } from '../../migration/received-warnings.ts';
 import { preflightGuestAndStorage } from '../../migration/storage-handover.ts';
-import { decodeMessage, encodeParameters, sessionPath } from '../../migration/wire.ts';
+import { encodeParameters, sessionPath } from '../../migration/wire.ts';
+import { decodeMessage } from '../../migration/wire-decode.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import { noQuorumError } from './admission.ts';

@@ -10,7 +10,8 @@ import type { MigrationMessage, MigrationParameters } from '../../../protocols/m
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { guestDescriptionOf } from '../../migration/parameters.ts';
-import { addWarnings, decodeMessage, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
+import { addWarnings, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
+import { decodeMessage } from '../../migration/wire-decode.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
