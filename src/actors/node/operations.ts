@@ -19,7 +19,7 @@ import type { ManagedGuest } from './managed-guest.ts';
 import type { GuestDescribed, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import type { MigrationAdmission } from './migrations/admission.ts';
 import type { MigrationQueue } from './migrations/queue.ts';
-import type { SessionTable } from './migrations/sessions.ts';
+import { cancelSession, type SessionTable } from './migrations/sessions.ts';
 import type { NodeActorOptions } from './options.ts';
 
 export interface OperatorCommandsDependencies {
@@ -183,8 +183,8 @@ export class OperatorCommands {
   cancelMigrationIfVmExited(name: string): void {
     const { guests, sessions } = this.#dependencies;
     if (!guests.get(name)?.hasExited) return;
-    const reason = sourceGoneError(name);
-    sessions.sourceSessionOf(name)?.ref.tell({ type: 'cancel', reason, done: () => {} });
+    const session = sessions.sourceSessionOf(name);
+    if (session !== undefined) cancelSession(session, sourceGoneError(name));
   }
 
   resumeGuest(name: string, context: NodeContext): void {

@@ -5,7 +5,7 @@
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import type { NodeContext, UnblockedStopOrRelease } from '../messages.ts';
 import type { MigrationQueue } from './queue.ts';
-import type { MigrationSession, SessionTable } from './sessions.ts';
+import { cancelSession, type SessionTable } from './sessions.ts';
 
 const VM_STOP_RETRY_INTERVAL_US = 20_000;
 /** How long a stop waits for a cancelled migration to end. A hung QEMU may delay that for ever. */
@@ -49,7 +49,7 @@ export class HeldMigrations {
     const { untilUs = context.nowUs() + CANCEL_TIMEOUT_US } = stop;
     if (session === undefined || stage === null) return false;
     if (stage === 'aborting' && context.nowUs() >= untilUs) return false;
-    if (stage === 'copying') cancel(session, cancelledByStopError(guestName));
+    if (stage === 'copying') cancelSession(session, cancelledByStopError(guestName));
     this.#timerSerial += 1;
     context.setTimer(`stop ${this.#timerSerial}`, context.nowUs() + VM_STOP_RETRY_INTERVAL_US, {
       ...stop,
@@ -60,13 +60,9 @@ export class HeldMigrations {
 
   /** Frees the names and the memory that the held copies of a dead host's VMs take here. */
   cancelHeldMigrationsFrom(host: string, done: Completion<void>, context: NodeContext): void {
-    for (const session of this.#sessions.heldSessionsFrom(host)) cancel(session);
+    for (const session of this.#sessions.heldSessionsFrom(host)) cancelSession(session);
     context.effect(() => done(succeeded(undefined)));
   }
-}
-
-function cancel({ ref }: MigrationSession, reason?: DwcpError): void {
-  ref.tell({ type: 'cancel', reason, done: () => {} });
 }
 
 function cancelledByStopError(vm: string): DwcpError {

@@ -14,6 +14,7 @@ import {
 } from '../../../protocols/migration/transfers.ts';
 import { heldMigrationTransferCount } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopyStatus } from '../../../protocols/ownership/claim.ts';
+import type { DwcpError } from '../../../util/errors.ts';
 import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
 import { failUnreadRequests } from '../../host/unread.ts';
@@ -351,4 +352,9 @@ export class SessionTable {
 function initialParameters(begin: DestinationSpec['begin']): Parameters<typeof countTransfers>[0] {
   if (begin.type === 'asked') return begin.parameters;
   return 'parameters' in begin.record ? begin.record.parameters : {};
+}
+
+/** Asks a migration to cancel, and ignores its answer. */
+export function cancelSession({ ref }: MigrationSession, reason?: DwcpError): void {
+  ref.tell({ type: 'cancel', reason, done: () => {} });
 }
