@@ -11,6 +11,7 @@ import { validate } from '../../actors/schemas.ts';
 import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../../api.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
+import { toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import type { Encodable } from './messages.ts';
 import { adminMethods, type Request, type Response } from './methods.ts';
@@ -44,12 +45,14 @@ const REMOTE_PROGRESS_POLL_INTERVAL_MS = 200;
 const FOLLOWED_MIGRATIONS_MAX = 256;
 
 type MigrationEvent = Encodable<admin.MigrateEvent>;
+/** What a peer sees of an error. The error's stack would keep the whole migration in memory. */
+type MigrationFailure = Pick<DwcpError, 'code' | 'message' | 'hint'>;
 
 /** An operator's requests about migrations. Each runs here or on the migration's source. */
 export class MigrationForwarder {
   readonly #node: DwcpNode;
   /** The latest event or the error of each migration that another agent follows, by id. */
-  readonly #latestEventsByKey = new Map<string, MigrationEvent | Error>();
+  readonly #latestEventsByKey = new Map<string, MigrationEvent | MigrationFailure>();
 
   constructor(node: DwcpNode) {
     this.#node = node;
@@ -238,9 +241,9 @@ export class MigrationForwarder {
         return this.#trackMigration(`${migrationId} cutover`, followCutover(node, migrationId));
       }
       case 'follow': {
-        const event =
-          this.#latestEventsByKey.get(request.toString()) ?? agentRestartedError(node.id);
-        if (event instanceof Error) throw event;
+        const event = this.#latestEventsByKey.get(request.toString());
+        if (event === undefined) throw agentRestartedError(node.id);
+        if ('code' in event) throw errorOf(event);
         return adminMethods.migrate.responseSerialize(event);
       }
     }
@@ -252,7 +255,7 @@ export class MigrationForwarder {
     if (this.#latestEventsByKey.size >= FOLLOWED_MIGRATIONS_MAX)
       this.#latestEventsByKey.delete(oldestKey);
     this.#latestEventsByKey.set(key, {});
-    const recordEvent = (event: MigrationEvent | Error): void => {
+    const recordEvent = (event: MigrationEvent | MigrationFailure): void => {
       if (this.#latestEventsByKey.has(key)) this.#latestEventsByKey.set(key, event);
     };
     const subscription = progress$.subscribe({
@@ -262,9 +265,21 @@ export class MigrationForwarder {
     });
     done
       .finally(() => subscription.unsubscribe())
-      .then((receipt) => recordEvent({ receipt }), recordEvent);
+      .then(
+        (receipt) => recordEvent({ receipt }),
+        (error: unknown) => recordEvent(failureOf(error)),
+      );
     return Buffer.from(key);
   }
+}
+
+function failureOf(error: unknown): MigrationFailure {
+  const { code, message, hint } = toDwcpError(error);
+  return { code, message, hint };
+}
+
+function errorOf({ code, message, hint }: MigrationFailure): DwcpError {
+  return new DwcpError(code, message, hint === null ? {} : { hint });
 }
 
 function toBoundedBase64(bytes: Uint8Array): string {
