@@ -78,6 +78,8 @@ interface ActiveChange {
   readonly change: MembershipChange | JoinRequest;
   readonly done: ChangeCompletion;
   readonly startedAtUs: number;
+  /** The furthest that a join's download has come. One that starts over keeps its earned time. */
+  receivedMibMax?: number;
 }
 
 type GroupChangeContext = ActorContext<GroupChangeMessage>;
@@ -269,11 +271,15 @@ class GroupChangeActor {
     ) {
       return this.#end(succeeded(members), context);
     }
+    activeChange.receivedMibMax = Math.max(
+      activeChange.receivedMibMax ?? 0,
+      log.status?.snapshotMibReceived ?? 0,
+    );
     const nowUs = context.nowUs();
     const waitedUs = nowUs - activeChange.startedAtUs;
     if (
       waitedUs <
-      CHANGE_TIMEOUT_US + STATE_COPY_TIMEOUT_US_PER_MIB * this.#estimateCopiedStateMib(change)
+      CHANGE_TIMEOUT_US + STATE_COPY_TIMEOUT_US_PER_MIB * this.#estimateCopiedStateMib(activeChange)
     ) {
       return context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     }
@@ -284,11 +290,11 @@ class GroupChangeActor {
    * How much of the state the change may have copied by now. Only the leader sees a new voter's
    * progress, so the whole state counts for as long as that host is alive.
    */
-  #estimateCopiedStateMib(change: MembershipChange | JoinRequest): number {
+  #estimateCopiedStateMib({ change, receivedMibMax = 0 }: ActiveChange): number {
     const { log, isConnected, healthOf } = this.#options;
     const { documents, collections } = log.machine;
     const stateMib = Math.floor((documents.sizeBytes + collections.sizeBytes) / 2 ** 20);
-    if (change.type === 'join') return Math.max(stateMib, log.status?.snapshotMibReceived ?? 0);
+    if (change.type === 'join') return Math.max(stateMib, receivedMibMax);
     if (change.type === 'remove') return 0;
     const host = newcomerOf(change);
     return isConnected(host) || healthOf(host) !== 'dead' ? stateMib : 0;
