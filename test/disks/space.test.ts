@@ -1,6 +1,6 @@
 /** Space for incoming disks, on real images and records in a file system of a pretended size. */
 import assert from 'node:assert/strict';
-import { appendFileSync, existsSync, mkdtempSync, rmSync, utimesSync } from 'node:fs';
+import { appendFileSync, existsSync, mkdtempSync, renameSync, rmSync, utimesSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
@@ -114,10 +114,9 @@ test('a partial image is deleted to free space for a new migration, but not a co
   assert.throws(() => deleted(4), NO_SPACE_ERROR);
 });
 
-test('a failed migration deletes its large image in the background, and no other takes it meanwhile', async () => {
-  const target = copying('vm', 6);
+function incomingTo(target: TargetImage) {
   const succeed = (done: Completion<void>) => done(succeeded(undefined));
-  const incoming = new IncomingWithDisks({
+  return new IncomingWithDisks({
     memory: { discard: succeed },
     disks: [{ target, offer: {}, writer: { receive: () => {}, close: succeed } }],
     migration: { vm: 'vm' },
@@ -126,6 +125,11 @@ test('a failed migration deletes its large image in the background, and no other
     clock: systemClock(),
     reservedTargets: new Set(),
   } as unknown as IncomingWithDisksDependencies);
+}
+
+test('a failed migration deletes its large image in the background, and no other takes it meanwhile', async () => {
+  const target = copying('vm', 6);
+  const incoming = incomingTo(target);
   const discarded = toPromise<void>((done) => incoming.discard(done));
   assert.throws(() => choose('vm', 1), /a process uses it/);
   await discarded;
@@ -139,4 +143,15 @@ test('a file that replaces a partial image during its deletion stays', async () 
   appendFileSync(file, 'precious');
   await deleted;
   assert.equal(store.files.inspect(file)?.fileBytes, 8);
+});
+
+test('a failed migration neither deletes nor records a file that has replaced its image', async () => {
+  const target = copying('vm', 6);
+  const incoming = incomingTo(target);
+  appendFileSync(`${target.file}.new`, Buffer.alloc(6 * MIB, 2));
+  renameSync(`${target.file}.new`, target.file);
+  const records = store.records.all();
+  await toPromise<void>((done) => incoming.discard(done));
+  assert.equal(store.files.inspect(target.file)?.fileBytes, 6 * MIB);
+  assert.deepEqual(store.records.all(), records);
 });

@@ -101,6 +101,7 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly #diskSpaceView: DiskSpaceContext;
   /** The space that each image took when it was opened. */
   readonly #initialUsedBytes: readonly number[];
+  readonly #initialIdentities: readonly (string | null)[];
   readonly #targetIntactChecks: readonly (() => void)[];
   /** The source has sent everything, so the images could become the only current ones. */
   #mayImagesBeComplete = false;
@@ -127,6 +128,7 @@ export class IncomingWithDisks implements IncomingGuest {
       vm: dependencies.migration.vm,
     };
     this.#initialUsedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
+    this.#initialIdentities = disks.map(({ target }) => host.files.identityOf(target.file));
     this.#targetIntactChecks = disks.map(({ target }) =>
       createTargetIntactCheck(target, host.files),
     );
@@ -262,7 +264,9 @@ export class IncomingWithDisks implements IncomingGuest {
     const { disks, host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
     const tooLarge: TargetImage[] = [];
-    for (const { target } of disks) {
+    for (const [at, { target }] of disks.entries()) {
+      // A file that has replaced the image is not dwcp's to record or delete.
+      if (host.files.identityOf(target.file) !== this.#initialIdentities[at]) continue;
       attempt(() => {
         if (isPartial && isPartialImageTooLarge(target, this.#diskSpaceView)) tooLarge.push(target);
         else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
