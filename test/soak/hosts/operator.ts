@@ -137,10 +137,35 @@ export class Operator {
       for (const { name } of (await client.guests()).filter(isFrozen)) {
         const owner = (await client.status()).owners.find(({ vm }) => vm === name)?.owner;
         if (!owner || owner === host) continue;
-        await this.#lab.dwcp(host, 'vm', 'claim', name, '--from', owner, '--host-is-fenced');
+        const claim = ['vm', 'claim', name, '--from', owner, '--host-is-fenced'];
+        const printed = await this.#lab.dwcp(host, ...claim);
         this.count('frozen VMs claimed by the operator');
+        if (printed.includes('--discard-copy')) await this.#bootFromDisks(name, host, owner);
       }
     }
+  }
+
+  /** The rest of that section, for a VM that may have run on its destination. */
+  async #bootFromDisks(name: string, from: string, to: string): Promise<void> {
+    const lab = this.#lab;
+    const hasCopiedDisk = VMS.some((vm) => vm.name === name && vm.disk?.on === 'local');
+    const xml = hasCopiedDisk
+      ? await lab.host(from).virsh('dumpxml', '--inactive', '--security-info', name)
+      : null;
+    await lab.dwcp(from, 'vm', 'claim', name, '--host-is-fenced', '--discard-copy');
+    this.count('frozen copies discarded by the operator');
+    await until(async () => {
+      const migrations = await lab.client(from).migrations();
+      return migrations.filter(({ guest }) => guest === name).every(hasEnded);
+    }, `the frozen copy of ${name} is gone`);
+    if (xml !== null) {
+      await lab.dwcp(from, 'vm', 'stop', name, '--already-off');
+      // The copy has the same path as the original.
+      lab.host(to).write(`/root/${name}.xml`, xml);
+      await lab.host(to).virsh('define', `/root/${name}.xml`);
+      await lab.dwcp(to, 'vm', 'adopt', '--libvirt', name, '--disks-are-current');
+    }
+    await lab.dwcp(from, 'vm', 'start', name);
   }
 
   /** Waits until `problems` finds none. Otherwise the criterion has failed. */
