@@ -176,6 +176,8 @@ export class DestinationSession {
    * the source reconnects (`reattach`). The source sends its acknowledgement first.
    */
   #onReturnPathAckOrReattach({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
+    // An earlier agent sent the bytes, and the transfer is over.
+    if (this.#options.begin.type === 'arrived') return;
     if (returnTaken && !this.#returnPathBuffer.acknowledge(returnTaken.bytes ?? 0)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',

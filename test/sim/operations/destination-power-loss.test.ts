@@ -13,6 +13,7 @@ import type { Operator } from '../../../sim/operations/operator/operator.ts';
 import type { Script } from '../../../sim/operations/operator/script.ts';
 import { withDisk } from '../../../sim/operations/site/catalog.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
+import { DestinationStateMachine } from '../../../src/protocols/migration/destination.ts';
 import { playStory, untilVmsRun } from './story.ts';
 
 interface Outage {
@@ -130,4 +131,15 @@ it('a failover leaves the frozen copy to the operator if the destination stays d
     yield* discardFrozenCopy(op, outage);
     yield* start(op, outage);
   });
+});
+
+it("a restarted destination ignores an acknowledgement of its earlier agent's bytes", (t) => {
+  const step = t.mock.method(DestinationStateMachine.prototype, 'step');
+  play(['localDisk', 'domains'], function* (op) {
+    yield* losePowerAfterResume(op, 'files');
+  });
+  const failures = step.mock.calls.flatMap(({ arguments: [input] }) =>
+    input.type === 'incomingFailed' ? input.error.message : [],
+  );
+  assert.doesNotMatch(failures.join(), /protocol error/);
 });
