@@ -43,6 +43,8 @@ export function addCounters(current: TransferCounters, before: TransferCounters)
  * the average covers about half a second.
  */
 const GOODPUT_SMOOTHING_WEIGHT = 0.35;
+/** A lower average counts as 0, which it would otherwise only approach. */
+const STALLED_BYTES_PER_SEC = 1;
 
 export class GoodputMeter {
   #lastAckedBytes = 0;
@@ -58,6 +60,7 @@ export class GoodputMeter {
           ? rate
           : this.#smoothedBytesPerSec +
             GOODPUT_SMOOTHING_WEIGHT * (rate - this.#smoothedBytesPerSec);
+      if (this.#smoothedBytesPerSec < STALLED_BYTES_PER_SEC) this.#smoothedBytesPerSec = 0;
     }
     this.#lastAckedBytes = ackedBytes;
     this.#lastSampleAtUs = nowUs;
