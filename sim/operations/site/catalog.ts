@@ -22,7 +22,10 @@ export interface CatalogVm {
 export const DISK_PAGES = 8;
 /** Far smaller than the memory size in any definition, so that a migration takes few events. */
 const MEMORY_PAGES = 24;
-const SHARED_RAM = ['-object', 'memory-backend-memfd,id=ram0,size=1M,share=on'];
+export const SHARED_RAM: readonly string[] = [
+  '-object',
+  'memory-backend-memfd,id=ram0,size=1M,share=on',
+];
 
 export function catalogOf(features: ReadonlySet<Feature>): readonly CatalogVm[] {
   const ruled = (rules: Partial<VmRules>): VmRules =>

@@ -4,7 +4,7 @@ import { SimQemu } from '../../../hypervisor/qemu/qemu.ts';
 import type { SimHost } from '../../../world/host.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
-import { DISK_PAGES, withDisk } from '../../site/catalog.ts';
+import { DISK_PAGES, SHARED_RAM, withDisk } from '../../site/catalog.ts';
 import { snapshot } from '../../tasks/monitor.ts';
 import { bringUp } from '../../tasks/recovery.ts';
 import { demand, holds } from '../demand.ts';
@@ -43,6 +43,19 @@ export function* defineElsewhere(op: Operator): Script {
   yield* bringUp(op, vm, place.to);
   storage.remove(image.path);
   op.site.world.sometimes('epilogue: a VM was defined again elsewhere');
+}
+
+/** Restarts the VM with shared RAM, without which a migration that copies a disk cannot be held. */
+export function* shareRam(op: Operator): Script {
+  const { name: vm = '', spec, domain } = op.site.vms.find(({ name }) => name === 'files') ?? {};
+  if (spec?.kind !== 'qemu' || domain || op.site.features.has('sharedRam')) return;
+  const place = placeOf(op, vm);
+  const image = place?.qemu.block.images[0];
+  if (!place || !image || isPbft(op, place.host)) return;
+  const shared = { ...spec, args: [...spec.args, ...SHARED_RAM] };
+  yield* op.run(place.host, { type: 'stop', vm, force: true });
+  yield* op.run(place.host, { type: 'define', vm, spec: withDisk(shared, image, false) });
+  yield* bringUp(op, vm, place.host);
 }
 
 /** The destination's image is deleted while the migration is held. */

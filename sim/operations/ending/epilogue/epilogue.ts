@@ -6,12 +6,19 @@ import { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
 import type { Site } from '../../site/site.ts';
 import { rebuildAndSplit } from './clusters.ts';
-import { defineElsewhere, deleteHeldCopy, failLoadvm, snapshotInMigration } from './disks.ts';
+import {
+  defineElsewhere,
+  deleteHeldCopy,
+  failLoadvm,
+  shareRam,
+  snapshotInMigration,
+} from './disks.ts';
 import { expireCredentials, loseHeldEnds, rebootQuickly } from './failovers.ts';
 
 /** Each does nothing at a site that it does not fit. The last leaves no cluster for another. */
 const SEQUENCES: readonly ((op: Operator) => Script)[] = [
   defineElsewhere,
+  shareRam,
   deleteHeldCopy,
   failLoadvm,
   snapshotInMigration,
