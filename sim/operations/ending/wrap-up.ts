@@ -11,7 +11,7 @@ import type { SimHost } from '../../world/host.ts';
 import { canCommit } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
-import { endBrokenPostcopies, resume } from '../tasks/monitor.ts';
+import { endBrokenPostcopies, pauseAWhile, resume } from '../tasks/monitor.ts';
 import { reconnect } from '../tasks/outages.ts';
 import { defineAgain } from '../tasks/records.ts';
 import { bringUp } from '../tasks/recovery.ts';
@@ -100,11 +100,15 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     yield* restoreVm(op);
     yield* demand(op, 'way-out', 90, () => startAll(op, custody));
   }
-  if (site.features.has('epilogue')) {
-    yield* epilogue(site, function* () {
-      yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
-      yield* demand(op, 'way-out', 90, () => startAll(op, custody));
-    });
+  function* settle(): Script {
+    yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
+    yield* demand(op, 'way-out', 90, () => startAll(op, custody));
+  }
+  if (site.features.has('epilogue')) yield* epilogue(site, settle);
+  else if (site.features.has('monitor') && site.features.has('sharedRam')) {
+    // Among the random tasks, a paused VM seldom reaches the switchover of the direct path.
+    yield* settle();
+    for (const vm of site.vms) yield* pauseAWhile(op, vm);
   }
   return null;
 }
