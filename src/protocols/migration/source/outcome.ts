@@ -294,7 +294,7 @@ function destroyOutdatedCopy(state: SourceState): void {
   state.logDecision('lost', what);
   state.isVmLostOrReassigned = true;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-    hint: 'The VM has been given back to the source host. Start it there from its disks.',
+    hint: 'Boot the VM with "dwcp vm start". If the migration copied disks, the destination has the newer ones.',
   });
   state.cancelTimer('outcome');
   if (state.pendingOperation === 'postcopy') state.pendingOperation = null;

@@ -22,17 +22,20 @@ export function refusalToBoot(
   const home = homeHostOf(spec, history);
   if (spec.isReplaced) return replacedDomainError(vm, home ?? spec.host);
   const [local] = spec.isSaved ? ['its saved memory'] : unsharedWritableFiles(spec);
-  if (local !== undefined && home !== host) {
+  const isOverruled = history !== null && (spec.currentAt ?? -1) >= history.revision;
+  const unreportedOn = isOverruled ? null : (history?.unreportedOn ?? null);
+  const lacksLocalFiles = local !== undefined && home !== host;
+  // The home may have the older disks, so no error must send the operator there.
+  if (unreportedOn !== null && (unreportedOn !== host || lacksLocalFiles))
+    return outdatedDomainFilesError(
+      vm,
+      `the current disks of "${vm}" are on "${unreportedOn}", which has not reported their names`,
+    );
+  if (lacksLocalFiles) {
     const place = home === null ? 'the host where it last ran' : `"${home}"`;
     return outdatedDomainFilesError(vm, `"${vm}" has ${local} on ${place}, not on "${host}"`);
   }
-  if (history === null || (spec.currentAt ?? -1) >= history.revision) return null;
-  if (history.unreportedOn !== null && history.unreportedOn !== host) {
-    return outdatedDomainFilesError(
-      vm,
-      `the current disks of "${vm}" are on "${history.unreportedOn}"`,
-    );
-  }
+  if (history === null || isOverruled) return null;
   const files = writableFilesOfSpec(spec);
   for (const { file, formerFiles } of history.images) {
     const outdatedFile = files.find((each) => formerFiles.includes(each));
