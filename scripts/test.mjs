@@ -1,7 +1,7 @@
 // Runs the test files of dist/test whose path contains an argument, or all files.
 // `--name TEXT` selects tests by name. `--quick` leaves out `*.long.test.ts`, and `--long` runs only those.
 // `--shard I/N` runs every N-th file, starting with the I-th.
-// `--except PART` leaves out the files whose path contains PART. `--except-listed FILE` and `--only-listed FILE` take
+// `--except A,B` leaves out the files whose path contains A or B. `--except-listed FILE` and `--only-listed FILE` take
 // a JSON object whose keys are source paths. `--list` prints the selected files and runs nothing.
 // Tests that need a lab or libvirt run only when named: `npm run test:rdma`, `test:kvm`, `test:libvirt`.
 // When DWCP_ALLOWED_SKIPS names a list, a skipped test that is not in it fails the run: see test-skips.mjs.
@@ -27,7 +27,7 @@ const name = take('--name', 2);
 const isQuick = take('--quick') !== null;
 const isLong = take('--long') !== null;
 const isListing = take('--list') !== null;
-const except = take('--except', 2);
+const except = take('--except', 2)?.split(',') ?? [];
 const exceptListed = filesListedIn(take('--except-listed', 2));
 const onlyListed = filesListedIn(take('--only-listed', 2));
 // Node reports the tests that `--name` leaves out as skipped.
@@ -52,7 +52,7 @@ const files = readdirSync(join(root, 'dist/test'), { recursive: true })
       : wanted.some((part) => path.includes(part)),
   )
   .filter((path) => (isLongFile(path) ? !isQuick : !isLong))
-  .filter((path) => except === null || !path.includes(except))
+  .filter((path) => !except.some((part) => path.includes(part)))
   .filter((path) => !exceptListed?.includes(path) && (onlyListed?.includes(path) ?? true))
   .sort()
   .filter((_, index) => index % shards === shard - 1);
