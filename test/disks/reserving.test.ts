@@ -115,3 +115,12 @@ test('a partial image is emptied off the event loop before its space is reserved
   assert.equal(await reserve(), 'opened');
   assert.deepEqual([fs.existsSync(partial), records.of('old')], [false, []]);
 });
+
+test('a migration waits for the space that another is freeing, and is not refused', async (context) => {
+  const { file, files, reserve } = destination(context);
+  const space = files.freeSpaceFor(file);
+  let polls = 0;
+  files.isEmptyingAnyFile = () => ++polls < 3;
+  files.freeSpaceFor = () => (polls < 3 ? { ...space, freeBytes: 0 } : space);
+  assert.equal(await reserve(), 'opened');
+});

@@ -132,7 +132,9 @@ test('a failed migration deletes its large image in the background, and no other
   const incoming = incomingTo(target);
   const discarded = toPromise<void>((done) => incoming.discard(done));
   assert.throws(() => choose('vm', 1), /a process uses it/);
+  assert.ok(store.files.isEmptyingAnyFile());
   await discarded;
+  assert.ok(!store.files.isEmptyingAnyFile());
   assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
 });
 

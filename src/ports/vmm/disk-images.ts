@@ -57,6 +57,7 @@ export interface ImageFiles extends ImageFileQueries {
   resize(file: string, sizeBytes: number): void;
   /** Truncates a file without blocking the agent. Until `done`, `inspect` reports it as busy. */
   empty(file: string, done: Completion<void>): void;
+  isEmptyingAnyFile(): boolean;
   remove(file: string): void;
 }
 

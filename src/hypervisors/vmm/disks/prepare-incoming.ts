@@ -46,11 +46,14 @@ import {
   callWithThrowAsFailure,
   runSteps,
   type Steps,
+  sleep,
 } from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
 import { applyImageChanges, deletePartialImages } from './image-changes.ts';
 import { type IncomingRamReceiver, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
+
+const EMPTYING_POLL_MS = 20;
 
 export interface PreparationDependencies {
   readonly host: DiskHost;
@@ -177,6 +180,8 @@ class IncomingPreparation {
 
   *#reserveTargets(): Steps<void> {
     const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
+    // Meanwhile, that file's space would count as neither free nor reclaimable.
+    while (host.files.isEmptyingAnyFile()) yield* sleep(this.#dependencies.clock, EMPTYING_POLL_MS);
     const resumedMigrationId = options.former === undefined ? null : options.migrationId;
     const arrival = {
       ...this.#migration,

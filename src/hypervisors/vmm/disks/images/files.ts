@@ -49,6 +49,7 @@ export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   syncParentDirectory: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
   resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
   empty,
+  isEmptyingAnyFile: () => emptyingImages.size > 0,
   remove: (file) => rmSync(file, { force: true }),
 };
 
