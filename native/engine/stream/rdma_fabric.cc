@@ -230,7 +230,7 @@ class QueuePairPath final : public RdmaPath {
   }
 
   // Registers the buffer with the RDMA device. The pool reuses buffers, so the registration is kept
-  // for the buffer's lifetime.
+  // until the payload is freed.
   bool Pin(Buffer* buffer) {
     Buffer::Pins& pins = buffer->pins;
     if (pins.domain == channel_->domain().get()) return true;

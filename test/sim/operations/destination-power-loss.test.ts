@@ -114,7 +114,7 @@ for (const [kind, features] of [
       for (const { name: host } of [from, to]) {
         const refusal = yield* op.run(from, { type: 'start', vm, host });
         assert.match(errorTextOf(refusal), /--disks-are-current/);
-        assert.ok(!errorTextOf(refusal).includes(`on "${from.name}", not on`));
+        assert.match(errorTextOf(refusal), new RegExp(`current disks .* are on "${to.name}"`));
       }
       yield* nameCopiedDisk(op, outage);
       yield* start(op, outage);

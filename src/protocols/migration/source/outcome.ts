@@ -294,7 +294,7 @@ function destroyOutdatedCopy(state: SourceState): void {
   state.logDecision('lost', what);
   state.isVmLostOrReassigned = true;
   state.failure = new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
-    hint: 'Boot the VM with "dwcp vm start". If the migration copied disks, the destination has the newer ones.',
+    hint: 'Boot the VM with "dwcp vm start". If disks were copied, the host where it last ran has the newest ones.',
   });
   state.cancelTimer('outcome');
   if (state.pendingOperation === 'postcopy') state.pendingOperation = null;
