@@ -108,7 +108,8 @@ export class HostLibvirt implements LocalLibvirt {
       if (!domain?.isActive) return done(outcome);
       const record = records.read(name);
       const recordedSharedDisks = record === null ? undefined : (record.sharedDisks ?? []);
-      done(succeeded({ ...domain, overlays: found, recordedSharedDisks }));
+      const lacksQemu = !this.mayBeRunning(name);
+      done(succeeded({ ...domain, overlays: found, recordedSharedDisks, lacksQemu }));
     };
     this.#run(read, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
@@ -233,8 +234,8 @@ export class HostLibvirt implements LocalLibvirt {
       else if (stateOutcome.value.pausedBy !== 'migration') {
         const guest = yield* tryCall<Guest>((done) => attach(name, sharedDisks, done));
         if (guest.ok) return guest.value;
-        // The next look tells whether it has just exited.
-        if (problem === guest.error.message) break;
+        // The next poll tells whether it has just exited. Without a QEMU, libvirt may need longer.
+        if (problem === guest.error.message && this.mayBeRunning(name)) break;
         problem = guest.error.message;
       }
     }

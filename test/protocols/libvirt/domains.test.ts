@@ -179,6 +179,12 @@ test("a running domain's local list of shared disks is corrected from the log, e
   assert.equal(fix([]), 'ok');
 });
 
+test('a domain that libvirt lists as active after its QEMU has exited is not registered again', () => {
+  const reconcile = new ReconcileDomain('d', sceneOf('a').known);
+  const exited = read({ isActive: true, lacksQemu: true });
+  assert.deepEqual(steps(reconcile, BEGIN, exited), ['readDomain', 'ok']);
+});
+
 test("libvirt's definitions are reconciled with the log only after the host has caught up with the log", () => {
   const fix = (scene: Scene, local: VmInput): string | undefined => {
     const all = steps(new ReconcileDomain('d', scene.known), BEGIN, local, DONE, local);

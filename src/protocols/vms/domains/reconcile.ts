@@ -104,9 +104,12 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     const home = homeHostOf(spec, history);
     const owner = knowledge.log().get(vm)?.owner;
     if (local.isActive && !knowledge.hasProcess(vm)) {
+      if ((owner ?? home) !== self) return strayCopyError(vm, self, owner ?? home);
+      // libvirt lists a domain as active while it cleans up. Attaching would drop the record that the
+      // VM is off, without which it cannot start again if the host now goes down.
+      if (local.lacksQemu) return null;
       // The agent died while libvirt was starting the domain.
-      if ((owner ?? home) === self) return { type: 'attachDomain', sharedDisks: spec.sharedDisks };
-      return strayCopyError(vm, self, owner ?? home);
+      return { type: 'attachDomain', sharedDisks: spec.sharedDisks };
     }
     if (home !== self) {
       const isLeftoverDefinition = home !== null && owner !== self && !local.isActive;
