@@ -14,8 +14,13 @@ import {
 } from '../../../protocols/migration/transfers.ts';
 import { heldMigrationTransferCount } from '../../../protocols/migration/unholdable.ts';
 import type { FrozenCopyStatus } from '../../../protocols/ownership/claim.ts';
-import type { DwcpError } from '../../../util/errors.ts';
-import { type Completion, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../../host/system.ts';
 import { failUnreadRequests } from '../../host/unread.ts';
 import { migrationIdOfAttempt } from '../../ids.ts';

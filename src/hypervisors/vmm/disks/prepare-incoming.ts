@@ -180,7 +180,7 @@ class IncomingPreparation {
 
   *#reserveTargets(): Steps<void> {
     const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
-    // Meanwhile, that file's space would count as neither free nor reclaimable.
+    // The space of an image that is being emptied counts as neither free nor reclaimable.
     while (host.files.isEmptyingAnyFile()) yield* sleep(this.#dependencies.clock, EMPTYING_POLL_MS);
     const resumedMigrationId = options.former === undefined ? null : options.migrationId;
     const arrival = {
