@@ -110,7 +110,17 @@ describe("the destination's disk state machine", () => {
     const { step, done } = loading();
     assert.deepEqual(step({ type: 'discard' }), ['discardMemory', 'loaded ERR_DWCP_CANCELLED']);
     assert.deepEqual(done('discardMemory'), []);
-    assert.deepEqual(done('closeImages'), ['keepForRetry', 'discarded ok']);
+    assert.deepEqual(done('closeImages'), ['keepOrDeleteImages']);
+  });
+
+  it('answers a discard only after the deletion of partial images has ended, even in failure', () => {
+    const { step, done } = loading();
+    step({ type: 'discard' });
+    assert.deepEqual([done('discardMemory'), done('closeImages')], [[], ['keepOrDeleteImages']]);
+    assert.deepEqual([step({ type: 'discard' }), done('loadMemory', FULL)], [[], []]);
+    assert.deepEqual(done('keepOrDeleteImages', FULL), ['discarded ok']);
+    step({ type: 'discard' });
+    assert.deepEqual([done('discardMemory'), done('closeImages')], [[], ['discarded ok']]);
   });
 
   it('hands its QEMU to the next migration attempt only after the images are closed', () => {

@@ -109,8 +109,6 @@ export class IncomingWithDisks implements IncomingGuest {
   #onSuspended: Completion<Guest> = () => {};
   #suspendedGuest: Guest | null = null;
   #pendingImageRecordWrite: Closable | null = null;
-  /** Set while partial images are deleted. A retry needs their paths and space, so a discard waits. */
-  #deferredAnswers: IncomingEffect[] | null = null;
   #flushTimer: Timer | null = null;
 
   /** Starts receiving the blocks of all disks. Throws if the link to the source is closed. */
@@ -236,8 +234,6 @@ export class IncomingWithDisks implements IncomingGuest {
           this.#runner.send({ type: 'flushDue' });
         });
         return;
-      case 'keepForRetry':
-        return this.#keepPartialImages();
       case 'takeOver':
         assert(memory[effect.takeover] !== undefined, 'a VM with disks can be paused');
         return memory[effect.takeover]?.(this.#onArrived);
@@ -251,16 +247,12 @@ export class IncomingWithDisks implements IncomingGuest {
         return options.onFailure(effect.error);
       case 'loaded':
       case 'discarded':
-        if (this.#deferredAnswers !== null) return void this.#deferredAnswers.push(effect);
         for (const done of this.#pendingCallbacks[effect.type].splice(0)) done(effect.outcome);
     }
   }
 
-  /**
-   * Keeps the images of a failed migration for a retry, unless they fill their file system. Errors,
-   * such as a full disk, are ignored: each image is already recorded as incomplete.
-   */
-  #keepPartialImages(): void {
+  /** Keeps the images of a failed migration for a retry, unless they fill their file system. */
+  #keepOrDeleteImages(done: Completion<void>): void {
     const { disks, host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
     const tooLarge: TargetImage[] = [];
@@ -272,12 +264,7 @@ export class IncomingWithDisks implements IncomingGuest {
         else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
       });
     }
-    const answers: IncomingEffect[] = [];
-    this.#deferredAnswers = answers;
-    deletePartialImages(host, tooLarge, () => {
-      this.#deferredAnswers = null;
-      for (const answer of answers) this.#perform(answer);
-    });
+    deletePartialImages(host, tooLarge, done);
   }
 
   #flush(done: Completion<void>): void {
@@ -325,6 +312,8 @@ export class IncomingWithDisks implements IncomingGuest {
         });
       case 'discardMemory':
         return memory.discard(done);
+      case 'keepOrDeleteImages':
+        return this.#keepOrDeleteImages(done);
     }
   }
 }

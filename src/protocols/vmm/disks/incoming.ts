@@ -22,6 +22,7 @@ type Phase =
   | 'suspending'
   | 'ended'
   | 'discarding'
+  | 'cleaningUp'
   | 'discarded';
 
 const TRANSITIONS: Transitions<Phase> = {
@@ -33,7 +34,8 @@ const TRANSITIONS: Transitions<Phase> = {
   arrived: ['settling', 'discarding'],
   suspending: ['ended', 'discarding'],
   ended: ['discarding'],
-  discarding: ['discarded'],
+  discarding: ['cleaningUp', 'discarded'],
+  cleaningUp: ['discarded'],
   discarded: ['discarding'],
 };
 
@@ -63,7 +65,9 @@ export type IncomingTask =
   | 'addHomeBitmaps'
   | 'settleRecords'
   | 'suspendMemory'
-  | 'discardMemory';
+  | 'discardMemory'
+  /** A failure is harmless, because each image is already recorded as incomplete. */
+  | 'keepOrDeleteImages';
 
 export type IncomingInput =
   | {
@@ -87,7 +91,6 @@ export type IncomingEffect =
    */
   | { readonly type: 'run'; readonly task: IncomingTask }
   | { readonly type: 'scheduleFlush'; readonly afterMs: number }
-  | { readonly type: 'keepForRetry' }
   /**
    * Resumes the VM or leaves it paused, by passing the request to the state machine that receives
    * the VM's RAM. That machine answers the caller directly.
@@ -151,6 +154,8 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
       case 'survey':
       case 'flush':
         return outcome.ok ? [] : this.step({ type: 'transferFailed', error: outcome.error });
+      case 'keepOrDeleteImages':
+        return this.#finishDiscard();
       case 'settleRecords':
         if (!this.#phases.is('settling')) return [];
         if (!outcome.ok) return this.#enter('loaded', [{ type: 'notArrived', outcome }]);
@@ -219,7 +224,7 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
    * answer as the first.
    */
   #discard(): Effects {
-    if (this.#phases.is('discarding')) return [];
+    if (this.#phases.is('discarding', 'cleaningUp')) return [];
     const type = PENDING_ANSWER_BY_PHASE[this.#phases.current];
     const cancellationEffects: Effects = type
       ? [{ type, outcome: failed<never>(migrationEndedError()) }]
@@ -233,7 +238,8 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
   /**
    * Finishes a discard once the images are closed and QEMU is gone. Only then are the partly copied
    * images recorded for reuse by a retry, because that record stores each image's final
-   * modification time.
+   * modification time. The answer waits for any that are deleted instead, because a retry needs
+   * their paths and space.
    */
   #continueDiscard(task: IncomingTask, outcome: Outcome<unknown>): Effects {
     if (task === 'discardMemory')
@@ -241,11 +247,12 @@ export class IncomingDisks implements Machine<IncomingInput, IncomingEffect> {
     if (this.#isAnyPending('closeImages', 'discardMemory')) return [];
     const shouldKeepForRetry = !this.#areImageRecordsFinal && this.#discardOutcome.ok;
     this.#areImageRecordsFinal = true;
-    const answer: IncomingEffect = { type: 'discarded', outcome: this.#discardOutcome };
-    return this.#enter(
-      'discarded',
-      shouldKeepForRetry ? [{ type: 'keepForRetry' }, answer] : [answer],
-    );
+    if (!shouldKeepForRetry) return this.#finishDiscard();
+    return this.#enter('cleaningUp', this.#run('keepOrDeleteImages'));
+  }
+
+  #finishDiscard(): Effects {
+    return this.#enter('discarded', [{ type: 'discarded', outcome: this.#discardOutcome }]);
   }
 
   /** A task that is still pending is not started again. */
