@@ -57,9 +57,9 @@ test('the destination image of a disk copy may grow, but its removal, replacemen
       REAL_IMAGE_FILE_OPERATIONS,
     );
     fs.appendFileSync(file, 'more');
-    check();
+    check.throwIfDamaged();
     damage(file);
-    assert.throws(check, /copy of disk "vda", was (removed|truncated)/);
+    assert.throws(check.throwIfDamaged, /copy of disk "vda", was (removed|truncated)/);
   }
 });
 

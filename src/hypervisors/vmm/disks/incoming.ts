@@ -31,7 +31,10 @@ import {
   type IncomingTask,
   type TakeoverMode,
 } from '../../../protocols/vmm/disks/incoming.ts';
-import { createTargetIntactCheck } from '../../../protocols/vmm/disks/intact.ts';
+import {
+  createTargetIntactCheck,
+  type TargetIntactCheck,
+} from '../../../protocols/vmm/disks/intact.ts';
 import {
   keepImageForRetry,
   type MigrationIdentity,
@@ -101,8 +104,7 @@ export class IncomingWithDisks implements IncomingGuest {
   readonly #diskSpaceView: DiskSpaceContext;
   /** The space that each image took when it was opened. */
   readonly #initialUsedBytes: readonly number[];
-  readonly #initialIdentities: readonly (string | null)[];
-  readonly #targetIntactChecks: readonly (() => void)[];
+  readonly #targetIntactChecks: readonly TargetIntactCheck[];
   /** The source has sent everything, so the images could become the only current ones. */
   #mayImagesBeComplete = false;
   #onArrived: Completion<Guest> = () => {};
@@ -126,7 +128,6 @@ export class IncomingWithDisks implements IncomingGuest {
       vm: dependencies.migration.vm,
     };
     this.#initialUsedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
-    this.#initialIdentities = disks.map(({ target }) => host.files.identityOf(target.file));
     this.#targetIntactChecks = disks.map(({ target }) =>
       createTargetIntactCheck(target, host.files),
     );
@@ -168,7 +169,7 @@ export class IncomingWithDisks implements IncomingGuest {
 
   #checkTargetsIntact(): Outcome<void> {
     return attempt(() => {
-      for (const check of this.#targetIntactChecks) check();
+      for (const check of this.#targetIntactChecks) check.throwIfDamaged();
     });
   }
 
@@ -258,7 +259,7 @@ export class IncomingWithDisks implements IncomingGuest {
     const tooLarge: TargetImage[] = [];
     for (const [at, { target }] of disks.entries()) {
       // A file that has replaced the image is not dwcp's to record or delete.
-      if (host.files.identityOf(target.file) !== this.#initialIdentities[at]) continue;
+      if (!this.#targetIntactChecks[at]?.isSameFile()) continue;
       attempt(() => {
         if (isPartial && isPartialImageTooLarge(target, this.#diskSpaceView)) tooLarge.push(target);
         else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));

@@ -5,16 +5,23 @@
 import type { ImageFileQueries, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { DwcpError } from '../../../util/errors.ts';
 
-/** Call it once the target is open. The returned function throws unless it is still that image. */
+export interface TargetIntactCheck {
+  /** Whether the target's path still names the file that was opened. */
+  isSameFile(): boolean;
+  throwIfDamaged(): void;
+}
+
+/** Call it once the target is open. */
 export function createTargetIntactCheck(
   { disk, file }: TargetImage,
   files: ImageFileQueries,
-): () => void {
+): TargetIntactCheck {
   const currentFileBytes = (): number =>
     files.isDevice(file) ? 0 : (files.inspect(file)?.fileBytes ?? 0);
   const [identity, sizeBytes] = [files.identityOf(file), currentFileBytes()];
-  return () => {
-    const isSame = files.identityOf(file) === identity;
+  const isSameFile = (): boolean => files.identityOf(file) === identity;
+  const throwIfDamaged = (): void => {
+    const isSame = isSameFile();
     if (isSame && currentFileBytes() >= sizeBytes) return;
     const damageText = isSame ? 'truncated' : 'removed or replaced';
     const what = `${file}, the destination's copy of disk "${disk.name}", was ${damageText} during the migration`;
@@ -22,4 +29,5 @@ export function createTargetIntactCheck(
       hint: "The source's disk is intact. Cancel the migration if it is held, and migrate again.",
     });
   };
+  return { isSameFile, throwIfDamaged };
 }
