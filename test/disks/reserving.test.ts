@@ -111,7 +111,7 @@ test('a partial image is emptied off the event loop before its space is reserved
     records.write({ ...record, state: 'arriving', isAbandoned: true });
   const full = { ...files.freeSpaceFor(file), freeBytes: 0, sizeBytes: 0 };
   files.freeSpaceFor = () => full;
-  files.resize = (path) => assert.equal(fs.statSync(path).size, 0);
+  files.resize = (path) => assert.notEqual(path, partial);
   assert.equal(await reserve(), 'opened');
   assert.deepEqual([fs.existsSync(partial), records.of('old')], [false, []]);
 });

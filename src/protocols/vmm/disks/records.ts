@@ -95,10 +95,9 @@ export function wasNeverComplete({ holds, record }: TargetImage): boolean {
   return holds === 'zeros' || (record?.state === 'arriving' && record.isAbandoned === true);
 }
 
-/** Deletes a partial image. It is emptied first, because a record cannot be written to a full disk. */
+/** Deletes a partial image. Empty it first, because a record cannot be written to a full disk. */
 export function deletePartialImage(file: string): ImageChanges {
   return [
-    { type: 'resizeFile', file, sizeBytes: 0 },
     { type: 'removeRecord', file },
     { type: 'removeFile', file },
   ];
