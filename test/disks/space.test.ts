@@ -114,12 +114,16 @@ test('a partial image is deleted to free space for a new migration, but not a co
   assert.throws(() => deleted(4), NO_SPACE_ERROR);
 });
 
-function incomingTo(target: TargetImage) {
+function incomingTo(...targets: TargetImage[]) {
   const succeed = (done: Completion<void>) => done(succeeded(undefined));
   return new IncomingWithDisks({
     memory: { discard: succeed },
-    disks: [{ target, offer: {}, writer: { receive: () => {}, close: succeed } }],
-    migration: { vm: 'vm' },
+    disks: targets.map((target) => ({
+      target,
+      offer: {},
+      writer: { receive: () => {}, close: succeed },
+    })),
+    migration: { vm: 'vm', migrationId: 'm', epoch: 1 },
     options: { description: { launch: {}, sizeBytes: MIB, pageBytes: 4096 }, transferId: 1 },
     host: store,
     clock: systemClock(),
@@ -156,4 +160,20 @@ test('a failed migration neither deletes nor records a file that has replaced it
   await toPromise<void>((done) => incoming.discard(done));
   assert.equal(store.files.inspect(target.file)?.fileBytes, 6 * MIB);
   assert.deepEqual(store.records.all(), records);
+});
+
+test('a failed migration keeps a partial image that fits once a larger one is deleted', async () => {
+  const [small, large] = [copying('vm', 2), copying('large', 6)];
+  await toPromise<void>((done) => incomingTo(small, large).discard(done));
+  assert.deepEqual([existsSync(small.file), existsSync(large.file)], [true, false]);
+  assert.equal(store.records.of('vm')[0]?.isAbandoned, true);
+});
+
+test('a failed migration deletes a partial image that a full disk keeps it from recording', async () => {
+  const [small, large] = [copying('vm', 2), copying('large', 6)];
+  store.records.write = () => {
+    throw new Error('no space left on device');
+  };
+  await toPromise<void>((done) => incomingTo(small, large).discard(done));
+  assert.deepEqual([existsSync(small.file), existsSync(large.file)], [false, false]);
 });

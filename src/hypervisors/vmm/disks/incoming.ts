@@ -43,7 +43,7 @@ import {
 import {
   checkAgentSpaceReserve,
   type DiskSpaceContext,
-  isPartialImageTooLarge,
+  selectTooLargeImages,
   usedBytesOf,
 } from '../../../protocols/vmm/disks/space.ts';
 import { assert } from '../../../util/assert.ts';
@@ -252,20 +252,37 @@ export class IncomingWithDisks implements IncomingGuest {
     }
   }
 
-  /** Keeps the images of a failed migration for a retry, unless they fill their file system. */
+  /**
+   * Keeps the images of a failed migration for a retry, unless they fill their file system. All are
+   * judged at once: they are no longer reserved, so another migration could take one during a wait.
+   */
   #keepOrDeleteImages(done: Completion<void>): void {
     const { disks, host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
-    const tooLarge: TargetImage[] = [];
-    for (const [at, { target }] of disks.entries()) {
-      // A file that has replaced the image is not dwcp's to record or delete.
-      if (!this.#targetIntactChecks[at]?.isSameFile()) continue;
-      attempt(() => {
-        if (isPartial && isPartialImageTooLarge(target, this.#diskSpaceView)) tooLarge.push(target);
-        else applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial));
-      });
+    // A file that has replaced the image is not dwcp's to record or delete.
+    const targets = disks
+      .filter((_, at) => this.#targetIntactChecks[at]?.isSameFile())
+      .map(({ target }) => target);
+    const tooLarge = this.#tooLargeImagesOf(targets);
+    const unrecorded: TargetImage[] = [];
+    for (const target of targets.filter((each) => !tooLarge.includes(each))) {
+      const kept = attempt(() =>
+        applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial)),
+      );
+      if (!kept.ok) unrecorded.push(target);
     }
-    deletePartialImages(host, tooLarge, done);
+    // A full disk may refuse the record, without which no later migration can reclaim the image.
+    deletePartialImages(
+      host,
+      [...tooLarge, ...unrecorded.flatMap((each) => this.#tooLargeImagesOf([each]))],
+      done,
+    );
+  }
+
+  #tooLargeImagesOf(targets: readonly TargetImage[]): readonly TargetImage[] {
+    if (this.#mayImagesBeComplete) return [];
+    const selection = attempt(() => selectTooLargeImages(targets, this.#diskSpaceView));
+    return selection.ok ? selection.value : [];
   }
 
   #flush(done: Completion<void>): void {

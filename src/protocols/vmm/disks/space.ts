@@ -96,11 +96,33 @@ export function checkAgentSpaceReserve(
   throw new DwcpError('ERR_DWCP_NO_ROOM', what, { hint: noSpaceHintFor(target) });
 }
 
-/** Whether the partial image of a failed migration takes more space than it leaves to others. */
-export function isPartialImageTooLarge(target: TargetImage, view: DiskSpaceContext): boolean {
-  if (!wasNeverComplete(target) || !takesSpace(target, view.files)) return false;
-  const { freeBytes, agentReserveBytes } = fileSystemSpaceFor(target.file, view);
-  return usedBytesOf([target], view.files) > freeBytes - agentReserveBytes;
+/**
+ * Whether the partial image of a failed migration takes more space than it leaves to others, once
+ * `imagesToDelete` are gone.
+ */
+export function isPartialImageTooLarge(
+  target: TargetImage,
+  view: DiskSpaceContext,
+  imagesToDelete: readonly TargetImage[] = [],
+): boolean {
+  const { files } = view;
+  if (!wasNeverComplete(target) || !takesSpace(target, files)) return false;
+  const space = fileSystemSpaceFor(target.file, view);
+  const deletedHere = imagesToDelete.filter(({ file }) => isOnFileSystem(space, file, files));
+  const freeBytes = space.freeBytes + usedBytesOf(deletedHere, files);
+  return usedBytesOf([target], files) > freeBytes - space.agentReserveBytes;
+}
+
+/** The partial images of a failed migration to delete. The largest go first, so that fewer do. */
+export function selectTooLargeImages(
+  targets: readonly TargetImage[],
+  view: DiskSpaceContext,
+): readonly TargetImage[] {
+  const bytesOf = (target: TargetImage): number => usedBytesOf([target], view.files);
+  const imagesToDelete: TargetImage[] = [];
+  for (const target of [...targets].sort((a, b) => bytesOf(b) - bytesOf(a)))
+    if (isPartialImageTooLarge(target, view, imagesToDelete)) imagesToDelete.push(target);
+  return imagesToDelete;
 }
 
 export function usedBytesOf(images: readonly { file: string }[], files: ImageFileQueries): number {
