@@ -22,11 +22,11 @@ function destination(context: TestContext) {
   const [file, records] = [join(directory, 'disk.raw'), new ImageRecords(directory)];
   const [files, reservedTargets] = [{ ...REAL_IMAGE_FILE_OPERATIONS }, new Set()];
   /** Resolves with "opened" when the image is about to be written, or else with the refusal. */
-  const reserve = (name = 'db') =>
+  const reserve = (name = 'db', clock = systemClock()) =>
     new Promise<string>((resolve) => {
       const dependencies = {
         host: { files, records, volumes: realVolumeHost(), openWriter: () => resolve('opened') },
-        clock: systemClock(),
+        clock,
         parameters: { copied: [copiedDisk({ target: file })], shared: [] },
         options: { description: { name, launch: {} }, migrationId: name, epoch: 3 },
         reservedTargets,
@@ -120,7 +120,20 @@ test('a migration waits for the space that another is freeing, and is not refuse
   const { file, files, reserve } = destination(context);
   const space = files.freeSpaceFor(file);
   let polls = 0;
-  files.isEmptyingAnyFile = () => ++polls < 3;
+  files.isFreeingSpaceFor = (path) => path === file && ++polls < 3;
   files.freeSpaceFor = () => (polls < 3 ? { ...space, freeBytes: 0 } : space);
   assert.equal(await reserve(), 'opened');
+});
+
+test('a migration stops waiting for space that is never freed', async (context) => {
+  const { files, reserve } = destination(context);
+  const clock = systemClock();
+  let nowUs = 0;
+  context.mock.method(clock, 'nowUs', () => nowUs);
+  context.mock.method(clock, 'setTimer', (atUs: number, fire: () => void) => {
+    nowUs = atUs;
+    setImmediate(fire);
+  });
+  files.isFreeingSpaceFor = () => nowUs < 3_600_000_000;
+  assert.deepEqual([await reserve('db', clock), nowUs], ['opened', 30_000_000]);
 });

@@ -136,9 +136,10 @@ test('a failed migration deletes its large image in the background, and no other
   const incoming = incomingTo(target);
   const discarded = toPromise<void>((done) => incoming.discard(done));
   assert.throws(() => choose('vm', 1), /a process uses it/);
-  assert.ok(store.files.isEmptyingAnyFile());
+  assert.ok(store.files.isFreeingSpaceFor(join(directory, 'new.raw')));
+  assert.ok(!store.files.isFreeingSpaceFor('/dev/null'));
   await discarded;
-  assert.ok(!store.files.isEmptyingAnyFile());
+  assert.ok(!store.files.isFreeingSpaceFor(join(directory, 'new.raw')));
   assert.deepEqual([existsSync(target.file), store.records.all()], [false, []]);
 });
 

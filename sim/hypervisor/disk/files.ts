@@ -49,7 +49,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
       storage.rewrite({ path, format: 'raw', pageCount: 0 });
       done(succeeded(undefined));
     },
-    isEmptyingAnyFile: () => false,
+    isFreeingSpaceFor: () => false,
     remove: (file) => storage.remove(file),
   };
 }

@@ -57,7 +57,8 @@ export interface ImageFiles extends ImageFileQueries {
   resize(file: string, sizeBytes: number): void;
   /** Truncates a file without blocking the agent. Until `done`, `inspect` reports it as busy. */
   empty(file: string, done: Completion<void>): void;
-  isEmptyingAnyFile(): boolean;
+  /** Whether any file is being emptied on the file system that holds, or would hold, `file`. */
+  isFreeingSpaceFor(file: string): boolean;
   remove(file: string): void;
 }
 

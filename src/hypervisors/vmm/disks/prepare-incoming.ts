@@ -30,6 +30,7 @@ import {
   diskOfferOf,
   matchLocalFiles,
   type TargetContext,
+  targetFile,
   verifySharedDisk,
 } from '../../../protocols/vmm/disks/targets.ts';
 import {
@@ -54,6 +55,8 @@ import { type IncomingRamReceiver, IncomingWithDisks, type OpenTargetImage } fro
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
 const EMPTYING_POLL_MS = 20;
+/** Leaves time to answer before the source gives up on the preparation. */
+const EMPTYING_TIMEOUT_US = 30_000_000;
 
 export interface PreparationDependencies {
   readonly host: DiskHost;
@@ -178,10 +181,26 @@ class IncomingPreparation {
     });
   }
 
+  /**
+   * The space of an image that is being emptied counts as neither free nor reclaimable. After the
+   * timeout, the disks must fit without it.
+   */
+  *#awaitFreedSpace(): Steps<void> {
+    const { host, clock, parameters, keepsPaths = false } = this.#dependencies;
+    const { files, records } = host;
+    const pathContext = { files, records, vm: this.#migration.vm, keepsSourcePaths: keepsPaths };
+    const paths = parameters.copied
+      .map((disk) => matchLocalFiles(disk, this.#targetFindings.fingerprints, records))
+      .filter(({ hasMedium }) => !hasMedium)
+      .map((incoming) => targetFile(incoming, pathContext));
+    const untilUs = clock.nowUs() + EMPTYING_TIMEOUT_US;
+    while (paths.some((path) => files.isFreeingSpaceFor(path)) && clock.nowUs() < untilUs)
+      yield* sleep(clock, EMPTYING_POLL_MS);
+  }
+
   *#reserveTargets(): Steps<void> {
     const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
-    // The space of an image that is being emptied counts as neither free nor reclaimable.
-    while (host.files.isEmptyingAnyFile()) yield* sleep(this.#dependencies.clock, EMPTYING_POLL_MS);
+    yield* this.#awaitFreedSpace();
     const resumedMigrationId = options.former === undefined ? null : options.migrationId;
     const arrival = {
       ...this.#migration,

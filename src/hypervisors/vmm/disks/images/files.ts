@@ -49,25 +49,33 @@ export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   syncParentDirectory: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
   resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
   empty,
-  isEmptyingAnyFile: () => emptyingImages.size > 0,
+  isFreeingSpaceFor,
   remove: (file) => rmSync(file, { force: true }),
 };
 
 /** The files that are being emptied, by identity. Reading one could block until it is empty. */
-const emptyingImages = new Map<string | null, FoundImage>();
+const emptyingImages = new Map<string | null, { found: FoundImage; fileSystem: number }>();
 /** One file is emptied at a time, because the log needs the thread pool too. */
 let lastEmptying: Promise<void> = Promise.resolve();
 
 function inspect(file: string): FoundImage | null {
   const emptying = emptyingImages.size > 0 ? emptyingImages.get(fileIdentityOf(file)) : null;
-  return emptying ?? inspectImage(file);
+  return emptying?.found ?? inspectImage(file);
+}
+
+function isFreeingSpaceFor(file: string): boolean {
+  return [...emptyingImages.values()].some(
+    ({ fileSystem }) => fileSystem === freeSpaceFor(file).fileSystem,
+  );
 }
 
 function empty(file: string, done: Completion<void>): void {
   const [identity, found] = [fileIdentityOf(file), inspect(file)];
+  const { fileSystem } = freeSpaceFor(file);
   // Opened at once, because the path may name another file later.
   const fd = openSync(file, 'r+');
-  if (identity !== null && found !== null) emptyingImages.set(identity, { ...found, isBusy: true });
+  if (identity !== null && found !== null)
+    emptyingImages.set(identity, { found: { ...found, isBusy: true }, fileSystem });
   const emptying = lastEmptying
     .then(() => promisify(ftruncate)(fd, 0))
     .finally(() => promisify(close)(fd));
