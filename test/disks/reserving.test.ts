@@ -137,3 +137,37 @@ test('a migration stops waiting for space that is never freed', async (context) 
   files.isFreeingSpaceFor = () => nowUs < 3_600_000_000;
   assert.deepEqual([await reserve('db', clock), nowUs], ['opened', 30_000_000]);
 });
+
+/** The VM left an image here, and its disk has grown since. */
+function destinationWithSmallerImage(context: TestContext) {
+  const host = destination(context);
+  const { file, files, records } = host;
+  fs.writeFileSync(file, Buffer.alloc(MIB, 1));
+  const departure = { vm: 'db', migrationId: 'earlier', epoch: 2 };
+  for (const { record } of markImagesOutdated([copiedDisk({ file })], departure, files))
+    records.write(record);
+  return host;
+}
+
+test('an old image that must be recreated is recorded as incomplete, then emptied off the event loop', async (context) => {
+  const { file, files, reserve, states } = destinationWithSmallerImage(context);
+  let statesAtEmptying: string[] = [];
+  files.empty = (path, done) => {
+    statesAtEmptying = states();
+    REAL_IMAGE_FILE_OPERATIONS.empty(path, done);
+  };
+  assert.deepEqual([await reserve(), statesAtEmptying], ['opened', ['arriving']]);
+  assert.ok(fs.readFileSync(file).equals(Buffer.alloc(3 * MIB)));
+});
+
+test('a file that replaces an old image while that is emptied stays', async (context) => {
+  const { file, files, records, reserve } = destinationWithSmallerImage(context);
+  files.empty = (path, done) => {
+    REAL_IMAGE_FILE_OPERATIONS.empty(path, done);
+    fs.rmSync(path);
+    fs.writeFileSync(path, 'precious');
+  };
+  assert.match(await reserve(), /changed while it was being reserved/);
+  assert.equal(fs.readFileSync(file, 'utf8'), 'precious');
+  assert.deepEqual(records.recordsOfFiles([file]), []);
+});

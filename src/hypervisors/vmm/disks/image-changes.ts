@@ -41,15 +41,20 @@ export function deletePartialImages(
 }
 
 function emptyAndDelete(store: ImageStore, file: string, done: Completion<void>): void {
-  const { files } = store;
+  emptyImage(store, file, (emptied) => {
+    if (!emptied.ok) return done(emptied);
+    done(attempt(() => applyImageChanges(store, emptied.value ? deletePartialImage(file) : [])));
+  });
+}
+
+/** Empties an image off the event loop. Answers false if it was replaced or written meanwhile. */
+export function emptyImage({ files }: ImageStore, file: string, done: Completion<boolean>): void {
   const identity = files.identityOf(file);
-  const deleteIfUntouched = (): void => {
-    if (files.identityOf(file) === identity && files.inspect(file)?.fileBytes === 0)
-      applyImageChanges(store, deletePartialImage(file));
-  };
+  const isUntouched = (): boolean =>
+    files.identityOf(file) === identity && files.inspect(file)?.fileBytes === 0;
   callWithThrowAsFailure<void>(
     (emptied) => files.empty(file, emptied),
-    (outcome) => done(outcome.ok ? attempt(deleteIfUntouched) : outcome),
+    (outcome) => done(outcome.ok ? attempt(isUntouched) : outcome),
   );
 }
 

@@ -30,6 +30,7 @@ import {
   diskOfferOf,
   matchLocalFiles,
   type TargetContext,
+  targetChangedError,
   targetFile,
   verifySharedDisk,
 } from '../../../protocols/vmm/disks/targets.ts';
@@ -50,7 +51,7 @@ import {
   sleep,
 } from '../../../util/steps.ts';
 import { forAllDisksSettled } from './fan-out.ts';
-import { applyImageChanges, deletePartialImages } from './image-changes.ts';
+import { applyImageChanges, deletePartialImages, emptyImage } from './image-changes.ts';
 import { type IncomingRamReceiver, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
@@ -223,6 +224,8 @@ class IncomingPreparation {
       this.#undoByTarget.set(target, undoImageReservation(target, files));
       for (const change of reserveImage(target, this.#migration, files)) {
         if (change.type === 'writeRecord') yield* this.#writeTargetRecord(target, change.record);
+        else if (change.type === 'resizeFile' && change.sizeBytes === 0)
+          yield* this.#emptyTarget(target);
         else applyImageChanges(host, [change]);
       }
     }
@@ -240,6 +243,16 @@ class IncomingPreparation {
     // The file is somebody else's now, and must stay.
     this.#undoByTarget.set(target, undoImageReservation({ ...target, holds: 'unknown' }, files));
     throw untouchedCheck.error;
+  }
+
+  *#emptyTarget(target: TargetImage): Steps<void> {
+    const { host } = this.#dependencies;
+    // A new file need not queue behind the images that are being emptied.
+    if (host.files.inspect(target.file)?.fileBytes === 0) return;
+    if (yield* call<boolean>((done) => emptyImage(host, target.file, done))) return;
+    // The file is somebody else's now, and must stay. The emptied image remains marked incomplete.
+    this.#undoByTarget.delete(target);
+    throw targetChangedError(target);
   }
 
   #open(target: TargetImage): void {

@@ -124,8 +124,11 @@ export function checkTargetUntouched(
 ): void {
   const now = files.inspect(file);
   const isWritten = now?.writtenMs !== found?.writtenMs || now?.fileBytes !== found?.fileBytes;
-  if (isWritten || (now?.isBusy && !found?.isBusy))
-    throw unsuitableTargetError(disk, file, 'it changed while it was being reserved');
+  if (isWritten || (now?.isBusy && !found?.isBusy)) throw targetChangedError({ disk, file });
+}
+
+export function targetChangedError({ disk, file }: Pick<TargetImage, 'disk' | 'file'>): DwcpError {
+  return unsuitableTargetError(disk, file, 'it changed while it was being reserved');
 }
 
 /**
