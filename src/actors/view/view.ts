@@ -215,6 +215,8 @@ export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePoli
   };
 }
 
+export function toMigrationFault(error: DwcpError): MigrationFault;
+export function toMigrationFault(error: DwcpError | null): MigrationFault | null;
 export function toMigrationFault(error: DwcpError | null): MigrationFault | null {
   return error && { code: error.code, message: error.message, hint: error.hint };
 }

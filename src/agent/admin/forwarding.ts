@@ -8,8 +8,15 @@ import { z } from 'zod';
 import type { admin } from '#wire';
 import { peerAdminChannels } from '../../actors/assembly/admin-channel.ts';
 import { validate } from '../../actors/schemas.ts';
-import type { DwcpNode, GuestStatus, MigrationProgress, MigrationReceipt } from '../../api.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { toMigrationFault } from '../../actors/view/view.ts';
+import type {
+  DwcpNode,
+  GuestStatus,
+  MigrationFault,
+  MigrationProgress,
+  MigrationReceipt,
+} from '../../api.ts';
+import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
@@ -45,14 +52,12 @@ const REMOTE_PROGRESS_POLL_INTERVAL_MS = 200;
 const FOLLOWED_MIGRATIONS_MAX = 256;
 
 type MigrationEvent = Encodable<admin.MigrateEvent>;
-/** What a peer sees of an error. The error's stack would keep the whole migration in memory. */
-type MigrationFailure = Pick<DwcpError, 'code' | 'message' | 'hint'>;
 
 /** An operator's requests about migrations. Each runs here or on the migration's source. */
 export class MigrationForwarder {
   readonly #node: DwcpNode;
   /** The latest event or the error of each migration that another agent follows, by id. */
-  readonly #latestEventsByKey = new Map<string, MigrationEvent | MigrationFailure>();
+  readonly #latestEventsByKey = new Map<string, MigrationEvent | MigrationFault>();
 
   constructor(node: DwcpNode) {
     this.#node = node;
@@ -255,7 +260,7 @@ export class MigrationForwarder {
     if (this.#latestEventsByKey.size >= FOLLOWED_MIGRATIONS_MAX)
       this.#latestEventsByKey.delete(oldestKey);
     this.#latestEventsByKey.set(key, {});
-    const recordEvent = (event: MigrationEvent | MigrationFailure): void => {
+    const recordEvent = (event: MigrationEvent | MigrationFault): void => {
       if (this.#latestEventsByKey.has(key)) this.#latestEventsByKey.set(key, event);
     };
     const subscription = progress$.subscribe({
@@ -267,19 +272,15 @@ export class MigrationForwarder {
       .finally(() => subscription.unsubscribe())
       .then(
         (receipt) => recordEvent({ receipt }),
-        (error: unknown) => recordEvent(failureOf(error)),
+        // The error's stack would keep the whole migration in memory.
+        (error: unknown) => recordEvent(toMigrationFault(toDwcpError(error))),
       );
     return Buffer.from(key);
   }
 }
 
-function failureOf(error: unknown): MigrationFailure {
-  const { code, message, hint } = toDwcpError(error);
-  return { code, message, hint };
-}
-
-function errorOf({ code, message, hint }: MigrationFailure): DwcpError {
-  return new DwcpError(code, message, hint === null ? {} : { hint });
+function errorOf({ code, message, hint }: MigrationFault): DwcpError {
+  return new DwcpError(code as ErrorCode, message, hint === null ? {} : { hint });
 }
 
 function toBoundedBase64(bytes: Uint8Array): string {
