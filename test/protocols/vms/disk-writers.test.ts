@@ -50,7 +50,7 @@ test('no kind of VM starts on a disk that another VM of the cluster writes to', 
 test('a disk may have two writers only if both VMs declare it shared', () => {
   const shareable = domain(block('<shareable/>'));
   assert.ok(!isRefused(shareable, shareable));
-  assert.ok(!isRefused(qemu(LUN, '-device', 'scsi-hd,share-rw=on'), shareable));
+  assert.ok(!isRefused(qemu(LUN, '-global', 'ide-hd.share-rw=on'), shareable));
   assert.ok(isRefused(shareable, domain(block())));
   assert.ok(isRefused(domain(block()), shareable));
 });
@@ -63,6 +63,15 @@ test('allowing other writers on one disk of a VM does not allow them on its othe
     (file: string) => `-drive file=${file},id=d,if=none ${device}`,
     (file: string) =>
       `-blockdev host_device,node-name=f,filename=${file} -blockdev raw,node-name=d,file=f ${device}`,
+    ...[
+      '-device {"driver":"scsi-hd","drive":"d","share-rw":true}',
+      '-device scsi-hd,drive=d -global scsi-hd.share-rw=on',
+      '-device scsi-hd,drive=d -global driver=scsi-hd,property=share-rw,value=on',
+      '-device virtio-blk,drive=d -global virtio-blk-pci.share-rw=on',
+      '-device scsi-hd,drive=d,id=s -set device.s.share-rw=on',
+      '-device scsi-hd,drive=d -set drive.d.file.locking=off',
+    ].map((rest) => (file: string) => `-drive file=${file},id=d,if=none ${rest}`),
+    (file: string) => `-drive file=${file},if=virtio -global virtio-blk-device.share-rw=on`,
   ];
   for (const share of ways) {
     const spec = (own: string, shared: string) => ({
@@ -71,6 +80,17 @@ test('allowing other writers on one disk of a VM does not allow them on its othe
     });
     assert.ok(isRefused(spec(LUN, '/dev/san/2'), shareable), share(LUN));
     assert.ok(!isRefused(spec('/dev/san/2', LUN), shareable), share(LUN));
+  }
+});
+
+test('a share-rw=on that is overridden, or is for no disk, allows no other writer', () => {
+  for (const rest of [
+    '-device scsi-hd,drive=d,share-rw=off -global scsi-hd.share-rw=on',
+    '-device scsi-hd,drive=d -global scsi-hd.share-rw=on -global scsi-hd.share-rw=off',
+    '-device scsi-hd,drive=d -device scsi-cd,share-rw=on',
+  ]) {
+    const spec = { ...qemu(`${LUN},id=d,if=none`, ...rest.split(' ')), sharedDisks: [LUN] };
+    assert.ok(isRefused(spec, domain(block('<shareable/>'))), rest);
   }
 });
 
