@@ -1,6 +1,7 @@
 /** `dwcp host rejoin`, whether the agent runs, is stopped, or is restarted over and over. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareRejoin } from '../../agent/admin/recovery.ts';
+import type { AdminClient } from '../../agent/admin-client.ts';
 import { requireConfigFile } from '../../agent/config-file.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, loadConfig, withAgent } from '../agent-connection.ts';
@@ -11,7 +12,9 @@ import { awaitAgent, canCommit, POLL_INTERVAL_MS } from './await-agent.ts';
 const PREPARE_REJOIN_ATTEMPTS_MAX = 30;
 /** Long enough for a service manager to start the agent again. */
 const AGENT_START_TIMEOUT_MS = 6_000;
-const REJOIN_TIMEOUT_MS = 60_000;
+const REJOIN_WAIT_MS = 60_000;
+/** The log of a busy cluster also grows on a host that is never admitted. */
+const REJOIN_WAITS_MAX = 5;
 
 export async function rejoin(options: ConnectionOptions): Promise<void> {
   const config = requireConfigFile(options.config);
@@ -25,9 +28,26 @@ export async function rejoin(options: ConnectionOptions): Promise<void> {
     const text = `${host} rejoins its cluster as soon as its agent runs: systemctl start dwcp`;
     return printResult(options, { host, hasRejoined: false }, text);
   }
-  const hasRejoined = await awaitAgent(options, REJOIN_TIMEOUT_MS, canCommit);
-  if (!hasRejoined) throw rejoinTimeoutError(host);
-  printResult(options, { host, hasRejoined }, `${host} is back in its cluster`);
+  await awaitRejoined(host, (isReady) => awaitAgent(options, REJOIN_WAIT_MS, isReady));
+  printResult(options, { host, hasRejoined: true }, `${host} is back in its cluster`);
+}
+
+/** Repeats `wait` while the host keeps applying its cluster's log. Throws when it gives up. */
+export async function awaitRejoined(
+  host: string,
+  wait: (isReady: (client: AdminClient) => Promise<boolean>) => Promise<boolean>,
+): Promise<void> {
+  let appliedIndex = 0;
+  for (let waits = 1; ; waits += 1) {
+    const indexBefore = appliedIndex;
+    const hasRejoined = await wait(async (client) => {
+      appliedIndex = Math.max(appliedIndex, (await client.status()).group.appliedIndex);
+      return canCommit(client);
+    });
+    if (hasRejoined) return;
+    if (appliedIndex === indexBefore || waits === REJOIN_WAITS_MAX)
+      throw rejoinTimeoutError(host, waits * REJOIN_WAIT_MS);
+  }
 }
 
 async function forgetClusterState(options: ConnectionOptions, dataDir: string): Promise<void> {
@@ -54,8 +74,8 @@ async function failureOf(work: Promise<unknown>): Promise<DwcpError | null> {
   }
 }
 
-function rejoinTimeoutError(host: string): DwcpError {
-  const what = `"${host}" has not rejoined within ${REJOIN_TIMEOUT_MS / 1000} s, and its agent keeps trying`;
+function rejoinTimeoutError(host: string, waitedMs: number): DwcpError {
+  const what = `"${host}" has not rejoined within ${waitedMs / 1000} s, and its agent keeps trying`;
   return new DwcpError('ERR_DWCP_TIMEOUT', what, {
     hint: `The other hosts need a quorum without it: see "dwcp status" there. If this host knows none of them, run "dwcp group remove ${host} --host-is-fenced" there, and here: dwcp host join ADDRESS. Under pbft, run there: dwcp group add ${host}`,
   });
