@@ -45,7 +45,7 @@ record() {
   if ((status != 0)); then
     stage_failures=$((stage_failures + 1))
     case $status in
-      124) verdict="FAILED, still running after $stage_limit_seconds s" ;;
+      124) verdict="FAILED, still running at a time limit" ;; # The stage's, or that of a lab in it.
       126 | 127) verdict="FAILED, could not be run" ;;
       *) verdict="FAILED with status $status" ;;
     esac
