@@ -2,7 +2,7 @@
 import { availableParallelism } from 'node:os';
 import { allocatedSharedRamBytes } from '../memory.ts';
 
-/** For one thread and 4 KiB pages; see bench/results/size.md. */
+/** Measured with one thread, on 4 GiB of used RAM in 4 KiB pages. */
 const SCAN_MS_PER_USED_GIB = 3;
 /** As in native/memory/tracking/outside/tracked_file.cc. */
 const SCAN_THREADS_MAX = 16;
