@@ -93,8 +93,6 @@ export interface ActiveDomain extends DomainId {
 export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'> {
   /** It has a QEMU, is getting one, or has just lost it. */
   readonly isActive: boolean;
-  /** The domain is active, but its QEMU has exited or has yet to start. */
-  readonly lacksQemu?: boolean;
   /** The overlays of an active domain's disks, as found before `xml` was read. Absent if unknown. */
   readonly overlays?: readonly DomainOverlay[] | undefined;
   /** The shared disks in this host's record of an active domain. Absent if it can read no record. */

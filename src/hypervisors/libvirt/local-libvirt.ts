@@ -108,8 +108,7 @@ export class HostLibvirt implements LocalLibvirt {
       if (!domain?.isActive) return done(outcome);
       const record = records.read(name);
       const recordedSharedDisks = record === null ? undefined : (record.sharedDisks ?? []);
-      const lacksQemu = !this.mayBeRunning(name);
-      done(succeeded({ ...domain, overlays: found, recordedSharedDisks, lacksQemu }));
+      done(succeeded({ ...domain, overlays: found, recordedSharedDisks }));
     };
     this.#run(read, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);

@@ -180,8 +180,10 @@ test("a running domain's local list of shared disks is corrected from the log, e
 });
 
 test('a domain that libvirt lists as active after its QEMU has exited is not registered again', () => {
-  const reconcile = new ReconcileDomain('d', sceneOf('a').known);
-  const exited = read({ isActive: true, lacksQemu: true });
+  const { known } = sceneOf('a');
+  const domains = { ...known.domains, mayHaveQemu: () => false };
+  const reconcile = new ReconcileDomain('d', { ...known, domains });
+  const exited = read({ isActive: true });
   assert.deepEqual(steps(reconcile, BEGIN, exited), ['readDomain', 'ok']);
 });
 

@@ -105,9 +105,8 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     const owner = knowledge.log().get(vm)?.owner;
     if (local.isActive && !knowledge.hasProcess(vm)) {
       if ((owner ?? home) !== self) return strayCopyError(vm, self, owner ?? home);
-      // libvirt lists a domain as active while it cleans up. Attaching would drop the record that the
-      // VM is off, without which it cannot start again if the host now goes down.
-      if (local.lacksQemu) return null;
+      // libvirt lists a domain as active while it cleans up. Attaching would register it again.
+      if (!knowledge.domains.mayHaveQemu(vm)) return null;
       // The agent died while libvirt was starting the domain.
       return { type: 'attachDomain', sharedDisks: spec.sharedDisks };
     }
