@@ -30,6 +30,8 @@ export class SimDomain {
   isAskedToEnd = false;
   /** The hook is running, and every call about the domain waits for it. */
   isLocked = false;
+  /** QEMU has exited, and libvirtd still lists the domain as running. */
+  isCleaningUp = false;
   readonly #daemon: SimLibvirtd;
   /** The calls that wait for QEMU's monitor. */
   readonly #pendingMonitorCalls = new Set<Completion<never>>();
@@ -43,6 +45,7 @@ export class SimDomain {
 
   get state(): DomainState {
     const { qemu, job } = this;
+    if (this.isCleaningUp) return { state: 'running', pausedBy: null };
     if (qemu === null) return { state: 'off', pausedBy: null, ...this.#lastExit };
     if (qemu.runs) return { state: 'running', pausedBy: null };
     const isSwitched = qemu.runState === 'finish-migrate' || qemu.runState === 'postmigrate';
@@ -109,7 +112,7 @@ export class SimDomain {
     this.isAskedToEnd = true;
     qemu.after(this.#daemon.drawUs(), () => qemu.kill());
     this.#daemon.after(TERM_WAIT_US, () => qemu.kill());
-    this.when(() => this.qemu !== qemu, then);
+    this.when(() => this.qemu !== qemu && !this.isCleaningUp, then);
   }
 
   exited(): void {
@@ -117,10 +120,21 @@ export class SimDomain {
     this.qemu = null;
     this.job = null;
     this.isAskedToEnd = false;
+    this.#beginCleanup();
     const asking = [...this.#pendingMonitorCalls];
     this.#pendingMonitorCalls.clear();
     for (const done of asking) done(refusal('QEMU unexpectedly closed the monitor'));
     this.changed();
+  }
+
+  #beginCleanup(): void {
+    const { cleanupUs, status } = this.#daemon;
+    if (cleanupUs === 0 || status !== 'up') return;
+    this.isCleaningUp = true;
+    this.#daemon.after(cleanupUs, () => {
+      this.isCleaningUp = false;
+      this.changed();
+    });
   }
 
   /** libvirtd has died. The job stays, as it does in the domain's status file. */
@@ -128,6 +142,7 @@ export class SimDomain {
     this.#pendingMonitorCalls.clear();
     this.#waiting = [];
     this.isLocked = false;
+    this.isCleaningUp = false;
   }
 }
 

@@ -31,6 +31,8 @@ export class SimLibvirtd {
   readonly clients: Set<Client> = new Set();
   /** `hung`: its main loop waits for a QEMU, so it answers nobody. `off`: the host has no power. */
   status: 'up' | 'hung' | 'down' | 'off' = 'up';
+  /** How long a domain stays listed as running after its QEMU has exited. */
+  cleanupUs = 0;
   /** Called before a domain boots, whoever started it. Returning false fails the start. */
   onBoot: (xml: string) => boolean = () => true;
   /** Called at each call of an agent, so that a fault can follow it. */
@@ -146,7 +148,8 @@ export class SimLibvirtd {
     done: Completion<never>,
     then: (qemu: SimQemu) => void,
   ): void {
-    if (domain.qemu !== null || domain.isLocked) return done(refusal('Domain is already active'));
+    if (domain.state.state !== 'off' || domain.isLocked)
+      return done(refusal('Domain is already active'));
     const spawn = (): void => {
       if (!isIncoming && !this.onBoot(xml)) return done(refusal('process exited while starting'));
       const spec = { ...qemuSpecOf(xml), epoch: this.epochOf(domain.id.name), isIncoming };
@@ -156,7 +159,10 @@ export class SimLibvirtd {
       domain.liveXml = xml;
       started.value.onDeath = () => {
         domain.exited();
-        this.#announce(domain, 'stopped');
+        domain.when(
+          () => !domain.isCleaningUp,
+          () => this.#announce(domain, 'stopped'),
+        );
       };
       started.value.onRunningChanged = () =>
         this.#announce(domain, started.value.runs ? 'resumed' : 'suspended');
