@@ -42,6 +42,11 @@ export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeConte
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #proposeUntilApplied: ProposeUntilApplied;
+  /**
+   * Their runs are not reported yet. After a crash, a data directory that lacks a run which the log
+   * has would look like a restored one.
+   */
+  readonly #unrecordedGuests = new WeakSet<Guest>();
   readonly #vmRunReporter: VmRunReporter;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
@@ -117,6 +122,7 @@ export class GuestTable {
     // `#track` deletes the stored note that says that the VM is off. Write the VM's record first,
     // so that a crash in between leaves at least one of the two.
     context.effect(() => this.#store(guest, epoch, onRecorded));
+    this.#unrecordedGuests.add(guest);
     this.#track(guest, epoch, 'running', context);
   }
 
@@ -127,6 +133,7 @@ export class GuestTable {
   #onRecorded({ guest, outcome, done }: GuestRecorded, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) {
+      this.#unrecordedGuests.delete(guest);
       this.#protectFromOrphanCleanup(guest, context);
       return this.flushImageReport(name, () => done(succeeded(name)), context);
     }
@@ -320,7 +327,10 @@ export class GuestTable {
         nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollStaggerUs);
       if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
         this.#pollState(managed.guest, context);
-      if (shouldReportImages(managed, this.#options.view))
+      if (
+        !this.#unrecordedGuests.has(managed.guest) &&
+        shouldReportImages(managed, this.#options.view)
+      )
         this.#vmRunReporter.poll(managed, context);
     }
     if (this.#guests.size > 0) this.#pollLater(context);
