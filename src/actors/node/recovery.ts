@@ -12,7 +12,6 @@ import type {
   IncomingMigrationRecord,
   OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
-import type { VmOffRecord } from '../../protocols/ownership/custody.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps, tryCall } from '../../util/steps.ts';
 import {
@@ -25,7 +24,7 @@ import {
   type QueuedMigrationRecord,
 } from '../migration/records.ts';
 import type { VmEndReports } from './custody/end-reports.ts';
-import { decodeOffRecords, storeOffRecord } from './custody/off-records.ts';
+import { decodeOffRecords, type StoredOffRecord, storeOffRecord } from './custody/off-records.ts';
 import {
   type FoundGuest,
   findGuest,
@@ -53,9 +52,9 @@ export interface RecoveredNodeState {
   readonly waiting: readonly QueuedMigrationRecord[];
   /**
    * The VMs, by name, that certainly do not run here although the log may still name this host as
-   * their owner.
+   * their owner, and those whose start was interrupted.
    */
-  readonly off: ReadonlyMap<string, VmOffRecord>;
+  readonly off: ReadonlyMap<string, StoredOffRecord>;
   /** VMs whose processes did not respond, and so may be running. */
   readonly unresponsive: readonly UnresponsiveGuest[];
   /**
@@ -98,7 +97,7 @@ interface RestartRecoveryRecords {
   readonly incoming: readonly IncomingMigrationRecord[];
   readonly outgoing: readonly OutgoingMigrationRecord[];
   readonly waiting: readonly QueuedMigrationRecord[];
-  readonly off: ReadonlyMap<string, VmOffRecord>;
+  readonly off: ReadonlyMap<string, StoredOffRecord>;
 }
 
 function* readRecords(storage: Storage): Steps<RestartRecoveryRecords> {
@@ -126,7 +125,7 @@ class StartupVmRecovery {
   readonly #fullyArrivedVms: RecoveredNodeState['arrivals'][number][] = [];
   readonly #incomingMigrations: RecoveredNodeState['incoming'][number][] = [];
   readonly #outgoingMigrations: RecoveredNodeState['outgoing'][number][] = [];
-  readonly #offRecords: Map<string, VmOffRecord>;
+  readonly #offRecords: Map<string, StoredOffRecord>;
   readonly #endReports: VmEndReports | undefined;
   readonly #unresponsiveGuests: UnresponsiveGuest[] = [];
   readonly #faults: DwcpError[] = [];

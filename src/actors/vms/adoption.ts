@@ -130,6 +130,14 @@ export class VmAdopter {
     );
   }
 
+  /** As in `DomainKnowledge`. */
+  abandonedLaunchEpoch(vm: string): number | null {
+    const { offRecords, ownership } = this.#dependencies;
+    if (this.#vmsBeingAdopted.has(vm) || offRecords.unfinishedStartStage(vm) !== 'launching')
+      return null;
+    return ownership.get(vm)?.epoch ?? null;
+  }
+
   /** Whether a migration of the VM from or to this host is under way. */
   isMigrating(vm: string): boolean {
     return this.#dependencies.view.unfinishedMigrations().some(({ guest }) => guest === vm);
@@ -140,12 +148,9 @@ export class VmAdopter {
     wasPrepared: boolean,
     done: Completion<void>,
   ): void {
-    const { name, plan, isDomain } = candidate;
-    const { checks, offRecords } = this.#dependencies;
-    const onStartPlanRechecked: Completion<void> = (checked) =>
-      checked.ok && isDomain ? offRecords.drop(name, done) : done(checked);
-    if (plan === undefined) onStartPlanRechecked(succeeded(undefined));
-    else checks().recheck(name, plan, wasPrepared, onStartPlanRechecked);
+    const { name, plan } = candidate;
+    if (plan === undefined) done(succeeded(undefined));
+    else this.#dependencies.checks().recheck(name, plan, wasPrepared, done);
   }
 
   #step(run: AdoptionInProgress, input: AdoptInput): void {
@@ -166,6 +171,10 @@ export class VmAdopter {
       case 'propose':
         return ownership.propose(effect.command, REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
+        );
+      case 'recordStart':
+        return offRecords.recordStart(name, effect.start, (outcome) =>
+          step({ type: 'startRecorded', outcome }),
         );
       case 'recheck':
         return this.#recheckBeforeStart(run.candidate, effect.wasPrepared, (outcome) =>
@@ -205,6 +214,7 @@ export class VmAdopter {
   #startVerdictOf(entry: VmOwnership): StartVerdict {
     const { offRecords, ownership, view } = this.#dependencies;
     if (view.vmsExitedInMigration.has(entry.vm)) return 'migrating';
+    if (offRecords.unfinishedStartStage(entry.vm) === 'registering') return 'renew';
     return startVerdict(entry, offRecords.get(entry.vm), ownership.history(entry.vm));
   }
 

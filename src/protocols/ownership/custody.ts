@@ -17,6 +17,37 @@ export interface VmOffRecord {
   readonly isEnded: boolean;
 }
 
+/**
+ * Takes the place of the off record at the two stages of a start that can have none, so that the
+ * next agent can tell an interrupted start from a lost data directory.
+ */
+export interface VmStartRecord {
+  /**
+   * `registering`: the log may give this host an epoch after `epoch`, which has no process yet.
+   * `launching`: libvirt may start the domain under `epoch`, even if the agent dies.
+   */
+  readonly stage: 'registering' | 'launching';
+  readonly epoch: number;
+}
+
+/**
+ * How far the start under `entry` has come, or null if `record` does not tell. A run is reported only
+ * after the record is replaced, so a record from before a reported run was restored from a backup.
+ */
+export function unfinishedStartStage(
+  entry: VmOwnership,
+  record: VmStartRecord | null,
+  history: VmHistory | null,
+): VmStartRecord['stage'] | null {
+  if (record === null || history === null || entry.migration !== null) return null;
+  const { stage, epoch } = record;
+  const isCurrent =
+    stage === 'registering'
+      ? entry.by.type === 'registered' && entry.epoch > epoch && history.ranEpoch <= epoch
+      : entry.epoch === epoch && history.ranEpoch < epoch;
+  return isCurrent ? stage : null;
+}
+
 export type StartVerdict =
   | 'start'
   /**

@@ -13,7 +13,7 @@ import type {
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, outcomeOf, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import type { StartVerdict } from '../ownership/custody.ts';
+import type { StartVerdict, VmStartRecord } from '../ownership/custody.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { adoptionPlan, refusalToStartProcess, type StartPlan } from './boot.ts';
 import type { HostKnowledge } from './procedure.ts';
@@ -43,7 +43,7 @@ export type PreparationStage = 'first' | 'registered';
 
 export type AdoptInput =
   | { readonly type: 'begin'; readonly preparation?: PreparationStage | undefined }
-  | { readonly type: 'prepared' | 'rechecked'; readonly outcome: Outcome<void> }
+  | { readonly type: 'prepared' | 'rechecked' | 'startRecorded'; readonly outcome: Outcome<void> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'opened'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'managed' | 'killed'; readonly outcome: Outcome<unknown> };
@@ -51,10 +51,9 @@ export type AdoptInput =
 export type AdoptEffect =
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
   | { readonly type: 'prepare' | 'open' | 'kill' | 'detach' }
-  /**
-   * Repeats those checks of the plan that need I/O. For a domain, it then drops this host's note that
-   * the VM is off.
-   */
+  /** Replaces this host's off record of the VM. */
+  | { readonly type: 'recordStart'; readonly start: VmStartRecord }
+  /** Repeats those checks of the plan that need I/O. */
   | { readonly type: 'recheck'; readonly wasPrepared: boolean }
   /** The process could not be killed, so this host no longer knows that the VM is off. */
   | { readonly type: 'dropOffRecord' }
@@ -65,20 +64,24 @@ type Effects = readonly AdoptEffect[];
 type Phase =
   | 'new'
   | 'preparing'
+  | 'recordingStart'
   | 'registering'
   | 'renewing'
   | 'rechecking'
+  | 'recordingLaunch'
   | 'opening'
   | 'managing'
   | 'killing'
   | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = {
-  new: ['preparing', 'registering'],
-  preparing: ['registering', 'rechecking', 'ended'],
+  new: ['preparing', 'renewing', 'recordingStart', 'registering'],
+  preparing: ['renewing', 'recordingStart', 'registering', 'rechecking', 'ended'],
+  recordingStart: ['registering'],
   registering: ['renewing', 'preparing', 'rechecking', 'ended'],
-  renewing: ['registering', 'ended'],
-  rechecking: ['opening', 'ended'],
+  renewing: ['recordingStart', 'registering', 'ended'],
+  rechecking: ['recordingLaunch', 'opening', 'ended'],
+  recordingLaunch: ['opening', 'ended'],
   opening: ['managing', 'ended'],
   managing: ['killing', 'ended'],
   killing: ['ended'],
@@ -122,6 +125,10 @@ export class Adopt {
         this.#wasPreparedByEmbedder = this.#knowledge.needsPreparation?.() === true;
         return this.#preparationStage === 'first' ? this.#register() : this.#recheckPlan();
       case 'rechecked':
+        return input.outcome.ok ? this.#launch() : this.#rollBackAndFail(input.outcome.error);
+      case 'startRecorded':
+        // Without this record, a crash can only lead to a refusal.
+        if (this.#phases.is('recordingStart')) return this.#proposeRegistration();
         return input.outcome.ok
           ? this.#openUnlessRefused()
           : this.#rollBackAndFail(input.outcome.error);
@@ -150,6 +157,13 @@ export class Adopt {
     return this.#enter('rechecking', { type: 'recheck', wasPrepared: this.#wasPreparedByEmbedder });
   }
 
+  /** Only a domain needs this record. The next agent kills an unrecorded process of any other kind. */
+  #launch(): Effects {
+    if (!this.#adoptedVm.isDomain || !this.#isKnownOff) return this.#openUnlessRefused();
+    const start = { stage: 'launching', epoch: this.#epoch } as const;
+    return this.#enter('recordingLaunch', { type: 'recordStart', start });
+  }
+
   #openUnlessRefused(): Effects {
     const plan = this.#plan;
     const { name } = this.#adoptedVm;
@@ -160,7 +174,23 @@ export class Adopt {
     return refusal ? this.#rollBackAndFail(refusal) : this.#enter('opening', { type: 'open' });
   }
 
+  /** The log may register the VM after this agent has died, so a planned start is recorded first. */
   #register(): Effects {
+    const { name, plan } = this.#adoptedVm;
+    if (plan === undefined) return this.#proposeRegistration();
+    const log = this.#knowledge.log();
+    const entry = log.get(name);
+    if (entry?.owner !== this.#knowledge.self) {
+      const epoch = log.histories.get(name)?.lastEpoch ?? 0;
+      const start = { stage: 'registering', epoch } as const;
+      return this.#enter('recordingStart', { type: 'recordStart', start });
+    }
+    // If the last run's `unregister` is under way, registering now would get an unrecorded epoch.
+    const hasEnded = !this.#phases.is('renewing') && this.#startVerdictFor(entry) === 'renew';
+    return hasEnded ? this.#renew(entry.epoch) : this.#proposeRegistration();
+  }
+
+  #proposeRegistration(): Effects {
     const host = this.#knowledge.self;
     const command = { type: 'register', vm: this.#adoptedVm.name, host } as const;
     return this.#enter('registering', { type: 'propose', command });
@@ -181,7 +211,12 @@ export class Adopt {
     if (verdict === 'mayRun' || this.#hasRetriedRegistration)
       return this.#finish(failed(mayStillRunError(vm, host)));
     this.#hasRetriedRegistration = true;
-    const command = { type: 'unregister', vm, host, epoch: this.#epoch } as const;
+    return this.#renew(this.#epoch);
+  }
+
+  #renew(epoch: number): Effects {
+    const host = this.#knowledge.self;
+    const command = { type: 'unregister', vm: this.#adoptedVm.name, host, epoch } as const;
     return this.#enter('renewing', { type: 'propose', command });
   }
 

@@ -15,6 +15,7 @@ import {
   ReleaseDomain,
 } from '../../../src/protocols/vms/domains/adopt.ts';
 import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
+import type { DomainKnowledge } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { homeHostOf } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { ReconcileDomain } from '../../../src/protocols/vms/domains/reconcile.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
@@ -185,6 +186,24 @@ test('a domain that libvirt lists as active after its QEMU has exited is not reg
   const reconcile = new ReconcileDomain('d', { ...known, domains });
   const exited = read({ isActive: true });
   assert.deepEqual(steps(reconcile, BEGIN, exited), ['readDomain', 'ok']);
+});
+
+test('an abandoned start is unregistered only if libvirt was found to have no QEMU for it since', () => {
+  const isUnregistered = (local: VmInput, changes: Partial<DomainKnowledge> = {}): boolean => {
+    const { known } = sceneOf('a', 'a');
+    const abandoned = { abandonedLaunchEpoch: () => 1, mayHaveQemu: () => false };
+    const domains = { ...known.domains, ...abandoned, ...changes };
+    const reconcile = new ReconcileDomain('d', { ...known, domains });
+    if (steps(reconcile, BEGIN, local).at(-1) !== 'catchUp') return false;
+    return steps(reconcile, DONE, local).includes('unregister');
+  };
+  assert.ok(isUnregistered(read()));
+  assert.ok(isUnregistered({ type: 'domainRead', domain: null }));
+  assert.ok(!isUnregistered(read({ isActive: true })));
+  assert.ok(!isUnregistered(read(), { mayHaveQemu: () => true }));
+  assert.ok(!isUnregistered(read(), { hasLibvirt: () => false }));
+  let epoch = 0;
+  assert.ok(!isUnregistered(read(), { abandonedLaunchEpoch: () => ++epoch }));
 });
 
 test("libvirt's definitions are reconciled with the log only after the host has caught up with the log", () => {

@@ -49,6 +49,7 @@ export class Scene {
       vmOfUuid: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adoptingHostOf: () => this.adopter,
       isStarting: (vm) => this.starting.includes(vm),
+      abandonedLaunchEpoch: () => null,
       mayHaveQemu: () => true,
     },
     log: () => this.log,

@@ -2,16 +2,25 @@
  * An "off note" is a durable record that a VM which this host owns is not running here: it was
  * taken over from another host but not yet started, or has exited but is not yet unregistered. An
  * owned VM may start only if it has such a note, so a lost note causes a refusal, never a second
- * copy.
+ * copy. During a start, a `VmStartRecord` is at times stored in its place.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';
-import type { VmOffRecord } from '../../../protocols/ownership/custody.ts';
-import type { Completion } from '../../../util/errors.ts';
+import {
+  unfinishedStartStage,
+  type VmOffRecord,
+  type VmStartRecord,
+} from '../../../protocols/ownership/custody.ts';
+import { type Completion, succeeded } from '../../../util/errors.ts';
 import { readJson } from '../../../util/input/json.ts';
 
 const OFF_RECORD_KEY_PREFIX = 'off/';
+
+/** With `start`, the epoch is 0, which no VM has. So no release takes it as proof that the VM is off. */
+export interface StoredOffRecord extends VmOffRecord {
+  readonly start?: VmStartRecord;
+}
 
 export interface VmOffRecordsDependencies {
   readonly host: string;
@@ -21,14 +30,17 @@ export interface VmOffRecordsDependencies {
 
 export class VmOffRecords {
   readonly #dependencies: VmOffRecordsDependencies;
-  readonly #records: Map<string, VmOffRecord>;
+  readonly #records: Map<string, StoredOffRecord>;
   /**
    * For each VM that this host owns, the last seen ownership epoch, which rises with each new
    * owner.
    */
   readonly #epochByOwnedVm = new Map<string, number>();
 
-  constructor(dependencies: VmOffRecordsDependencies, recovered: ReadonlyMap<string, VmOffRecord>) {
+  constructor(
+    dependencies: VmOffRecordsDependencies,
+    recovered: ReadonlyMap<string, StoredOffRecord>,
+  ) {
     this.#dependencies = dependencies;
     this.#records = new Map(recovered);
     const { host, ownership } = dependencies;
@@ -51,10 +63,26 @@ export class VmOffRecords {
     this.#put(vm, { epoch, isEnded: true });
   }
 
+  /** Null unless this host owns the VM for a start that has not yet recorded a process. */
+  unfinishedStartStage(vm: string): VmStartRecord['stage'] | null {
+    const { host, ownership } = this.#dependencies;
+    const entry = ownership.get(vm);
+    // A log that is being replayed may still lack the run that shows the record to be outdated.
+    if (entry?.owner !== host || ownership.hasCaughtUp?.() === false) return null;
+    return unfinishedStartStage(entry, this.#records.get(vm)?.start ?? null, ownership.history(vm));
+  }
+
+  /** Skips `registering` while the log is replayed, because this host may turn out to own the VM. */
+  recordStart(vm: string, start: VmStartRecord, done: Completion<void>): void {
+    if (start.stage === 'registering' && this.#dependencies.ownership.hasCaughtUp?.() === false)
+      return done(succeeded(undefined));
+    this.#put(vm, { epoch: 0, isEnded: false, start }, done);
+  }
+
   /** Removes the note, because a process of the VM is or may be alive on this host. */
-  drop(vm: string, done?: Completion<void>): void {
-    if (this.#records.delete(vm) || done)
-      this.#dependencies.storage.remove(OFF_RECORD_KEY_PREFIX + vm, done ?? (() => {}));
+  drop(vm: string): void {
+    if (this.#records.delete(vm))
+      this.#dependencies.storage.remove(OFF_RECORD_KEY_PREFIX + vm, () => {});
   }
 
   /** Removes the note once the VM of `epoch` is unregistered from the log. */
@@ -75,9 +103,9 @@ export class VmOffRecords {
     this.#put(vm, { epoch: entry.epoch, isEnded: false });
   }
 
-  #put(vm: string, offRecord: VmOffRecord): void {
+  #put(vm: string, offRecord: StoredOffRecord, done: Completion<void> = () => {}): void {
     this.#records.set(vm, offRecord);
-    storeOffRecord(this.#dependencies.storage, vm, offRecord, () => {});
+    storeOffRecord(this.#dependencies.storage, vm, offRecord, done);
   }
 }
 
@@ -95,17 +123,20 @@ export function storeOffRecord(
 }
 
 /** Returns the notes by VM name. Malformed records are ignored. */
-export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, VmOffRecord> {
-  const offRecords = new Map<string, VmOffRecord>();
+export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, StoredOffRecord> {
+  const offRecords = new Map<string, StoredOffRecord>();
   for (const { key, value } of records) {
     const fields = readJson(new TextDecoder().decode(value)) as
-      | Partial<VmOffRecord>
+      | Partial<StoredOffRecord>
       | null
       | undefined;
     if (typeof fields?.epoch !== 'number') continue;
+    const { stage, epoch } = fields.start ?? {};
+    const isStart = (stage === 'registering' || stage === 'launching') && typeof epoch === 'number';
     offRecords.set(key.slice(OFF_RECORD_KEY_PREFIX.length), {
       epoch: fields.epoch,
       isEnded: fields.isEnded === true,
+      ...(isStart && { start: { stage, epoch } }),
     });
   }
   return offRecords;

@@ -73,6 +73,7 @@ export class HostDomains {
       vmOfUuid: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
       adoptingHostOf: (uuid) => this.hookUuidList.adoptingHostOf(uuid),
       isStarting: (vm) => this.#startingDomains.has(vm),
+      abandonedLaunchEpoch: (vm) => dependencies.adoption.abandonedLaunchEpoch(vm),
       mayHaveQemu: (vm) => dependencies.ports.domains?.mayBeRunning(vm) === true,
     };
   }

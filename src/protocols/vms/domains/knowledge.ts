@@ -16,6 +16,8 @@ export interface DomainKnowledge {
   readonly adoptingHostOf: (uuid: string) => string | null;
   /** This agent has asked libvirt to start the domain, and waits for the answer. */
   readonly isStarting: (vm: string) => boolean;
+  /** The epoch under which this host let libvirt start the domain, if no agent awaits the result. */
+  readonly abandonedLaunchEpoch: (vm: string) => number | null;
   /** False if the domain has no QEMU here right now, even if libvirt lists it as active. */
   readonly mayHaveQemu: (vm: string) => boolean;
 }

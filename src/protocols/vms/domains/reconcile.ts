@@ -15,6 +15,7 @@ import {
   Procedure,
   type ProcedureTransitions,
   trustsPeers,
+  type VmAction,
   type VmEffects,
   type VmInput,
 } from '../procedure.ts';
@@ -37,6 +38,7 @@ const FIXES_PER_RUN_MAX = 5;
 export class ReconcileDomain extends Procedure<Phase, void> {
   #hasCaughtUp = false;
   #appliedFixCount = 0;
+  #abandonedEpochBeforeRead: number | null = null;
 
   constructor(vm: string, knowledge: HostKnowledge) {
     super(vm, knowledge, TRANSITIONS);
@@ -54,10 +56,12 @@ export class ReconcileDomain extends Procedure<Phase, void> {
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<void> {
     if (this.#isMigrating() || this.#appliedFixCount === FIXES_PER_RUN_MAX) return this.succeed();
-    if (phase !== 'reading') return this.enter('reading', { type: 'readDomain' });
+    if (phase !== 'reading') return this.#read();
     assert(input.type === 'domainRead', 'a read is answered with the domain');
     const fix =
-      this.#fixForReplacedDomain(input.domain) ?? (input.domain && this.#fixFor(input.domain));
+      this.#fixForAbandonedLaunch(input.domain) ??
+      this.#fixForReplacedDomain(input.domain) ??
+      (input.domain && this.#fixFor(input.domain));
     if (fix === null) return this.succeed();
     if (!this.#hasCaughtUp) {
       this.#hasCaughtUp = true;
@@ -66,6 +70,23 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     if (fix instanceof DwcpError) return this.fail(fix);
     this.#appliedFixCount += 1;
     return this.enter('fixing', fix);
+  }
+
+  #read(): VmEffects<void> {
+    this.#abandonedEpochBeforeRead = this.knowledge.domains.abandonedLaunchEpoch(this.vm);
+    return this.enter('reading', { type: 'readDomain' });
+  }
+
+  /**
+   * A start that has passed the hook is listed as active, and the hook refuses any other under an
+   * abandoned epoch. So a domain that was found shut off since cannot get a QEMU any more.
+   */
+  #fixForAbandonedLaunch(local: LocalDomain | null): VmAction | null {
+    const { domains } = this.knowledge;
+    const epoch = this.#abandonedEpochBeforeRead;
+    if (epoch === null || epoch !== domains.abandonedLaunchEpoch(this.vm)) return null;
+    const isOff = domains.hasLibvirt() && !local?.isActive && !domains.mayHaveQemu(this.vm);
+    return isOff ? { type: 'unregister', isConfirmedOff: true } : null;
   }
 
   #isMigrating(): boolean {
