@@ -32,6 +32,7 @@ import type { Backup } from './data-directory.ts';
 import { FENCING, runFencingCommand } from './fencing-device.ts';
 import { SiteLibvirt } from './libvirt.ts';
 import { Machine } from './machine.ts';
+import { Starts } from './starts.ts';
 
 export const SECOND_US = 1_000_000;
 export const SHUTDOWN_TIMEOUT_MS = 8_000;
@@ -47,6 +48,7 @@ export class Site {
   readonly journal: Journal = new Journal();
   readonly agents: SimAgents;
   readonly copies: Copies;
+  readonly starts: Starts;
   readonly absences: Absences = new Absences(this);
   /** Null at a site without domains. */
   readonly libvirt: SiteLibvirt | null;
@@ -110,6 +112,7 @@ export class Site {
         this.machine(host).shutdownSinceUs ??= world.nowUs;
     });
     this.copies = new Copies(this.agents, this.journal);
+    this.starts = new Starts(this);
     this.libvirt = features.has('domains') ? new SiteLibvirt(this) : null;
     this.journal.on('copyStarted', (host, { copy }) => {
       if (this.machine(host).isIsolated) copy.process.setBlocked(true);

@@ -45,7 +45,7 @@ function* followAdvice(
     return isLost ? yield* takeOver(op, vm, dead) : undefined;
   }
   if (isBeyondTheLog(op, vm, refusal)) return yield* nameCurrentDisk(op, vm);
-  if (errorTextOf(refusal).includes('--already-off')) return yield* declareOff(op, vm, at);
+  if (errorTextOf(refusal).includes('--already-off')) return yield* declareOff(op, vm, at, refusal);
   return (
     hostNamedInError(op, '(?:agent of|are on|VM on|\\.raw on)', refusal) ??
     clearStaleMark(op, vm, refusal)
@@ -119,12 +119,19 @@ function isGuarded(op: Operator, vm: string, dead: SimHost, at: SimHost): boolea
 /**
  * Looks for the VM's process on its owner before using `--already-off`. The operator kills a
  * process whose records were lost. While any other process lives, the operator leaves it to its
- * agent and declares nothing.
+ * agent and declares nothing. The same goes for a start that a crash has interrupted.
  */
-function* declareOff(op: Operator, vm: string, at: SimHost): Script<SimHost | undefined> {
+function* declareOff(
+  op: Operator,
+  vm: string,
+  at: SimHost,
+  refusal: Outcome<unknown>,
+): Script<SimHost | undefined> {
   const { copies } = op.site;
   const owner = op.ownerOf(at, vm);
   if (owner === null || !op.agents.includes(owner)) return undefined;
+  if (errorTextOf(refusal).includes('may still run') && op.site.starts.isUnfinished(owner, vm))
+    return undefined;
   const found = copies.on(owner).filter(({ process }) => process.vm === vm);
   if (found.some((copy) => !copy.isForgotten || copies.isListed(copy))) return undefined;
   for (const copy of found) copies.kill(copy);

@@ -1,0 +1,38 @@
+/** Which VMs a host has registered in order to start them, while nothing harmed its records. */
+import type { SimHost } from '../../world/host.ts';
+import type { Site } from './site.ts';
+
+export class Starts {
+  readonly #site: Site;
+  /** By host, the VMs whose start has not yet recorded a process. */
+  readonly #unfinished = new Map<SimHost, Set<string>>();
+
+  constructor(site: Site) {
+    this.#site = site;
+    const { journal, agents, copies } = site;
+    journal.on('proposed', (host, { command }) => {
+      if (command.type !== 'register') return;
+      const { vm } = command;
+      const log = agents.node(host)?.ownership;
+      if (log?.get(vm)?.owner === host.name) return;
+      const vms = this.#unfinished.get(host) ?? new Set();
+      const isRunning = copies.on(host).some(({ process }) => process.vm === vm);
+      if (isRunning || !log?.hasCaughtUp?.() || agents.hostsWithDiskErrors.has(host))
+        vms.delete(vm);
+      else this.#unfinished.set(host, vms.add(vm));
+    });
+    journal.on('record', (host, { key, change, stage }) => {
+      if (stage === 'failed') this.#unfinished.delete(host);
+      else if (stage === 'done' && change === 'put' && key.startsWith('guest/'))
+        this.#unfinished.get(host)?.delete(key.slice('guest/'.length));
+    });
+    journal.on('directoryReplaced', (host) => this.#unfinished.delete(host));
+  }
+
+  /** If so, the host's agent must find out by itself whether the VM is off. */
+  isUnfinished(host: SimHost, vm: string): boolean {
+    const log = this.#site.agents.node(host)?.ownership;
+    if (log?.get(vm)?.by.type !== 'registered' || log.history(vm) === null) return false;
+    return this.#unfinished.get(host)?.has(vm) === true;
+  }
+}
