@@ -11,6 +11,8 @@ import type { Script } from '../operator/script.ts';
 import { clearStaleMark, isBeyondTheLog, nameCurrentDisk } from './disks.ts';
 
 const ATTEMPTS = 4;
+/** In a refused start, this precedes the host that has a process of the VM. */
+const BEFORE_HOLDER = '(?:runs|frozen copy) on';
 
 /** Returns null once the VM was started or runs, and otherwise the last error. */
 export function* bringUp(op: Operator, vm: string, first?: SimHost): Script<string | null> {
@@ -22,7 +24,7 @@ export function* bringUp(op: Operator, vm: string, first?: SimHost): Script<stri
     if (started.ok) return null;
     obstacle = errorTextOf(started);
     host = undefined;
-    const holder = hostNamedInError(op, 'runs on', started);
+    const holder = hostNamedInError(op, BEFORE_HOLDER, started);
     if (holder !== null && !isFrozen(op, holder, vm)) return null;
     at = yield* followAdvice(op, vm, at, started);
   }
@@ -36,7 +38,7 @@ function* followAdvice(
   at: SimHost,
   refusal: Outcome<unknown>,
 ): Script<SimHost | undefined> {
-  const holder = hostNamedInError(op, 'runs on', refusal);
+  const holder = hostNamedInError(op, BEFORE_HOLDER, refusal);
   const dead = holder === null ? hostNamedInError(op, '--from', refusal) : op.ownerOf(holder, vm);
   if (holder !== null && dead === holder)
     return (yield* decideCopy(op, vm, holder)).ok ? at : undefined;

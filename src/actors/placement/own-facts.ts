@@ -1,4 +1,5 @@
 /** What this host reports about itself and its VMs, as input for planning where VMs should run. */
+
 import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
@@ -6,6 +7,7 @@ import type { QemuCapabilities, QemuCapabilityProbe } from '../../ports/vmm/host
 import { LIBVIRT_MACHINE_PROPERTY } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
+import { VM_FROZEN_SUFFIX } from '../../protocols/vms/errors.ts';
 import type { NodeView } from '../view/view.ts';
 import { heldMigrationBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
@@ -88,13 +90,14 @@ function vmFacts(
   description: Readonly<Record<string, string>>,
 ): VmFacts {
   const isMovable = state === 'running' || state === 'paused';
+  const frozen = state === 'fenced' || state === 'outcomeUnknown' ? VM_FROZEN_SUFFIX : '';
   const obstacle = isMovable ? null : `the VM is in the state ${state}`;
   return {
     name,
     memoryBytes,
     cpus: Number(/ x (\d+)$/.exec(description['cpu'] ?? '')?.[1] ?? 1),
     dirtyBytesPerSec: workload?.dirtyBytesPerSec ?? 0,
-    held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}`,
+    held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}${frozen}`,
     machine: {
       ...requiredHostProperties(description, host),
       ...(isDomain && LIBVIRT_MACHINE_PROPERTY),

@@ -10,7 +10,12 @@ import {
 } from '../placement/cluster.ts';
 import { smallestConflictingRuleSet } from '../placement/conflict.ts';
 import { rankHostsForStart } from '../placement/verdicts.ts';
-import { hostDrainedError, hostShuttingDownError, VM_STARTING_REASON } from './errors.ts';
+import {
+  hostDrainedError,
+  hostShuttingDownError,
+  VM_FROZEN_SUFFIX,
+  VM_STARTING_REASON,
+} from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
 
 export interface HostPreference {
@@ -31,6 +36,7 @@ export function secondCopyRefusal(
 ): DwcpError | null {
   const runningHost = hostOfVm(cluster, vm);
   if (runningHost !== undefined) {
+    if (isFrozenOn(runningHost, vm)) return frozenCopyError(vm, runningHost.name);
     const state = isStartingOn(runningHost, vm) ? 'is starting' : 'runs';
     const what = `"${vm}" ${state} on "${runningHost.name}" already`;
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -41,6 +47,17 @@ export function secondCopyRefusal(
   const what = `"${vm}" may still run on "${owner}", which does not answer`;
   return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
     hint: `Make sure that ${owner} is off, and then: dwcp vm claim ${shellQuote(vm)} --host-is-fenced --from ${owner}`,
+  });
+}
+
+function isFrozenOn({ vms }: HostFacts, vm: string): boolean {
+  return vms.some(({ name, held }) => name === vm && held?.endsWith(VM_FROZEN_SUFFIX));
+}
+
+function frozenCopyError(vm: string, host: string): DwcpError {
+  const what = `a migration of "${vm}" has left a frozen copy on "${host}"`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `See what it waits for, and how to claim the VM if its destination is dead, by running on ${host}: dwcp migrations`,
   });
 }
 
