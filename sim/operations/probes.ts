@@ -15,6 +15,7 @@ export const PROBES = [
   'an operator claimed a VM',
   'a claim resumed a frozen copy',
   'a late claim was refused',
+  'a rebooted destination ended a VM that had just arrived',
   'fencing claimed a VM',
   'fencing claimed a VM under PBFT',
   'the fencing command failed',
@@ -97,6 +98,11 @@ export function countFeatures(site: Site): void {
     );
     count('a stop ended a held migration', /cancelled by a stop/.test(message));
     count('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
+  });
+  journal.on('event', (_, { event }) => {
+    if (event.type !== 'fault') return;
+    const isLost = event.error.message.endsWith('just after it had migrated there');
+    count('a rebooted destination ended a VM that had just arrived', isLost);
   });
   /** The VMs whose last migration is held, as far as its source has said. */
   const held = new Set<string>();

@@ -7,6 +7,7 @@ import type { Completion, DwcpError } from '../util/errors.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { FileFingerprint } from './file-content.ts';
 import type { Guest } from './hypervisor.ts';
+import type { ImageRecord } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type { VolumeInspector } from './volumes.ts';
 
@@ -197,6 +198,8 @@ export interface VmHostServices {
    * Throws a `DwcpError` if the records are unreadable.
    */
   readonly lastImageEpoch: (vm: string) => number;
+  /** Those records. Throws if one is unreadable. Absent if VMs have no disks. */
+  readonly imageRecordsOf?: (vm: string) => readonly ImageRecord[];
   /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
   readonly fence: (host: string, done: Completion<void>) => () => void;
   /** Like `fence`, but only asks whether the fence agent of `host` reaches its device. */

@@ -191,6 +191,7 @@ export class Site {
           .afterStartOf(vm, onProgress, () => this.#boot(host, vm, spec, done)),
       volumes: simVolumeHost(host),
       lastImageEpoch: (vm) => imageRecordsOf(host).of(vm)[0]?.epoch ?? 0,
+      imageRecordsOf: (vm) => imageRecordsOf(host).of(vm),
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
     };
   }

@@ -2,6 +2,7 @@
 import type { Guest, GuestState, Hypervisor } from '../../ports/hypervisor.ts';
 import type { VmPrepareHandlers } from '../../ports/preparations.ts';
 import type {
+  DestinationOptions,
   DestinationResult,
   DestinationStartCause,
 } from '../../protocols/migration/destination.ts';
@@ -19,7 +20,10 @@ export interface DestinationSpec {
   readonly recoveredGuest: Guest | null;
 }
 
-export interface DestinationSessionOptions extends DestinationSpec, SessionDependencies {
+export interface DestinationSessionOptions
+  extends DestinationSpec,
+    SessionDependencies,
+    Pick<DestinationOptions, 'bootId' | 'shouldBootLostArrival'> {
   readonly to: string;
   readonly hypervisor: Hypervisor | null;
   /** A function, because a recovered migration is older than the embedder's services. */

@@ -94,6 +94,8 @@ export class DestinationSession {
       from,
       startCause: begin,
       needsEmbedderPreparation: needsPreparation,
+      bootId: options.bootId,
+      shouldBootLostArrival: options.shouldBootLostArrival,
     };
     this.#machine = new DestinationStateMachine(machine);
     this.#statusBuilder = new DestinationStatusBuilder(options, this.#machine);

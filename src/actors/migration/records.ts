@@ -101,6 +101,7 @@ export function decodeArrival(record: StoredRecord): ArrivalRecord {
     reference: readGuestReference(record, fields),
     postcopy: fields['postcopy'] === true,
     ...(fields['isHeld'] === true ? { isHeld: true } : {}),
+    ...(typeof fields['bootId'] === 'string' && { bootId: fields['bootId'] }),
   };
 }
 

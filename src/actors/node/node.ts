@@ -235,7 +235,7 @@ export class NodeState {
       case 'sourceFinished':
         return this.#sourceFinished(message, context);
       case 'destinationFinished':
-        return this.#reportIfIncomingVmFailed(message);
+        return this.#destinationFinished(message, context);
       case 'sessionEnded':
         return this.#sessionEnded(message.migrationId, context);
       default:
@@ -294,10 +294,17 @@ export class NodeState {
   }
 
   /** Reports a fault if an incoming VM's process failed, because an operator may have to act. */
-  #reportIfIncomingVmFailed({ outcome }: NodeMessage & { type: 'destinationFinished' }): void {
+  #destinationFinished(
+    { migrationId, outcome }: NodeMessage & { type: 'destinationFinished' },
+    context: NodeContext,
+  ): void {
     if (!outcome.ok || outcome.value.type !== 'refused') return;
-    const { error } = outcome.value;
+    const { error, lostEpoch } = outcome.value;
     if (error.code === 'ERR_DWCP_GUEST_FAILED') reportFault(this.#options, error);
+    const name = this.#sessions.get(migrationId)?.guestName;
+    if (lostEpoch === undefined || name === undefined) return;
+    this.#options.endReports?.add(name, lostEpoch, 'hostDown');
+    this.#guests.ended(name, lostEpoch, context);
   }
 
   /**

@@ -75,6 +75,8 @@ export class NodeView {
   isDrained: (host: string) => boolean = () => false;
   /** Whether fencing would restart the VM elsewhere if this host died. */
   canFailOver: (vm: string) => boolean = () => false;
+  /** Whether a VM that went down with this host during its switchover should boot again. */
+  shouldBootLostArrival: (vm: string, epoch: number) => boolean = () => false;
   /** What the embedder does before a VM may run here. */
   embedderPreparations: VmPrepareHandlers = {
     isPreparationNeeded: () => false,

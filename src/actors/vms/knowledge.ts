@@ -3,14 +3,17 @@
  * log, and to what it knows about the other hosts.
  */
 
+import { deviceIdOf } from '../../hypervisors/vmm/definition.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
 import { absentHosts } from '../../protocols/recovery/record.ts';
 import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import type { ArrivalFacts } from '../../protocols/vms/restart/lost-arrival.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { toDwcpError } from '../../util/promised.ts';
+import { attempt } from '../../util/steps.ts';
 import type { Shelf, ShelfDependencies } from '../consensus/shelf.ts';
 import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import { type Definition, vmFactsOfSpec } from '../definitions/definition.ts';
@@ -40,6 +43,17 @@ export function diskLocationFacts({
     machine: applied.machine,
     lastImageEpoch: ports.lastImageEpoch,
     volumes: volumes?.registry,
+  };
+}
+
+export function arrivalFactsOf(knowledge: HostKnowledge, ports: VmHostServices): ArrivalFacts {
+  return {
+    knowledge,
+    diskNameOf: deviceIdOf,
+    imageRecordsOf: (vm) => {
+      const records = attempt(() => ports.imageRecordsOf?.(vm) ?? []);
+      return records.ok ? records.value : [];
+    },
   };
 }
 

@@ -75,6 +75,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
         throw toDwcpError(error);
       }
     },
+    imageRecordsOf: (vm) => new ImageRecords(dataDir).of(vm),
     fence: (host, done) => {
       const device = fenceDevices.get(host);
       return device

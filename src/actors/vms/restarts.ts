@@ -1,5 +1,7 @@
 /** The actor that brings this host's reports of ended VMs into the log, and runs `RestartLoop`. */
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { RunReportCommand } from '../../ports/ownership/history.ts';
+import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { RunEnd } from '../../ports/ownership/wanted.ts';
 import { isRunEndCurrent } from '../../protocols/ownership/wanted.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../protocols/vms/procedure.ts';
@@ -10,6 +12,7 @@ import {
   RestartLoop,
   type SlowVmStartInput,
 } from '../../protocols/vms/restart/loop.ts';
+import { type ArrivalFacts, missedRunReport } from '../../protocols/vms/restart/lost-arrival.ts';
 import { Restart } from '../../protocols/vms/restart/restart.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
@@ -22,6 +25,7 @@ import type { FencingDependencies } from './fencing.ts';
 export interface RestartDependencies
   extends Pick<FencingDependencies, 'warn' | 'publishStartBlocker'> {
   readonly knowledge: HostKnowledge;
+  readonly arrivalFacts: ArrivalFacts;
   readonly endReports: VmEndReports;
   readonly ownership: Ownership;
   readonly view: NodeView;
@@ -94,7 +98,19 @@ class RestartActor {
     }
   }
 
+  #reportMissedRun(report: RunReportCommand, context: Context): void {
+    const { vm } = report;
+    this.#vmsWithEndReportInFlight.add(vm);
+    const done = context.completion<OwnershipAnswer>((answer) => {
+      return { type: 'reported', vm, isDone: answer.ok && answer.value.ok };
+    });
+    context.effect(() => this.#dependencies.ownership.propose(report, null, done));
+  }
+
   #report(vm: string, end: RunEnd, context: Context): void {
+    // First, because only the stored report of the end makes a restarted agent try this again.
+    const missedRun = missedRunReport(vm, end.epoch, this.#dependencies.arrivalFacts);
+    if (missedRun !== null) return this.#reportMissedRun(missedRun, context);
     const { knowledge, endReports, ownership } = this.#dependencies;
     const log = knowledge.log();
     const isRunEndRelevant = knowledge.isDefined(vm) && isRunEndCurrent(end, log.histories.get(vm));

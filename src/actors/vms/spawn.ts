@@ -23,6 +23,7 @@ import type {
   VmProcedureCore,
   VmRequest,
 } from '../../protocols/vms/procedure.ts';
+import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
@@ -41,7 +42,12 @@ import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
 import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
-import { diskLocationFacts, hostKnowledge, type KnowledgeDependencies } from './knowledge.ts';
+import {
+  arrivalFactsOf,
+  diskLocationFacts,
+  hostKnowledge,
+  type KnowledgeDependencies,
+} from './knowledge.ts';
 import {
   type PortAction,
   type ProcedureDependencies,
@@ -128,12 +134,16 @@ export class VmSubsystem implements StartChecks {
       domains.unlistedRunningDomains(dependencies.view.guests);
     this.shutdown = host.spawn(shutdownActor({ ...dependencies, settings, unlistedDomains }));
     const run = this.run.bind(this);
+    const arrivalFacts = arrivalFactsOf(knowledge, ports);
+    dependencies.view.shouldBootLostArrival = (vm, epoch) =>
+      shouldBootLostArrival(vm, epoch, arrivalFacts);
     this.#restartActor =
       endReports &&
       host.spawn(
         restartActor({
           ...dependencies,
           knowledge,
+          arrivalFacts,
           endReports,
           run,
           publishStartBlocker,

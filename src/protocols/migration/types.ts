@@ -225,6 +225,8 @@ export interface ArrivalRecord {
   readonly postcopy: boolean;
   /** The VM stays paused until an operator resumes it. */
   readonly isHeld?: boolean;
+  /** The host's boot in which the VM arrived. Older releases do not store it. */
+  readonly bootId?: string;
 }
 
 /**

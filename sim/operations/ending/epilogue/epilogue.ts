@@ -14,6 +14,7 @@ import {
   snapshotInMigration,
 } from './disks.ts';
 import { expireCredentials, loseHeldEnds, rebootQuickly } from './failovers.ts';
+import { rebootDestination } from './switchover.ts';
 
 /** Each does nothing at a site that it does not fit. The last leaves no cluster for another. */
 const SEQUENCES: readonly ((op: Operator) => Script)[] = [
@@ -25,6 +26,7 @@ const SEQUENCES: readonly ((op: Operator) => Script)[] = [
   rebootQuickly,
   loseHeldEnds,
   expireCredentials,
+  rebootDestination,
   rebuildAndSplit,
 ];
 

@@ -13,14 +13,14 @@ const END_REPORT_KEY_PREFIX = 'lost/';
 
 export class VmEndReports {
   onAdded: (vm: string) => void = () => {};
+  readonly bootId: string;
   readonly #host: string;
-  readonly #bootId: string;
   readonly #storage: Storage;
   readonly #unloggedEndByVm = new Map<string, RunEnd>();
 
   constructor(host: string, bootId: string, storage: Storage) {
     this.#host = host;
-    this.#bootId = bootId;
+    this.bootId = bootId;
     this.#storage = storage;
   }
 
@@ -49,7 +49,7 @@ export class VmEndReports {
 
   /** If the report cannot be stored, it still counts until this agent stops. */
   add(vm: string, epoch: number, ending: RunEnding, done: Completion<void> = () => {}): void {
-    const bootId = ending === 'hostDown' ? null : this.#bootId;
+    const bootId = ending === 'hostDown' ? null : this.bootId;
     this.#store(vm, { host: this.#host, epoch, ending, bootId }, done);
   }
 

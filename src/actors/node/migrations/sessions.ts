@@ -243,6 +243,8 @@ export class SessionTable {
       to: id,
       hypervisor,
       getEmbedderPreparations: () => this.#options.view.embedderPreparations,
+      bootId: this.#options.endReports?.bootId,
+      shouldBootLostArrival: (vm, epoch) => this.#options.view.shouldBootLostArrival(vm, epoch),
       link: this.#links.get(from),
       ...this.#sessionDependencies(migrationId, guestName, context),
       publishStatus: (status) => this.#publish(status, null),

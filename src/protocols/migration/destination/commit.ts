@@ -16,6 +16,7 @@ import { protocolViolation } from '../errors.ts';
 import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
 import { beginDiscardingIncomingVm, failBeforeCommit } from './discard.ts';
 import { canSwitchToPostcopy, resumeInPostcopy } from './postcopy.ts';
+import { tryEndAsLostWithHost } from './reboot.ts';
 import { afterGuestRecordStored, reportRunning } from './settlement.ts';
 import type { DestinationState } from './state.ts';
 
@@ -81,7 +82,7 @@ export function onSourceFrozen(
  */
 export function storeArrivalRecord(state: DestinationState): void {
   state.enterPhase('arriving', 'the source VM is frozen, recording the switchover on disk');
-  const { migrationId, from } = state.options;
+  const { migrationId, from, bootId } = state.options;
   const { epoch, guestName, isPostcopy: postcopy, staysPaused, guestReference } = state;
   if (guestReference === null)
     return failBeforeCommit(
@@ -96,6 +97,7 @@ export function storeArrivalRecord(state: DestinationState): void {
     reference: guestReference,
     postcopy,
     ...(staysPaused ? { isHeld: true } : {}),
+    ...(bootId !== undefined && { bootId }),
   };
   const record = { kind: 'arrival', value } as const;
   state.emit({ type: 'persist', token: 'arrival', key: arrivalRecordKey(state), record });
@@ -168,6 +170,7 @@ function resumeCommittedVm(state: DestinationState, vm: VmOwnership | null): voi
   if (state.isPostcopy) return resumeInPostcopy(state);
   if (!state.isVmProcessGone)
     return state.emit({ type: state.staysPaused ? 'arrivePaused' : 'resume' });
+  if (isOwnedThroughThisMigration(state, vm) && tryEndAsLostWithHost(state)) return;
   const what = `"${state.guestName}" does not run: the migration made ${state.options.self} its owner, but its process is gone there`;
   onResumeDone(state, {
     ok: false,

@@ -90,7 +90,7 @@ export function finishMigration(state: DestinationState, result: DestinationResu
 function resultOf(state: DestinationState): DestinationResult {
   if (state.phase !== 'committed' || state.hasVmResumeFailed) {
     const error = state.failure ?? new DwcpError('ERR_DWCP_CANCELLED', state.progressText);
-    return { type: 'refused', error };
+    return { type: 'refused', error, ...(state.isLostWithHost && { lostEpoch: state.epoch }) };
   }
   const { comparedPages, differentPages } = state;
   return { type: 'received', comparedPages, differentPages };

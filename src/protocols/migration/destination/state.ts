@@ -111,6 +111,8 @@ export class DestinationState {
   isVmProcessGone = false;
   /** The migration is committed, so this host owns the VM, but resuming the VM failed. */
   hasVmResumeFailed = false;
+  /** The VM went down with this host after the commit, and is to boot from its disks. */
+  isLostWithHost = false;
   pausedTakeoverRetryCount = 0;
   isRecordCleanupDone = false;
 

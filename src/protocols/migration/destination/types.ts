@@ -94,7 +94,12 @@ export type DestinationEffect =
 
 export type DestinationResult =
   | { readonly type: 'received'; readonly differentPages: number; readonly comparedPages: number }
-  | { readonly type: 'refused'; readonly error: DwcpError };
+  | {
+      readonly type: 'refused';
+      readonly error: DwcpError;
+      /** The VM went down with this host in this epoch, and now ends like any such VM. */
+      readonly lostEpoch?: number;
+    };
 
 export interface DestinationOptions {
   readonly migrationId: string;
@@ -103,6 +108,10 @@ export interface DestinationOptions {
   readonly startCause: DestinationStartCause;
   /** Whether the embedder's program has to prepare for a VM. */
   readonly needsEmbedderPreparation?: () => boolean;
+  /** Differs after each boot of this host. */
+  readonly bootId?: string | undefined;
+  /** Whether a VM that went down with this host during its switchover should boot again. */
+  readonly shouldBootLostArrival?: ((vm: string, epoch: number) => boolean) | undefined;
 }
 
 export type DestinationStartCause =
