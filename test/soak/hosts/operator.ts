@@ -96,9 +96,14 @@ export class Operator {
   /** Powers all hosts on, and waits until each VM runs in one QEMU, on the host that owns it. */
   async recover(): Promise<void> {
     const lab = this.#lab;
-    for (const host of lab.hosts) if (!host.isOn) await host.powerOn();
+    const rebooted = lab.hosts.filter(({ isOn }) => !isOn).map(({ name }) => name);
+    for (const host of rebooted) await lab.host(host).powerOn();
     await lab.settled();
-    const claims = setInterval(() => this.#claimFrozenVms().catch(() => {}), CLAIM_AFTER_MS);
+    const waiting = new Set<string>();
+    const claims = setInterval(
+      () => this.#claimFrozenVms(rebooted, waiting).catch(() => {}),
+      CLAIM_AFTER_MS,
+    );
     try {
       await this.#expect('no VM left off', WITHIN_MS, () => this.#unsettledVms());
       await this.awaitRunning(VMS);
@@ -129,23 +134,42 @@ export class Operator {
 
   /**
    * "A VM stays frozen" in docs/how-to/recovery.md. dwcp refuses the claim unless the destination has
-   * reported that it cannot resume the VM.
+   * reported that it cannot resume the VM. `waiting` are the VMs that an earlier look found frozen.
    */
-  async #claimFrozenVms(): Promise<void> {
+  async #claimFrozenVms(rebooted: readonly string[], waiting: Set<string>): Promise<void> {
     for (const host of HOSTS) {
       const client = this.#lab.client(host);
       for (const { name } of (await client.guests()).filter(isFrozen)) {
         const owner = (await client.status()).owners.find(({ vm }) => vm === name)?.owner;
         if (!owner || owner === host) continue;
         const claim = ['vm', 'claim', name, '--from', owner, '--host-is-fenced'];
+        const hasRebooted = rebooted.includes(owner);
+        // A host that is back boots the VM itself, which a claim would prevent.
+        if (hasRebooted && !waiting.has(name)) {
+          waiting.add(name);
+          continue;
+        }
+        if (hasRebooted && (await this.#hasUnusedCopy(owner, name))) claim.push('--resume-copy');
         const printed = await this.#lab.dwcp(host, ...claim);
         this.count('frozen VMs claimed by the operator');
-        if (printed.includes('--discard-copy')) await this.#bootFromDisks(name, host, owner);
+        if (!hasRebooted && printed.includes('--discard-copy'))
+          await this.#bootFromDisks(name, host, owner);
       }
     }
   }
 
-  /** The rest of that section, for a VM that may have run on its destination. */
+  #hasUnusedCopy(host: string, name: string): Promise<boolean> {
+    const records = `/var/lib/dwcp/disks/${name}`;
+    return this.#lab
+      .host(host)
+      .run('grep', '-rq', '--include=*.json', '"state":"arriving"', records)
+      .then(
+        () => true,
+        () => false,
+      );
+  }
+
+  /** The rest of that section, for a VM whose QEMU ended on a destination that stayed on. */
   async #bootFromDisks(name: string, from: string, to: string): Promise<void> {
     const lab = this.#lab;
     const hasCopiedDisk = VMS.some((vm) => vm.name === name && vm.disk?.on === 'local');
