@@ -173,3 +173,25 @@ test('a restarted destination retries taking over a paused VM a limited number o
   }
   assert.equal(fails()?.type, 'send');
 });
+
+test('a source that missed the resume reports success only if the log rules out a boot', () => {
+  const registered = new LoggedVm().start('b').machine.get(VM) ?? assert.fail();
+  const onward =
+    new LoggedVm().start('a').migrate('b').migrate('c').machine.get(VM) ?? assert.fail();
+  for (const [ranEpoch, vm, expected] of [
+    [2, entry, 'moved'],
+    [3, onward, 'moved'],
+    [2, null, 'lost'],
+    [3, { ...registered, epoch: 3 }, 'lost'],
+    [4, { ...onward, epoch: 4 }, 'lost'],
+  ] as const) {
+    const done = succeeded(undefined);
+    const effects = sourceAfter(
+      COMMITTED,
+      { type: 'history', history: history && { ...history, ranEpoch }, vm },
+      { type: 'proposed', token: 'abort', outcome: succeeded({ ok: true, vm }) },
+      { type: 'done', operation: 'destroySource', outcome: done },
+    ).step({ type: 'stored', token: 'forgetFreeze', outcome: done, nowUs: 0 });
+    assert.equal(effects.find((effect) => effect.type === 'finished')?.result.type, expected);
+  }
+});

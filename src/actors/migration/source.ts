@@ -163,10 +163,11 @@ export class SourceSession {
    * every message, so that a reply from the log is never judged against an outdated history.
    */
   #syncOwnershipHistory(context: Context): void {
-    const history = this.#options.ownership.history(this.#options.parameters.guestName);
+    const { ownership, parameters } = this.#options;
+    const history = ownership.history(parameters.guestName);
     if (history === this.#ownershipHistory) return;
     this.#ownershipHistory = history;
-    this.#step({ type: 'history', history }, context);
+    this.#step({ type: 'history', history, vm: ownership.get(parameters.guestName) }, context);
   }
 
   #preflight(context: Context): void {

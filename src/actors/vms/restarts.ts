@@ -100,6 +100,8 @@ class RestartActor {
 
   #reportMissedRun(report: RunReportCommand, context: Context): void {
     const { vm } = report;
+    // While this host owns the VM, the source would take the report for a successful migration.
+    if (this.#dependencies.ownership.get(vm) !== null) return;
     this.#vmsWithEndReportInFlight.add(vm);
     const done = context.completion<OwnershipAnswer>((answer) => {
       return { type: 'reported', vm, isDone: answer.ok && answer.value.ok };

@@ -46,7 +46,9 @@ import {
   enterOutcomeUnknown,
   onAbortApplied,
   onClaimedByOperator,
+  onCopyDiscarded,
   onFrozenCopyExited,
+  onHistoryAndOwnerChanged,
   onHistoryChanged,
   onOwnershipApplied,
   onPeerResumed,
@@ -243,7 +245,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'clock':
       return cutOverIfDue(state, input.wallMs);
     case 'discardCopy':
-      return onPeerResumed(state, false);
+      return onCopyDiscarded(state);
     case 'proposed':
       if (input.token === 'prepare') return onPrepareApplied(state, input.outcome);
       if (input.token === 'cutover') return onCutoverLogCheckDone(state, input.outcome);
@@ -260,7 +262,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'foundRunning':
       return onVmFoundRunningHere(state);
     case 'history':
-      return onHistoryChanged(state, input.history);
+      return onHistoryAndOwnerChanged(state, input.history, input.vm);
   }
 }
 

@@ -23,6 +23,8 @@ interface Outage {
   readonly to: SimHost;
   /** The image that the VM last wrote to, on `to`. */
   readonly path: string;
+  /** The error of `migrate`: empty after a success, and null while it waits. */
+  readonly ending: () => string | null;
 }
 
 function play(
@@ -57,7 +59,10 @@ function* losePowerAfterResume(
   // The destination then has an image that is marked as outdated, which the copy reuses.
   yield* succeed(op, from, migration(vm, to));
   yield* succeed(op, to, migration(vm, from));
-  op.begin(from, migration(vm, to, diskChoices), () => {});
+  let ending: string | null = null;
+  op.begin(from, migration(vm, to, diskChoices), (outcome) => {
+    ending = errorTextOf(outcome);
+  });
   const arrived = () => op.site.copies.on(to).find(({ process }) => process.vm === vm)?.process;
   while (arrived() === undefined) yield* op.sleep(0.001);
   while (!arrived()?.isExecuting) yield* op.sleep(0.00002);
@@ -70,7 +75,7 @@ function* losePowerAfterResume(
   process.catchUp();
   assert.ok(image.version > version);
   op.site.machine(to).powerOff(offSec * SECOND_US, true);
-  return { vm, from, to, path: image.path };
+  return { vm, from, to, path: image.path, ending: () => ending };
 }
 
 function* discardFrozenCopy(op: Operator, { vm, from, to }: Outage): Script {
@@ -114,7 +119,13 @@ function* expectBootOnDestination(op: Operator, outage: Outage): Script {
   assertRunsOnlyOnDestination(op, outage);
 }
 
-function assertRunsOnlyOnDestination(op: Operator, { vm, to, path }: Outage): void {
+function assertMigrationFailed({ ending }: Outage): void {
+  assert.match(ending() ?? 'it still waits', /which never|was killed/);
+}
+
+function assertRunsOnlyOnDestination(op: Operator, outage: Outage): void {
+  const { vm, to, path } = outage;
+  assertMigrationFailed(outage);
   const copies = op.site.copies.of(vm).map(({ process }) => process);
   assert.deepEqual(
     copies.map(({ host, isExecuting, block }) => [host, isExecuting, block.images[0]?.path]),
@@ -198,6 +209,26 @@ for (const [change, key] of [
     });
   });
 }
+
+it('a VM with a copied disk boots on its rebooted destination under PBFT', () => {
+  play(
+    ['localDisk', 'pbft'],
+    function* (op) {
+      yield* expectBootOnDestination(op, yield* losePowerAfterResume(op, 'files'));
+    },
+    [],
+  );
+});
+
+it('a migration fails if the first claim discards its frozen copy', () => {
+  play(['sharedDisk'], function* (op) {
+    const outage = yield* losePowerAfterResume(op, 'db', { offSec: 100 });
+    const { vm, from, to } = outage;
+    yield* expectFrozen(op, outage);
+    yield* succeed(op, from, { type: 'claim', vm, from: to.name, discardCopy: true });
+    assertMigrationFailed(outage);
+  });
+});
 
 it('a source whose agent missed the boot never resumes its frozen copy', () => {
   play(

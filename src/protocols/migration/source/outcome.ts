@@ -157,6 +157,32 @@ export function onPeerResumed(state: SourceState, hasAllPages: boolean): void {
   if (state.awaitsResumeOrDiscardChoice) proposeAbortToLearnOwner(state);
 }
 
+/** The operator wants the frozen copy treated as outdated, which does not show that the VM runs. */
+export function onCopyDiscarded(state: SourceState): void {
+  state.isArrivalInDoubt ||= !state.hasPeerResumedVm;
+  onPeerResumed(state, false);
+}
+
+/**
+ * A rebooted destination logs a run too, to name the copies of the disks, but only after it has
+ * given the VM up. So a logged run shows a live arrival only together with the current owner.
+ */
+export function onHistoryAndOwnerChanged(
+  state: SourceState,
+  history: VmHistory | null,
+  vm: VmOwnership | null,
+): void {
+  if (history?.ranEpoch === state.options.parameters.epoch) doubtArrivalUnlessLive(state, vm);
+  onHistoryChanged(state, history);
+}
+
+/** Behind any later owner than the next migration's, there may be a boot. */
+function doubtArrivalUnlessLive(state: SourceState, vm: VmOwnership | null): void {
+  if (state.hasPeerResumedVm) return;
+  state.isArrivalInDoubt =
+    vm?.by.type !== 'migrated' || vm.epoch > state.options.parameters.epoch + 1;
+}
+
 /**
  * Handles a change to the VM's history in the replicated log. If the destination has logged that
  * the VM ran there, that counts as its `resumed` message, which may have been lost.
@@ -183,7 +209,8 @@ function recordPeerResumed(state: SourceState, hasAllPages: boolean): void {
   // an agent restart it is not, and nothing can read the frozen VM's memory.
   if (
     isVerifiedAfterResume({ ...state.options.parameters, verify: state.verifyMode }) &&
-    state.isOutgoingOpen
+    state.isOutgoingOpen &&
+    !state.isArrivalInDoubt
   )
     return startVerification(state);
   destroySource(state);
@@ -256,6 +283,7 @@ function onOwnershipLost(state: SourceState, vm: VmOwnership | null): void {
   const { guestName, epoch } = state.options.parameters;
   const ownerText = vm === null ? 'the VM has ended' : `"${vm.owner}" owns the VM now`;
   state.logDecision('lost', ownerText);
+  doubtArrivalUnlessLive(state, vm);
   if (isDestinationMissingPages(state)) {
     state.isVmLostOrReassigned = true;
     const what = `"${guestName}" was lost in post-copy, because neither host has all of its memory: ${ownerText}`;

@@ -2,7 +2,7 @@
  * The source's last steps: destroy or resume the frozen VM, then delete the migration's records.
  */
 import { assert } from '../../../util/assert.ts';
-import type { Outcome } from '../../../util/errors.ts';
+import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import { equalityVerdictOf } from '../verdict.ts';
 import { abortAndResumeVm, deleteMigrationRecords } from './abort.ts';
@@ -18,9 +18,20 @@ export function destroySource(state: SourceState): void {
     state.isCommitted || state.isVmLostOrReassigned,
     'the source is destroyed only once another host owns the VM',
   );
+  if (state.isArrivalInDoubt && !state.isVmLostOrReassigned) {
+    state.isVmLostOrReassigned = true;
+    state.failure = arrivalInDoubtError(state);
+  }
   state.cancelTimer('verify');
   state.enterPhase('releasing', 'another host owns the VM, removing the source copy');
   destroySourceWhenIdle(state);
+}
+
+function arrivalInDoubtError({ options: { parameters, to } }: SourceState): DwcpError {
+  const what = `"${parameters.guestName}" was handed over to ${to}, which never confirmed that the VM runs, so it may have lost its memory`;
+  return new DwcpError('ERR_DWCP_GUEST_FAILED', what, {
+    hint: 'The frozen copy on the source was destroyed. See whether the VM runs with: dwcp vm list',
+  });
 }
 
 /** Destroys the source VM as soon as no digests are being read from its frozen memory. */

@@ -192,6 +192,8 @@ export class SourceState {
   resumeConfirmationDeadlineUs = 0;
   /** The VM ended, or another host got it by other means than this migration. */
   isVmLostOrReassigned = false;
+  /** The frozen copy must go, although nothing shows that the VM kept its memory. */
+  isArrivalInDoubt = false;
   /**
    * What the replicated log remembers about the VM, such as where it last ran and on which disks.
    * Null while the cluster uses an older log format.

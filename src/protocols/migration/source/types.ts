@@ -8,6 +8,7 @@ import type {
 import type { DigestKey, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
+import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import type { ConvergenceRemedy } from '../ladder.ts';
@@ -168,7 +169,11 @@ export type SourceInput =
   /** An operator's `dwcp vm claim` has taken effect, and makes this host the owner. */
   | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean }
   /** The replicated log's record of the VM's past owners has changed. */
-  | { readonly type: 'history'; readonly history: VmHistory | null };
+  | {
+      readonly type: 'history';
+      readonly history: VmHistory | null;
+      readonly vm: VmOwnership | null;
+    };
 
 export type SourceEffect =
   | CommonEffect
