@@ -4,6 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { writesToStorage } from '../../src/protocols/libvirt/definition.ts';
+import { parseXml } from '../../src/protocols/libvirt/xml.ts';
 import { DestinationStateMachine } from '../../src/protocols/migration/destination.ts';
 import { type SourceInput, SourceStateMachine } from '../../src/protocols/migration/source.ts';
 import type { MigrationMessage, MigrationParameters } from '../../src/protocols/migration/types.ts';
@@ -193,5 +195,29 @@ test('a source that missed the resume reports success only if the log rules out 
       { type: 'done', operation: 'destroySource', outcome: done },
     ).step({ type: 'stored', token: 'forgetFreeze', outcome: done, nowUs: 0 });
     assert.equal(effects.find((effect) => effect.type === 'finished')?.result.type, expected);
+  }
+});
+
+test('a domain counts as diskless only if it is known to write to no storage', () => {
+  const copyOf = (launch: object): string => {
+    const parameters = {
+      ...NAME,
+      memoryBytes: 4096,
+      pageBytes: 4096,
+      guestKind: 'libvirt',
+      launchJson: JSON.stringify(launch),
+    } as MigrationParameters;
+    const facts = { self: 'a', to: 'b', isLinkUp: true, isRestoredFrozen: false };
+    return new SourceStateMachine({ ...facts, parameters, reference: REFERENCE }).copy;
+  };
+  assert.equal(copyOf({}), 'unknown');
+  for (const [device, expected] of [
+    [`<disk type='network'><source protocol='rbd' name='pool/db'/></disk>`, 'unknown'],
+    [`<disk type='network'><source protocol='iscsi' name='db/1'/></disk>`, 'unknown'],
+    [`<tpm><backend type='emulator'/></tpm>`, 'unknown'],
+    [`<disk device='cdrom'><source file='/install.iso'/></disk>`, 'harmless'],
+  ]) {
+    const domain = parseXml(`<domain><devices>${device}</devices></domain>`);
+    assert.equal(copyOf({ hasWritableDisks: writesToStorage(domain) }), expected, device);
   }
 });

@@ -88,6 +88,9 @@ export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {
     reference: readGuestReference(record, fields),
     postcopy: fields['postcopy'] === true,
     ...(fields['isOutdated'] === true ? { isOutdated: true } : {}),
+    ...(typeof fields['hasWritableDisks'] === 'boolean' && {
+      hasWritableDisks: fields['hasWritableDisks'],
+    }),
   };
 }
 

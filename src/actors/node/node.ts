@@ -380,6 +380,7 @@ export class NodeState {
       isRestoredFrozen: true,
       isPostcopy: postcopy,
       isOutdated,
+      hasWritableDisks: record.hasWritableDisks,
     };
     this.#sessions.spawnSource(spec, context);
   }

@@ -53,6 +53,7 @@ export function* describeWithVolumes(
   const { unprovenVolumes, warnings } = yield* checkClaimedShared(route, claimedSharedFiles);
   const launch = {
     ...description.launch,
+    ...(images.length > 0 && { hasWritableDisks: true }),
     ...(copied.length > 0 && {
       [SOURCE_VOLUMES_KEY]: yield* describeSourceVolumes(route, copied, images),
     }),

@@ -19,6 +19,7 @@ import {
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
+import { writesToStorage } from '../../protocols/libvirt/definition.ts';
 import { acceptsDirectPath } from '../../protocols/libvirt/direct/parameters.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
@@ -326,7 +327,13 @@ export class DomainGuest implements Guest {
     return {
       ...this.description,
       memoryBytes: ram.memoryBytes ?? domain.memoryBytes,
-      launch: { ...launch, ...ram.launch, ...metadata, ...(domainLaunch satisfies DomainLaunch) },
+      launch: {
+        ...launch,
+        ...ram.launch,
+        ...metadata,
+        ...(domainLaunch satisfies DomainLaunch),
+        hasWritableDisks: writesToStorage(live),
+      },
       ...(disks.length === 0 ? {} : { disks }),
     };
   }

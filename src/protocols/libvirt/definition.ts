@@ -63,6 +63,16 @@ export function writableFilesOfDomain(root: XmlElement, uuid: string): readonly 
   return [...disks.map(sourcePathOf), ...nvram, ...tpm].flatMap((file) => file || []);
 }
 
+/** Whether the domain can write anything that outlasts its process. */
+export function writesToStorage(domain: XmlElement): boolean {
+  return (
+    disksOf(domain).some(({ isReadOnly, isEmpty }) => !isReadOnly && !isEmpty) ||
+    findAll(domain, 'devices/filesystem').some((each) => !find(each, 'readonly')) ||
+    find(domain, 'os/nvram') !== undefined ||
+    emulatedTpms(domain).length > 0
+  );
+}
+
 export function writableDisksOf(
   domain: XmlElement,
   sharedDisks: readonly string[] = [],

@@ -202,6 +202,8 @@ export interface FreezeRecord {
    * The VM has run at the destination, so its stopped process on the source must never run again.
    */
   readonly isOutdated?: boolean;
+  /** Older releases do not store it. */
+  readonly hasWritableDisks?: boolean;
 }
 
 /**

@@ -14,7 +14,9 @@ import type { Operator } from '../../../sim/operations/operator/operator.ts';
 import type { Script } from '../../../sim/operations/operator/script.ts';
 import { withDisk } from '../../../sim/operations/site/catalog.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
+import { VmRunReporter } from '../../../src/actors/node/custody/run-reports.ts';
 import { DestinationStateMachine } from '../../../src/protocols/migration/destination.ts';
+import { succeeded } from '../../../src/util/errors.ts';
 import { playStory, untilVmsRun } from './story.ts';
 
 interface Outage {
@@ -169,6 +171,30 @@ for (const [kind, features] of [
         yield* expectBootOnDestination(op, outage);
         yield* succeed(op, outage.to, migration(vm, outage.from));
       });
+    });
+  }
+
+  for (const agent of ['running', 'restarted']) {
+    it(`a claim on a ${agent} agent does not resume a ${kind} whose disk the log lacks`, (t) => {
+      const { receive } = VmRunReporter.prototype;
+      t.mock.method(
+        VmRunReporter.prototype,
+        'receive',
+        function (this: VmRunReporter, ...[message, context]: Parameters<typeof receive>) {
+          const noImages = message.type === 'imagesRead' && { outcome: succeeded([]) };
+          receive.call(this, { ...message, ...noImages }, context);
+        },
+      );
+      play(
+        ['sharedDisk', ...features],
+        function* (op) {
+          const outage = yield* losePowerAfterResume(op, 'db', { offSec: 100 });
+          if (agent === 'restarted') op.site.machine(outage.from).stopAgent(SECOND_US);
+          yield* expectFrozen(op, outage);
+          yield* discardFrozenCopy(op, outage);
+        },
+        [],
+      );
     });
   }
 

@@ -7,6 +7,7 @@ import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { type FreezeRecord, recordKey } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
+import { mayHaveWritableDisks } from './claimed-copy.ts';
 import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
 const STORAGE_FLUSH_TIMEOUT_US = 30_000_000;
@@ -44,7 +45,8 @@ export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void 
 export function buildFreezeRecord({ options, isPostcopy: postcopy }: SourceState): FreezeRecord {
   const { parameters, to, reference } = options;
   const { migrationId, guestName, epoch } = parameters;
-  return { reference, migrationId, guestName, to, epoch, postcopy };
+  const hasWritableDisks = mayHaveWritableDisks(options);
+  return { reference, migrationId, guestName, to, epoch, postcopy, hasWritableDisks };
 }
 
 function storeFreezeRecord(state: SourceState): void {

@@ -277,6 +277,8 @@ export interface SourceMigrationSpec {
    * the VM's frozen process on this host out of date.
    */
   readonly isOutdated?: boolean;
+  /** Set together with `isRestoredFrozen`, whose parameters do not describe the VM. */
+  readonly hasWritableDisks?: boolean | undefined;
   /** True if the agent restarted during pre-copy, and this migration continues that pre-copy. */
   readonly isResumedPrecopy?: boolean;
 }
