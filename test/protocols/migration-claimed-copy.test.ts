@@ -36,6 +36,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceStateMachine
     memoryBytes: 4096,
     pageBytes: 4096,
     maxDowntimeMs: 1,
+    launchJson: '{}',
   } as MigrationParameters;
   const facts = {
     self: 'a',

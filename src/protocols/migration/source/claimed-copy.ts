@@ -8,7 +8,6 @@ import type { VmHistory } from '../../../ports/ownership/history.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { SourceState } from './state.ts';
-import type { SourceMigrationSpec } from './types.ts';
 
 /**
  * Whether the operator must choose between resuming and discarding the source's paused copy of a VM
@@ -21,30 +20,16 @@ export function needsResumeOrDiscardChoice({
   mayResumeFrozenCopy,
   hasNeverRunAtDestination,
   isFrozenProcessGone,
+  mayHaveWritableDisks,
 }: SourceState): boolean {
   if (mayResumeFrozenCopy || hasNeverRunAtDestination || isFrozenProcessGone) return false;
   const hasResumedHere = (vmHistory?.ranEpoch ?? 0) > options.parameters.epoch;
-  const hasDisks =
-    mayHaveWritableDisks(options) || (vmHistory !== null && hasLoggedDisks(vmHistory));
+  const hasDisks = mayHaveWritableDisks || (vmHistory !== null && hasLoggedDisks(vmHistory));
   return hasDisks && !hasResumedHere;
 }
 
 function hasLoggedDisks({ unreportedOn, images }: VmHistory): boolean {
   return unreportedOn !== null || images.some(({ drive }) => drive !== null);
-}
-
-/**
- * The log lacks a domain's network disks, and any disk that has not been reported yet, so the VM's
- * description counts too. An older release did not describe this, and then any domain may have some.
- */
-export function mayHaveWritableDisks({
-  hasWritableDisks,
-  parameters,
-}: SourceMigrationSpec): boolean {
-  const { launchJson = '', guestKind } = parameters;
-  // Not parsed, because this runs in the downtime, and a domain's launch data can be large.
-  const says = (value: boolean): boolean => launchJson.includes(`"hasWritableDisks":${value}`);
-  return hasWritableDisks ?? (guestKind === 'libvirt' ? !says(false) : says(true));
 }
 
 /**

@@ -7,7 +7,6 @@ import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
 import { type FreezeRecord, recordKey } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
-import { mayHaveWritableDisks } from './claimed-copy.ts';
 import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
 const STORAGE_FLUSH_TIMEOUT_US = 30_000_000;
@@ -42,10 +41,10 @@ export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void 
   storeFreezeRecord(state);
 }
 
-export function buildFreezeRecord({ options, isPostcopy: postcopy }: SourceState): FreezeRecord {
+export function buildFreezeRecord(state: SourceState): FreezeRecord {
+  const { options, isPostcopy: postcopy, mayHaveWritableDisks: hasWritableDisks } = state;
   const { parameters, to, reference } = options;
   const { migrationId, guestName, epoch } = parameters;
-  const hasWritableDisks = mayHaveWritableDisks(options);
   return { reference, migrationId, guestName, to, epoch, postcopy, hasWritableDisks };
 }
 

@@ -46,6 +46,8 @@ export function prepareTimeoutUs({ guestKind }: SourceOptions['parameters']): nu
 
 export class SourceState {
   readonly options: SourceOptions;
+  /** Includes what the log lacks: a domain's network disks, and disks that are not reported yet. */
+  readonly mayHaveWritableDisks: boolean;
   readonly pageCount: number;
   readonly regions: readonly PageRegion[];
   phase: SourcePhase = 'idle';
@@ -236,6 +238,7 @@ export class SourceState {
 
   constructor(options: SourceOptions) {
     this.options = options;
+    this.mayHaveWritableDisks = options.hasWritableDisks ?? describesWritableDisks(options);
     this.isLinkUp = options.isLinkUp;
     this.vmHistory = options.history ?? null;
     this.isFrozenProcessGone = options.isFrozenProcessGone ?? false;
@@ -327,4 +330,10 @@ export function timeoutError(message: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', message, {
     hint: 'Check the log of the agent on the destination, then start the migration again.',
   });
+}
+
+/** An older release did not describe this, and then any domain may have some. */
+function describesWritableDisks({ parameters }: SourceOptions): boolean {
+  const launch: { hasWritableDisks?: boolean } = JSON.parse(parameters.launchJson);
+  return launch.hasWritableDisks ?? parameters.guestKind === 'libvirt';
 }
