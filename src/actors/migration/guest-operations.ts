@@ -169,6 +169,8 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
  * really is not running.
  */
 export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): void {
+  // First, because after a power loss, unmarked copies suggest that the VM never ran here.
+  guest.tryMarkCopiesCurrent?.();
   const finishIfRunningElse = (onNotRunning: () => void): void =>
     guest.state((state) => {
       if (state.ok && state.value === 'running') return done(succeeded(guest));

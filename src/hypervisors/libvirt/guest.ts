@@ -126,6 +126,10 @@ export class DomainGuest implements Guest {
     });
   }
 
+  tryMarkCopiesCurrent(): void {
+    attempt(() => this.#disks.recordImagesAsCurrent());
+  }
+
   images(done: Completion<readonly OpenImage[]>): void {
     this.#domain.run(this.#readWritableImages(), done);
   }

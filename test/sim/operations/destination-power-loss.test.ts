@@ -174,6 +174,24 @@ for (const [kind, features] of [
     });
   }
 
+  it(`a restarted destination marks the copies as current before it resumes a ${kind}`, () => {
+    play(['localDisk', ...features], function* (op) {
+      const vm = 'files';
+      const from = op.hostOf(vm) ?? assert.fail();
+      const to = op.site.world.hostAt(from.index + 1);
+      op.begin(from, migration(vm, to), () => {});
+      while (op.site.agents.node(to)?.ownership.get(vm)?.owner !== to.name)
+        yield* op.sleep(0.00002);
+      op.site.machine(to).stopAgent(1000);
+      const { process } =
+        op.site.copies.on(to).find((copy) => copy.process.vm === vm) ?? assert.fail();
+      while (!process.isExecuting) yield* op.sleep(0.00002);
+      op.site.machine(to).powerOff(2 * SECOND_US, true);
+      yield* op.sleep(15);
+      yield* succeed(op, to, { type: 'start', vm });
+    });
+  });
+
   for (const agent of ['running', 'restarted']) {
     it(`a claim on a ${agent} agent does not resume a ${kind} whose disk the log lacks`, (t) => {
       const { receive } = VmRunReporter.prototype;

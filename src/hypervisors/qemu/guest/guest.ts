@@ -130,6 +130,10 @@ export class QemuGuest implements Guest {
     });
   }
 
+  tryMarkCopiesCurrent(): void {
+    attempt(() => this.#dependencies.disks.recordImagesAsCurrent());
+  }
+
   images(done: Completion<readonly OpenImage[]>): void {
     // Read /proc first: a successful query then proves that the process was alive during the read.
     const imagePathContext = this.#dependencies.inspector.imagePathContext();
