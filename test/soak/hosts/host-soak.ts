@@ -200,7 +200,17 @@ export class HostSoak {
   async #awaitFailover(host: string, residents: readonly Vm[]): Promise<void> {
     const vms = residents.filter(canFailOver);
     await this.operator.awaitRunning(vms, host, this.#fenceAfterMs + WITHIN_MS);
-    if (!this.#verdict.isFatal) this.operator.count('VMs failed over', vms.length);
+    if (this.#verdict.isFatal) return;
+    this.operator.count('VMs failed over', vms.length);
+    // A VM that was migrating fails over too, and its fencing command would end the host's next boot.
+    const listed = await Promise.all(
+      othersThan(host).map((each) => this.#lab.client(each).guests()),
+    );
+    const frozen = listed.flat().filter(isFrozen);
+    const others = VMS.filter(
+      (vm) => canFailOver(vm) && !frozen.some(({ name }) => name === vm.name),
+    );
+    await this.operator.awaitRunning(others, host);
   }
 
   #agentPid(host: string): number | undefined {
