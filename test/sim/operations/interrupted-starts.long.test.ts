@@ -131,7 +131,7 @@ for (const [what, fault] of [
 }
 
 for (const kind of KINDS) {
-  it(`a ${kind} runs after a power loss that kept its record from a slow disk`, () => {
+  it(`a ${kind} runs again if the power fails before its record reaches a slow disk`, () => {
     play(kind, function* (op, host) {
       let hasStalled = false;
       onStep(op, host, (step) => {
