@@ -106,7 +106,10 @@ function* changeCluster(op: Operator, _: CatalogVm, at: SimHost): Script {
     change = { type: 'replace', host: idle, by: newcomer };
   }
   yield* demand(op, 'drill', 40, function* () {
-    const changed = yield* changeGroup(op, at, change);
+    let changed = yield* changeGroup(op, at, change);
+    const voter = /on a voter: ([^,\s]+)/.exec(errorTextOf(changed))?.[1];
+    if (voter !== undefined)
+      changed = yield* changeGroup(op, op.site.world.hostNamed(voter), change);
     return changed.ok ? null : `group ${change.type} fails: ${errorTextOf(changed)}`;
   });
 }

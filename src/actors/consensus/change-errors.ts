@@ -95,6 +95,13 @@ export function changeRejectedError(code: OwnershipRefusal): DwcpError {
   );
 }
 
+export function onlyVotersMayChangeError(self: string, voters: readonly string[]): DwcpError {
+  const what = `"${self}" is not a voter, and under pbft only voters may change the cluster`;
+  return new DwcpError('ERR_DWCP_CONFIG', what, {
+    hint: `Run the command on a voter: ${voters.join(', ')}`,
+  });
+}
+
 export function changeInProgressError(change: string): DwcpError {
   return new DwcpError('ERR_DWCP_LIMIT', `another cluster change is in progress: ${change}`, {
     hint: 'Wait for it to finish, then try again.',

@@ -6,7 +6,11 @@
  */
 import type { GroupChange } from '../../ports/group/group.ts';
 import type { VoterKey } from '../../ports/group/signatures.ts';
-import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
+import type {
+  OwnershipAnswer,
+  OwnershipCommand,
+  OwnershipRefusal,
+} from '../../ports/ownership/types.ts';
 import { Reputation, reasonToPreferPbft } from '../../protocols/consensus/reputation.ts';
 import {
   type Completion,
@@ -21,6 +25,7 @@ import {
   changeTimeoutError,
   noLeaderError,
   notNeededUnderRaftError,
+  onlyVotersMayChangeError,
   untrustedHostsError,
 } from '../consensus/change-errors.ts';
 import type { Conviction, EngineWiring } from '../consensus/engine.ts';
@@ -239,10 +244,19 @@ class EraChangeProposer {
       (outcome: Outcome<OwnershipAnswer>) => {
         if (!outcome.ok) return done(outcome);
         done(
-          outcome.value.ok ? succeeded(undefined) : failed(changeRejectedError(outcome.value.code)),
+          outcome.value.ok ? succeeded(undefined) : failed(this.#rejectionOf(outcome.value.code)),
         );
       },
     );
+  }
+
+  #rejectionOf(code: OwnershipRefusal): DwcpError {
+    const { host, log } = this.#options;
+    const voters = log.machine.hosts.voters();
+    const lacksVote = log.machine.eraVoting.era.engine === 'pbft' && !voters.includes(host);
+    return code === 'otherSeat' && lacksVote
+      ? onlyVotersMayChangeError(host, voters)
+      : changeRejectedError(code);
   }
 
   #poll(context: Context): void {

@@ -1,4 +1,4 @@
-/** Runs one scripted story in the scenario `operations`, on three hosts without faults or clients. */
+/** Runs one scripted story in the scenario `operations`, without faults or clients. */
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import type { Feature } from '../../../sim/operations/features.ts';
 import { Operator } from '../../../sim/operations/operator/operator.ts';
@@ -12,6 +12,7 @@ export interface StoryOptions {
   /** How long the story may take before the scenario's final checks begin. Default 60. */
   readonly durationSec?: number;
   readonly seed?: number;
+  readonly hosts?: number;
 }
 
 /**
@@ -19,14 +20,14 @@ export interface StoryOptions {
  * `world.violate('story', result)`.
  */
 export function playStory(
-  { features, durationSec = 60, seed = 1 }: StoryOptions,
+  { features, durationSec = 60, seed = 1, hosts = 3 }: StoryOptions,
   story: (op: Operator) => Script,
 ): string | null {
   const onRun = ({ site }: OperationsRun): void =>
     void perform(site.world, story(new Operator(site, 'test')), () => {});
   const { violation } = simulate(operationsScenario({ features, onRun }), {
     seed,
-    hosts: 3,
+    hosts,
     plan: calmPlan,
     workload: { clients: 0 },
     timing: { chaosUs: durationSec * SECOND_US },
