@@ -20,6 +20,7 @@ import { portableArguments, requireArgumentLimits } from '../launch-arguments.ts
 import { monitorLinkPaths } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
+import { mayWriteExternalStorage } from './external-storage.ts';
 import type { NetworkBackend } from './networks.ts';
 
 /**
@@ -83,5 +84,6 @@ export async function describeLaunch(
     ),
     ramBlocks,
     awaitsStart: true,
+    ...(mayWriteExternalStorage(args) && { hasWritableDisks: true }),
   };
 }
