@@ -121,7 +121,7 @@ test('chunks in flight on a killed stream are resent over the other streams', as
 });
 
 test("a tunnelled byte stream arrives intact while the link's streams are killed one after another", async () => {
-  const pair = await pairUp({ streams: 4, windowBytes: MIB, chunkBytes: 64 * 1024 });
+  const pair = await pairUp({ streams: 1, windowBytes: MIB, chunkBytes: 64 * 1024 });
   const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 300_000);
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-kills-'));
   const name = { transferId: 5, epoch: 2 };
@@ -131,8 +131,17 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
   const sink = createServer((socket) =>
     socket.on('data', (piece) => received.push(piece as Buffer)),
   );
+  let stopPolling = (): void => {};
   try {
     const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
+    // The sender could avoid the proxied stream if it had another, and then no chunk would be lost.
+    pair.streams[0]?.close();
+    const replacements: BulkStream[] = [];
+    const replaceDoomed = async (): Promise<void> => {
+      while (replacements.length < 4)
+        replacements.push(await dialJoined(pair.dialling, pair.source, pair.port));
+      doomed.close();
+    };
     const connectPath = join(directory, 'target');
     await new Promise<void>((resolve) => sink.listen(connectPath, resolve));
     const windowBytes = MIB;
@@ -145,9 +154,9 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
         if (event.type === 'drained') resolve();
         else if (event.type === 'failed') reject(event.error);
       });
-      whenever(
+      stopPolling = whenever(
         () => proxy.swallowedBytes() > 0,
-        () => doomed.close(),
+        () => void replaceDoomed().catch(reject),
       );
       // Kill a stream after writing each quarter of the data, while most of that quarter is in
       // flight.
@@ -156,7 +165,7 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
       for (let quarter = 0; quarter < 4; quarter++) {
         const piece = bytes.subarray(quarter * quarterBytes, (quarter + 1) * quarterBytes);
         local.write(piece, () => {
-          if (quarter < 3) pair.streams[quarter]?.close();
+          if (quarter < 3) replacements[quarter]?.close();
         });
       }
       local.end();
@@ -167,6 +176,7 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
     assert.equal(pair.source.counters().streams, 1);
     assert.ok(pair.source.counters().chunksReinjected > 0);
   } finally {
+    stopPolling();
     sink.close();
     proxy.close();
     pair.close();
