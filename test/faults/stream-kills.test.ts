@@ -98,19 +98,36 @@ test(`pages arrive intact when streams are killed at random moments, ${REPETITIO
   assert.ok(reinjected > 0, 'no kill ever hit a chunk on its way');
 });
 
+/**
+ * Leaves the link with one stream, which drops everything after `passedBytes`, because the sender
+ * could avoid it if it had another. Once bytes are lost, `count` healthy streams replace it.
+ */
+async function loseChunks(pair: Pair, passedBytes: number, count: number) {
+  const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < passedBytes);
+  const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
+  for (const stream of pair.streams) stream.close();
+  const replacements: BulkStream[] = [];
+  const replace = async (): Promise<void> => {
+    while (replacements.length < count)
+      replacements.push(await dialJoined(pair.dialling, pair.source, pair.port));
+    doomed.close();
+  };
+  const stopPolling = whenever(
+    () => proxy.swallowedBytes() > 0,
+    () => void replace(),
+  );
+  const close = (): void => {
+    stopPolling();
+    proxy.close();
+  };
+  return { replacements, close };
+}
+
 test('chunks in flight on a killed stream are resent over the other streams', async () => {
-  const pair = await pairUp({ streams: 2 });
-  // Drop everything after the join and the first few chunks, so that some chunks are certain to be
-  // lost.
-  const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 200_000);
+  const pair = await pairUp({ streams: 1 });
+  const proxy = await loseChunks(pair, 200_000, 2);
   try {
-    const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
-    const transferResult = await transferPages(pair, 32 * MIB, () => {
-      whenever(
-        () => proxy.swallowedBytes() > 0,
-        () => doomed.close(),
-      );
-    });
+    const transferResult = await transferPages(pair, 32 * MIB, () => {});
     assertEqualMemory(transferResult);
     assert.ok(pair.source.counters().chunksReinjected > 0);
     assert.equal(pair.source.counters().streams, 2);
@@ -122,7 +139,7 @@ test('chunks in flight on a killed stream are resent over the other streams', as
 
 test("a tunnelled byte stream arrives intact while the link's streams are killed one after another", async () => {
   const pair = await pairUp({ streams: 1, windowBytes: MIB, chunkBytes: 64 * 1024 });
-  const proxy = await tcpProxy(pair.port, (_bytes, offset) => offset < 300_000);
+  const proxy = await loseChunks(pair, 300_000, 4);
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-kills-'));
   const name = { transferId: 5, epoch: 2 };
   const bytes = Buffer.alloc(24 * MIB);
@@ -131,17 +148,7 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
   const sink = createServer((socket) =>
     socket.on('data', (piece) => received.push(piece as Buffer)),
   );
-  let stopPolling = (): void => {};
   try {
-    const doomed = await dialJoined(pair.dialling, pair.source, proxy.port);
-    // The sender could avoid the proxied stream if it had another, and then no chunk would be lost.
-    pair.streams[0]?.close();
-    const replacements: BulkStream[] = [];
-    const replaceDoomed = async (): Promise<void> => {
-      while (replacements.length < 4)
-        replacements.push(await dialJoined(pair.dialling, pair.source, pair.port));
-      doomed.close();
-    };
     const connectPath = join(directory, 'target');
     await new Promise<void>((resolve) => sink.listen(connectPath, resolve));
     const windowBytes = MIB;
@@ -154,10 +161,6 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
         if (event.type === 'drained') resolve();
         else if (event.type === 'failed') reject(event.error);
       });
-      stopPolling = whenever(
-        () => proxy.swallowedBytes() > 0,
-        () => void replaceDoomed().catch(reject),
-      );
       // Kill a stream after writing each quarter of the data, while most of that quarter is in
       // flight.
       const local = connect(listenPath);
@@ -165,7 +168,7 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
       for (let quarter = 0; quarter < 4; quarter++) {
         const piece = bytes.subarray(quarter * quarterBytes, (quarter + 1) * quarterBytes);
         local.write(piece, () => {
-          if (quarter < 3) replacements[quarter]?.close();
+          if (quarter < 3) proxy.replacements[quarter]?.close();
         });
       }
       local.end();
@@ -176,7 +179,6 @@ test("a tunnelled byte stream arrives intact while the link's streams are killed
     assert.equal(pair.source.counters().streams, 1);
     assert.ok(pair.source.counters().chunksReinjected > 0);
   } finally {
-    stopPolling();
     sink.close();
     proxy.close();
     pair.close();
