@@ -216,9 +216,16 @@ test('a domain counts as diskless only if it is known to write to no storage', (
     [`<disk type='network'><source protocol='rbd' name='pool/db'/></disk>`, 'unknown'],
     [`<disk type='network'><source protocol='iscsi' name='db/1'/></disk>`, 'unknown'],
     [`<tpm><backend type='emulator'/></tpm>`, 'unknown'],
+    [`<hostdev mode='subsystem' type='scsi'/>`, 'unknown'],
+    [`<redirdev bus='usb' type='tcp'/>`, 'unknown'],
+    [`<memory model='nvdimm'/>`, 'unknown'],
+    [`<memory model='virtio-pmem'/>`, 'unknown'],
+    [`<memory model='dimm'/>`, 'harmless'],
     [`<disk device='cdrom'><source file='/install.iso'/></disk>`, 'harmless'],
   ]) {
     const domain = parseXml(`<domain><devices>${device}</devices></domain>`);
     assert.equal(copyOf({ hasWritableDisks: writesToStorage(domain) }), expected, device);
   }
+  const raw = `<qemu:commandline><qemu:arg value='-drive'/></qemu:commandline>`;
+  assert.ok(writesToStorage(parseXml(`<domain>${raw}</domain>`)));
 });

@@ -63,11 +63,18 @@ export function writableFilesOfDomain(root: XmlElement, uuid: string): readonly 
   return [...disks.map(sourcePathOf), ...nvram, ...tpm].flatMap((file) => file || []);
 }
 
+/** Passed-through devices and raw QEMU arguments count, because any of them may be storage. */
+const POSSIBLE_STORAGE_PATHS = ['devices/hostdev', 'devices/redirdev', 'qemu:commandline/qemu:arg'];
+const isPersistentMemory = ({ attributes: { model } }: XmlElement): boolean =>
+  model === 'nvdimm' || model === 'virtio-pmem';
+
 /** Whether the domain can write anything that outlasts its process. */
 export function writesToStorage(domain: XmlElement): boolean {
   return (
     disksOf(domain).some(({ isReadOnly, isEmpty }) => !isReadOnly && !isEmpty) ||
     findAll(domain, 'devices/filesystem').some((each) => !find(each, 'readonly')) ||
+    findAll(domain, 'devices/memory').some(isPersistentMemory) ||
+    POSSIBLE_STORAGE_PATHS.some((path) => find(domain, path) !== undefined) ||
     find(domain, 'os/nvram') !== undefined ||
     emulatedTpms(domain).length > 0
   );
