@@ -1,4 +1,4 @@
-/** The Debian server with PostgreSQL (`scripts/guests/server.mjs`): its VM, its disk and its witness. */
+/** The Debian server with PostgreSQL (`scripts/guests/server.mjs`): its VM, its disk and its observer. */
 import { execFile } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { join } from 'node:path';

@@ -23,7 +23,7 @@ const run = promisify(execFile);
 let pendingGrowth: Promise<unknown> | null = null;
 let isTiming = false;
 
-/** Keeps the pool from growing while the witness watches, because that takes a core. */
+/** Keeps the pool from growing while the observer watches, because that takes a core. */
 export function withPoolGrowthPaused<Seen extends GuestObservation>(
   observer: GuestObserver<Seen>,
 ): GuestObserver<Seen> {

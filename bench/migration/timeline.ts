@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 export interface Timeline {
   readonly beforeFirstPageMs: number;
   readonly copyMs: number;
-  /** As the migrating program reports it. The guest's witness measures the downtime. */
+  /** As the migrating program reports it. The guest's observer measures the downtime. */
   readonly pauseMs: number;
   readonly afterwardsMs: number;
 }

@@ -1,4 +1,4 @@
-/** The key-value guest's client as the witness of a migration. */
+/** The key-value guest's client as the observer of a migration. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { assert } from '../../src/util/assert.ts';
 import type { GuestObservation, GuestObserver } from '../migration/guest-observer.ts';
