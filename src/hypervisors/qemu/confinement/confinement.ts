@@ -89,7 +89,7 @@ export function asConfinement(value: unknown): Confinement {
   const checked = schema.safeParse(value ?? UNCONFINED, JITLESS_PARSE_OPTIONS);
   if (checked.success) return checked.data;
   throw new DwcpError('ERR_DWCP_PROTOCOL', "the source's description of QEMU's user is malformed", {
-    hint: 'Install the same version of dwcp on both hosts, then migrate again.',
+    hint: 'Install the same release of dwcp on both hosts, then migrate again.',
   });
 }
 
