@@ -128,6 +128,7 @@
         'qemu/pages/block_finder.cc',
         'qemu/pages/process_ram.cc',
         'qemu/pages/page_placer.cc',
+        'qemu/pages/ram_rescan.cc',
         'qemu/pages/stream_tap.cc',
         'qemu/device_gate.cc',
         'qemu/multifd_parser.cc',

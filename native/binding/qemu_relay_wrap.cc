@@ -35,6 +35,14 @@ QemuSourceWrap::QemuSourceWrap(const Napi::CallbackInfo& info) : ObjectWrap(info
   const auto first = info[4].As<Napi::Array>();
   for (uint32_t i = 0; i < first.Length(); i++) choice.first.push_back(first.Get(i).ToString());
   choice.staging_bytes = static_cast<uint64_t>(info[5].As<Napi::Number>().Int64Value());
+  choice.pid = info[6].As<Napi::Number>().Int32Value();
+  const auto rescanned = info[7].As<Napi::Array>();
+  for (uint32_t i = 0; i < rescanned.Length(); i++) {
+    const auto block = rescanned.Get(i).As<Napi::Object>();
+    bool is_lossless = false;
+    choice.rescanned[block.Get("name").ToString()] =
+        block.Get("address").As<Napi::BigInt>().Uint64Value(&is_lossless);
+  }
   source_.Start(info[0], listen_path, control_path, choice);
 }
 

@@ -23,14 +23,6 @@ constexpr uint64_t kSlicePages = 2048;
 // More would only compete for the memory bus, and with the host's other VMs.
 constexpr uint64_t kThreadsMax = 8;
 
-void ReadProcess(pid_t pid, uint64_t address, void* bytes, size_t count) {
-  const iovec to{bytes, count};
-  const iovec from{reinterpret_cast<void*>(address), count};
-  const ssize_t read = process_vm_readv(pid, &to, 1, &from, 1, 0);
-  if (read == static_cast<ssize_t>(count)) return;
-  throw std::system_error(read < 0 ? errno : EFAULT, std::generic_category(), "process_vm_readv");
-}
-
 class Scanner {
  public:
   explicit Scanner(const DigestScan& scan)
@@ -135,6 +127,14 @@ class Scanner {
 }  // namespace
 
 DigestRuns ScanDigests(const DigestScan& scan) { return Scanner(scan).Run(); }
+
+void ReadProcess(pid_t pid, uint64_t address, void* bytes, size_t count) {
+  const iovec to{bytes, count};
+  const iovec from{reinterpret_cast<void*>(address), count};
+  const ssize_t read = process_vm_readv(pid, &to, 1, &from, 1, 0);
+  if (read == static_cast<ssize_t>(count)) return;
+  throw std::system_error(read < 0 ? errno : EFAULT, std::generic_category(), "process_vm_readv");
+}
 
 void ProbeProcessPage(pid_t pid, uint64_t address) {
   uint8_t page[kPageBytes];

@@ -29,6 +29,9 @@ struct DigestScan {
 // Blocks until all pages are done, and needs 8 bytes for each. Throws std::system_error.
 DigestRuns ScanDigests(const DigestScan& scan);
 
+// Throws std::system_error.
+void ReadProcess(pid_t pid, uint64_t address, void* bytes, size_t count);
+
 // Throws std::system_error unless the page at `address` of process `pid` can be read.
 void ProbeProcessPage(pid_t pid, uint64_t address);
 

@@ -158,6 +158,7 @@ void Source::ReadQemu() {
     if (mode_ == Mode::kUndecided)
       PassThrough("QEMU's migration stream ended before its first page");
   }
+  if (rescan_) rescan_->RecordSent(read_pages_);
   if (queue_ != nullptr) queue_->Push(read_pages_, &buffer_);
   read_pages_.clear();
   if (mode_ == Mode::kPages) FrameWritten();
@@ -167,6 +168,7 @@ void Source::ReadQemu() {
 // Sends the device state as soon as the last chunk of pages has its sequence number. The
 // destination waits for that chunk, which saves a round trip of downtime.
 void Source::EndRam() {
+  if (rescan_ && !rescan_->is_done()) return QueueMissedWrites();
   const std::optional<uint64_t> last_sequence = queue_->LastSequence();
   if (!last_sequence || (is_staged() && !queue_->IsAcknowledged())) return;
   ByteOutput awaited;
@@ -174,6 +176,17 @@ void Source::EndRam() {
   Frame(kControlRamEnded, awaited.bytes.data(), awaited.bytes.size());
   mode_ = Mode::kDevices;
   SendUnframed();
+}
+
+void Source::QueueMissedWrites() {
+  if (!queue_->HasCapacity()) return;
+  try {
+    queue_->Push(rescan_->Step(buffer_), &buffer_);
+    Wake();
+  } catch (const std::system_error& error) {
+    mode_ = Mode::kFailed;
+    Emit("rescanFailed", std::string("the paused VM's RAM is unreadable: ") + error.what());
+  }
 }
 
 void Source::SendUnframed() {
@@ -233,10 +246,15 @@ void Source::Decide() {
   layout.Be32(chosen.size());
   first_pages_.resize(parser_.blocks().size());
   uint64_t pages = 0;
+  std::vector<RamRescan::Range> rescanned;
   for (const size_t index : chosen) {
     const RamBlock& block = parser_.blocks()[index];
     first_pages_[index] = static_cast<uint32_t>(pages);
     pages += block.bytes / kTargetPageBytes;
+    if (const auto found = choice_.rescanned.find(block.name); found != choice_.rescanned.end()) {
+      const auto block_pages = static_cast<uint32_t>(block.bytes / kTargetPageBytes);
+      rescanned.push_back({found->second, *first_pages_[index], block_pages});
+    }
     layout.Str8(block.name);
     layout.Be64(block.bytes);
   }
@@ -246,6 +264,7 @@ void Source::Decide() {
   if (queue->reader_wakeup().fd() < 0 || queue->sender_wakeup().fd() < 0)
     return PassThrough("the agent is out of file descriptors");
   mode_ = Mode::kPages;
+  if (!rescanned.empty()) rescan_.emplace(choice_.pid, std::move(rescanned), pages);
   if (!is_staged()) FrameWritten();
   Frame(kControlLayout, layout.bytes.data(), layout.bytes.size());
   {

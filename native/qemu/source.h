@@ -3,10 +3,12 @@
 // the control stream. If the stream cannot be parsed up to its first page, it is passed through
 // unchanged.
 #pragma once
+#include <map>
 #include <memory>
 #include <optional>
 
 #include "memory/page_queue.h"
+#include "qemu/pages/ram_rescan.h"
 #include "qemu/relay.h"
 #include "qemu/send_buffer.h"
 #include "qemu/stream_parser.h"
@@ -21,6 +23,9 @@ struct BlockChoice {
   // For a destination up to release 35eca741, which buffers the pages of all blocks and writes the
   // RAM's sections itself: the size of its buffer. Otherwise 0.
   uint64_t staging_bytes = 0;
+  // The blocks that need a RamRescan, by name, with their addresses in process `pid`.
+  std::map<std::string, uint64_t> rescanned = {};
+  pid_t pid = 0;
 };
 
 class Source final : public Relay, private TokenSink {
@@ -56,6 +61,7 @@ class Source final : public Relay, private TokenSink {
   void Accept();
   void ReadQemu();
   void EndRam();
+  void QueueMissedWrites();
   void SendUnframed();
   void SeekEnd();
   bool is_staged() const { return choice_.staging_bytes > 0; }
@@ -91,6 +97,7 @@ class Source final : public Relay, private TokenSink {
   std::vector<PageQueue::Page> read_pages_;
   std::optional<uint32_t> page_;  // the page whose bytes come next
   std::vector<uint8_t> split_page_;
+  std::optional<RamRescan> rescan_;
 };
 
 }  // namespace dwcp::qemu

@@ -3,6 +3,7 @@
  */
 
 import type { DigestKey } from '../ports/memory.ts';
+import type { RamBlock } from '../ports/vmm/ram.ts';
 import { addon, callNative } from './addon.ts';
 import type { DigestTableHandle } from './digests.ts';
 import { digestKeyBytes, type NativeRegion } from './memory.ts';
@@ -16,6 +17,8 @@ export interface QemuAddon {
     blockBytesMin: number,
     leadingRamBlocks: readonly string[],
     stagingBytes: number,
+    pid: number,
+    rescannedBlocks: readonly RamBlock[],
   ) => NativeQemuSource;
   readonly DeviceGate: new (
     onEvents: (events: readonly DeviceGateEvent[]) => void,
@@ -69,8 +72,9 @@ export interface QemuSourceEvent {
    * - `carried`: the answer to `awaitCarried`.
    * - `written`: the whole stream is written. Not every QEMU's stream produces this event.
    * - `failed`: the stream became unparsable after pages had already been taken.
+   * - `rescanFailed`: the RAM of `rescannedBlocks` could not be read.
    */
-  readonly type: 'pages' | 'passThrough' | 'carried' | 'written' | 'failed';
+  readonly type: 'pages' | 'passThrough' | 'carried' | 'written' | 'failed' | 'rescanFailed';
   readonly message: string;
 }
 
@@ -98,6 +102,10 @@ export interface QemuSourceOptions {
   readonly leadingRamBlocks: readonly string[];
   /** As `StreamPathOffer.stagingBytes`, or 0. */
   readonly stagingBytes: number;
+  /** The source QEMU. */
+  readonly pid: number;
+  /** As `CarrierOptions.rescannedBlocks`. */
+  readonly rescannedBlocks: readonly RamBlock[];
 }
 
 export function openQemuSource(
@@ -107,6 +115,8 @@ export function openQemuSource(
     blockBytesMin,
     leadingRamBlocks,
     stagingBytes,
+    pid,
+    rescannedBlocks,
   }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
@@ -120,6 +130,8 @@ export function openQemuSource(
         blockBytesMin,
         leadingRamBlocks,
         stagingBytes,
+        pid,
+        rescannedBlocks,
       ),
   );
 }

@@ -247,6 +247,8 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    * instead of afterwards, provided that this fits into the allowed downtime.
    */
   readonly comparesBefore?: boolean;
+  /** The hypervisor's dirty tracking is faulty, so `comparesBefore` holds whatever the downtime. */
+  readonly mayMissWrites?: boolean;
   /**
    * Describes any guest memory that `digests` does not cover. The migration is then not reported as
    * verified.

@@ -23,15 +23,8 @@ const MAX_DOWNTIME_MS = 300;
 const BYTES_PER_SEC = 2 ** 24;
 const NOISE_BYTES = 3 * BYTES_PER_SEC;
 
-/**
- * `size` is odd for QEMU 7.2: without KVM it loses writes in its own stream, unless its RAM ends
- * partway through a word of the dirty bitmap.
- */
-const RELEASES = [
-  { args: ['--suite', 'bookworm'], size: '262152K' },
-  { args: [], size: '256M' },
-  { args: ['--suite', 'sid'], size: '256M' },
-];
+const DEBIAN_12 = ['--suite', 'bookworm'];
+const RELEASES = [DEBIAN_12, [], ['--suite', 'sid']];
 const MEMORIES = [
   { memory: 'private', backend: 'memory-backend-ram', dataPath: 'stream' },
   { memory: 'shared', backend: 'memory-backend-memfd,share=on', dataPath: 'direct' },
@@ -43,13 +36,12 @@ const [firmware, noise] = [join(directory, 'counter.bin'), join(directory, 'nois
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
 
-for (const { args, size } of RELEASES) {
-  const found = execFileSync('node', ['scripts/qemu.mjs', ...args], { encoding: 'utf8' });
-  const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
+for (const args of RELEASES) {
+  const { version, qemu } = fetchQemu(args);
   for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the downtime is within the limit`, async (t) => {
-        const { receipt, longestGapMs } = await migrate(qemu, backend, size, mode);
+        const { receipt, longestGapMs } = await migrate(qemu, backend, mode);
         const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
         assert.equal(receipt.memory, dataPath, receipt.memoryReason ?? '');
@@ -60,10 +52,33 @@ for (const { args, size } of RELEASES) {
   }
 }
 
-async function migrate(qemu: QemuBinary, backend: string, size: string, mode: string) {
+test('an unparsed stream of QEMU 7.2 is verified before the switchover, however long that takes', async () => {
+  const { qemu } = fetchQemu(DEBIAN_12);
+  const reasons = new Set<string>();
+  // Whether QEMU misses a write in this run is a matter of chance.
+  await migrate(qemu, 'memory-backend-ram', 'datacenter', { allowPostcopy: true }, reasons).then(
+    ({ receipt }) => assert.equal(receipt.verified, true),
+    (error) => assert.equal(error.code, 'ERR_DWCP_VERIFY_FAILED', error),
+  );
+  assert.ok(reasons.has('verifying memory before the VM resumes'), [...reasons].join('\n'));
+});
+
+function fetchQemu(args: readonly string[]) {
+  const found = execFileSync('node', ['scripts/qemu.mjs', ...args], { encoding: 'utf8' });
+  const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
+  return { version, qemu };
+}
+
+async function migrate(
+  qemu: QemuBinary,
+  backend: string,
+  mode: string,
+  options = {},
+  reasons = new Set<string>(),
+) {
   const args = [
-    ...['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', size, '-nodefaults'],
-    ...['-object', `${backend},id=mem0,size=${size}`, '-display', 'none'],
+    ...['-machine', 'q35,accel=tcg,memory-backend=mem0', '-m', '256M', '-nodefaults'],
+    ...['-object', `${backend},id=mem0,size=256M`, '-display', 'none'],
     ...['-bios', firmware, '-serial', 'file:@RUN@/serial'],
     ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
   ];
@@ -74,7 +89,11 @@ async function migrate(qemu: QemuBinary, backend: string, size: string, mode: st
     await a.startGuest('qemu', 'vm', { args });
     await watch.ready();
     watch.reset();
-    const receipt = await a.migrate('vm', { to: 'b', maxBandwidth: BYTES_PER_SEC }, () => {});
+    const receipt = await a.migrate(
+      'vm',
+      { to: 'b', maxBandwidth: BYTES_PER_SEC, ...options },
+      ({ reason }) => reasons.add(reason),
+    );
     const { operations } = watch.report();
     await until(() => watch.report().operations > operations + 10, 'the guest counts on');
     assert.equal(watch.fault, null);

@@ -1,13 +1,12 @@
 /** Checks QEMU and KVM, to find out which VMs this host can run and migrate. */
 import { fileURLToPath } from 'node:url';
+import { TCG_QEMU_MAJOR_MIN } from '../../hypervisors/vmm/stream/ram-blocks.ts';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';
 
 const QEMU_FETCH_SCRIPT = fileURLToPath(new URL('../../../../scripts/qemu.mjs', import.meta.url));
 const QEMU_FETCH_COMMAND = `node ${QEMU_FETCH_SCRIPT}`;
-/** Older QEMU releases can lose a VM that they migrate under emulation (TCG). */
-const TCG_QEMU_MAJOR_MIN = 8;
 /** `query-accelerators` replaces `query-kvm`, and a QEMU may lack either. */
 const KVM_TRIAL_QMP_COMMANDS = ['qmp_capabilities', 'query-accelerators', 'query-kvm', 'quit'];
 
@@ -100,7 +99,7 @@ function probeQemu(qemu: QemuBinaryWithVersion | null, hasKvm: boolean): Finding
     ? okFinding('qemu', `${value}, under emulation`)
     : warningFinding(
         'qemu',
-        `${value} can lose the VMs it migrates under emulation (TCG)`,
+        `${value} misses writes when it migrates under emulation (TCG), so VMs pause longer, and post-copy can lose them`,
         QEMU_FETCH_COMMAND,
       );
 }

@@ -73,6 +73,7 @@ interface MigrationResources {
 export class DomainOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
+  readonly mayMissWrites: boolean;
   readonly uncompared: string | null;
   readonly #vm: SourceDomain;
   readonly #options: OutgoingOptions;
@@ -140,6 +141,8 @@ export class DomainOutgoing implements OutgoingMigration {
     const destinationNoDirectPathReason = offer.path === 'stream' ? offer.reason : null;
     this.memory = { dataPath: 'stream', reason: destinationNoDirectPathReason ?? vm.streamReason };
     this.comparesBefore = !resources.sendsSeparatePages;
+    const poorlyTrackedBlocks = resources.digests?.poorlyTrackedBlocks ?? [];
+    this.mayMissWrites = this.comparesBefore && poorlyTrackedBlocks.length > 0;
     this.uncompared = resources.digests?.coverageWarning ?? null;
     this.#vm = vm;
     this.#options = options;
@@ -158,6 +161,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#streamCarrier = resources.openCarrier({
       ...carrierOptions,
       ramBlocks: resources.digests?.blocks,
+      rescannedBlocks: poorlyTrackedBlocks,
       onFailure,
     });
     this.#stopUsingOfferedDisks = deduplicateWithOfferedDisks(

@@ -36,6 +36,14 @@ export interface TrackedRam {
   readonly checkSharedRamExcluded: (done: Completion<void>) => void;
 }
 
+export interface RamBlock {
+  /** The block's name in QEMU's migration stream. */
+  readonly name: string;
+  /** Where it begins in QEMU's address space. */
+  readonly address: bigint;
+  readonly sizeBytes: number;
+}
+
 /** Digests a QEMU's RAM as it is now. Fails with `ERR_DWCP_UNSUPPORTED` if it cannot be read. */
 export interface RamDigests {
   read(firstPage: number, pageCount: number, done: Completion<Digests>): void;
@@ -45,6 +53,8 @@ export interface RamDigests {
 export interface RamDigestsWithCoverage extends RamDigests {
   /** The RAM blocks that the digests cover, in their order, if there are several. */
   readonly blocks?: readonly string[];
+  /** The blocks in which this QEMU may miss writes while it migrates. */
+  readonly poorlyTrackedBlocks?: readonly RamBlock[];
   /**
    * A message that says which guest memory these digests do not cover, or null if they cover all.
    */

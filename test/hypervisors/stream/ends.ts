@@ -5,6 +5,7 @@ import { QemuFeeder } from '../../../src/hypervisors/vmm/stream/feeder.ts';
 import { PageCarrier } from '../../../src/hypervisors/vmm/stream/page-carrier.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
+import type { RamBlock } from '../../../src/ports/vmm/ram.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
 import { type FakeQemu, PAGE_BYTES, socketPath } from './fake-qemu.ts';
 
@@ -55,6 +56,7 @@ export function dial(t: TestContext, path: string): Socket {
 export interface PipelineOptions {
   readonly ramPages: number;
   readonly ramBlocks?: readonly string[];
+  readonly rescannedBlocks?: readonly RamBlock[];
   readonly encodes?: boolean;
 }
 
@@ -64,7 +66,7 @@ export async function openPipeline(
   qemu: FakeQemu,
   options: PipelineOptions,
 ): Promise<Destination & { carrier: PageCarrier; stream: Socket }> {
-  const { ramPages, ramBlocks, encodes = false } = options;
+  const { ramPages, ramBlocks, rescannedBlocks, encodes = false } = options;
   const pair = await pairUp({ streams: 2 });
   if (encodes) pair.source.setCodecPolicy({ kind: 'adaptive' });
   const { feeder, events } = openFeeder(t, qemu, ramPages, pair.target);
@@ -76,6 +78,7 @@ export async function openPipeline(
       listenPath,
       profile: 'v3',
       ramBlocks,
+      rescannedBlocks,
       onWritten: () => events.push('written'),
       onFailure: ({ message }) => events.push(message),
     },

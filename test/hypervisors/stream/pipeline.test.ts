@@ -2,8 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
+import { writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { ramAddress } from '../../../src/hypervisors/vmm/digests/ram-digests.ts';
 import { digestPages } from '../../../src/native.ts';
 import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
@@ -83,6 +85,56 @@ for (const encodes of [false, true]) {
     );
   });
 }
+
+test('a rescan sends the pages that changed after QEMU sent them, and no others', async (t) => {
+  // More than one slice of the scan, and more changes than the queue takes at once.
+  const [pages, changedPages] = [17_001, 700];
+  const records = Array.from({ length: pages }, (_, page) =>
+    record('ram', page, page < 100 ? randomBytes(PAGE_BYTES) : undefined),
+  );
+  const source = new Loader(t).push(
+    streamOf({ first: 1, ram: pages }, [record('first', 0), ...records]),
+  );
+  const { fd, sizeBytes } = source.blocks.get('ram') ?? assert.fail();
+  const write = (page: number, bytes: Buffer) =>
+    writeSync(fd, bytes, 0, bytes.length, page * PAGE_BYTES);
+  write(0, Buffer.alloc(PAGE_BYTES));
+  write(99, randomBytes((changedPages - 1) * PAGE_BYTES));
+  write(pages - 1, randomBytes(PAGE_BYTES));
+  const address = ramAddress(process.pid, sizeBytes) ?? assert.fail();
+  const qemu = startFakeQemu(t);
+  const { stream, events, carrier } = await openPipeline(t, qemu, {
+    ramPages: pages + 1,
+    ramBlocks: ['first', 'ram'],
+    rescannedBlocks: [{ name: 'ram', address, sizeBytes }],
+  });
+  stream.write(source.bytes);
+  await until(() => qemu.loader.devices.equals(DEVICES) || events.length > 0, 'it is loaded');
+  assert.deepEqual(events, []);
+  assertSameRam(qemu.loader, source);
+  assert.ok((carrier.counters().pages?.rawPages ?? Infinity) <= 100 + changedPages);
+});
+
+test('a rescan that cannot read the RAM fails before QEMU gets the device state', async (t) => {
+  const qemu = startFakeQemu(t);
+  const rescannedBlocks = [{ name: 'ram', address: 0n, sizeBytes: PAGE_BYTES }];
+  const { stream, events } = await openPipeline(t, qemu, { ramPages: 1, rescannedBlocks });
+  stream.write(streamOf({ ram: 1 }, [record('ram', 0)]));
+  await until(() => events.length > 0 && qemu.loader.blocks.size > 0, 'it has failed');
+  assert.match(events.join(), /RAM is unreadable/);
+  assert.equal(qemu.loader.devices.length, 0);
+});
+
+test('a stream that needs a rescan but cannot be parsed is refused', async (t) => {
+  const rescannedBlocks = [{ name: 'ram', address: 0n, sizeBytes: PAGE_BYTES }];
+  const { stream, events } = await openPipeline(t, startFakeQemu(t), {
+    ramPages: 1,
+    rescannedBlocks,
+  });
+  stream.write(recorded('q35-virtio-mem.0'));
+  await until(() => events.length > 0, 'it has failed');
+  assert.match(events.join(), /this QEMU misses writes/);
+});
 
 test('the source buffers a bounded number of pages while the destination is not reading, and sends them later', async (t) => {
   const pages = 4096;

@@ -15,7 +15,7 @@ import { parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { findNumaBlocks } from '../../vmm/stream/numa-blocks.ts';
+import { findNumaBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { checkTapsUnchanged } from '../network/changes.ts';
 import { checkRelativeDiskPaths, refuseRunningBlockJobs } from '../preflight.ts';

@@ -36,6 +36,7 @@ import { type SourceDependencies, SourceRunner } from './runner.ts';
 export class StreamOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
+  readonly mayMissWrites: boolean;
   readonly uncompared: string | null;
   readonly #dependencies: SourceDependencies;
   readonly #digests: RamDigestsWithCoverage;
@@ -53,6 +54,7 @@ export class StreamOutgoing implements OutgoingMigration {
     const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
     this.memory = memory;
     this.comparesBefore = route !== 'pages';
+    this.mayMissWrites = this.comparesBefore && (digests.poorlyTrackedBlocks ?? []).length > 0;
     this.uncompared = digests.coverageWarning;
     this.#dependencies = dependencies;
     this.#digests = digests;
@@ -162,8 +164,11 @@ export class StreamOutgoing implements OutgoingMigration {
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
     if (route === 'pages') {
       const { digestKey } = options;
-      const ramBlocks = this.#digests.blocks;
-      return vm.memory.openPageCarrier({ ...carrierOptions, ramBlocks, stagingBytes }, digestKey);
+      const { blocks: ramBlocks, poorlyTrackedBlocks: rescannedBlocks } = this.#digests;
+      return vm.memory.openPageCarrier(
+        { ...carrierOptions, ramBlocks, rescannedBlocks, stagingBytes },
+        digestKey,
+      );
     }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_UNACKED_WINDOW_BYTES } : {};
     return passThroughCarrier({ ...carrierOptions, ...window }, defer);

@@ -59,7 +59,15 @@ export class PageCarrier implements MigrationStreamCarrier {
     const blockBytesMin = Math.min(SPLIT_RAM_BLOCK_BYTES_MIN, qemu.memoryBytes);
     try {
       this.#streamSplitter = openQemuSource(
-        { listenPath, nonPageStreamPath, blockBytesMin, leadingRamBlocks: ramBlocks, stagingBytes },
+        {
+          listenPath,
+          nonPageStreamPath,
+          blockBytesMin,
+          leadingRamBlocks: ramBlocks,
+          stagingBytes,
+          pid: qemu.pid,
+          rescannedBlocks: options.rescannedBlocks ?? [],
+        },
         (event) => this.#onSourceEvent(event),
       );
     } catch (error) {
@@ -112,7 +120,10 @@ export class PageCarrier implements MigrationStreamCarrier {
         return opened.ok ? undefined : this.#reportFailure(opened.error);
       }
       case 'passThrough':
+        if (this.#options.rescannedBlocks?.length) this.#reportFailure(rescanError(event.message));
         return;
+      case 'rescanFailed':
+        return this.#reportFailure(rescanError(event.message));
       case 'carried': {
         const done = this.#onDelivered;
         this.#onDelivered = null;
@@ -169,6 +180,13 @@ function* extractQemuReplies(frames: Uint8Array): Iterable<Uint8Array> {
     if (kind === 0) yield rest.subarray(3, end);
     rest = rest.subarray(end);
   }
+}
+
+function rescanError(why: string): DwcpError {
+  const what = `this QEMU misses writes when it migrates without KVM, and dwcp cannot find them: ${why}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Restart the VM with KVM, with QEMU 9.0 or newer, or with shared RAM.',
+  });
 }
 
 function unparsableStreamError(why: string): DwcpError {

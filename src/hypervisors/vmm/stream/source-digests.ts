@@ -3,20 +3,21 @@ import type { DigestKey } from '../../../ports/memory.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
-import { findNumaBlocks } from './numa-blocks.ts';
+import { findNumaBlocks, findPoorlyTrackedBlocks } from './ram-blocks.ts';
 
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
   qmp: QmpClient,
   key: DigestKey,
 ): Promise<RamDigestsWithCoverage> {
-  const [sizes, hasBalloon, nodes] = await Promise.all([
+  const [sizes, hasBalloon, nodes, poorlyTrackedBlocks] = await Promise.all([
     qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
     qmp.ask('query-balloon').then(
       () => true,
       () => false,
     ),
     findNumaBlocks(qmp, memoryBytes),
+    findPoorlyTrackedBlocks(qmp, pid),
   ]);
   const hasPluggedMemory = (sizes['plugged-memory'] ?? 0) > 0;
   // QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
@@ -29,5 +30,6 @@ export async function openSourceDigests(
       ? 'memory modules are verified only on the direct path'
       : null,
     blocks: nodes.map(({ name }) => name),
+    poorlyTrackedBlocks,
   };
 }

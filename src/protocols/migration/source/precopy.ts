@@ -114,7 +114,9 @@ export function onOutgoingOpened(
   if (outcome.ok) state.isOutgoingOpen = true;
   const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyModeExplicit = state.options.asked?.verify !== undefined;
-  if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
+  const mayMissWrites = outcome.ok && outcome.value?.mayMissWrites === true;
+  if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options, mayMissWrites))
+    state.verifyMode = 'strict';
   // Without a digest key the destination runs an older release. It does not hash the pages that it
   // passes to its QEMU, so it has no digests to compare with ours.
   const peerLacksDigests = prefersStrictVerify && state.digestKey === null;

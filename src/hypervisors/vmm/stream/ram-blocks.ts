@@ -1,15 +1,13 @@
-/** Finds the RAM blocks of a VM whose memory is split into NUMA nodes. */
+/** Finds the RAM blocks of a VM's memory backends in its QEMU process. */
+import type { RamBlock } from '../../../ports/vmm/ram.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../../protocols/vmm/answers.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
+import { acceleratorOf } from '../accelerator.ts';
+import { canAccessProcessMemory } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
 
-export interface NumaBlock {
-  /** The block's name in QEMU's migration stream. */
-  readonly name: string;
-  /** Where it begins in QEMU's address space. */
-  readonly address: bigint;
-  readonly sizeBytes: number;
-}
+/** Under emulation, earlier releases miss a write to a page that is still in a vCPU's TLB. */
+export const TCG_QEMU_MAJOR_MIN = 9;
 
 /** A line of `info mtree -f`: the first guest address, the region's name, and the offset in it. */
 const MTREE_RAM_LINE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
@@ -20,30 +18,51 @@ const GPA2HVA_REPLY = /\((\S+)\) is (0x[0-9a-f]+)/;
 export async function findNumaBlocks(
   qmp: QmpClient,
   memoryBytes: number,
-): Promise<readonly NumaBlock[]> {
+): Promise<readonly RamBlock[]> {
   const backends = listOf(await qmp.ask('query-memdev'));
   if (backends.length < 2) return [];
   const memoryDevices = listOf(await qmp.ask('query-memory-devices'));
   const memoryDeviceBackends = memoryDevices.map(
     (memoryDevice) => fieldsOf(memoryDevice['data'])['memdev'],
   );
+  const nodes = backends.filter(({ id }) => !memoryDeviceBackends.includes(`/objects/${id}`));
+  const blocks = await locateBackends(qmp, nodes);
+  const totalBytes = blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  return blocks.length > 1 && totalBytes === memoryBytes ? blocks : [];
+}
+
+/** The blocks in which QEMU may miss writes while it migrates. Empty if dwcp may not read them. */
+export async function findPoorlyTrackedBlocks(
+  qmp: QmpClient,
+  pid: number,
+): Promise<readonly RamBlock[]> {
+  const { qemu } = await qmp.ask<{ readonly qemu: { readonly major: number } }>('query-version');
+  if (qemu.major >= TCG_QEMU_MAJOR_MIN || (await acceleratorOf(qmp)) !== 'tcg') return [];
+  if (!canAccessProcessMemory(pid)) return [];
+  return await locateBackends(qmp, listOf(await qmp.ask('query-memdev')));
+}
+
+/** Leaves out a backend that is not in the guest's address space. */
+async function locateBackends(
+  qmp: QmpClient,
+  backends: ReturnType<typeof listOf>,
+): Promise<readonly RamBlock[]> {
   const askHumanMonitor = async (line: string): Promise<string> =>
     String(
       await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfQemuRefused),
     );
   const ranges = [...(await askHumanMonitor('info mtree -f')).matchAll(MTREE_RAM_LINE)];
-  const blocks: NumaBlock[] = [];
+  const blocks: RamBlock[] = [];
   for (const { id, size } of backends) {
     const path = `/objects/${id}`;
     const [, start, name, offset = '0'] =
       ranges.find(([, , region]) => region === id || region === path) ?? [];
-    if (name === undefined || memoryDeviceBackends.includes(path)) continue;
+    if (name === undefined) continue;
     const [, regionName, hostAddress = ''] =
       GPA2HVA_REPLY.exec(await askHumanMonitor(`gpa2hva 0x${start}`)) ?? [];
-    if (regionName !== name) return [];
+    if (regionName !== name) continue;
     const address = BigInt(hostAddress) - BigInt(`0x${offset}`);
     blocks.push({ name, address, sizeBytes: numberOrNull(size) ?? 0 });
   }
-  const totalBytes = blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  return blocks.length > 1 && totalBytes === memoryBytes ? blocks : [];
+  return blocks;
 }
