@@ -47,9 +47,7 @@ const files = readdirSync(join(root, 'dist/test'), { recursive: true })
   .filter((name) => name.endsWith('.test.js'))
   .map((name) => `dist/test/${name}`)
   .filter((path) =>
-    wanted.length === 0
-      ? !ON_DEMAND.some((folder) => path.startsWith(folder))
-      : wanted.some((part) => path.includes(part)),
+    wanted.length === 0 ? !isOnDemand(path) : wanted.some((part) => path.includes(part)),
   )
   .filter((path) => (isLongFile(path) ? !isQuick : !isLong))
   .filter((path) => !except.some((part) => path.includes(part)))
@@ -67,9 +65,10 @@ if (isListing) {
 const folder = mkdtempSync(join(tmpdir(), 'dwcp-test-costs-'));
 const costs = join(folder, 'costs');
 const skips = join(folder, 'skips');
-const limitMs = files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/apparmor)/.test(path))
-  ? 3_600_000
-  : 1_200_000;
+const usesEmulatedHost =
+  process.env['LAB_EXCHANGE'] !== undefined ||
+  files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/apparmor)/.test(path));
+const limitMs = usesEmulatedHost ? 3_600_000 : 1_200_000;
 // Node 20 parses these at the start of every process, and no quick test downloads with Node.
 if (isQuick) delete process.env['NODE_EXTRA_CA_CERTS'];
 const programs = isQuick ? groupByProcess(root, files, folder) : files;
@@ -99,6 +98,10 @@ function filesListedIn(listPath) {
   return sources.map((path) => `dist/${path.replace(/\.ts$/, '.js')}`);
 }
 
+function isOnDemand(path) {
+  return ON_DEMAND.some((folder) => path.startsWith(folder));
+}
+
 function isLongFile(path) {
   return path.endsWith('.long.test.js');
 }
@@ -117,7 +120,10 @@ function reportCosts() {
   console.log(`processor time: ${sum.toFixed(0)} s; most in ${dearest.join(', ')}`);
   const long = measured.filter(
     ({ file, seconds }) =>
-      files.includes(file) && !isLongFile(file) && seconds > QUICK_SECONDS_MAX * SLOW_MACHINE,
+      files.includes(file) &&
+      !isLongFile(file) &&
+      !isOnDemand(file) &&
+      seconds > QUICK_SECONDS_MAX * SLOW_MACHINE,
   );
   for (const { file, seconds } of long) {
     const path = file.replace(/^dist\//, '').replace(/\.js$/, '.ts');
