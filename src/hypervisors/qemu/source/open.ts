@@ -156,7 +156,7 @@ function* openStream(
     yield* qmpSequenceSteps(process, prepareStreamMigration(context.settings, features));
     yield* qmpSequenceSteps(
       process,
-      enableBitmapMigration(confirmedBitmapsOf(context.options), false),
+      enableBitmapMigration(context.settings, confirmedBitmapsOf(context.options), false),
     );
     const digests = yield* call<RamDigestsWithCoverage>((done) =>
       memory.openDigests(digestKey, done),
@@ -199,7 +199,7 @@ function* openDirect(
     const mayRunNestedGuest = yield* nestedGuestCheck;
     yield* qmpSequenceSteps(
       process,
-      enableBitmapMigration(confirmedBitmapsOf(context.options), true),
+      enableBitmapMigration(context.settings, confirmedBitmapsOf(context.options), true),
     );
     dependencies = {
       ...(yield* checkAndRecordRunState(context, false)),

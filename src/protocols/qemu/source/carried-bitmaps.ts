@@ -1,4 +1,5 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
+import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { command, type QmpSequence, runCommands } from '../../vmm/qmp-sequence.ts';
 import { setCapabilitiesCommand, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../../vmm/source/prepare.ts';
@@ -28,6 +29,7 @@ export function parseCarriedBitmaps(
 
 /** Follows `prepareStreamMigration` or `prepareDirectPathMigration`. */
 export function* enableBitmapMigration(
+  settings: MigrationSettings,
   carriedBitmaps: readonly CarriedBitmaps[],
   isDirect: boolean,
 ): QmpSequence<void> {
@@ -37,19 +39,21 @@ export function* enableBitmapMigration(
   });
   // QEMU sends bitmaps only while the VM is paused, but until then counts each bit as a byte that
   // remains. Unless its threshold allows for that, it never ends a round and never pauses the VM.
-  const switchoverThresholdBytes = carriedBitmaps.reduce(
-    (sum, { bits }) => sum + bits,
-    ROUND_END_RAM_BYTES_MAX,
-  );
   const thresholdParameters = isDirect
     ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
-    : {
-        'avail-switchover-bandwidth': Math.ceil(
-          (switchoverThresholdBytes * 1000) / STREAM_DOWNTIME_LIMIT_MS,
-        ),
-      };
+    : streamThresholdParameters(settings, carriedBitmaps);
   yield* runCommands(
     setCapabilitiesCommand({ 'dirty-bitmaps': true }),
     command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...thresholdParameters }),
   );
+}
+
+function streamThresholdParameters(
+  settings: MigrationSettings,
+  carriedBitmaps: readonly CarriedBitmaps[],
+): MigrationSettings['parameters'] {
+  // QEMU before 8.2 lacks the parameter, and ends a round by the remaining RAM alone.
+  if (!('avail-switchover-bandwidth' in settings.parameters)) return {};
+  const bytes = carriedBitmaps.reduce((sum, { bits }) => sum + bits, ROUND_END_RAM_BYTES_MAX);
+  return { 'avail-switchover-bandwidth': Math.ceil((bytes * 1000) / STREAM_DOWNTIME_LIMIT_MS) };
 }
