@@ -247,8 +247,6 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    * instead of afterwards, provided that this fits into the allowed downtime.
    */
   readonly comparesBefore?: boolean;
-  /** The hypervisor's dirty tracking is faulty, so `comparesBefore` holds whatever the downtime. */
-  readonly mayMissWrites?: boolean;
   /**
    * Describes any guest memory that `digests` does not cover. The migration is then not reported as
    * verified.
@@ -315,6 +313,8 @@ export interface RoundReport {
    * not resume it.
    */
   readonly staysPaused?: boolean;
+  /** Set in the last round if the hypervisor's dirty tracking is faulty, and no rescan made up for it. */
+  readonly mayMissWrites?: boolean;
 }
 
 /** A migration's byte counters. `rawBytes` counts before encoding, and `wireBytes` after it. */

@@ -119,6 +119,23 @@ describe('a migrating VM', () => {
     }
   }
 
+  it('is verified before it resumes if its QEMU may have missed writes', () => {
+    const world = run('after', [], { guestKind: 'qemu', mayMissWrites: true });
+    while (world.guest.copies.destination !== 'running') assert.ok(world.advance(0));
+    assert.equal(world.source.comparedPages, PAGES);
+  });
+
+  it('stays at the source if its QEMU may have missed writes in memory that cannot be verified', () => {
+    const world = run('after', [], {
+      guestKind: 'qemu',
+      mayMissWrites: true,
+      uncompared: 'a DIMM',
+    });
+    heal(world);
+    checkSettled(world);
+    assert.equal(world.guest.copies.source, 'running');
+  });
+
   it('stays paused at the destination if it was paused at the source, under any fault', () => {
     fc.assert(
       fc.property(steps(), (script) => {

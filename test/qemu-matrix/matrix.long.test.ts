@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { withMonitor } from '../lifecycles/vm.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
@@ -35,6 +36,13 @@ after(() => rmSync(directory, { recursive: true, force: true }));
 const [firmware, noise] = [join(directory, 'counter.bin'), join(directory, 'noise.bin')];
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
+const disk = join(directory, 'disk.qcow2');
+// A bitmap of this disk is far above the threshold at which QEMU switches over.
+execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', disk, '1T']);
+const DISK_AND_MONITOR = [
+  ...['-drive', `if=virtio,id=disk,format=qcow2,readonly=on,file=${disk}`],
+  ...['-qmp', 'unix:@RUN@/monitor,server=on,wait=off'],
+];
 
 for (const args of RELEASES) {
   const { version, qemu } = fetchQemu(args);
@@ -52,16 +60,21 @@ for (const args of RELEASES) {
   }
 }
 
-test('an unparsed stream of QEMU 7.2 is verified before the switchover, however long that takes', async () => {
-  const { qemu } = fetchQemu(DEBIAN_12);
-  const reasons = new Set<string>();
-  // Whether QEMU misses a write in this run is a matter of chance.
-  await migrate(qemu, 'memory-backend-ram', 'datacenter', { allowPostcopy: true }, reasons).then(
-    ({ receipt }) => assert.equal(receipt.verified, true),
-    (error) => assert.equal(error.code, 'ERR_DWCP_VERIFY_FAILED', error),
-  );
-  assert.ok(reasons.has('verifying memory before the VM resumes'), [...reasons].join('\n'));
-});
+for (const [cause, variant] of Object.entries({
+  'post-copy is allowed': { allowPostcopy: true },
+  'the VM has a dirty bitmap': { hasBitmap: true },
+})) {
+  test(`QEMU 7.2's stream is verified before the switchover if ${cause}, however long that takes`, async () => {
+    const { qemu } = fetchQemu(DEBIAN_12);
+    const reasons = new Set<string>();
+    // Whether QEMU misses a write in this run is a matter of chance.
+    await migrate(qemu, 'memory-backend-ram', 'datacenter', variant, reasons).then(
+      ({ receipt }) => assert.equal(receipt.verified, true),
+      (error) => assert.equal(error.code, 'ERR_DWCP_VERIFY_FAILED', error),
+    );
+    assert.ok(reasons.has('verifying memory before the VM resumes'), [...reasons].join('\n'));
+  });
+}
 
 function fetchQemu(args: readonly string[]) {
   const found = execFileSync('node', ['scripts/qemu.mjs', ...args], { encoding: 'utf8' });
@@ -73,7 +86,7 @@ async function migrate(
   qemu: QemuBinary,
   backend: string,
   mode: string,
-  options = {},
+  { allowPostcopy = false, hasBitmap = false } = {},
   reasons = new Set<string>(),
 ) {
   const args = [
@@ -81,6 +94,7 @@ async function migrate(
     ...['-object', `${backend},id=mem0,size=256M`, '-display', 'none'],
     ...['-bios', firmware, '-serial', 'file:@RUN@/serial'],
     ...['-device', `loader,file=${noise},addr=0x1000000,force-raw=on`],
+    ...(hasBitmap ? DISK_AND_MONITOR : []),
   ];
   const cluster = await startCluster({ nodes: ['a', 'b'], settings: { qemu, link: { mode } } });
   const watch = new TickWatch(cluster.dataDirs);
@@ -88,10 +102,14 @@ async function migrate(
     const a = cluster.clients.get('a') ?? assert.fail();
     await a.startGuest('qemu', 'vm', { args });
     await watch.ready();
+    if (hasBitmap)
+      await withMonitor(cluster.dataDirs[0] ?? '', 'monitor', (qmp) =>
+        qmp.ask('block-dirty-bitmap-add', { node: 'disk', name: 'backup' }),
+      );
     watch.reset();
     const receipt = await a.migrate(
       'vm',
-      { to: 'b', maxBandwidth: BYTES_PER_SEC, ...options },
+      { to: 'b', maxBandwidth: BYTES_PER_SEC, allowPostcopy },
       ({ reason }) => reasons.add(reason),
     );
     const { operations } = watch.report();

@@ -99,7 +99,7 @@ function probeQemu(qemu: QemuBinaryWithVersion | null, hasKvm: boolean): Finding
     ? okFinding('qemu', `${value}, under emulation`)
     : warningFinding(
         'qemu',
-        `${value} misses writes when it migrates under emulation (TCG), so VMs pause longer, and post-copy can lose them`,
+        `${value} misses writes when it migrates under emulation (TCG), so VMs pause longer, and post-copy or --verify off can lose them`,
         QEMU_FETCH_COMMAND,
       );
 }

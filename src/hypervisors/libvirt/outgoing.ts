@@ -34,7 +34,7 @@ import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { passThroughCarrier } from '../vmm/carrier.ts';
+import { passThroughCarrier, withMissedWritesInReport } from '../vmm/carrier.ts';
 import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
 import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
@@ -73,7 +73,6 @@ interface MigrationResources {
 export class DomainOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
-  readonly mayMissWrites: boolean;
   readonly uncompared: string | null;
   readonly #vm: SourceDomain;
   readonly #options: OutgoingOptions;
@@ -141,8 +140,6 @@ export class DomainOutgoing implements OutgoingMigration {
     const destinationNoDirectPathReason = offer.path === 'stream' ? offer.reason : null;
     this.memory = { dataPath: 'stream', reason: destinationNoDirectPathReason ?? vm.streamReason };
     this.comparesBefore = !resources.sendsSeparatePages;
-    const poorlyTrackedBlocks = resources.digests?.poorlyTrackedBlocks ?? [];
-    this.mayMissWrites = this.comparesBefore && poorlyTrackedBlocks.length > 0;
     this.uncompared = resources.digests?.coverageWarning ?? null;
     this.#vm = vm;
     this.#options = options;
@@ -161,7 +158,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#streamCarrier = resources.openCarrier({
       ...carrierOptions,
       ramBlocks: resources.digests?.blocks,
-      rescannedBlocks: poorlyTrackedBlocks,
+      rescannedBlocks: resources.digests?.poorlyTrackedBlocks,
       onFailure,
     });
     this.#stopUsingOfferedDisks = deduplicateWithOfferedDisks(
@@ -204,7 +201,10 @@ export class DomainOutgoing implements OutgoingMigration {
   /** Completes when Perform has returned. */
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#stopUsingOfferedDisks();
-    this.#request({ type: 'stopAndCopy' }, done);
+    this.#request(
+      { type: 'stopAndCopy' },
+      withMissedWritesInReport(this.#streamCarrier, this.#resources.digests, done),
+    );
   }
 
   freezeForSwitchover(done: Completion<void>): void {

@@ -19,6 +19,8 @@ export interface CarrierCounters {
 }
 
 export interface MigrationStreamCarrier {
+  /** True once the stream's first records have shown that its pages can be sent separately. */
+  readonly isParsed?: boolean;
   counters(): CarrierCounters;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;

@@ -113,6 +113,7 @@ test('a rescan sends the pages that changed after QEMU sent them, and no others'
   assert.deepEqual(events, []);
   assertSameRam(qemu.loader, source);
   assert.ok((carrier.counters().pages?.rawPages ?? Infinity) <= 100 + changedPages);
+  assert.equal(carrier.isParsed, true);
 });
 
 test('a rescan that cannot read the RAM fails before QEMU gets the device state', async (t) => {
@@ -123,17 +124,6 @@ test('a rescan that cannot read the RAM fails before QEMU gets the device state'
   await until(() => events.length > 0 && qemu.loader.blocks.size > 0, 'it has failed');
   assert.match(events.join(), /RAM is unreadable/);
   assert.equal(qemu.loader.devices.length, 0);
-});
-
-test('a stream that needs a rescan but cannot be parsed is refused', async (t) => {
-  const rescannedBlocks = [{ name: 'ram', address: 0n, sizeBytes: PAGE_BYTES }];
-  const { stream, events } = await openPipeline(t, startFakeQemu(t), {
-    ramPages: 1,
-    rescannedBlocks,
-  });
-  stream.write(recorded('q35-virtio-mem.0'));
-  await until(() => events.length > 0, 'it has failed');
-  assert.match(events.join(), /this QEMU misses writes/);
 });
 
 test('the source buffers a bounded number of pages while the destination is not reading, and sends them later', async (t) => {
@@ -166,6 +156,7 @@ for (const [what, bytes] of Object.entries({
     await until(() => qemu.loader.bytes.length >= bytes.length, 'it has arrived');
     assert.ok(qemu.loader.bytes.equals(bytes));
     assert.equal(carrier.counters().pages, null);
+    assert.equal(carrier.isParsed, false);
   });
 }
 

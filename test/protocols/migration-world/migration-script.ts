@@ -31,6 +31,10 @@ export interface WorldOptions {
   readonly asked?: Partial<MigrateOptions>;
   /** The guest was already paused before the migration. */
   readonly staysPaused?: boolean;
+  /** As `RoundReport.mayMissWrites`. */
+  readonly mayMissWrites?: boolean;
+  /** As `OutgoingMigration.uncompared`. */
+  readonly uncompared?: string;
   /** The guest does not converge, and may be moved by post-copy. */
   readonly postcopy?: boolean;
   /** The disks that migrate with the guest. */

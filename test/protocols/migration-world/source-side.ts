@@ -2,6 +2,7 @@
  * The source host: its session, the state that survives a crash, and what its node does outside a
  * session.
  */
+import type { OutgoingMigration } from '../../../src/ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES, PAGE_HASH_KEY_BYTES } from '../../../src/ports/memory.ts';
 import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
 import {
@@ -128,7 +129,9 @@ export class SourceSide {
         return later('opens', () => {
           this.#hasWritten = false;
           this.#world.attempts.streamed = this.#world.attempts.prepared;
-          this.step({ type: 'opened', outcome: succeeded(null) });
+          const { uncompared } = this.#options;
+          const outgoing = uncompared ? ({ uncompared } as OutgoingMigration) : null;
+          this.step({ type: 'opened', outcome: succeeded(outgoing) });
         });
       case 'round':
         return later('round', () =>
@@ -158,8 +161,11 @@ export class SourceSide {
           // An earlier abort has closed the migration, so the guest is not paused.
           if (this.machine.phase !== 'stopAndCopy') return;
           guest.set('source', 'stopped');
-          const staysPaused = this.#options.staysPaused ?? false;
-          this.step({ type: 'copied', outcome: succeeded({ ...last, staysPaused }) });
+          const { staysPaused = false, mayMissWrites = false } = this.#options;
+          this.step({
+            type: 'copied',
+            outcome: succeeded({ ...last, staysPaused, mayMissWrites }),
+          });
           // The guest finishes writing later, in its own lane.
           this.#world.agenda.later('source guest', 'source has written', () => {
             this.#hasWritten = true;

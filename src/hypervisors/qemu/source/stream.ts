@@ -28,6 +28,7 @@ import {
   dedicatedConnectionCarrier,
   POSTCOPY_UNACKED_WINDOW_BYTES,
   passThroughCarrier,
+  withMissedWritesInReport,
 } from '../../vmm/carrier.ts';
 import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState } from './dedicated.ts';
@@ -36,7 +37,6 @@ import { type SourceDependencies, SourceRunner } from './runner.ts';
 export class StreamOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
-  readonly mayMissWrites: boolean;
   readonly uncompared: string | null;
   readonly #dependencies: SourceDependencies;
   readonly #digests: RamDigestsWithCoverage;
@@ -54,7 +54,6 @@ export class StreamOutgoing implements OutgoingMigration {
     const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
     this.memory = memory;
     this.comparesBefore = route !== 'pages';
-    this.mayMissWrites = this.comparesBefore && (digests.poorlyTrackedBlocks ?? []).length > 0;
     this.uncompared = digests.coverageWarning;
     this.#dependencies = dependencies;
     this.#digests = digests;
@@ -111,7 +110,10 @@ export class StreamOutgoing implements OutgoingMigration {
    */
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#dependencies.stopDeduplication();
-    this.#runner.request({ type: 'stopAndCopy', nowUs: this.#dependencies.vm.clock.nowUs() }, done);
+    this.#runner.request(
+      { type: 'stopAndCopy', nowUs: this.#dependencies.vm.clock.nowUs() },
+      withMissedWritesInReport(this.#streamCarrier, this.#digests, done),
+    );
   }
 
   freezeForSwitchover(done: Completion<void>): void {

@@ -51,7 +51,6 @@ export interface OutgoingWithDisksDependencies {
 export class OutgoingWithDisks implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
-  readonly mayMissWrites: boolean;
   readonly uncompared: string | null;
   readonly pageHashKey?: Uint8Array;
   readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
@@ -73,7 +72,6 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.#dependencies = dependencies;
     this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
     this.comparesBefore = memory.comparesBefore ?? false;
-    this.mayMissWrites = memory.mayMissWrites ?? false;
     this.uncompared = memory.uncompared ?? null;
     if (memory.pageHashKey) this.pageHashKey = memory.pageHashKey;
     if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);

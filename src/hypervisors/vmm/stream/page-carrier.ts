@@ -17,6 +17,7 @@ import type {
   CarrierOptions,
   MigrationStreamCarrier,
 } from '../../../ports/vmm/carrier.ts';
+import { missedWritesError } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
@@ -76,6 +77,10 @@ export class PageCarrier implements MigrationStreamCarrier {
     }
   }
 
+  get isParsed(): boolean {
+    return this.#pageSender !== null;
+  }
+
   counters(): CarrierCounters {
     const { wireBytes, ackedBytes } = this.#controlStream.counters();
     if (this.#pageSender === null) return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
@@ -120,10 +125,9 @@ export class PageCarrier implements MigrationStreamCarrier {
         return opened.ok ? undefined : this.#reportFailure(opened.error);
       }
       case 'passThrough':
-        if (this.#options.rescannedBlocks?.length) this.#reportFailure(rescanError(event.message));
         return;
       case 'rescanFailed':
-        return this.#reportFailure(rescanError(event.message));
+        return this.#reportFailure(missedWritesError(event.message));
       case 'carried': {
         const done = this.#onDelivered;
         this.#onDelivered = null;
@@ -180,13 +184,6 @@ function* extractQemuReplies(frames: Uint8Array): Iterable<Uint8Array> {
     if (kind === 0) yield rest.subarray(3, end);
     rest = rest.subarray(end);
   }
-}
-
-function rescanError(why: string): DwcpError {
-  const what = `this QEMU misses writes when it migrates without KVM, and dwcp cannot find them: ${why}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Restart the VM with KVM, with QEMU 9.0 or newer, or with shared RAM.',
-  });
 }
 
 function unparsableStreamError(why: string): DwcpError {

@@ -6,6 +6,7 @@ import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.t
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
+import { missedWritesError } from '../errors.ts';
 import type { LadderDecision } from '../ladder.ts';
 import { crcFallbackMessage, keepsPagesOnAgentRestart, type MigrationMessage } from '../types.ts';
 import { cannotHoldMigrationError } from '../unholdable.ts';
@@ -114,9 +115,7 @@ export function onOutgoingOpened(
   if (outcome.ok) state.isOutgoingOpen = true;
   const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
   const isVerifyModeExplicit = state.options.asked?.verify !== undefined;
-  const mayMissWrites = outcome.ok && outcome.value?.mayMissWrites === true;
-  if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options, mayMissWrites))
-    state.verifyMode = 'strict';
+  if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
   // Without a digest key the destination runs an older release. It does not hash the pages that it
   // passes to its QEMU, so it has no digests to compare with ours.
   const peerLacksDigests = prefersStrictVerify && state.digestKey === null;
@@ -241,6 +240,15 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
   if (state.phase !== 'stopAndCopy') return;
   state.pendingOperation = null;
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
+  if (outcome.value.mayMissWrites && state.verifyMode === 'off') {
+    state.logDecision('unverified', missedWritesError('verification is off').message);
+  } else if (outcome.value.mayMissWrites) {
+    if (state.uncomparedMemoryText !== null)
+      return beginAbort(state, missedWritesError(state.uncomparedMemoryText), true);
+    // A long pause is better than a VM that resumes with stale pages.
+    state.verifyMode = 'strict';
+    state.omitsVerificationFromResult = false;
+  }
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
   state.enterPhase('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');

@@ -84,7 +84,7 @@ export class SourceState {
   hasPeerLoadedVm = false;
   /**
    * When memory is verified: the requested mode, or `strict` (before the switchover) if the
-   * hypervisor prefers that and `mayVerifyBeforeSwitchover` allows it.
+   * hypervisor prefers that and it fits into the downtime, or if it may have missed writes.
    */
   verifyMode: VerifyMode;
   /**

@@ -42,20 +42,12 @@ const COMPARED_BYTES_PER_MS = 500_000;
  */
 const COMPARISON_DOWNTIME_FRACTION = 0.5;
 
-/**
- * Whether the default verification may run during the downtime: if it fits, or if the VM would
- * otherwise risk resuming with stale pages.
- */
-export function mayVerifyBeforeSwitchover(
-  { parameters, asked }: SourceMigrationSpec,
-  mayMissWrites: boolean,
-): boolean {
+/** Whether the default verification fits into the downtime. */
+export function mayVerifyBeforeSwitchover({ parameters, asked }: SourceMigrationSpec): boolean {
   const comparisonDurationMs = parameters.memoryBytes / COMPARED_BYTES_PER_MS;
   const fitsDowntime =
     comparisonDurationMs <= parameters.maxDowntimeMs * COMPARISON_DOWNTIME_FRACTION;
-  return (
-    parameters.verify === 'after' && asked?.verify === undefined && (fitsDowntime || mayMissWrites)
-  );
+  return parameters.verify === 'after' && asked?.verify === undefined && fitsDowntime;
 }
 
 export function startStrictVerification(state: SourceState): void {
@@ -171,7 +163,7 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
       'ERR_DWCP_VERIFY_FAILED',
       `memory verification of "${state.options.parameters.guestName}" failed: ${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
       {
-        hint: `The copy on ${state.options.to} is corrupt. If the VM runs without KVM on a QEMU before 9.0, upgrade QEMU. Otherwise test the memory of both hosts, and report a bug if it is sound.`,
+        hint: `The copy on ${state.options.to} is corrupt. If the VM runs without KVM on a QEMU before 9.0, upgrade QEMU or pause the VM first. Otherwise test the memory of both hosts, and report a bug if it is sound.`,
       },
     ),
     true,
