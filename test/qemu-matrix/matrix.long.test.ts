@@ -37,8 +37,8 @@ const [firmware, noise] = [join(directory, 'counter.bin'), join(directory, 'nois
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
 const disk = join(directory, 'disk.qcow2');
-// A bitmap of this disk is far above the threshold at which QEMU switches over.
-execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', disk, '1T']);
+// A bitmap of this disk is the largest that dwcp sends with QEMU 7.2.
+execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', disk, '64G']);
 const DISK_AND_MONITOR = [
   ...['-drive', `if=virtio,id=disk,format=qcow2,readonly=on,file=${disk}`],
   ...['-qmp', 'unix:@RUN@/monitor,server=on,wait=off'],

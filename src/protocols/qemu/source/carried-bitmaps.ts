@@ -1,5 +1,6 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
+import { DwcpError } from '../../../util/errors.ts';
 import { command, type QmpSequence, runCommands } from '../../vmm/qmp-sequence.ts';
 import { setCapabilitiesCommand, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../../vmm/source/prepare.ts';
@@ -17,6 +18,11 @@ export interface CarriedBitmaps {
 
 /** The RAM that may remain when a round of QEMU's stream ends. */
 const ROUND_END_RAM_BYTES_MAX = 2 ** 20;
+/**
+ * QEMU before 8.2 derives its threshold from the measured bandwidth, which is nearly zero once the RAM
+ * is sent. On a busy host, even the largest downtime limit then gives only about 8 MB.
+ */
+const OLD_QEMU_BITMAP_BITS_MAX = 2 ** 20;
 
 /** Reads the launch data, which may be a peer's, and skips what is malformed. */
 export function parseCarriedBitmaps(
@@ -52,8 +58,15 @@ function streamThresholdParameters(
   settings: MigrationSettings,
   carriedBitmaps: readonly CarriedBitmaps[],
 ): MigrationSettings['parameters'] {
-  // QEMU before 8.2 lacks the parameter, and ends a round by the remaining RAM alone.
-  if (!('avail-switchover-bandwidth' in settings.parameters)) return {};
-  const bytes = carriedBitmaps.reduce((sum, { bits }) => sum + bits, ROUND_END_RAM_BYTES_MAX);
-  return { 'avail-switchover-bandwidth': Math.ceil((bytes * 1000) / STREAM_DOWNTIME_LIMIT_MS) };
+  const totalBits = carriedBitmaps.reduce((sum, { bits }) => sum + bits, 0);
+  if ('avail-switchover-bandwidth' in settings.parameters) {
+    const bytes = totalBits + ROUND_END_RAM_BYTES_MAX;
+    return { 'avail-switchover-bandwidth': Math.ceil((bytes * 1000) / STREAM_DOWNTIME_LIMIT_MS) };
+  }
+  if (totalBits <= OLD_QEMU_BITMAP_BITS_MAX) return {};
+  const names = carriedBitmaps.flatMap((each) => each.names).join(', ');
+  const what = `the VM's dirty bitmaps (${names}) are too large for QEMU before 8.2, which may never finish the migration`;
+  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Remove them and make the next backup a full one, or restart the VM with shared RAM or a newer QEMU.',
+  });
 }
