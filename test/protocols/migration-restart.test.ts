@@ -97,6 +97,16 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     assert.equal(world.source.restarts, 1);
   });
 
+  it('is migrated if the old stream fails only after the restarted destination has reconnected', () => {
+    const world = worldIn('precopy');
+    world.inject('crashDestination');
+    while (world.advance(0));
+    world.linkUp();
+    advanceTo('reattaching', world).stepSource({ type: 'outgoingFailed', error: LOST });
+    while (world.advance(0));
+    assertMigratedInAttempts(2, world);
+  });
+
   it('is migrated after both agents crash, and if the link fails while the destination prepares again', () => {
     const world = worldIn('precopy');
     world.inject('crashSource');

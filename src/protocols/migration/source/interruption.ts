@@ -134,6 +134,8 @@ function canSurviveAgentRestart({ phase, options }: SourceState): boolean {
  * link is down too.
  */
 export function tryRecoverFromTransferError(state: SourceState, error: DwcpError): boolean {
+  // A late report from the transfer that is being closed to make way for a new one.
+  if (state.phase === 'reattaching' && state.pendingOperation === 'abortGuest') return true;
   if (error instanceof StartOverError && state.pendingAbortError === null) {
     const mayStartOver = state.phase === 'precopy' && state.startOverCount < START_OVERS_MAX;
     if (mayStartOver) restartCopyFromScratch(state, error.message);
