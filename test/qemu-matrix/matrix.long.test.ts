@@ -12,6 +12,7 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { makeQcow2 } from '../disks/images.ts';
 import { withMonitor } from '../lifecycles/vm.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
@@ -36,9 +37,8 @@ after(() => rmSync(directory, { recursive: true, force: true }));
 const [firmware, noise] = [join(directory, 'counter.bin'), join(directory, 'noise.bin')];
 execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
 writeFileSync(noise, randomBytes(NOISE_BYTES));
-const disk = join(directory, 'disk.qcow2');
 // A bitmap of this disk is the largest that dwcp sends with QEMU 7.2.
-execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', disk, '64G']);
+const disk = await makeQcow2(join(directory, 'disk.qcow2'), 64 * 2 ** 30);
 const DISK_AND_MONITOR = [
   ...['-drive', `if=virtio,id=disk,format=qcow2,readonly=on,file=${disk}`],
   ...['-qmp', 'unix:@RUN@/monitor,server=on,wait=off'],
