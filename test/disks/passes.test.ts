@@ -1,7 +1,15 @@
 /** The disk of a real QEMU goes over a real link into images of both formats, without agents. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdtempSync, readFileSync, rmSync, statSync, truncateSync, writeFileSync } from 'node:fs';
+import {
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  statSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
@@ -189,6 +197,16 @@ test("a file counts as shared only if it has the source's inode and the lock of 
     () => verifySharedDisk({ file: replica, inode: inodeOf(replica) }, vm.host.files),
     /does not see/,
   );
+});
+
+test('a disk is copied although the socket of a dead NBD server is in the way', async () => {
+  const { socketPath } = vm.processDisks;
+  await toPromise<void>((done) => vm.disks.startNbdServer(done));
+  renameSync(socketPath, `${socketPath}.kept`);
+  await qmp.ask('nbd-server-stop');
+  renameSync(`${socketPath}.kept`, socketPath);
+  await toPromise<void>((done) => vm.disks.removeLeftovers(done));
+  assert.ok((await migrate('raw', 'zeros')) > 0);
 });
 
 test("cleanup removes the copy's dirty bitmaps, and leaves another program's NBD export in place", async () => {

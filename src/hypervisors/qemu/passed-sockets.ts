@@ -55,7 +55,7 @@ export class SocketPassingQmp {
     if (command === 'nbd-server-start')
       return { answer: Promise.resolve(await this.#startNbdServer(qmp)) };
     if (command === 'nbd-server-stop') {
-      // QEMU cannot remove the socket, whose presence means that the server runs.
+      // QEMU cannot remove the socket, whose presence means that the server may run.
       return { answer: qmp.ask(command, args).finally(() => this.#removeNbdSocket()) };
     }
     return { answer: qmp.ask(command, args) };

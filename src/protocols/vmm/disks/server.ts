@@ -1,15 +1,14 @@
 /** The NBD server from which dwcp reads a running QEMU's disks. QEMU allows only one such server. */
 import { DwcpError } from '../../../util/errors.ts';
-import { type QmpSequence, runCommand } from '../qmp-sequence.ts';
+import { command, type QmpSequence, runCommand, tryCommands } from '../qmp-sequence.ts';
 import { isDwcpName, isPassBitmap } from './bitmaps.ts';
 import { parseBlockNodes, parseExportIds } from './block-nodes.ts';
 
 /**
  * Starts QEMU's NBD server on the socket `path`. Fails while another program has an export.
- * `hasLeftoverServer` says that dwcp's server from an earlier migration still runs and must be stopped
- * first.
+ * `hasSocket` says that `path` exists, so dwcp's server from an earlier migration may still run.
  */
-export function* startNbdServer(path: string, hasLeftoverServer: boolean): QmpSequence<void> {
+export function* startNbdServer(path: string, hasSocket: boolean): QmpSequence<void> {
   const foreignExportId = parseExportIds(yield* runCommand('query-block-exports')).find(
     (id) => !isDwcpName(id),
   );
@@ -19,7 +18,7 @@ export function* startNbdServer(path: string, hasLeftoverServer: boolean): QmpSe
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  yield* cleanUpAfterDiskCopy(hasLeftoverServer);
+  yield* cleanUpAfterDiskCopy(hasSocket);
   yield* runCommand('nbd-server-start', { addr: { type: 'unix', data: { path } } });
 }
 
@@ -27,8 +26,10 @@ export function* startNbdServer(path: string, hasLeftoverServer: boolean): QmpSe
  * Cleans up after a disk copy: stops dwcp's NBD server, if it runs, and removes the temporary dirty
  * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
  */
-export function* cleanUpAfterDiskCopy(isNbdServerRunning: boolean): QmpSequence<void> {
-  if (isNbdServerRunning) yield* runCommand('nbd-server-stop');
+export function* cleanUpAfterDiskCopy(hasSocket: boolean): QmpSequence<void> {
+  // QEMU refuses if no server runs. A socket outlives a power cut, and libvirt may then give its
+  // directory to the domain's next QEMU.
+  if (hasSocket) yield* tryCommands(command('nbd-server-stop'));
   for (const { name: node, bitmaps } of parseBlockNodes(
     yield* runCommand('query-named-block-nodes'),
   )) {
@@ -38,10 +39,7 @@ export function* cleanUpAfterDiskCopy(isNbdServerRunning: boolean): QmpSequence<
   }
 }
 
-/**
- * Stops dwcp's NBD server and removes its temporary dirty bitmaps. Does nothing if no such server
- * runs.
- */
-export function* stopNbdServer(isNbdServerRunning: boolean): QmpSequence<void> {
-  if (isNbdServerRunning) yield* cleanUpAfterDiskCopy(true);
+/** Stops dwcp's NBD server and removes its temporary dirty bitmaps, if the server's socket exists. */
+export function* stopNbdServer(hasSocket: boolean): QmpSequence<void> {
+  if (hasSocket) yield* cleanUpAfterDiskCopy(true);
 }
