@@ -122,7 +122,7 @@ function fsyncPath(path: string): void {
 
 function writePemFile(path: string, text: string, flag: 'w' | 'wx'): void {
   try {
-    writeFileSync(path, text, { mode: 0o600, flag });
+    writeFileSync(path, text, { mode: 0o600, flag, flush: true });
   } catch (cause) {
     const exists = (cause as NodeJS.ErrnoException).code === 'EEXIST';
     throw new DwcpError(

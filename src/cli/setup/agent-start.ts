@@ -62,7 +62,8 @@ function startService(config: string) {
     const file = join(LOCAL_UNIT_DIRECTORY, path);
     if (existsSync(file) || existsSync(join(PACKAGED_UNIT_DIRECTORY, path))) continue;
     mkdirSync(dirname(file), { recursive: true });
-    writeFileSync(file, text);
+    // systemd takes a unit that a power cut left empty as masked.
+    writeFileSync(file, text, { flush: true });
   }
   for (const args of [['daemon-reload'], ['enable', '--now', AGENT_UNIT]]) {
     const { status, stderr } = spawnSync('systemctl', args, { encoding: 'utf8' });
