@@ -199,12 +199,27 @@ test("a file counts as shared only if it has the source's inode and the lock of 
   );
 });
 
-test('a disk is copied although the socket of a dead NBD server is in the way', async () => {
+/** As a power cut during a copy does. */
+async function leaveStaleSocket() {
   const { socketPath } = vm.processDisks;
   await toPromise<void>((done) => vm.disks.startNbdServer(done));
   renameSync(socketPath, `${socketPath}.kept`);
   await qmp.ask('nbd-server-stop');
   renameSync(`${socketPath}.kept`, socketPath);
+}
+
+test("a stale NBD socket does not make cleanup end another program's backup", async () => {
+  await leaveStaleSocket();
+  const addr = { type: 'unix', data: { path: join(directory, 'theirs') } };
+  await qmp.ask('nbd-server-start', { addr });
+  await qmp.ask('block-export-add', { type: 'nbd', id: 'nightly', 'node-name': 'disk0' });
+  await toPromise<void>((done) => vm.disks.removeLeftovers(done));
+  assert.match(JSON.stringify(await qmp.ask('query-block-exports')), /"nightly"/);
+  await qmp.ask('nbd-server-stop');
+});
+
+test('a disk is copied despite a stale NBD socket', async () => {
+  await leaveStaleSocket();
   await toPromise<void>((done) => vm.disks.removeLeftovers(done));
   assert.ok((await migrate('raw', 'zeros')) > 0);
 });

@@ -14,7 +14,7 @@ import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
 import { transferOptionsForDisk } from '../../../protocols/vmm/disks/copied-disks.ts';
 import { markImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import {
-  cleanUpAfterDiskCopy,
+  removeCopyLeftovers,
   startNbdServer,
   stopNbdServer,
 } from '../../../protocols/vmm/disks/server.ts';
@@ -76,7 +76,7 @@ export class GuestDisks implements SourceDisks {
   removeLeftovers(done: Completion<void>): void {
     runQmpSequence(
       this.#dependencies.monitor,
-      cleanUpAfterDiskCopy(this.#dependencies.processDisks.hasNbdSocket()),
+      removeCopyLeftovers(this.#dependencies.processDisks.hasNbdSocket()),
       done,
     );
   }

@@ -23,10 +23,20 @@ export function* startNbdServer(path: string, hasSocket: boolean): QmpSequence<v
 }
 
 /**
- * Cleans up after a disk copy: stops dwcp's NBD server, if it runs, and removes the temporary dirty
- * bitmaps. Another program's server stays, as do the bitmaps kept for a migration back.
+ * Cleans up after a disk copy that may never have begun. The socket may be stale, so a server with
+ * only another program's exports stays.
  */
-export function* cleanUpAfterDiskCopy(hasSocket: boolean): QmpSequence<void> {
+export function* removeCopyLeftovers(hasSocket: boolean): QmpSequence<void> {
+  const exportIds = hasSocket ? parseExportIds(yield* runCommand('query-block-exports')) : [];
+  const isForeignServer = exportIds.length > 0 && !exportIds.some(isDwcpName);
+  yield* cleanUpAfterDiskCopy(hasSocket && !isForeignServer);
+}
+
+/**
+ * Stops dwcp's NBD server, if it runs, and removes the temporary dirty bitmaps. The bitmaps kept for
+ * a migration back stay.
+ */
+function* cleanUpAfterDiskCopy(hasSocket: boolean): QmpSequence<void> {
   // QEMU refuses if no server runs. A socket outlives a power cut, and libvirt may then give its
   // directory to the domain's next QEMU.
   if (hasSocket) yield* tryCommands(command('nbd-server-stop'));
