@@ -200,6 +200,14 @@ test('writing a pid file replaces a stale one, but not an unrelated file or the 
   ]);
 });
 
+test('a pid file from before the boot is replaced even if its pid is in use again', (t) => {
+  const path = join(scratch(t), 'pid');
+  fs.writeFileSync(path, `${process.pid}\n`);
+  fs.utimesSync(path, 1, 1);
+  writePidFile(path, 77);
+  assert.equal(fs.readFileSync(path, 'utf8'), '77\n');
+});
+
 test("a monitor that connects to another program's socket is not listed among the VM's monitor sockets", () => {
   const events = ['-chardev', 'socket,id=e,path=/run/events,reconnect=5', '-mon', 'e,mode=control'];
   assert.deepEqual(

@@ -3,6 +3,7 @@
  * while the file may still belong to the source.
  */
 import { lstatSync, rmSync, writeFileSync } from 'node:fs';
+import { uptime } from 'node:os';
 import { basename, resolve } from 'node:path';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { commandLine, readTextOrEmpty, workingDirectoryOf } from '../../vmm/find-process.ts';
@@ -24,7 +25,9 @@ export function writePidFile(path: string, pid: number): void {
       stat.isFile() && stat.size <= PID_FILE_BYTES_MAX ? readTextOrEmpty(path).trim() : '';
     if (!/^\d+$/.test(previousPid) || Number(previousPid) === pid) return;
     const [program = 'qemu'] = commandLine(Number(previousPid));
-    if (!/qemu|kvm/.test(basename(program))) return;
+    // A pid from before the boot may have been given to any process since.
+    const isFromThisBoot = stat.mtimeMs >= Date.now() - uptime() * 1000;
+    if (isFromThisBoot && !/qemu|kvm/.test(basename(program))) return;
     rmSync(path);
   }
   writeFileSync(path, `${pid}\n`, { flag: 'wx', mode: 0o644 });
