@@ -33,11 +33,18 @@ int ErrorOf(ssize_t copied, uint64_t pages) {
   return copied < 0 ? errno : EFAULT;
 }
 
+std::vector<MappedBlock> WithTmpfsMappings(pid_t pid, std::vector<MappedBlock> blocks) {
+  for (MappedBlock& block : blocks) {
+    if (!block.is_anonymous) block.tmpfs = TmpfsMapping::Find(pid, block.address, block.pages);
+  }
+  return blocks;
+}
+
 }  // namespace
 
 ProcessRam::ProcessRam(pid_t pid, std::vector<MappedBlock> blocks)
     : pid_(pid),
-      blocks_(std::move(blocks)),
+      blocks_(WithTmpfsMappings(pid, std::move(blocks))),
       memory_fd_(OpenProcFile(pid, "mem")),
       pagemap_fd_(OpenProcFile(pid, "pagemap")) {}
 
@@ -116,9 +123,13 @@ int ProcessRam::ClearAt(const MappedBlock& block, uint64_t address, uint64_t cou
   uint64_t entries[kPagemapPages];
   const auto entry_bytes = static_cast<ssize_t>(count * sizeof entries[0]);
   const auto offset = static_cast<off_t>(address / kPageBytes * sizeof entries[0]);
-  if (!block.is_anonymous || pread(pagemap_fd_, entries, entry_bytes, offset) != entry_bytes) {
-    std::fill_n(entries, count, kPresentOrSwapped);
-  }
+  // A file may have pages that the process has not mapped, and a private mapping the reverse.
+  const auto mark_present = [&](uint64_t index) { entries[index] = kPresentOrSwapped; };
+  const bool is_known =
+      (block.is_anonymous || block.tmpfs) &&
+      pread(pagemap_fd_, entries, entry_bytes, offset) == entry_bytes &&
+      (block.is_anonymous || block.tmpfs->ForEachDataPage(address, count, mark_present));
+  if (!is_known) std::fill_n(entries, count, kPresentOrSwapped);
   alignas(64) uint8_t found[kReadBackPages][kPageBytes];
   for (uint64_t at = 0; at < count;) {
     uint64_t run = 0;

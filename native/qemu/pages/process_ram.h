@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "memory/region.h"
+#include "qemu/pages/tmpfs_mapping.h"
 
 namespace dwcp::qemu {
 
@@ -15,6 +16,8 @@ struct MappedBlock {
   uint64_t pages;
   // The mapping has no file, so a page that is neither present nor swapped out is zero.
   bool is_anonymous;
+  // ProcessRam looks this up itself.
+  std::optional<TmpfsMapping> tmpfs = std::nullopt;
 };
 
 class ProcessRam final : public PageFile {
