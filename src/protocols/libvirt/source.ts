@@ -26,7 +26,9 @@ import type { MigrationInfo } from '../vmm/status.ts';
 import { DomainPrecopyRounds, type RoundsEffect } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
-const PAUSE_POLL_INTERVAL_MS = 10;
+const PAUSE_POLL_INTERVAL_MS = { min: 10, max: 100 } as const;
+/** QEMU gets through its RAM no faster than this, even if all pages are zero. */
+const QEMU_BYTES_PER_MS_MAX = 20e6;
 const PROGRESS_POLL_INTERVAL_MS = 50;
 
 /** A request that a phase waits for is tagged with that phase's name. */
@@ -189,10 +191,20 @@ export class DomainSource {
   /** The session must learn of a pause early, because it then gives a broken link less time. */
   #onPausePollReply(state: Outcome<unknown>, nowUs: number): Effects {
     this.#isPausedByMigration = state.ok && (state.value as DomainState).pausedBy === 'migration';
-    if (!this.#isPausedByMigration)
-      return [{ type: 'setTimer', tag: 'watch', afterMs: PAUSE_POLL_INTERVAL_MS }];
+    if (!this.#isPausedByMigration) return [this.#nextPausePoll()];
     const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
     return [...this.#rounds.end(), ...this.#throttle.lift(), ...report];
+  }
+
+  /** QEMU pauses the VM only when little is left to send, so until then fewer polls will do. */
+  #nextPausePoll(): Effects[number] {
+    const { min, max } = PAUSE_POLL_INTERVAL_MS;
+    const earliestPauseMs = Math.floor(this.info.remainingBytes / QEMU_BYTES_PER_MS_MAX);
+    return {
+      type: 'setTimer',
+      tag: 'watch',
+      afterMs: Math.min(max, Math.max(min, earliestPauseMs)),
+    };
   }
 
   #advance(answer: unknown, nowUs: number): Effects {
@@ -215,7 +227,7 @@ export class DomainSource {
       case 'limiting':
         return [
           ...this.#enter('performing', { type: 'perform', tag: 'performing' }),
-          { type: 'setTimer', tag: 'watch', afterMs: PAUSE_POLL_INTERVAL_MS },
+          this.#nextPausePoll(),
           { type: 'setTimer', tag: 'sample', afterMs: PROGRESS_POLL_INTERVAL_MS },
         ];
       case 'performing':

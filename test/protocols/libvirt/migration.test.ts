@@ -49,7 +49,7 @@ function performing(request: 'round' | 'stopAndCopy') {
   assert.deepEqual(answer('checking', RUNNING), ['recordRunning']);
   assert.deepEqual(answer('recordingRunning'), ['execute']);
   assert.deepEqual(answer('limiting'), ['perform']);
-  return { next, answer };
+  return { source, next, answer };
 }
 
 test("a domain is never frozen for switchover before libvirt's Perform phase has returned", () => {
@@ -88,6 +88,22 @@ test('a copy round ends once QEMU has begun its next pass over RAM and the link 
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 1 } }), []);
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['setReading', 'drain']);
   assert.deepEqual(next({ type: 'drained' }), ['setReading', 'round true']);
+});
+
+test('libvirtd is polled for the pause more often as less RAM is left to send', () => {
+  const { source, answer } = performing('round');
+  for (const [remaining, afterMs] of [
+    [64e9, 100],
+    [1e9, 50],
+    [1e8, 10],
+    [0, 10],
+  ]) {
+    answer('sample', { ram: { 'dirty-sync-count': 1, remaining } });
+    assert.deepEqual(
+      source.step({ type: 'answer', tag: 'watch', outcome: succeeded(RUNNING), nowUs: 0 }),
+      [{ type: 'setTimer', tag: 'watch', afterMs }],
+    );
+  }
 });
 
 test('an abort thaws the QEMU process, and waits for libvirtd and its job before resuming the domain', () => {
