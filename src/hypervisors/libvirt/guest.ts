@@ -231,6 +231,7 @@ export class DomainGuest implements Guest {
 
   *#detectRamDataPath(): Steps<void> {
     yield* this.#memory.describe(parseXml(yield* this.#readXml(0)), {});
+    this.#domain.host.disks.contents?.prefetchBootFileHashes(this.#domain.pid);
   }
 
   *#readWritableImages(): Steps<readonly OpenImage[]> {

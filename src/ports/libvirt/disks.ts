@@ -18,6 +18,8 @@ export interface DomainDiskHost extends DiskHost {
 
 /** Compares the files that a VM only reads: backing files, discs and kernels. */
 export interface ReadOnlyFileComparer {
+  /** Hashes in the background, so that a later `describe` need not wait for that. */
+  prefetchBootFileHashes(pid: number): void;
   /**
    * `blocks` is QEMU's answer to `query-block`. Completes with the keys to add to the launch data.
    * Fails if the name of an image no longer leads to the file that QEMU has open.

@@ -13,7 +13,7 @@ import {
   imageChainOf,
   refuseLostFiles,
 } from '../../vmm/disks/contents/lost-files.ts';
-import { describeNamedFiles } from '../../vmm/disks/contents/named-files.ts';
+import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
 import { realDiskHost, realProcessDisks, reservedTargetsOf } from '../../vmm/disks/images/host.ts';
 import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
@@ -51,6 +51,11 @@ function qemuPrivateDirectoryOf(pid: number): string {
 }
 
 const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
+  prefetchBootFileHashes: (pid) =>
+    completeFromPromise(
+      () => hashBootFiles({ args: commandLine(pid), workingDirectory: '/' }),
+      () => {},
+    ),
   describe: ({ pid, blocks, parameters, declared }, done) =>
     completeFromPromise(async () => {
       const drives = parseDrives(blocks, '/');
