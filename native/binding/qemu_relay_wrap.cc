@@ -24,7 +24,7 @@ Napi::Function QemuSourceWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuSource",
                      {InstanceMethod<&QemuSourceWrap::Pages>("pages"),
                       InstanceMethod<&QemuSourceWrap::SetReading>("setReading"),
-                      InstanceMethod<&QemuSourceWrap::AwaitCarried>("awaitCarried"),
+                      InstanceMethod<&QemuSourceWrap::NotifyWhenCarried>("notifyWhenCarried"),
                       InstanceMethod<&QemuSourceWrap::Close>("close")});
 }
 
@@ -58,8 +58,8 @@ void QemuSourceWrap::SetReading(const Napi::CallbackInfo& info) {
   if (source_) source_->SetReading(info[0].As<Napi::Boolean>());
 }
 
-void QemuSourceWrap::AwaitCarried(const Napi::CallbackInfo&) {
-  if (source_) source_->AwaitCarried();
+void QemuSourceWrap::NotifyWhenCarried(const Napi::CallbackInfo&) {
+  if (source_) source_->NotifyWhenCarried();
 }
 
 Napi::Function QemuTargetWrap::Define(Napi::Env env) {

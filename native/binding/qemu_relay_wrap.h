@@ -20,7 +20,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  private:
   Napi::Value Pages(const Napi::CallbackInfo& info);
   void SetReading(const Napi::CallbackInfo& info);
-  void AwaitCarried(const Napi::CallbackInfo& info);
+  void NotifyWhenCarried(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
 
   RunningRelay<qemu::Source> source_;

@@ -72,7 +72,7 @@ void Source::SetReading(bool reading) {
   Wake();
 }
 
-void Source::AwaitCarried() {
+void Source::NotifyWhenCarried() {
   awaits_carried_ = true;
   Wake();
 }

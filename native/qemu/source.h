@@ -41,7 +41,7 @@ class Source final : public Relay, private TokenSink {
   // Pauses or resumes reading from QEMU. QEMU's writes block during a pause.
   void SetReading(bool reading);
   // Emits "carried" once every page that was read is acknowledged.
-  void AwaitCarried();
+  void NotifyWhenCarried();
 
  private:
   enum class Mode { kUndecided, kPages, kAwaitsChunks, kDevices, kPassThrough, kFailed };

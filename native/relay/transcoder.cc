@@ -65,7 +65,7 @@ bool Transcoder::Deliver() {
 bool Transcoder::Translate() {
   switch (stage_) {
     case Stage::kSilent:
-      return Recognise();
+      return ChooseProtocol();
     case Stage::kHandshake:
       return !program_lags() && ShakeHands();
     case Stage::kDisk:
@@ -75,7 +75,7 @@ bool Transcoder::Translate() {
   }
 }
 
-bool Transcoder::Recognise() {
+bool Transcoder::ChooseProtocol() {
   if (!unpacked_.empty()) {
     handshake_.emplace(nbd_queues());
     stage_ = Stage::kHandshake;

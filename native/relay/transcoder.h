@@ -48,7 +48,7 @@ class Transcoder {
   bool TakeFrame(uint64_t now_us);
   bool Deliver();
   bool Translate();
-  bool Recognise();
+  bool ChooseProtocol();
   bool ShakeHands();
   bool Mirror();
   bool PassStream();

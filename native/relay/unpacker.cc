@@ -75,7 +75,7 @@ const uint8_t* Unpacker::Decompress(const Batch& batch) {
     Require(body.size() == batch.packed_bytes, kDamaged);
     return body.data();
   }
-  uint8_t* tail = packed_.ReserveTail(kFrameBytesMax);
+  uint8_t* tail = decompressed_batch_.ReserveTail(kFrameBytesMax);
   Require(decompressor_.Decompress(batch.codec, body.data(), body.size(), tail, batch.packed_bytes),
           kDamaged);
   return tail;

@@ -50,7 +50,7 @@ class Unpacker {
   ByteQueue* to_peer_;
   PageCache* cache_;
   Decompressor decompressor_;
-  ByteQueue packed_;
+  ByteQueue decompressed_batch_;
   std::deque<Batch> batches_;
   std::deque<Offered> offered_;
   size_t waiting_bytes_ = 0;

@@ -69,7 +69,7 @@ export interface QemuSourceEvent {
    * The event types:
    * - `pages`: the stream can be parsed, and its pages are waiting to be sent.
    * - `passThrough`: the stream is forwarded unchanged.
-   * - `carried`: the answer to `awaitCarried`.
+   * - `carried`: the answer to `notifyWhenCarried`.
    * - `written`: the whole stream is written. Not every QEMU's stream produces this event.
    * - `failed`: the stream became unparsable after pages had already been taken.
    * - `rescanFailed`: the RAM of `rescannedBlocks` could not be read.
@@ -87,7 +87,7 @@ export interface NativeQemuSource {
   /** While reading is off, QEMU blocks on writing its stream, but its guest keeps running. */
   setReading(reading: boolean): void;
   /** Asks for the event `carried`, once the destination has every page that was read. */
-  awaitCarried(): void;
+  notifyWhenCarried(): void;
   close(): void;
 }
 

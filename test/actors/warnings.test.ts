@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ReceivedWarnings } from '../../src/actors/migration/received-warnings.ts';
-import { addWarnings } from '../../src/actors/migration/wire.ts';
+import { attachWarningsToReply } from '../../src/actors/migration/wire.ts';
 import {
   WARNING_LENGTH_MAX,
   WARNINGS_MAX,
@@ -31,8 +31,8 @@ test('if an older destination would drop a VM feature, the source refuses or war
 test("the source keeps only the destination's latest note on a topic, and reports each migration warning once", () => {
   const { reports, launch } = asking();
   const destination = new WarningCollector();
-  const report = (envelope: Parameters<typeof addWarnings>[0]): readonly string[] => {
-    addWarnings(envelope, destination.warningsForSource);
+  const report = (envelope: Parameters<typeof attachWarningsToReply>[0]): readonly string[] => {
+    attachWarningsToReply(envelope, destination.warningsForSource);
     return reports.receiveReport(envelope);
   };
   destination.confirmSupportedRequirements(launch, ['limits', 'bitmaps', 'unasked']);

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { domainXml } from '../../sim/hypervisor/libvirt/definition.ts';
-import { Domain, domainReferenceOf } from '../../src/hypervisors/libvirt/domain.ts';
+import { buildDomainReference, Domain } from '../../src/hypervisors/libvirt/domain.ts';
 import { DomainGuest } from '../../src/hypervisors/libvirt/guest.ts';
 import { modelledHosts } from '../libvirt-behaviour/model-fixture.ts';
 
@@ -17,7 +17,7 @@ function quietDomain() {
   daemon.start(domain, (started) => assert.ok(started.ok));
   settle();
   const host = source.ports();
-  const reference = domainReferenceOf(ID, host.findQemu(ID.name) ?? assert.fail(), 24 * 4096);
+  const reference = buildDomainReference(ID, host.findQemu(ID.name) ?? assert.fail(), 24 * 4096);
   const guest = new DomainGuest(new Domain(host, reference));
   const pollTwice = () => {
     for (let polls = 0; polls < 2; polls += 1) {

@@ -21,7 +21,7 @@ import type { ActorContext, ActorRef } from '../host/system.ts';
 import type { LinkCommand } from '../link/reports.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import { encodeRecordValue } from './records.ts';
-import { addWarnings, encodeMessage } from './wire.ts';
+import { attachWarningsToReply, encodeMessage } from './wire.ts';
 import { decodeMessage } from './wire-decode.ts';
 
 /**
@@ -152,7 +152,7 @@ export class MigrationEffectRunner<M> {
           context.effect(() => this.#dependencies.ownership.recordFreeze?.(this.migrationId));
         }
         const envelope = encodeMessage(this.migrationId, effect.message);
-        addWarnings(envelope, this.incoming?.warnings ?? null);
+        attachWarningsToReply(envelope, this.incoming?.warnings ?? null);
         if (envelope.resumed)
           envelope.resumed.word =
             this.#dependencies.ownership.runAttestations?.sign(this.migrationId) ?? null;

@@ -34,7 +34,7 @@ export function encodeMessage(migrationId: string, message: MigrationMessage): d
 }
 
 /** Adds the destination's warnings to those of its messages that carry them. */
-export function addWarnings(
+export function attachWarningsToReply(
   envelope: dwcp.IEnvelope,
   migrationWarnings: MigrationWarnings | null,
 ): void {

@@ -46,7 +46,7 @@ const POLL_INTERVAL_US = 1_000_000;
 const COMMAND_POLL_INTERVAL_US = 50_000;
 const MAILBOX_LIMIT = 4_096;
 
-export function fencingActor(
+export function deadHostFencingActor(
   dependencies: FencingDependencies,
 ): SpawnOptions<FencingActor, FencingMessage> {
   return {

@@ -7,7 +7,7 @@ import { hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
 import { fenceMonitorActor } from './fence-monitor.ts';
-import { type FencingDependencies, type FencingMessage, fencingActor } from './fencing.ts';
+import { deadHostFencingActor, type FencingDependencies, type FencingMessage } from './fencing.ts';
 import type { KnowledgeDependencies } from './knowledge.ts';
 
 interface SpawnFencingDependencies
@@ -33,7 +33,7 @@ export function spawnFencing(
   const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.checkFenceDevice;
   if (monitor) host.spawn(fenceMonitorActor({ knowledge, settings, monitor, view, warn }));
   return host.spawn(
-    fencingActor({
+    deadHostFencingActor({
       ...vms,
       settings,
       fence: ports.fence,

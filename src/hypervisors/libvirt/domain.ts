@@ -15,7 +15,7 @@ import { type MigrationJob, updateRecord } from './job.ts';
 const QMP_DRAIN_TIMEOUT_MS = 5_000;
 const LIBVIRT_RETRY_DELAY_MS = 20;
 
-export function domainReferenceOf(
+export function buildDomainReference(
   id: DomainId,
   qemu: ProcessId,
   memoryBytes: number,

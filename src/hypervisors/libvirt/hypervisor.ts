@@ -25,7 +25,7 @@ import {
   dryRunReceiveDisks,
   receiveDisks,
 } from './disks/destination.ts';
-import { Domain, domainReferenceOf } from './domain.ts';
+import { buildDomainReference, Domain } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { type AdmittedDomain, prepareDomain, refuseIfDomainActive } from './incoming.ts';
 import { endJob, updateRecord } from './job.ts';
@@ -133,7 +133,9 @@ export class LibvirtHypervisor implements Hypervisor {
         host.records.remove(name);
       }
       updateRecord(host, id, { ...assumedMigrationRecord, sharedDisks, pid: qemu.pid });
-      return new DomainGuest(new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(xml))));
+      return new DomainGuest(
+        new Domain(host, buildDomainReference(id, qemu, baseMemoryBytes(xml))),
+      );
     } finally {
       libvirt.close();
     }

@@ -45,7 +45,7 @@ import { checkHostNeedsAtCutover } from './admission.ts';
 import { type RamChoiceWithWarnings, tryReceiveRamDirectly } from './direct/incoming.ts';
 import { sharedImagesOf } from './disks/source.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
-import { Domain, domainReferenceOf } from './domain.ts';
+import { buildDomainReference, Domain } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endAllJobs, endJob, MigrationJob } from './job.ts';
 import { applyReceivedMetadata, withMetadataSupportConfirmed } from './metadata.ts';
@@ -114,7 +114,7 @@ export function* prepareDomain(
     yield* applyReceivedMetadata(host, options.description, snapshots);
     const qemu = host.findQemu(name, uuid);
     if (qemu === null || job.connectionLossError !== null) throw jobLostError(name);
-    const domain = new Domain(host, domainReferenceOf(id, qemu, baseMemoryBytes(liveDomain)));
+    const domain = new Domain(host, buildDomainReference(id, qemu, baseMemoryBytes(liveDomain)));
     domain.job = job;
     domain.updateRecord({ pid: qemu.pid });
     if (sharedRamChange === 'gains' || sharedRamChange === 'keeps')

@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { DomainRecord, LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import { runSteps, type Steps } from '../../util/steps.ts';
-import { Domain, domainReferenceOf } from './domain.ts';
+import { buildDomainReference, Domain } from './domain.ts';
 import { endJob } from './job.ts';
 import { removeDomain } from './removal.ts';
 
@@ -55,7 +55,7 @@ export class DomainOrphans {
       host.records.remove(record.name);
       return [];
     }
-    const reference = domainReferenceOf(record, qemu, 0);
+    const reference = buildDomainReference(record, qemu, 0);
     // The domain may have been started again since the QEMU of its note ended.
     const isRecordedProcess = (record.pid ?? qemu.pid) === qemu.pid;
     const hasNeverRun = isRecordedProcess && record.incoming?.isFinishing === false;

@@ -56,7 +56,7 @@ function checked(
   }
 }
 
-test('for random seeds, a plan has only migrations that passed their checks, fits the disks and covers every VM', () => {
+test('for random seeds, a plan covers every VM, flags each unchecked migration, and the others passed their checks and fit the disks', () => {
   const seen = { stays: 0, doubts: 0, full: 0 };
   for (let seed = 1; seed <= 200; seed += 1) {
     let state = seed * 7919;

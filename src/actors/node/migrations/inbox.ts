@@ -10,7 +10,7 @@ import type { MigrationMessage, MigrationParameters } from '../../../protocols/m
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { guestDescriptionOf } from '../../migration/parameters.ts';
-import { addWarnings, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
+import { attachWarningsToReply, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
 import { decodeMessage } from '../../migration/wire-decode.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
@@ -87,7 +87,7 @@ export class MigrationInbox {
         })
       : outcome;
     const envelope = encodeMessage(id, { type: 'prepareReply', outcome: answer });
-    if (outcome.ok) addWarnings(envelope, outcome.value);
+    if (outcome.ok) attachWarningsToReply(envelope, outcome.value);
     context.effect(() => this.#dependencies.links.send(peer, envelope));
   }
 

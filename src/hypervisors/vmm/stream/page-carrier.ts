@@ -106,7 +106,7 @@ export class PageCarrier implements MigrationStreamCarrier {
 
   whenDelivered(done: () => void): void {
     this.#onDelivered = done;
-    this.#streamSplitter.awaitCarried();
+    this.#streamSplitter.notifyWhenCarried();
   }
 
   close(): void {
