@@ -81,6 +81,8 @@ export interface SourceMemory {
    * because it will be frozen, and unable to answer, when the digests are read.
    */
   openDigests(key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
+  /** Whether QEMU's own dirty tracking is faulty for this VM. Absent if it never is. */
+  readonly mayMissWrites?: (done: Completion<boolean>) => void;
   /**
    * Opens a transfer that extracts the RAM pages from QEMU's migration stream and sends them
    * separately. Throws if the link to the destination is closed.

@@ -36,6 +36,6 @@ export function admissionRefusedError(
 export function missedWritesError(why: string): DwcpError {
   const what = `this QEMU misses writes when it migrates without KVM, and dwcp cannot find them: ${why}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Restart the VM with KVM, or with QEMU 9.0 or newer.',
+    hint: 'If post-copy was allowed, migrate without it. Otherwise restart the VM with KVM or with shared RAM.',
   });
 }

@@ -14,7 +14,8 @@ import {
   withHosts,
 } from './hosts.ts';
 
-const NODES = [0, 1].flatMap((node) => [
+// The guest runs in node 0. As QEMU's second RAM block, it is one in which QEMU misses writes.
+const NODES = [1, 0].flatMap((node) => [
   ...['-object', `memory-backend-ram,id=node${node},size=512M`],
   ...['-numa', `node,nodeid=${node},memdev=node${node}`],
 ]);

@@ -14,6 +14,7 @@ import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts
 import { deduplicateWithOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
+import { findPoorlyTrackedBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
@@ -29,6 +30,11 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     openDigests: (key, done) =>
       completeFromPromise(
         async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), key),
+        done,
+      ),
+    mayMissWrites: (done) =>
+      completeFromPromise(
+        async () => (await findPoorlyTrackedBlocks(await process.qmp(), pid)).length > 0,
         done,
       ),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),

@@ -129,6 +129,11 @@ function* openMemoryTransfer(
       canDeferSwitchover: dataPathFacts.awaitsSwitchover,
     };
     if (dedicated !== null && path.ticket !== undefined) {
+      // Only dwcp's pipeline can send the writes that QEMU misses.
+      if (vm.memory.mayMissWrites && (yield* call(vm.memory.mayMissWrites))) {
+        const why = 'no dedicated connection, because this QEMU misses writes without KVM';
+        return yield* openStream(context, choosePath(why), null);
+      }
       const connectOutcome = yield* openDedicatedConnection(vm.process, dedicated, path.ticket);
       if (connectOutcome.ok) return yield* openStream(context, path, connectOutcome.value);
       const fallbackPath = choosePath(`no dedicated connection: ${connectOutcome.error.message}`);

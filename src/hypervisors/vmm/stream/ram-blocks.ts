@@ -36,10 +36,16 @@ export async function findPoorlyTrackedBlocks(
   qmp: QmpClient,
   pid: number,
 ): Promise<readonly RamBlock[]> {
-  const { qemu } = await qmp.ask<{ readonly qemu: { readonly major: number } }>('query-version');
-  if (qemu.major >= TCG_QEMU_MAJOR_MIN || (await acceleratorOf(qmp)) !== 'tcg') return [];
+  const [{ qemu }, backends] = await Promise.all([
+    qmp.ask<{ readonly qemu: { readonly major: number } }>('query-version'),
+    qmp.ask('query-memdev').then(listOf),
+  ]);
+  // Later releases reset the TLB only for their first RAM block, so they still miss writes to
+  // further NUMA nodes and to memory modules.
+  const tracksEmulatedWrites = qemu.major >= TCG_QEMU_MAJOR_MIN && backends.length <= 1;
+  if (tracksEmulatedWrites || (await acceleratorOf(qmp)) !== 'tcg') return [];
   if (!canAccessProcessMemory(pid)) return [];
-  return await locateBackends(qmp, listOf(await qmp.ask('query-memdev')));
+  return await locateBackends(qmp, backends);
 }
 
 /** Leaves out a backend that is not in the guest's address space. */

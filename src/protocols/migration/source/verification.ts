@@ -163,7 +163,7 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
       'ERR_DWCP_VERIFY_FAILED',
       `memory verification of "${state.options.parameters.guestName}" failed: ${differentPages} of ${comparedPages} pages differ, first ${firstDifferent.slice(0, 4).join(', ')}`,
       {
-        hint: `The copy on ${state.options.to} is corrupt. If the VM runs without KVM on a QEMU before 9.0, upgrade QEMU or pause the VM first. Otherwise test the memory of both hosts, and report a bug if it is sound.`,
+        hint: `The copy on ${state.options.to} is corrupt. Without KVM, QEMU can miss writes, so pause such a VM first. Otherwise test the memory of both hosts, and report a bug if it is sound.`,
       },
     ),
     true,
