@@ -44,12 +44,12 @@ const LENGTH_RANGE_BY_TYPE: ReadonlyMap<number, readonly [number, number]> = new
  * dwcp's own message, which no QEMU sends or gets: the destination QEMU died with its pages, so the
  * source must start over. It travels alone, and only to a source that sends pages separately.
  */
-export const RESEND_ALL_PAGES_MESSAGE: Uint8Array = Uint8Array.of(0xff, 0xff, 0, 0);
+export const START_OVER_MESSAGE: Uint8Array = Uint8Array.of(0xff, 0xff, 0, 0);
 
 export function isStartOverMessage(bytes: Uint8Array): boolean {
   return (
-    bytes.length === RESEND_ALL_PAGES_MESSAGE.length &&
-    bytes.every((byte, at) => byte === RESEND_ALL_PAGES_MESSAGE[at])
+    bytes.length === START_OVER_MESSAGE.length &&
+    bytes.every((byte, at) => byte === START_OVER_MESSAGE[at])
   );
 }
 

@@ -3,7 +3,7 @@
  * stay in shared RAM files. Pages of QEMU's stream die with the process, so the source starts over.
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { RESEND_ALL_PAGES_MESSAGE } from '../../vmm/return-path.ts';
+import { START_OVER_MESSAGE } from '../../vmm/return-path.ts';
 import { type ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
 import type { ArrivalFailure } from './arrival-types.ts';
 import { resume } from './resume.ts';
@@ -33,7 +33,7 @@ export function replaceQemu(state: ArrivalState): void {
 export function askSourceToStartOver(state: ArrivalState): void {
   // A source that has sent everything has paused the VM, and no longer starts over.
   if (state.loadRequestProgress !== 'unasked') return state.giveUp(QEMU_GONE_TEXT);
-  if (!state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: RESEND_ALL_PAGES_MESSAGE });
+  if (!state.awaitsStartOver) state.emit({ type: 'sendReturn', bytes: START_OVER_MESSAGE });
   state.awaitsStartOver = true;
 }
 
