@@ -3,12 +3,9 @@
 #include <sys/uio.h>
 
 #include <algorithm>
-#include <cinttypes>
-#include <cstdio>
-#include <fstream>
 #include <random>
-#include <string>
 
+#include "qemu/pages/process_mappings.h"
 #include "qemu/stream_format.h"
 #include "qemu/stream_writer.h"
 
@@ -24,13 +21,8 @@ struct Mapping {
 // in those that directly follow it.
 std::vector<Mapping> WritableMappings(pid_t pid) {
   std::vector<Mapping> all;
-  std::ifstream maps("/proc/" + std::to_string(pid) + "/maps");
-  for (std::string line; std::getline(maps, line);) {
-    uint64_t start, end, inode;
-    char rights[5];
-    const int fields = std::sscanf(line.c_str(), "%" SCNx64 "-%" SCNx64 " %4s %*s %*s %" SCNu64,
-                                   &start, &end, rights, &inode);
-    if (fields == 4 && rights[1] == 'w') all.push_back({start, end, inode == 0});
+  for (const ProcessMapping& each : ReadMappings(pid)) {
+    if (each.is_writable) all.push_back({each.start, each.end, each.inode == 0});
   }
   for (size_t i = all.size(); i-- > 1;) {
     if (all[i - 1].end != all[i].start) continue;
