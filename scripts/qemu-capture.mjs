@@ -53,7 +53,16 @@ export const CAPTURES = {
     capabilities: { 'x-ignore-shared': true },
     reads: true,
   },
-  'q35-virtio-mem': { machine: 'q35', memory: '16M,maxmem=64M', devices: VIRTIO_MEM, reads: false },
+  'q35-virtio-mem': { machine: 'q35', memory: '16M,maxmem=64M', devices: VIRTIO_MEM, reads: true },
+  // QEMU continues the bitmaps' section between those of the RAM only if the VM is paused.
+  'q35-bitmaps': {
+    machine: 'q35',
+    devices: ['-S', '-blockdev', 'null-co,node-name=disk'],
+    capabilities: { 'dirty-bitmaps': true },
+    parameters: { 'downtime-limit': 1000 },
+    bitmaps: ['daily', 'weekly'],
+    reads: true,
+  },
   'q35-postcopy': {
     machine: 'q35',
     capabilities: { 'postcopy-ram': true, 'return-path': true },
@@ -98,7 +107,7 @@ export async function capture(qemu, { machine, memory = '16M', devices = [], ...
   }
 }
 
-async function migrated(qmp, path, { capabilities = {}, parameters = {} }) {
+async function migrated(qmp, path, { capabilities = {}, parameters = {}, bitmaps = [] }) {
   const connections = [];
   let heardMs = Date.now();
   const server = createServer((socket) => {
@@ -112,6 +121,7 @@ async function migrated(qmp, path, { capabilities = {}, parameters = {} }) {
   });
   await new Promise((resolve) => server.listen(path, resolve));
   try {
+    for (const name of bitmaps) await qmp.ask('block-dirty-bitmap-add', { node: 'disk', name });
     const list = Object.entries(capabilities).map(([capability, state]) => ({ capability, state }));
     await qmp.ask('migrate-set-capabilities', { capabilities: list });
     await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0, ...parameters });

@@ -287,6 +287,9 @@ void Source::OnToken(const Token& token) {
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kGuestAddress) {
     PassThrough("the VM's RAM is shared and is not in the migration stream");
   }
+  if (mode_ == Mode::kUndecided && token.kind == TokenKind::kSideSection && is_staged()) {
+    PassThrough("the destination's release expects no device before the end of the RAM");
+  }
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kOpaque) PassThrough(token.text);
   if (mode_ == Mode::kPages) return RamToken(token);
   if (mode_ != Mode::kFailed) writer_.OnToken(token);
@@ -305,6 +308,7 @@ void Source::RamToken(const Token& token) {
       if (is_staged()) unwritten_section_ = token;
       [[fallthrough]];
     case TokenKind::kCommand:
+    case TokenKind::kSideSection:
     case TokenKind::kEndOfRecords:
       if (!unwritten_section_) writer_.OnToken(token);
       return;

@@ -11,6 +11,7 @@ constexpr uint8_t kTypeEndOfStream = 0;
 constexpr uint8_t kTypeSectionStart = 1;
 constexpr uint8_t kTypeSectionPart = 2;
 constexpr uint8_t kTypeSectionEnd = 3;
+constexpr uint8_t kTypeSectionFull = 4;
 constexpr uint8_t kTypeSubsection = 5;
 constexpr uint8_t kTypeDescription = 6;
 constexpr uint8_t kTypeConfiguration = 7;

@@ -1,5 +1,6 @@
 #include "qemu/stream_parser.h"
 
+#include "qemu/side_sections.h"
 #include "qemu/stream_format.h"
 
 namespace dwcp::qemu {
@@ -11,6 +12,17 @@ constexpr uint32_t kCapabilitiesMax = 64;
 constexpr uint32_t kPageBits = 12;
 constexpr uint32_t kXbzrleBytesMax = kTargetPageBytes;
 constexpr uint32_t kCompressedBytesMax = 2 * kTargetPageBytes;
+constexpr char kUnknownSection[] = "the migration stream has a non-RAM section of unknown length";
+
+Token ReadSectionHeader(FieldReader* in) {
+  Token token;
+  token.kind = TokenKind::kSectionStart;
+  token.section = in->Be32();
+  token.text = in->Str8();
+  token.instance = in->Be32();
+  token.version = in->Be32();
+  return token;
+}
 
 }  // namespace
 
@@ -18,6 +30,14 @@ size_t StreamParser::EnterState(State state, Token& token, const FieldReader& in
   if (!in.complete()) return 0;
   state_ = state;
   return Emit(token, in.used());
+}
+
+size_t StreamParser::PassSideBytes(State next, const FieldReader& in, uint64_t payload_bytes) {
+  Token token;
+  token.kind = TokenKind::kSideSection;
+  token.text = in.UsedBytes();
+  token.payload_bytes = payload_bytes;
+  return EnterState(next, token, in);
 }
 
 size_t StreamParser::Read(const uint8_t* bytes, size_t count) {
@@ -54,6 +74,10 @@ size_t StreamParser::Read(const uint8_t* bytes, size_t count) {
       return ReadGuestAddress(&in);
     case State::kFooter:
       return ReadFooter(&in);
+    case State::kBitmapRecord:
+      return ReadBitmapRecord(&in);
+    case State::kSideFooter:
+      return ReadSideFooter(&in);
   }
   return ReadSection(&in);
 }
@@ -136,7 +160,9 @@ size_t StreamParser::ReadCapability(FieldReader* in) {
 
 size_t StreamParser::ReadSection(FieldReader* in) {
   state_ = State::kSection;
-  switch (in->U8()) {
+  const uint8_t type = in->U8();
+  if (ram_ended_ && type != kTypeCommand) return BecomeOpaque("device state, which is not parsed");
+  switch (type) {
     case kTypeCommand:
       return ReadCommand(in);
     case kTypeSectionStart:
@@ -145,10 +171,10 @@ size_t StreamParser::ReadSection(FieldReader* in) {
       return ReadSectionRest(in, TokenKind::kSectionPart);
     case kTypeSectionEnd:
       return ReadSectionRest(in, TokenKind::kSectionEnd);
+    case kTypeSectionFull:
+      return ReadEarlyDevice(in);
     default:
-      return BecomeOpaque(ram_ended_
-                              ? "device state, which is not parsed"
-                              : "the migration stream has a non-RAM section of unknown length");
+      return BecomeOpaque(kUnknownSection);
   }
 }
 
@@ -159,9 +185,11 @@ size_t StreamParser::ReadCommand(FieldReader* in) {
   token.payload_bytes = in->Be16();
   if (!in->complete()) return 0;
   // Post-copy commands change how the stream is read, and may add fields to the list of blocks.
+  // For dirty bitmaps QEMU sends an advice without data, which says nothing of the RAM.
+  const bool accepts_advice = reads_until_postcopy_ || token.payload_bytes == 0;
   const bool known = token.value == kCommandOpenReturnPath || token.value == kCommandPing ||
                      token.value == kCommandSwitchoverStart ||
-                     (token.value == kCommandPostcopyAdvise && reads_until_postcopy_);
+                     (token.value == kCommandPostcopyAdvise && accepts_advice);
   if (!known)
     return BecomeOpaque(
         "the migration stream has an unsupported command, such as one for post-copy");
@@ -169,16 +197,14 @@ size_t StreamParser::ReadCommand(FieldReader* in) {
 }
 
 size_t StreamParser::ReadSectionStart(FieldReader* in) {
-  Token token;
-  token.kind = TokenKind::kSectionStart;
-  token.section = in->Be32();
-  token.text = in->Str8();
-  token.instance = in->Be32();
-  token.version = in->Be32();
+  Token token = ReadSectionHeader(in);
   if (!in->complete()) return 0;
+  if (IsBitmapSection(token) && ram_started_ && token.section != ram_section_) {
+    bitmap_section_ = open_side_section_ = token.section;
+    return PassSideBytes(State::kBitmapRecord, *in);
+  }
   const bool is_ram = token.text == "ram" && token.instance == 0 && token.version == kRamVersion;
-  if (!is_ram || ram_started_)
-    return BecomeOpaque("the migration stream has a non-RAM section of unknown length");
+  if (!is_ram || ram_started_) return BecomeOpaque(kUnknownSection);
   ram_started_ = true;
   ram_section_ = token.section;
   return EnterState(State::kRecord, token, *in);
@@ -189,11 +215,41 @@ size_t StreamParser::ReadSectionRest(FieldReader* in, TokenKind kind) {
   token.kind = kind;
   token.section = in->Be32();
   if (!in->complete()) return 0;
-  if (!ram_started_ || ram_ended_ || token.section != ram_section_) {
+  if (kind == TokenKind::kSectionPart && token.section == bitmap_section_) {
+    open_side_section_ = token.section;
+    return PassSideBytes(State::kBitmapRecord, *in);
+  }
+  if (!ram_started_ || token.section != ram_section_) {
     return BecomeOpaque("the migration stream continues a section that is not open");
   }
   ram_ending_ = kind == TokenKind::kSectionEnd;
   return EnterState(State::kRecord, token, *in);
+}
+
+size_t StreamParser::ReadEarlyDevice(FieldReader* in) {
+  const Token header = ReadSectionHeader(in);
+  if (!in->complete()) return 0;
+  if (!IsVirtioMemSection(header)) return BecomeOpaque(kUnknownSection);
+  const std::optional<uint64_t> bitmap_bytes = SkipVirtioMemFields(in);
+  if (!in->complete()) return 0;
+  if (!bitmap_bytes) return BecomeOpaque(kUnknownSection);
+  open_side_section_ = header.section;
+  return PassSideBytes(State::kSideFooter, *in, *bitmap_bytes);
+}
+
+size_t StreamParser::ReadBitmapRecord(FieldReader* in) {
+  const BitmapRecord record = SkipBitmapRecord(in);
+  if (record == BitmapRecord::kUnknown) return BecomeOpaque(kUnknownSection);
+  const bool ends = record == BitmapRecord::kEndOfRecords;
+  return PassSideBytes(ends ? State::kSideFooter : State::kBitmapRecord, *in);
+}
+
+size_t StreamParser::ReadSideFooter(FieldReader* in) {
+  const uint8_t type = in->U8();
+  const uint32_t section = in->Be32();
+  if (!in->complete()) return 0;
+  if (type != kTypeFooter || section != open_side_section_) return BecomeOpaque(kUnknownSection);
+  return PassSideBytes(State::kSection, *in);
 }
 
 size_t StreamParser::ReadRecord(FieldReader* in) {

@@ -1,10 +1,11 @@
 // Parses the main channel of QEMU's migration stream (versions 7.2 to 10.0): header, configuration,
-// commands, and the RAM section with its records.
+// commands, the RAM section with its records, and the sections of side_sections.h.
 //
 // A device section has no length field, so everything from the first device section on is opaque.
 // Anything unknown also makes the rest opaque, because the parser never guesses. A caller that has
 // not changed anything yet can then pass the whole connection through.
 #pragma once
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -46,6 +47,8 @@ class StreamParser final : public TokenReader {
     kBlock,
     kGuestAddress,
     kFooter,
+    kBitmapRecord,
+    kSideFooter,
   };
   size_t Read(const uint8_t* bytes, size_t count) override;
   size_t ReadHeader(FieldReader* in);
@@ -57,6 +60,9 @@ class StreamParser final : public TokenReader {
   size_t ReadSection(FieldReader* in);
   size_t ReadSectionStart(FieldReader* in);
   size_t ReadSectionRest(FieldReader* in, TokenKind kind);
+  size_t ReadEarlyDevice(FieldReader* in);
+  size_t ReadBitmapRecord(FieldReader* in);
+  size_t ReadSideFooter(FieldReader* in);
   size_t ReadCommand(FieldReader* in);
   size_t ReadRecord(FieldReader* in);
   size_t ReadRamSize(uint64_t total, FieldReader* in);
@@ -65,6 +71,7 @@ class StreamParser final : public TokenReader {
   size_t ReadGuestAddress(FieldReader* in);
   size_t ReadFooter(FieldReader* in);
   size_t EnterState(State state, Token& token, const FieldReader& in);
+  size_t PassSideBytes(State next, const FieldReader& in, uint64_t payload_bytes = 0);
 
   State state_ = State::kHeader;
   uint32_t capabilities_left_ = 0;
@@ -75,6 +82,8 @@ class StreamParser final : public TokenReader {
   bool ram_ended_ = false;
   bool blocks_listed_ = false;
   uint32_t ram_section_ = 0;
+  std::optional<uint32_t> bitmap_section_;
+  uint32_t open_side_section_ = 0;
   uint64_t unlisted_bytes_ = 0;
   std::vector<RamBlock> blocks_;
   int current_block_ = -1;  // the block of a record without a name

@@ -22,6 +22,7 @@ void StreamWriter::OnToken(const Token& token) {
     case TokenKind::kName:
       return out_.Str8(token.text);
     case TokenKind::kUuid:
+    case TokenKind::kSideSection:
       return out_.Text(token.text);
     case TokenKind::kCommand:
       out_.U8(kTypeCommand);

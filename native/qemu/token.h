@@ -28,6 +28,7 @@ enum class TokenKind : uint8_t {
   kPage,           // block, offset, names_block; the page follows
   kXbzrle,         // block, offset, names_block; the delta follows
   kCompressed,     // block, offset, names_block; zlib follows
+  kSideSection,    // text: unchanged bytes of a section that is not the RAM's; more may follow
   kEndOfRecords,
   kMultifdFlush,
   kMultifdHello,  // value: the channel; text: uuid and unused bytes

@@ -43,6 +43,7 @@ class FieldReader {
   FieldReader(const uint8_t* bytes, size_t count) : bytes_(bytes), count_(count) {}
   bool complete() const { return !short_; }
   size_t used() const { return at_; }
+  std::string UsedBytes() const { return std::string(bytes_, bytes_ + at_); }
   const uint8_t* Take(size_t count);
   uint8_t U8();
   uint16_t Be16();

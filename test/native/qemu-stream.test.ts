@@ -65,14 +65,23 @@ test('multifd channels are parsed up to their last packet', () => {
   assert.ok(accounts.some(({ pages, zeroPages }) => pages + zeroPages > 128));
 });
 
-test('a section of unknown length before the RAM leaves the whole stream unparsed', () => {
-  const account = roundTrip(kept('q35-virtio-mem.0.gz'));
-  assert.equal(
-    account.opaqueReason,
-    'the migration stream has a non-RAM section of unknown length',
-  );
-  assert.equal(account.pages + account.zeroPages, 0);
-});
+for (const [name, section] of [
+  ['q35-virtio-mem.0.gz', 'virtio-mem-device-early'],
+  ['q35-bitmaps.0.gz', 'dirty-bitmap'],
+] as const) {
+  test(`the parser gets past a ${section} section, but stops at one of another version or layout`, () => {
+    const bytes = Buffer.from(kept(name));
+    assert.equal(roundTrip(bytes).ramEnded, true);
+    // The instance and the version follow the name.
+    const bodyAt = bytes.indexOf(section) + section.length + 8;
+    const [head, body] = [bytes.subarray(0, bodyAt - 1), bytes.subarray(bodyAt)];
+    for (const versionAndNewField of [[2], [1, 0, 0, 0, 0, 0, 0, 0, 0]]) {
+      const account = roundTrip(Buffer.concat([head, Buffer.from(versionAndNewField), body]));
+      assert.match(account.opaqueReason ?? '', /section of unknown length/);
+      assert.equal(account.pages + account.zeroPages, 0);
+    }
+  });
+}
 
 test('a stream truncated anywhere in its first records is re-serialized unchanged', () => {
   const bytes = kept('q35-blocks.0.gz');

@@ -145,8 +145,11 @@ test('the source buffers a bounded number of pages while the destination is not 
   await until(() => isCarried && carrier.counters().pages?.rawPages === pages, 'all is sent');
 });
 
+const UNKNOWN_DEVICE = Buffer.from(recorded('q35-virtio-mem.0'));
+UNKNOWN_DEVICE.write('future', UNKNOWN_DEVICE.indexOf('virtio-mem-device-early'));
+
 for (const [what, bytes] of Object.entries({
-  'is not understood': recorded('q35-virtio-mem.0'),
+  'is not understood': UNKNOWN_DEVICE,
   'is cut before its first page': recorded('q35-blocks.0').subarray(0, 100),
 })) {
   test(`a stream that ${what} passes through byte for byte`, async (t) => {
