@@ -18,6 +18,13 @@ qemu::RamPlace RamPlaceOf(const Napi::CallbackInfo& info, size_t first) {
           static_cast<uint64_t>(info[first + 2].As<Napi::Number>().Int64Value())};
 }
 
+std::vector<std::string> StringsOf(const Napi::Value& value) {
+  const auto array = value.As<Napi::Array>();
+  std::vector<std::string> strings;
+  for (uint32_t i = 0; i < array.Length(); i++) strings.push_back(array.Get(i).ToString());
+  return strings;
+}
+
 }  // namespace
 
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
@@ -32,8 +39,7 @@ QemuSourceWrap::QemuSourceWrap(const Napi::CallbackInfo& info) : ObjectWrap(info
   const std::string listen_path = info[1].As<Napi::String>();
   const std::string control_path = info[2].As<Napi::String>();
   qemu::BlockChoice choice{static_cast<uint64_t>(info[3].As<Napi::Number>().Int64Value()), {}};
-  const auto first = info[4].As<Napi::Array>();
-  for (uint32_t i = 0; i < first.Length(); i++) choice.first.push_back(first.Get(i).ToString());
+  choice.first = StringsOf(info[4]);
   choice.staging_bytes = static_cast<uint64_t>(info[5].As<Napi::Number>().Int64Value());
   choice.pid = info[6].As<Napi::Number>().Int32Value();
   const auto rescanned = info[7].As<Napi::Array>();
@@ -74,10 +80,12 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
 }
 
 QemuTargetWrap::QemuTargetWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
-  const qemu::TargetOptions options{info[1].As<Napi::String>(), info[2].As<Napi::String>(),
+  const qemu::TargetOptions options{info[1].As<Napi::String>(),
+                                    info[2].As<Napi::String>(),
                                     info[3].As<Napi::Number>().Int32Value(),
                                     static_cast<uint64_t>(info[4].As<Napi::Number>().Int64Value()),
-                                    DigesterOf(info[5])};
+                                    DigesterOf(info[5]),
+                                    StringsOf(info[6])};
   target_.Start(info[0], options);
 }
 

@@ -65,7 +65,7 @@ void RoundTrip(const uint8_t* data, size_t bytes, size_t piece_bytes) {
 void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes) {
   static const dwcp::PageDigester kDigester = dwcp::PageDigester::Random();
   dwcp::qemu::FedPages fed(kDigester, 1);
-  dwcp::qemu::StreamTap tap(&fed);
+  dwcp::qemu::StreamTap tap(&fed, {});
   for (size_t at = 0; at < bytes; at += piece_bytes) {
     tap.Feed(data + at, std::min(piece_bytes, bytes - at));
   }

@@ -41,7 +41,7 @@ Target::Target(Notify notify, const TargetOptions& options)
       piece_(kPieceBytes),
       fed_(options.digester, options.ram_pages),
       pid_(options.pid),
-      tap_(&fed_) {
+      tap_(&fed_, options.memory_blocks) {
   const int qemu_fd = ConnectLocal(options.qemu_path);
   if (qemu_fd < 0) throw std::system_error(-qemu_fd, std::generic_category(), options.qemu_path);
   qemu_.Adopt(qemu_fd);

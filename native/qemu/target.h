@@ -20,9 +20,10 @@ struct TargetOptions {
   std::string listen_path;  // for the source's stream
   std::string qemu_path;
   pid_t pid;  // QEMU's; 0 if the source was told not to send pages separately
-  // For an unchanged stream: the size of the block whose pages are digested on their way.
+  // For an unchanged stream: the size of the memory whose pages are digested on their way.
   uint64_t ram_pages;
   PageDigester digester;
+  std::vector<std::string> memory_blocks = {};  // see StreamTap
 };
 
 // What the source's control stream has said so far.

@@ -32,6 +32,7 @@ export interface QemuAddon {
     pid: number,
     ramPages: number,
     digestKey: Uint8Array | null,
+    memoryBlocks: readonly string[],
   ) => NativeQemuFeeder;
   openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion;
 }
@@ -173,9 +174,9 @@ export interface NativeQemuFeeder {
    */
   takeConnection(fd: number, pid: number, address: bigint, ramPages: number): void;
   /**
-   * The page digests of the main RAM, as an unchanged stream gave it to QEMU. A page that was never
+   * The page digests of the guest's memory, as an unchanged stream gave it to QEMU. A page that was never
    * written has a digest of all ones. Null before the last page, after `close`, and if the stream
-   * could not be parsed or has no single block of `ramPages` pages.
+   * could not be parsed or that memory was not found in it.
    */
   fed(): DigestTableHandle | null;
   close(): void;
@@ -188,8 +189,10 @@ export interface QemuTargetOptions {
   readonly qemuSocketPath: string;
   /** QEMU's process. Null if the source may not send pages separately. */
   readonly pid: number | null;
-  /** The size of the guest's main RAM. */
+  /** The size of the guest's memory. */
   readonly ramPages: number;
+  /** Its RAM blocks, in order. If there are none, it is the only block of that size. */
+  readonly memoryBlocks: readonly string[];
   readonly digestKey: DigestKey;
 }
 
@@ -216,13 +219,22 @@ export function attachStreamSocket(
 
 /** Throws if no QEMU listens at `qemuSocketPath`. */
 export function openQemuTarget(
-  { listenPath, qemuSocketPath, pid, ramPages, digestKey }: QemuTargetOptions,
+  { listenPath, qemuSocketPath, pid, ramPages, memoryBlocks, digestKey }: QemuTargetOptions,
   onEvent: (event: QemuTargetEvent) => void,
 ): NativeQemuFeeder {
   const onEvents = (events: readonly QemuTargetEvent[]): void => events.forEach(onEvent);
   const key = digestKeyBytes(digestKey);
   return callNative(
-    () => new addon.QemuTarget(onEvents, listenPath, qemuSocketPath, pid ?? 0, ramPages, key),
+    () =>
+      new addon.QemuTarget(
+        onEvents,
+        listenPath,
+        qemuSocketPath,
+        pid ?? 0,
+        ramPages,
+        key,
+        memoryBlocks,
+      ),
   );
 }
 

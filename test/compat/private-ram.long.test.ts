@@ -11,6 +11,10 @@ const PRIVATE = LOUD.map((arg) =>
     ? 'memory-backend-ram,id=mem0,size=1G'
     : arg.replace(/^64M$/, '1G'),
 );
+const WITH_DIMM = [
+  ...LOUD.map((arg) => arg.replace(/^64M$/, '64M,slots=1,maxmem=1G')),
+  ...['-object', 'memory-backend-ram,id=more,size=16M', '-device', 'pc-dimm,memdev=more'],
+];
 
 test('a VM with private RAM migrates from 5b17db69 and back, and is verified', async (t) => {
   const program = releaseProgram('5b17db69');
@@ -32,4 +36,16 @@ test('a VM with private RAM migrates from 5b17db69 and back, and is verified', a
     assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
     assert.ok(receipt.rawBytes > 16 * 2 ** 20);
   }
+
+  await t.test('an emulated VM with a DIMM goes to 5b17db69 only with --verify off', async () => {
+    await group.startGuest('host-b', 'qemu', 'dimm', { args: WITH_DIMM });
+    const migrate = (...flags: string[]) =>
+      group.ask('host-b', 'migrate', 'dimm', '--to', 'host-a', ...flags);
+    const refused = await migrate();
+    const said = refused.stderr + JSON.stringify(refused.documents);
+    assert.match(said, /misses writes.*0\.3\.0/);
+    assert.doesNotMatch(said, /precopy/);
+    const { status, stderr } = await migrate('--verify', 'off');
+    assert.equal(status, 0, stderr);
+  });
 });

@@ -1,4 +1,4 @@
-// The digest of each page of the guest's main RAM, as an unchanged stream last gave it to the
+// The digest of each page of the guest's memory, as an unchanged stream last gave it to the
 // destination QEMU. Verification uses these and not QEMU's memory, because loading device state
 // writes to it (kvmclock's wall clock, for example).
 #pragma once

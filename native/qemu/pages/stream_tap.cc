@@ -5,20 +5,16 @@ namespace dwcp::qemu {
 void StreamTap::OnToken(const Token& token) {
   if (is_over_) return;
   switch (token.kind) {
-    case TokenKind::kRamBlock:
-      return AddBlock(token);
-    // The parser has checked that a page lies within its block.
     case TokenKind::kPage:
-      page_ = token.offset / kTargetPageBytes;
-      in_page_ = ram_block_ == token.block;
+      page_ = PageNumberOf(token);
       return;
     case TokenKind::kZero:
-      is_over_ = token.fill != 0;
-      if (ram_block_ == token.block) fed_->RecordZeros(token.offset / kTargetPageBytes);
+      if (const auto page = PageNumberOf(token)) fed_->RecordZeros(*page);
+      if (token.fill != 0) is_over_ = true;
       return;
     case TokenKind::kFooter:
       is_over_ = parser_.ram_ended();
-      if (is_over_ && ram_block_) fed_->End();
+      if (is_over_ && !first_pages_.empty()) fed_->End();
       return;
     // With these records, page contents cannot be read from the stream, so give up.
     case TokenKind::kGuestAddress:
@@ -34,21 +30,42 @@ void StreamTap::OnToken(const Token& token) {
 }
 
 void StreamTap::OnBytes(const uint8_t* bytes, size_t count) {
-  if (!in_page_) return;
+  if (!page_) return;
   if (count < kTargetPageBytes) {
     partial_.insert(partial_.end(), bytes, bytes + count);
     if (partial_.size() < kTargetPageBytes) return;
     bytes = partial_.data();
   }
-  fed_->Record(page_, bytes);
+  fed_->Record(*page_, bytes);
   partial_.clear();
-  in_page_ = false;
+  page_.reset();
 }
 
-void StreamTap::AddBlock(const Token& token) {
-  if (token.value / kTargetPageBytes != fed_->page_count()) return;
-  is_over_ = ram_block_.has_value();
-  ram_block_ = token.block;
+// The parser has checked that all blocks are listed, and that the page lies within its own.
+std::optional<uint64_t> StreamTap::PageNumberOf(const Token& token) {
+  if (first_pages_.empty()) is_over_ = !NumberPages();
+  if (is_over_ || !first_pages_[token.block]) return std::nullopt;
+  return *first_pages_[token.block] + token.offset / kTargetPageBytes;
+}
+
+// Returns false unless the chosen blocks have exactly the pages of `fed_`.
+bool StreamTap::NumberPages() {
+  const std::vector<RamBlock>& blocks = parser_.blocks();
+  if (block_names_.empty()) {
+    for (const RamBlock& block : blocks) {
+      if (block.bytes / kTargetPageBytes == fed_->page_count()) block_names_.push_back(block.name);
+    }
+  }
+  first_pages_.resize(blocks.size());
+  uint64_t pages = 0;
+  for (const std::string& name : block_names_) {
+    for (size_t i = 0; i < blocks.size(); i++) {
+      if (blocks[i].name != name || first_pages_[i]) continue;
+      first_pages_[i] = pages;
+      pages += blocks[i].bytes / kTargetPageBytes;
+    }
+  }
+  return pages == fed_->page_count();
 }
 
 }  // namespace dwcp::qemu

@@ -145,9 +145,10 @@ export class LibvirtMachine {
         return { path, uri: `unix://${path}`, remove: () => {} };
       },
       openPageCarrier: (options) => pageCarrier(guests, null, options),
-      openDigests: ({ pid }, key, done) => {
+      findMemoryBlocks: (_vm, done) => done(succeeded([])),
+      openDigests: ({ pid }, options, done) => {
         const process = new SimQemuProcess(guests, this.qemu(pid));
-        simSourceMemory(guests, process).openDigests(key, done);
+        simSourceMemory(guests, process).openDigests(options, done);
       },
       openStreamFeeder: (options) => new SimFeeder(guests, options),
       openDestinationDigests: (pid, { digestKey }) =>

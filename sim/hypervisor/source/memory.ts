@@ -22,10 +22,10 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
   return {
     host: simPageHost(guests, () => qemu),
     trackRam: (done) => guests.answer(done, () => attempt(() => track(guests, process))),
-    openDigests: (key, done) =>
+    openDigests: ({ digestKey }, done) =>
       guests.answer(done, () =>
         succeeded({
-          ...simRamDigests(guests, () => requireAlive(qemu), key),
+          ...simRamDigests(guests, () => requireAlive(qemu), digestKey),
           coverageWarning: null,
         }),
       ),

@@ -18,6 +18,7 @@ import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
 import { LARGE_DISKS_FEATURE } from '../../protocols/vmm/disks/copied-disks.ts';
+import { MEMORY_BLOCKS_FEATURE } from '../../protocols/vmm/memory-blocks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
@@ -325,6 +326,7 @@ function spawnActors(
     ...linksOptions(options, dependencies, peers),
     features: [
       ...protocols.flatMap(({ feature }) => feature ?? []),
+      MEMORY_BLOCKS_FEATURE,
       ...(volumes ? [VOLUMES_FEATURE, LARGE_DISKS_FEATURE] : []),
     ],
     report,

@@ -4,7 +4,7 @@
  */
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES_BY_GUEST_KIND, type GuestKind } from '../../ports/guest-kinds.ts';
-import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
+import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import {
   JSON_FIELD_BYTES_MAX,
   type MigrationParameters,
@@ -26,15 +26,14 @@ export const DEFAULT_MAX_DOWNTIME_MS = 300;
 /** Gets the VM's current description for a migration with these options. */
 export function describeForMigration(
   guest: Guest,
-  options: MigrateOptions,
+  options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect' | 'namesMemoryBlocks'>,
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
   done: Completion<GuestDescription>,
-  mayUseDirectPath = (): boolean => true,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
   const mayPostcopy =
     options.verify !== 'strict' && (options.allowPostcopy ?? host.allowPostcopy ?? false);
-  const requestOptions = { ...options, mayPostcopy, mayGoDirect: mayUseDirectPath };
+  const requestOptions = { ...options, mayPostcopy };
   if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, done);
   else guest.describe(requestOptions, done);
 }

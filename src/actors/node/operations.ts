@@ -1,8 +1,9 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 
-import type { Guest, GuestDescription } from '../../ports/hypervisor.ts';
+import type { GuestDescription } from '../../ports/hypervisor.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
+import { MEMORY_BLOCKS_FEATURE } from '../../protocols/vmm/memory-blocks.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { newDigestKey } from '../ids.ts';
 import {
@@ -44,22 +45,19 @@ export class OperatorCommands {
   /** Starts reading the VM's current configuration. `migrate` continues with the result. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
-    const managed = this.#dependencies.guests.get(guestName);
-    const mayUseDirectPath = () =>
-      this.#dependencies.options.view.flags.evaluateAndRecord('direct-memory', migrationId);
-    if (managed !== undefined)
-      return requestGuestDescription(
-        managed.guest,
-        command,
-        this.#dependencies.options,
-        context,
-        mayUseDirectPath,
-      );
-    this.#dependencies.queue.removeAndFail(
-      migrationId,
-      this.#dependencies.admission.notManagedError(guestName),
-      context,
-    );
+    const { options: host, guests, queue, admission, links } = this.#dependencies;
+    const guest = guests.get(guestName)?.guest;
+    if (guest === undefined)
+      return queue.removeAndFail(migrationId, admission.notManagedError(guestName), context);
+    const request = {
+      ...command.options,
+      mayGoDirect: () => host.view.flags.evaluateAndRecord('direct-memory', migrationId),
+      namesMemoryBlocks: !links.lacksFeature(command.options.to, MEMORY_BLOCKS_FEATURE),
+    };
+    const onDescribed = context.completion<GuestDescription>((described) => {
+      return { type: 'described', migrationId, described };
+    });
+    context.effect(() => describeForMigration(guest, request, host, onDescribed));
   }
 
   /**
@@ -238,22 +236,6 @@ export class OperatorCommands {
     if (session.ref.tell({ type: 'limitChanged', bytesPerSec, done: onStored }) !== 'accepted')
       context.effect(onStored);
   }
-}
-
-function requestGuestDescription(
-  guest: Guest,
-  command: MigrateCommand,
-  host: NodeActorOptions,
-  context: NodeContext,
-  mayUseDirectPath: () => boolean,
-): void {
-  const { migrationId } = command;
-  const onDescribed = context.completion<GuestDescription>((described) => {
-    return { type: 'described', migrationId, described };
-  });
-  context.effect(() =>
-    describeForMigration(guest, command.options, host, onDescribed, mayUseDirectPath),
-  );
 }
 
 /**

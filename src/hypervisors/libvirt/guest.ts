@@ -19,10 +19,12 @@ import {
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
+import type { RamBlock } from '../../ports/vmm/ram.ts';
 import { writesToStorage } from '../../protocols/libvirt/definition.ts';
 import { acceptsDirectPath } from '../../protocols/libvirt/direct/parameters.ts';
 import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
+import { withMemoryLayout } from '../../protocols/vmm/memory-blocks.ts';
 import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
@@ -329,9 +331,13 @@ export class DomainGuest implements Guest {
     const { launch, disks } = yield* this.#disks.describe(live, declaredShared, options);
     const copied = disks.map(({ name }) => name);
     const metadata = yield* metadataLaunchFields(domain, snapshots, copied);
-    return {
+    const blocks = options.namesMemoryBlocks
+      ? yield* call<readonly RamBlock[]>((done) =>
+          domain.host.streams.findMemoryBlocks(domain, done),
+        )
+      : [];
+    const description = {
       ...this.description,
-      memoryBytes: ram.memoryBytes ?? domain.memoryBytes,
       launch: {
         ...launch,
         ...ram.launch,
@@ -341,6 +347,7 @@ export class DomainGuest implements Guest {
       },
       ...(disks.length === 0 ? {} : { disks }),
     };
+    return withMemoryLayout(description, blocks, ram.memoryBytes);
   }
 
   *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {

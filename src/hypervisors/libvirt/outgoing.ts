@@ -30,14 +30,16 @@ import {
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../protocols/vmm/answers.ts';
 import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
+import { readMemoryBlocks } from '../../protocols/vmm/memory-blocks.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { passThroughCarrier, withMissedWritesInReport } from '../vmm/carrier.ts';
+import { passThroughCarrier } from '../vmm/carrier.ts';
 import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
 import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
+import { refuseUndetectableMissedWrites, withMissedWritesInReport } from '../vmm/missed-writes.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
@@ -101,12 +103,11 @@ export class DomainOutgoing implements OutgoingMigration {
     const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
     const digests = openCustomCarrier
       ? null
-      : yield* call<RamDigestsWithCoverage>((done) =>
-          streams.openDigests(domain, options.digestKey, done),
-        );
+      : yield* call<RamDigestsWithCoverage>((done) => streams.openDigests(domain, options, done));
     const offer = decodeQemuEndpoint(options.endpoint).memory;
     const sendsSeparatePages =
       openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
+    if (options.verifies && !sendsSeparatePages) refuseUndetectableMissedWrites(digests);
     const openCarrier = (carrierOptions: CarrierOptions): MigrationStreamCarrier => {
       if (sendsSeparatePages)
         return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
@@ -157,14 +158,14 @@ export class DomainOutgoing implements OutgoingMigration {
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
     this.#streamCarrier = resources.openCarrier({
       ...carrierOptions,
-      ramBlocks: resources.digests?.blocks,
+      ramBlocks: readMemoryBlocks(options.launch),
       rescannedBlocks: resources.digests?.poorlyTrackedBlocks,
       onFailure,
     });
     this.#stopUsingOfferedDisks = deduplicateWithOfferedDisks(
       options,
       resources.uncopiedDiskFiles,
-      domain.memoryBytes,
+      options.memoryBytes ?? domain.memoryBytes,
     );
     resources.job.onLost = onFailure;
     this.#runner.listen();

@@ -3,11 +3,8 @@
  * leave the stream unparsed, and the stream's flow control windows.
  */
 
-import type { RoundReport } from '../../ports/hypervisor.ts';
 import type { ByteSendEvent, DedicatedConnection } from '../../ports/transport.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
-import type { RamDigestsWithCoverage } from '../../ports/vmm/ram.ts';
-import { type Completion, succeeded } from '../../util/errors.ts';
 
 /**
  * The most unacknowledged bytes of QEMU's migration stream. QEMU counts them as already delivered,
@@ -64,17 +61,6 @@ export function dedicatedConnectionCarrier(
     writeReturn: () => {},
     close: () => connection.close(),
   };
-}
-
-/** Adds `mayMissWrites` to the last round's report. Only a parsed stream gets a rescan. */
-export function withMissedWritesInReport(
-  carrier: MigrationStreamCarrier,
-  digests: RamDigestsWithCoverage | null,
-  done: Completion<RoundReport>,
-): Completion<RoundReport> {
-  if (!digests?.poorlyTrackedBlocks?.length) return done;
-  return (outcome) =>
-    done(outcome.ok ? succeeded({ ...outcome.value, mayMissWrites: !carrier.isParsed }) : outcome);
 }
 
 /**

@@ -11,7 +11,12 @@ import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts'
 import type { FindUnmetNeeds } from '../vmm/needs.ts';
 import type { QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
-import type { RamDigests, RamDigestsWithCoverage } from '../vmm/ram.ts';
+import type {
+  RamBlock,
+  RamDigests,
+  RamDigestsWithCoverage,
+  SourceDigestOptions,
+} from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
 import type { DomainRam } from './memory.ts';
@@ -170,7 +175,12 @@ export interface DomainStreams {
   newSocket(domain: string): StreamSocket;
   /** As `SourceMemory.openPageCarrier`. */
   openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): MigrationStreamCarrier;
-  openDigests(vm: StreamedVm, key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
+  findMemoryBlocks(vm: StreamedVm, done: Completion<readonly RamBlock[]>): void;
+  openDigests(
+    vm: StreamedVm,
+    options: SourceDigestOptions,
+    done: Completion<RamDigestsWithCoverage>,
+  ): void;
   /** As `DestinationSlot.openStreamFeeder`. */
   openStreamFeeder(options: QemuFeederOptions, pid: number): MigrationStreamFeeder;
   /** Digests of a destination QEMU's own memory. */

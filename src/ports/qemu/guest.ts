@@ -16,7 +16,12 @@ import type { PageOperations } from '../memory-process.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
 import type { ImagePathContext } from '../vmm/disk-images.ts';
 import type { MigrationSettings } from '../vmm/process.ts';
-import type { RamDigestsWithCoverage, TrackedRam } from '../vmm/ram.ts';
+import type {
+  RamBlock,
+  RamDigestsWithCoverage,
+  SourceDigestOptions,
+  TrackedRam,
+} from '../vmm/ram.ts';
 import type { LaunchDataAndDisks } from '../vmm/source-disks.ts';
 
 /**
@@ -67,6 +72,8 @@ export interface RamProbeResult {
    * (DIMMs).
    */
   readonly sharedBytes: number;
+  /** See `findMemoryBlocks`. Absent in simulations. */
+  readonly blocks?: readonly RamBlock[];
 }
 
 /** The ways in which the agent reads the memory of a VM that migrates. */
@@ -80,9 +87,7 @@ export interface SourceMemory {
    * Prepares to compute digests of the VM's memory. QEMU is asked for the memory layout now,
    * because it will be frozen, and unable to answer, when the digests are read.
    */
-  openDigests(key: DigestKey, done: Completion<RamDigestsWithCoverage>): void;
-  /** Whether QEMU's own dirty tracking is faulty for this VM. Absent if it never is. */
-  readonly mayMissWrites?: (done: Completion<boolean>) => void;
+  openDigests(options: SourceDigestOptions, done: Completion<RamDigestsWithCoverage>): void;
   /**
    * Opens a transfer that extracts the RAM pages from QEMU's migration stream and sends them
    * separately. Throws if the link to the destination is closed.

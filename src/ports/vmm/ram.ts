@@ -1,6 +1,7 @@
 /** The RAM of a QEMU process, as the two sides of a migration reach it. */
 
 import type { Completion } from '../../util/errors.ts';
+import type { OutgoingOptions } from '../hypervisor.ts';
 import type { Digests, DirtyTracker, Region } from '../memory.ts';
 import type { PageOperations } from '../memory-process.ts';
 
@@ -50,9 +51,9 @@ export interface RamDigests {
   close(): void;
 }
 
+export type SourceDigestOptions = Pick<OutgoingOptions, 'digestKey' | 'launch'>;
+
 export interface RamDigestsWithCoverage extends RamDigests {
-  /** The RAM blocks that the digests cover, in their order, if there are several. */
-  readonly blocks?: readonly string[];
   /** The blocks in which this QEMU may miss writes while it migrates. */
   readonly poorlyTrackedBlocks?: readonly RamBlock[];
   /**

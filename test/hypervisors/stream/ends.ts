@@ -30,9 +30,10 @@ export function openFeeder(
   qemu: FakeQemu,
   ramPages: number,
   link: object,
+  memoryBlocks: readonly string[] = [],
 ): Destination {
   const events: string[] = [];
-  const description = { memoryBytes: ramPages * PAGE_BYTES };
+  const description = { memoryBytes: ramPages * PAGE_BYTES, launch: { memoryBlocks } };
   const incoming = { ...TRANSFER, link, description, onReturnPathBytes: () => {} };
   const feeder = new QemuFeeder(
     {
@@ -69,7 +70,7 @@ export async function openPipeline(
   const { ramPages, ramBlocks, rescannedBlocks, encodes = false } = options;
   const pair = await pairUp({ streams: 2 });
   if (encodes) pair.source.setCodecPolicy({ kind: 'adaptive' });
-  const { feeder, events } = openFeeder(t, qemu, ramPages, pair.target);
+  const { feeder, events } = openFeeder(t, qemu, ramPages, pair.target, ramBlocks);
   const listenPath = socketPath(t);
   const carrier = new PageCarrier(
     {

@@ -151,13 +151,14 @@ test('if the link is closed by the time QEMU is ready, the feeder fails to open 
   await until(() => socket.readableEnded, "QEMU's socket is closed");
 });
 
-async function passWhole(t: TestContext, stream: Buffer) {
+async function passWhole(t: TestContext, stream: Buffer, blocks: readonly string[] = []) {
   const qemu = startFakeQemu(t);
-  const { feeder } = openFeeder(t, qemu, 1, NO_BYTES);
+  const pages = Math.max(1, blocks.length);
+  const { feeder } = openFeeder(t, qemu, pages, NO_BYTES, blocks);
   dial(t, `${qemu.path}.c`).end(stream);
   await until(() => qemu.loader.bytes.length >= stream.length, 'it has arrived');
   assert.ok(qemu.loader.bytes.equals(stream));
-  const fed = feeder.fedPageDigests()?.(0, 1);
+  const fed = feeder.fedPageDigests()?.(0, pages);
   return fed && Buffer.from(expandDigests(fed));
 }
 
@@ -165,6 +166,20 @@ test("pages in a migration stream that is forwarded unchanged are still hashed, 
   // With this many versions, some are split across two reads.
   const records = [...Array<Buffer>(200).fill(LATE), FED].map((page) => record('ram', 0, page));
   assert.deepEqual(await passWhole(t, streamOf({ module: 9, ram: 1 }, records)), digestOf(FED));
+});
+
+test('named blocks are hashed in the order of their names, and only if they add up to the memory', async (t) => {
+  const stream = streamOf({ ram: 1, video: 2, dimm: 1 }, [
+    record('ram', 0, FED),
+    record('video', 1, FED),
+    record('dimm', 0, LATE),
+  ]);
+  assert.deepEqual(
+    await passWhole(t, stream, ['dimm', 'ram']),
+    Buffer.concat([digestOf(LATE), digestOf(FED)]),
+  );
+  for (const other of ['ram', 'video', 'missing'])
+    assert.equal(await passWhole(t, stream, ['ram', other]), undefined, other);
 });
 
 const RECORDS = [record('ram', 0, FED)];

@@ -79,9 +79,14 @@ for (const memory of ['direct', 'stream'] as const) {
           const plan = await client('a').proposePlan({ type: 'evacuate', subject: 'a' });
           assert.deepEqual(plan.moves[0]?.warnings, warnings);
         }
-        const there = await client('a').migrate(vm, { to: 'b', disks: 'copy' }, () => {});
+        const there = await client('a').migrate(
+          vm,
+          { to: 'b', disks: 'copy', verify: 'after' },
+          () => {},
+        );
         assert.deepEqual([there.memory, there.warnings], [memory, warnings]);
         assert.equal(there.verified, true, there.unverifiedReason ?? '');
+        if (memory === 'stream') assert.ok(there.zeroPages > 0, 'dwcp sent the pages');
         await leaves('a');
         assert.deepEqual(await diskAt('b'), { iops: 5000, stored: MIB, passing: MIB });
         await write('b', '4M 1M');

@@ -1,7 +1,10 @@
 /** VMs with much memory beside their base RAM: a video card, or a memory module. */
 import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
-import { countsOn, GUEST, PAGES, start, withHosts } from './hosts.ts';
+import { countsOn, directory, GUEST, PAGES, start, withHosts } from './hosts.ts';
 
 test('a VM with more video memory than RAM takes the direct path', () =>
   withHosts(async (hosts) => {
@@ -11,29 +14,54 @@ test('a VM with more video memory than RAM takes the direct path', () =>
     await countsOn(hosts.watch, 2);
   }));
 
-test('an emulated VM with a DIMM uses only the route that finds missed writes, and only its base RAM is compared', () =>
+const EXPANDABLE = GUEST.map((arg) => (arg === '64M' ? '64M,slots=2,maxmem=1G' : arg));
+
+/** A DIMM that begins with data, so that pages in the wrong place would differ. */
+function filledDimm(id: string, size: string, address: string): readonly string[] {
+  const file = join(directory, id);
+  writeFileSync(file, randomBytes(2 ** 20));
+  return [
+    ...['-object', `memory-backend-ram,id=${id},size=${size}`],
+    ...['-device', `pc-dimm,memdev=${id},addr=${address}`],
+    ...['-device', `loader,file=${file},addr=${address},force-raw=on`],
+  ];
+}
+
+test("DIMMs are verified in QEMU's stream, parsed or not, even if one has the size of the base memory", () =>
+  withHosts(async (hosts) => {
+    const dimms = [
+      ...filledDimm('large', '256M', '0x100000000'),
+      ...filledDimm('same', '64M', '0x110000000'),
+    ];
+    await start(hosts, [...EXPANDABLE, ...dimms], 'stream');
+    for (const [from, to, allowPostcopy] of [
+      [hosts.a, 'b', false],
+      [hosts.b, 'a', true],
+    ] as const) {
+      const options = { to, allowPostcopy, maxDowntimeMs: 30_000 };
+      const { verified, comparedPages, rawBytes } = await from.migrate('vm', options, () => {});
+      assert.deepEqual([verified, comparedPages], [true, 6 * PAGES]);
+      assert.ok(rawBytes > 2 * 2 ** 20, 'the DIMMs held their data');
+      await countsOn(hosts.watch, 2);
+    }
+  }));
+
+test("an emulated VM with virtio-mem takes dwcp's pipeline, which finds missed writes", () =>
   withHosts(
     async (hosts) => {
-      const args = [
-        ...GUEST.map((arg) => (arg === '64M' ? '64M,slots=1,maxmem=1G' : arg)),
-        ...['-object', 'memory-backend-ram,id=mem1,size=260M'],
-        ...['-device', 'pc-dimm,memdev=mem1'],
-      ];
-      await start(hosts, args, 'stream');
-      const options = { to: 'b', verify: 'after', maxDowntimeMs: 30_000 } as const;
-      const { memory, memoryReason, verified, comparedPages } = await hosts.a.migrate(
-        'vm',
-        options,
-        () => {},
+      const backend = ['-object', 'memory-backend-ram,id=more,size=64M'];
+      await start(
+        hosts,
+        [...EXPANDABLE, ...backend, '-device', 'virtio-mem-pci,memdev=more,requested-size=4M'],
+        'stream',
       );
-      assert.deepEqual([memory, verified, comparedPages], ['stream', null, PAGES]);
-      assert.match(memoryReason ?? '', /no dedicated connection, because this QEMU misses writes/);
-      await countsOn(hosts.watch, 2);
-
-      await assert.rejects(
-        hosts.b.migrate('vm', { ...options, to: 'a', allowPostcopy: true }, () => {}),
-        /misses writes.*memory modules/,
+      const receipt = await hosts.a.migrate('vm', { to: 'b', maxDowntimeMs: 30_000 }, () => {});
+      assert.deepEqual([receipt.verified, receipt.comparedPages], [true, PAGES]);
+      assert.match(
+        receipt.memoryReason ?? '',
+        /no dedicated connection, because this QEMU misses writes/,
       );
+      assert.ok(receipt.zeroPages > 0, 'dwcp sent the pages');
       await countsOn(hosts.watch, 2);
     },
     'datacenter',

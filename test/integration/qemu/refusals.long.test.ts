@@ -138,16 +138,6 @@ test("a migration is refused if the destination's firmware has a different size"
   await isRefused({ to: 'c' }, 'ERR_DWCP_INCOMPATIBLE', /pc\.bios .* bytes at the source/);
 });
 
-test("a migration that allows post-copy is refused if the VM's RAM can be verified only on the direct path", async () => {
-  await start('a', [
-    ...['-m', '64M,slots=1,maxmem=1G', '-object', 'memory-backend-memfd,id=more,size=64M,share=on'],
-    ...['-device', 'pc-dimm,memdev=more'],
-  ]);
-  assert.equal((await client('a').checkMove(vm, { to: 'c' })).memory, 'direct');
-  const needsStream = { to: 'c', allowPostcopy: true };
-  await isRefused(needsStream, 'ERR_DWCP_UNSUPPORTED', /cannot be read for verification/);
-});
-
 test('a dry run with copied disks starts a destination QEMU, but creates no disk image', async () => {
   const [raw, rom] = [join(directory, 'disk.raw'), join(directory, 'rom.bin')];
   for (const file of [raw, rom]) writeFileSync(file, 'x');

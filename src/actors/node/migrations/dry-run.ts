@@ -11,6 +11,7 @@ import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
+import { MEMORY_BLOCKS_FEATURE } from '../../../protocols/vmm/memory-blocks.ts';
 import {
   type Completion,
   DwcpError,
@@ -27,6 +28,7 @@ import { ReceivedWarnings } from '../../migration/received-warnings.ts';
 import { preflightGuestAndStorage } from '../../migration/storage-handover.ts';
 import { encodeParameters, sessionPath } from '../../migration/wire.ts';
 import { decodeMessage } from '../../migration/wire-decode.ts';
+import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import { noQuorumError } from './admission.ts';
@@ -152,7 +154,9 @@ export class DryRuns {
     const onSourceChecked = context.completion<SourceCheckResult>((outcome) => {
       return { type: 'dryRun', id, step: 'examined', outcome };
     });
-    context.effect(() => checkSourceVm(run, this.#nodeOptions, onSourceChecked));
+    context.effect(() =>
+      checkSourceVm(run, this.#nodeOptions, this.#dependencies.links, onSourceChecked),
+    );
   }
 
   #refusal({ guestName, options }: DryRunCommand): DwcpError | null {
@@ -243,6 +247,7 @@ function slowDirtyScanWarnings(
 function checkSourceVm(
   { id, guest, options }: DryRun,
   host: NodeActorOptions,
+  links: LinkTable,
   done: Completion<SourceCheckResult>,
 ): void {
   const preflightDescribedGuest: Completion<GuestDescription> = (described) => {
@@ -261,9 +266,12 @@ function checkSourceVm(
       );
     });
   };
-  describeForMigration(guest, options, host, preflightDescribedGuest, () =>
-    host.view.flags.isOn('direct-memory'),
-  );
+  const request = {
+    ...options,
+    mayGoDirect: () => host.view.flags.isOn('direct-memory'),
+    namesMemoryBlocks: !links.lacksFeature(options.to, MEMORY_BLOCKS_FEATURE),
+  };
+  describeForMigration(guest, request, host, preflightDescribedGuest);
 }
 
 function dirtyRateOf(guest: Guest, onRate: (bytesPerSec: number | null) => void): void {

@@ -6,6 +6,7 @@ import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
+import { findMemoryBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { newStreamSocket } from './stream-socket.ts';
 
@@ -13,8 +14,10 @@ export function realDomainStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
-    openDigests: (vm, key, done) =>
-      completeFromPromise(() => openSourceDigests(vm, monitorOf(vm), key), done),
+    findMemoryBlocks: (vm, done) =>
+      completeFromPromise(() => findMemoryBlocks(monitorOf(vm), vm), done),
+    openDigests: (vm, options, done) =>
+      completeFromPromise(() => openSourceDigests(vm, monitorOf(vm), options), done),
     openStreamFeeder: (options, pid) => new QemuFeeder(options, () => pid),
     openDestinationDigests: (pid, { description: { memoryBytes }, digestKey }) =>
       openRamDigests({ pid, memoryBytes }, digestKey),

@@ -6,6 +6,7 @@ import type {
   GuestReference,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
+import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { throwIfAlreadyMigrating } from '../../../protocols/vmm/source/prepare.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -15,7 +16,6 @@ import { parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { findNumaBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { checkTapsUnchanged } from '../network/changes.ts';
 import { checkRelativeDiskPaths, refuseRunningBlockJobs } from '../preflight.ts';
@@ -52,7 +52,8 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
   ]);
   checkMigratable(name, parseMigrationInfo(migration));
   refuseContainerizedQemu(name, pid, runDirectory);
-  if (verify !== 'off' && !vm.isDirect) await checkRamIsVerifiable(vm, options);
+  if (verify !== 'off' && !vm.isDirect && readMemoryBlocks(launch).length === 0)
+    await checkRamIsReadable(pid, vm.memoryBytes);
   const { copied, shared } = readDiskParameters({ disks, launch });
   const copiedAndSharedFiles = [...copied, ...shared].map(({ file }) => file);
   checkDisks(
@@ -64,12 +65,6 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
   await checkRelativeDiskPaths(qmp, pid);
   await refuseRunningBlockJobs(qmp);
   if (options.isRepeat) await checkTapsUnchanged(name, launch, pid);
-}
-
-async function checkRamIsVerifiable(vm: SourceVmToCheck, options: PreflightOptions): Promise<void> {
-  // With post-copy allowed the stream passes unparsed, and NUMA nodes cannot be told apart in it.
-  const numaRamBlocks = options.allowPostcopy ? [] : await findNumaBlocks(vm.qmp, vm.memoryBytes);
-  if (numaRamBlocks.length === 0) await checkRamIsReadable(vm.reference.pid, vm.memoryBytes);
 }
 
 function checkMigratable(vm: string, info: MigrationInfo): void {

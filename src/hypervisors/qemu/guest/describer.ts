@@ -13,6 +13,7 @@ import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
 import { dataPathLaunchField } from '../../../protocols/qemu/launch-memory.ts';
+import { withMemoryLayout } from '../../../protocols/vmm/memory-blocks.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
@@ -92,13 +93,12 @@ export class GuestDescriber {
     const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
     this.#dataPathFacts = { ...found, isDirectMemoryFlagOn: () => cachedDirectPathFlag ?? true };
     if (options.hold && reason !== null) throw cannotHoldMigrationError(description.name, reason);
-    return {
+    const described = {
       ...description,
-      // When dwcp copies the RAM itself (`direct`), it copies all shared RAM, so the size must
-      // include memory modules (DIMMs).
-      ...(dataPath === 'direct' ? { memoryBytes: ram.sharedBytes } : {}),
       launch: { ...launch, settings, ...dataPathLaunchField(dataPath) },
       ...(disks.length > 0 ? { disks } : {}),
     };
+    const blocks = options.namesMemoryBlocks ? (ram.blocks ?? []) : [];
+    return withMemoryLayout(described, blocks, dataPath === 'direct' ? ram.sharedBytes : null);
   }
 }

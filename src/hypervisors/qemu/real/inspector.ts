@@ -36,6 +36,7 @@ import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
 import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
+import { findMemoryBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { checkSource } from '../checks/source.ts';
 import { inlineConfigFiles } from '../config-files.ts';
 import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
@@ -102,7 +103,9 @@ export class RealQemuInspector implements QemuInspector {
       const qmp = await this.#sharedQmpSnapshot();
       const ram = await findRam(qmp, this.#pid);
       const obstacle = await findDirectPathObstacle(qmp, this.#pid, ram, this.#directUnderKvm);
-      return { obstacle, sharedBytes: 'files' in ram ? totalSizeBytes(ram.files) : 0 };
+      const { memoryBytes } = this.#record;
+      const blocks = await findMemoryBlocks(qmp, { pid: this.#pid, memoryBytes });
+      return { obstacle, blocks, sharedBytes: 'files' in ram ? totalSizeBytes(ram.files) : 0 };
     }, done);
   }
 

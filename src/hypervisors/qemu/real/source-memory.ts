@@ -14,7 +14,6 @@ import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts
 import { deduplicateWithOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
-import { findPoorlyTrackedBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
@@ -27,21 +26,20 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     trackRam: (done) =>
       completeFromPromise(async () => findAndTrackRam(await process.qmp(), pid, name), done),
     lastScanMs: () => estimateFinalScanMs(pid),
-    openDigests: (key, done) =>
+    openDigests: (options, done) =>
       completeFromPromise(
-        async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), key),
-        done,
-      ),
-    mayMissWrites: (done) =>
-      completeFromPromise(
-        async () => (await findPoorlyTrackedBlocks(await process.qmp(), pid)).length > 0,
+        async () => openSourceDigests({ pid, memoryBytes }, await process.qmp(), options),
         done,
       ),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
     enableSharedDiskReferences: (options, done) =>
       completeFromPromise(async () => {
         readDiskOffers(options.endpoint, readDiskParameters(options));
-        return deduplicateWithOfferedDisks(options, uncopiedFiles(options), memoryBytes);
+        return deduplicateWithOfferedDisks(
+          options,
+          uncopiedFiles(options),
+          options.memoryBytes ?? memoryBytes,
+        );
       }, done),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Opens the outgoing migration of a QEMU VM. `chooseDataPath` decides whether dwcp copies the RAM
- * itself or QEMU sends it in its migration stream.
+ * Opens the outgoing migration of a QEMU VM. The destination's answer says whether dwcp copies the
+ * RAM itself or QEMU sends it in its migration stream, whose route `chooseDataPath` picks.
  */
 
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
@@ -12,13 +12,14 @@ import {
   enableBitmapMigration,
   parseCarriedBitmaps,
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
-import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
+import { decodeQemuEndpoint, type StreamPathOffer } from '../../../protocols/vmm/endpoint.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { needsSwitchoverAck } from '../../../protocols/vmm/settings.ts';
 import {
   chooseDataPath,
   type DataPath,
   type DataPathFacts,
+  type PreparedDestinationFacts,
   stagingBytesFor,
   waitsForSwitchoverAck,
 } from '../../../protocols/vmm/source/data-path.ts';
@@ -32,6 +33,7 @@ import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests
 import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
+import { mayMissWrites, refuseUndetectableMissedWrites } from '../../vmm/missed-writes.ts';
 import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState, openDedicatedConnection } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
@@ -56,8 +58,6 @@ export interface InspectedSource extends InspectedDataPathFacts {
 interface OpenOutgoingContext
   extends Pick<SourceDependencies, 'vm' | 'options' | 'hasDisks' | 'stopDeduplication'> {
   readonly settings: MigrationSettings;
-  /** QEMU can be asked to leave the time of the switchover to dwcp. */
-  readonly canDeferSwitchover: boolean;
 }
 
 export function* openOutgoing(
@@ -88,8 +88,7 @@ function* openMemoryTransfer(
   { settings, ...inspectedSource }: InspectedSource,
   options: OutgoingOptions,
 ): Steps<OutgoingMigration> {
-  const { mayPostcopy = false } = options;
-  const { name, machine } = vm.description;
+  const { name } = vm.description;
   const offer = decodeQemuEndpoint(options.endpoint).memory;
   const pendingNoMigrationCheck = startQmpSequenceSteps(vm.process, checkNoMigration(name));
   const stopDeduplication = yield* call<() => void>((done) =>
@@ -97,50 +96,9 @@ function* openMemoryTransfer(
   );
   try {
     yield* pendingNoMigrationCheck;
-    const capabilities = Object.keys(settings.capabilities);
-    const args = vm.inspector.commandLine();
-    const { dedicated = null } = options.link;
-    const dataPathFacts = {
-      offer,
-      ...linkEncodingState(options),
-      isPlainTcp: dedicated !== null,
-      isBenchmarkBaseline: options.profile === 'v1',
-      copiesDisks: hasDisks(options),
-      hasBitmaps: confirmedBitmapsOf(options).length > 0,
-      stagingBytes: stagingBytesFor(offer, options.digestKey),
-      awaitsSwitchover: waitsForSwitchoverAck(capabilities, machine['machine'] ?? '', args),
-    };
-    const choosePath = (previousFailure: string | null): DataPath =>
-      chooseDataPath({
-        ...inspectedSource,
-        mayPostcopy,
-        prepared: { ...dataPathFacts, previousFailure },
-      });
-    const { startOverReason: restartReason } = options;
-    const path = choosePath(
-      restartReason === undefined ? null : `the copy started over, because ${restartReason}`,
-    );
-    const context = {
-      vm,
-      options,
-      settings,
-      stopDeduplication,
-      hasDisks: hasDisks(options),
-      canDeferSwitchover: dataPathFacts.awaitsSwitchover,
-    };
-    if (dedicated !== null && path.ticket !== undefined) {
-      // Only dwcp's pipeline can send the writes that QEMU misses.
-      if (vm.memory.mayMissWrites && (yield* call(vm.memory.mayMissWrites))) {
-        const why = 'no dedicated connection, because this QEMU misses writes without KVM';
-        return yield* openStream(context, choosePath(why), null);
-      }
-      const connectOutcome = yield* openDedicatedConnection(vm.process, dedicated, path.ticket);
-      if (connectOutcome.ok) return yield* openStream(context, path, connectOutcome.value);
-      const fallbackPath = choosePath(`no dedicated connection: ${connectOutcome.error.message}`);
-      return yield* openStream(context, fallbackPath, null);
-    }
-    if (path.memory.dataPath === 'stream') return yield* openStream(context, path, null);
-    return yield* openDirect(context, offer.path === 'direct' && offer.isEmpty);
+    const context = { vm, options, settings, stopDeduplication, hasDisks: hasDisks(options) };
+    if (offer.path === 'direct') return yield* openDirect(context, offer.isEmpty);
+    return yield* openStream(context, inspectedSource, offer);
   } catch (error) {
     stopDeduplication();
     throw error;
@@ -149,27 +107,48 @@ function* openMemoryTransfer(
 
 function* openStream(
   context: OpenOutgoingContext,
-  path: DataPath,
-  connection: DedicatedConnection | null,
+  inspectedSource: InspectedDataPathFacts,
+  offer: StreamPathOffer,
 ): Steps<StreamOutgoing> {
-  const { hasDisks } = context;
-  const { process, memory } = context.vm;
-  const { mayThrottle = false, mayPostcopy = false, digestKey } = context.options;
+  const { vm, options, settings, hasDisks } = context;
+  const { mayThrottle = false, mayPostcopy = false, startOverReason } = options;
+  const digests = yield* call<RamDigestsWithCoverage>((done) =>
+    vm.memory.openDigests(options, done),
+  );
+  const awaitsSwitchover = waitsForSwitchoverAck(
+    Object.keys(settings.capabilities),
+    vm.description.machine['machine'] ?? '',
+    vm.inspector.commandLine(),
+  );
+  const prepared = {
+    offer,
+    ...linkEncodingState(options),
+    isPlainTcp: Boolean(options.link.dedicated),
+    isBenchmarkBaseline: options.profile === 'v1',
+    copiesDisks: hasDisks,
+    mayMissWrites: mayMissWrites(digests),
+    stagingBytes: stagingBytesFor(offer, options.digestKey),
+    awaitsSwitchover,
+    previousFailure:
+      startOverReason === undefined ? null : `the copy started over, because ${startOverReason}`,
+  };
+  const { path, connection } = yield* openRoute(context, {
+    ...inspectedSource,
+    mayPostcopy,
+    prepared,
+  });
   try {
+    if (options.verifies && path.route !== 'pages') refuseUndetectableMissedWrites(digests);
     const controlsSwitchover = path.route !== 'whole';
     const features = { controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
-    yield* qmpSequenceSteps(process, prepareStreamMigration(context.settings, features));
+    yield* qmpSequenceSteps(vm.process, prepareStreamMigration(settings, features));
     yield* qmpSequenceSteps(
-      process,
-      enableBitmapMigration(context.settings, confirmedBitmapsOf(context.options), false),
+      vm.process,
+      enableBitmapMigration(settings, confirmedBitmapsOf(options), false),
     );
-    const digests = yield* call<RamDigestsWithCoverage>((done) =>
-      memory.openDigests(digestKey, done),
-    );
-    if (context.options.verifies) requireVerifiableRam(digests, path);
     const dependencies = yield* checkAndRecordRunState(
       context,
-      context.canDeferSwitchover && needsSwitchoverAck(features),
+      awaitsSwitchover && needsSwitchoverAck(features),
     );
     return new StreamOutgoing(dependencies, path, digests, connection);
   } catch (error) {
@@ -178,13 +157,19 @@ function* openStream(
   }
 }
 
-function requireVerifiableRam(
-  { blocks = [] }: RamDigestsWithCoverage,
-  { route, memory }: DataPath,
-): void {
-  if (blocks.length === 0 || route === 'pages') return;
-  const what = `the RAM of several NUMA nodes cannot be verified in an unparsed stream (${memory.reason})`;
-  throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate with --verify off.' });
+/** Chooses again if the route needs a dedicated connection that cannot be opened. */
+function* openRoute(
+  { vm, options }: OpenOutgoingContext,
+  facts: DataPathFacts & { readonly prepared: PreparedDestinationFacts },
+): Steps<{ readonly path: DataPath; readonly connection: DedicatedConnection | null }> {
+  const path = chooseDataPath(facts);
+  const { dedicated } = options.link;
+  if (!dedicated || path.ticket === undefined) return { path, connection: null };
+  const opened = yield* openDedicatedConnection(vm.process, dedicated, path.ticket);
+  if (opened.ok) return { path, connection: opened.value };
+  const previousFailure = `no dedicated connection: ${opened.error.message}`;
+  const prepared = { ...facts.prepared, previousFailure };
+  return { path: chooseDataPath({ ...facts, prepared }), connection: null };
 }
 
 function* openDirect(

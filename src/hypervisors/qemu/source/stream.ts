@@ -20,6 +20,7 @@ import {
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { StreamTransportEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
+import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { isStartOverMessage } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
@@ -28,8 +29,8 @@ import {
   dedicatedConnectionCarrier,
   POSTCOPY_UNACKED_WINDOW_BYTES,
   passThroughCarrier,
-  withMissedWritesInReport,
 } from '../../vmm/carrier.ts';
+import { withMissedWritesInReport } from '../../vmm/missed-writes.ts';
 import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
@@ -166,7 +167,8 @@ export class StreamOutgoing implements OutgoingMigration {
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
     if (route === 'pages') {
       const { digestKey } = options;
-      const { blocks: ramBlocks, poorlyTrackedBlocks: rescannedBlocks } = this.#digests;
+      const ramBlocks = readMemoryBlocks(this.#dependencies.options.launch);
+      const { poorlyTrackedBlocks: rescannedBlocks } = this.#digests;
       return vm.memory.openPageCarrier(
         { ...carrierOptions, ramBlocks, rescannedBlocks, stagingBytes },
         digestKey,

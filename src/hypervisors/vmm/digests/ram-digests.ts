@@ -15,8 +15,8 @@ import { type MappedFile, PAGE_BYTES, readSmaps, sharedFiles } from '../memory.t
 export interface QemuRamLocation {
   readonly pid: number;
   readonly memoryBytes: number;
-  /** Where the RAM of each NUMA node is. Without nodes, the RAM is one mapping. */
-  readonly nodes?: readonly AddressRange[];
+  /** Where each NUMA node and memory module is. Without blocks, the RAM is one mapping. */
+  readonly blocks?: readonly AddressRange[];
   readonly marksDiscarded?: boolean;
 }
 
@@ -62,7 +62,7 @@ function closeRamParts(parts: readonly RamPart[]): void {
  * `ERR_DWCP_UNSUPPORTED` unless exactly one mapping has that size and is readable.
  */
 async function openRamParts(ram: QemuRamLocation): Promise<readonly RamPart[]> {
-  const { pid, memoryBytes, nodes = [], marksDiscarded = false } = ram;
+  const { pid, memoryBytes, blocks = [], marksDiscarded = false } = ram;
   const partOf = ({ address, sizeBytes }: AddressRange): RamPart => ({
     pid,
     address,
@@ -73,7 +73,7 @@ async function openRamParts(ram: QemuRamLocation): Promise<readonly RamPart[]> {
     checkReadable(pid, block.address);
     return partOf(block);
   };
-  if (nodes.length > 0) return nodes.map(readablePartOf);
+  if (blocks.length > 0) return blocks.map(readablePartOf);
   const [file, secondMatchingFile] = sharedFiles(pid).filter(
     ({ sizeBytes }) => sizeBytes === memoryBytes,
   );

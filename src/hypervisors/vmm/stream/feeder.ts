@@ -13,6 +13,7 @@ import {
   type QemuTargetEvent,
   replaceTargetQemu,
 } from '../../../native.ts';
+import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { DigestTable } from '../../../ports/memory.ts';
 import type {
   ByteReceiveEvent,
@@ -22,6 +23,7 @@ import type {
 } from '../../../ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
+import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
@@ -37,7 +39,7 @@ const LAST_PAGES_POLL_MS = 1;
 interface SeparatePageTransfer {
   readonly receiver: PageReceiver;
   readonly region: NativeRegion;
-  /** Where the guest's main RAM begins in the region. Null if that is not clear. */
+  /** Where the guest's memory begins in the region. Null if that is not clear. */
   readonly firstRamPage: number | null;
 }
 
@@ -72,6 +74,7 @@ export class QemuFeeder implements MigrationStreamFeeder {
         qemuSocketPath,
         pid: this.acceptsSeparatePages ? pid() : null,
         ramPages,
+        memoryBlocks: readMemoryBlocks(description.launch),
         digestKey,
       },
       (event) => this.#runOrFailTransfer(() => this.#onTargetEvent(event)),
@@ -201,7 +204,7 @@ export class QemuFeeder implements MigrationStreamFeeder {
         });
       },
     );
-    const firstRamPage = firstRamPageOf(description.memoryBytes, blockBytes);
+    const firstRamPage = firstRamPageOf(description, blockBytes);
     this.#separatePages = { receiver, region, firstRamPage };
   }
 
@@ -227,11 +230,14 @@ export class QemuFeeder implements MigrationStreamFeeder {
   }
 }
 
-/** The RAM is the first blocks, if a source with NUMA nodes put them there, or the one of its size. */
-function firstRamPageOf(ramBytes: number, blockBytes: readonly number[]): number | null {
+/** The source puts the blocks that it named first. Otherwise the RAM is the one block of its size. */
+function firstRamPageOf(
+  { memoryBytes: ramBytes, launch }: GuestDescription,
+  blockBytes: readonly number[],
+): number | null {
   const bytesBeforeBlock = (end: number) =>
     blockBytes.slice(0, end).reduce((sum, bytes) => sum + bytes, 0);
-  if (blockBytes.some((_, at) => at > 0 && bytesBeforeBlock(at + 1) === ramBytes)) return 0;
+  if (bytesBeforeBlock(readMemoryBlocks(launch).length) === ramBytes) return 0;
   const at = blockBytes.indexOf(ramBytes);
   return at < 0 || at !== blockBytes.lastIndexOf(ramBytes)
     ? null

@@ -2,8 +2,9 @@
 import type { RamBlock } from '../../../ports/vmm/ram.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../../protocols/vmm/answers.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
+import { totalBytesOf } from '../../../protocols/vmm/memory-blocks.ts';
 import { acceleratorOf } from '../accelerator.ts';
-import { canAccessProcessMemory } from '../digests/ram-digests.ts';
+import { canAccessProcessMemory, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
 
 /** Under emulation, earlier releases miss a write to a page that is still in a vCPU's TLB. */
@@ -14,21 +15,25 @@ const MTREE_RAM_LINE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
 /** The end of the answer to `gpa2hva`: the region's name, and the address in QEMU. */
 const GPA2HVA_REPLY = /\((\S+)\) is (0x[0-9a-f]+)/;
 
-/** Empty unless several blocks make up the VM's base memory, and each of them is found. */
-export async function findNumaBlocks(
+/**
+ * The blocks of the VM's base memory and of its DIMMs. Empty if the VM has only one memory backend,
+ * if its base memory is not found, or if dwcp may not read it.
+ */
+export async function findMemoryBlocks(
   qmp: QmpClient,
-  memoryBytes: number,
+  { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
 ): Promise<readonly RamBlock[]> {
   const backends = listOf(await qmp.ask('query-memdev'));
-  if (backends.length < 2) return [];
-  const memoryDevices = listOf(await qmp.ask('query-memory-devices'));
-  const memoryDeviceBackends = memoryDevices.map(
-    (memoryDevice) => fieldsOf(memoryDevice['data'])['memdev'],
-  );
-  const nodes = backends.filter(({ id }) => !memoryDeviceBackends.includes(`/objects/${id}`));
-  const blocks = await locateBackends(qmp, nodes);
-  const totalBytes = blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  return blocks.length > 1 && totalBytes === memoryBytes ? blocks : [];
+  if (backends.length < 2 || !canAccessProcessMemory(pid)) return [];
+  const devices = listOf(await qmp.ask('query-memory-devices'));
+  const deviceTypes = new Map(devices.map(({ type, data }) => [fieldsOf(data)['memdev'], type]));
+  const blocksOf = (deviceType: string | undefined): Promise<readonly RamBlock[]> =>
+    locateBackends(
+      qmp,
+      backends.filter(({ id }) => deviceTypes.get(`/objects/${id}`) === deviceType),
+    );
+  const base = await blocksOf(undefined);
+  return totalBytesOf(base) === memoryBytes ? [...base, ...(await blocksOf('dimm'))] : [];
 }
 
 /** The blocks in which QEMU may miss writes while it migrates. Empty if dwcp may not read them. */
@@ -53,6 +58,7 @@ async function locateBackends(
   qmp: QmpClient,
   backends: ReturnType<typeof listOf>,
 ): Promise<readonly RamBlock[]> {
+  if (backends.length === 0) return [];
   const askHumanMonitor = async (line: string): Promise<string> =>
     String(
       await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfQemuRefused),

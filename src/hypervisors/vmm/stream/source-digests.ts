@@ -1,35 +1,50 @@
 /** The source's page digests for verifying a VM that migrates through QEMU's migration stream. */
-import type { DigestKey } from '../../../ports/memory.ts';
-import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
+import type {
+  RamBlock,
+  RamDigestsWithCoverage,
+  SourceDigestOptions,
+} from '../../../ports/vmm/ram.ts';
+import { readMemoryBlocks, totalBytesOf } from '../../../protocols/vmm/memory-blocks.ts';
+import { DwcpError } from '../../../util/errors.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
-import { findNumaBlocks, findPoorlyTrackedBlocks } from './ram-blocks.ts';
+import { findMemoryBlocks, findPoorlyTrackedBlocks } from './ram-blocks.ts';
+
+const UNCOVERED_MEMORY =
+  "in QEMU's stream, memory modules are verified only if they are DIMMs and both hosts run 0.3.0 or later";
 
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
   qmp: QmpClient,
-  key: DigestKey,
+  { digestKey: key, launch }: SourceDigestOptions,
 ): Promise<RamDigestsWithCoverage> {
-  const [sizes, hasBalloon, nodes, poorlyTrackedBlocks] = await Promise.all([
+  const names = readMemoryBlocks(launch);
+  const [sizes, hasBalloon, foundBlocks, poorlyTrackedBlocks] = await Promise.all([
     qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
     qmp.ask('query-balloon').then(
       () => true,
       () => false,
     ),
-    findNumaBlocks(qmp, memoryBytes),
+    names.length > 0 ? findMemoryBlocks(qmp, { pid, memoryBytes }) : [],
     findPoorlyTrackedBlocks(qmp, pid),
   ]);
-  const hasPluggedMemory = (sizes['plugged-memory'] ?? 0) > 0;
+  const blocks = names.map((name) => requireBlock(foundBlocks, name));
+  const coveredBytes = blocks.length > 0 ? totalBytesOf(blocks) : memoryBytes;
+  const coversAll = coveredBytes >= memoryBytes + (sizes['plugged-memory'] ?? 0);
   // QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
   // content no longer matters, so it gets a marker that matches any page. Without a digest key, the
   // destination runs an older release, which would mistake that marker for a digest.
   const marksDiscarded = hasBalloon && key !== null;
   return {
-    ...openRamDigests({ pid, memoryBytes, nodes, marksDiscarded }, key),
-    coverageWarning: hasPluggedMemory
-      ? 'memory modules are verified only on the direct path'
-      : null,
-    blocks: nodes.map(({ name }) => name),
+    ...openRamDigests({ pid, memoryBytes, blocks, marksDiscarded }, key),
+    coverageWarning: coversAll ? null : UNCOVERED_MEMORY,
     poorlyTrackedBlocks,
   };
+}
+
+function requireBlock(blocks: readonly RamBlock[], name: string): RamBlock {
+  const block = blocks.find((each) => each.name === name);
+  if (block !== undefined) return block;
+  const what = `the memory "${name}" was unplugged from the VM as its migration began`;
+  throw new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint: 'Start the migration again.' });
 }

@@ -1,7 +1,7 @@
 /** The source's choice of the data path for a VM's memory. */
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
 import type { DigestKey } from '../../../ports/memory.ts';
-import type { QemuEndpoint } from '../endpoint.ts';
+import type { StreamPathOffer } from '../endpoint.ts';
 import { type LinkEncodingState, reasonToUseBulkTransport } from './dedicated.ts';
 
 export interface DataPathFacts {
@@ -15,23 +15,19 @@ export interface DataPathFacts {
    */
   readonly isDirectMemoryFlagOn: () => boolean;
   readonly mayPostcopy: boolean;
-  /** What is known once the destination is ready to receive the VM. Null before that. */
+  /** What is known once the destination is ready to receive QEMU's stream. Null before that. */
   readonly prepared: PreparedDestinationFacts | null;
 }
 
 export interface PreparedDestinationFacts extends LinkEncodingState {
-  /**
-   * How the destination is prepared to receive the RAM. It offers direct writes into its QEMU's RAM
-   * only if the source asked for that.
-   */
-  readonly offer: QemuEndpoint['memory'];
+  readonly offer: StreamPathOffer;
   /** Both hosts trust the network, so the link is unencrypted, and it runs over TCP. */
   readonly isPlainTcp: boolean;
   /** The benchmark baseline was asked for, which only the engine has. */
   readonly isBenchmarkBaseline: boolean;
   readonly copiesDisks: boolean;
-  /** QEMU's stream has dirty bitmaps in it, so dwcp cannot parse it. Default false. */
-  readonly hasBitmaps?: boolean;
+  /** QEMU's dirty tracking is faulty for this VM, which only the route `pages` makes up for. */
+  readonly mayMissWrites: boolean;
   /** Why an earlier attempt of this migration failed, as a clause for the result. */
   readonly previousFailure: string | null;
   /** See {@link stagingBytesFor}. Default 0. */
@@ -70,7 +66,6 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
     prepared === null
       ? streamDataPath(reason, 'whole')
       : chooseStreamRoute(reason, facts, prepared);
-  if (prepared?.offer.path === 'direct') return DIRECT_DATA_PATH;
   if (directPathObstacle !== null) return stream(directPathObstacle);
   if (facts.mayPostcopy) return stream("post-copy was allowed, which needs QEMU's own stream");
   if (!facts.isDirectMemoryFlagOn()) return stream('the flag direct-memory is off');
@@ -83,8 +78,8 @@ export function chooseDataPath(facts: DataPathFacts): DataPath {
  * The size of the destination's buffer if pages must go there, and otherwise 0. Releases before
  * 0.2.0, which have no digest key, can verify only pages that arrive in that buffer.
  */
-export function stagingBytesFor(offer: QemuEndpoint['memory'], digestKey: DigestKey): number {
-  return offer.path === 'stream' && digestKey === null ? (offer.stagingBytes ?? 0) : 0;
+export function stagingBytesFor(offer: StreamPathOffer, digestKey: DigestKey): number {
+  return digestKey === null ? (offer.stagingBytes ?? 0) : 0;
 }
 
 function streamDataPath(reason: string, route: StreamRoute): DataPath {
@@ -98,14 +93,12 @@ function chooseStreamRoute(
   prepared: PreparedDestinationFacts,
 ): DataPath {
   const { offer, previousFailure, isPlainTcp, stagingBytes = 0 } = prepared;
-  const takesPages = offer.path === 'stream' && (offer.takesPages || stagingBytes > 0);
+  const takesPages = offer.takesPages || stagingBytes > 0;
   const pathThroughEngine = (why: string): DataPath => {
     if (facts.mayPostcopy) return streamDataPath(why, 'whole');
     if (!takesPages) return streamDataPath(`${why}; ${UNCOMPRESSED_STREAM_REASON}`, 'whole');
     return { ...streamDataPath(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
   };
-  if (prepared.hasBitmaps)
-    return streamDataPath(`${reason}; unparsed, for its dirty bitmaps`, 'whole');
   if (previousFailure !== null) return pathThroughEngine(`${reason}; ${previousFailure}`);
   // Disks would start over with the memory. Post-copy must survive a broken connection.
   if (!isPlainTcp || prepared.copiesDisks || facts.mayPostcopy || prepared.isBenchmarkBaseline) {
@@ -116,10 +109,12 @@ function chooseStreamRoute(
   const dedicatedConnectionObstacle = reasonToUseBulkTransport(prepared);
   if (dedicatedConnectionObstacle !== null)
     return pathWithoutDedicatedConnection(dedicatedConnectionObstacle);
+  if (prepared.mayMissWrites)
+    return pathWithoutDedicatedConnection('this QEMU misses writes without KVM');
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
   if (!prepared.awaitsSwitchover)
     return pathWithoutDedicatedConnection('this QEMU does not let dwcp time the switchover');
-  if (offer.path !== 'stream' || offer.ticket === undefined) {
+  if (offer.ticket === undefined) {
     return pathWithoutDedicatedConnection('the destination offers none');
   }
   return {

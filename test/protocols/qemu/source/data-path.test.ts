@@ -21,6 +21,7 @@ const PREPARED: PreparedDestinationFacts = {
   isPlainTcp: false,
   isBenchmarkBaseline: false,
   copiesDisks: false,
+  mayMissWrites: false,
   previousFailure: null,
   awaitsSwitchover: true,
 };
@@ -57,7 +58,6 @@ test("pages are extracted from QEMU's migration stream on every link, unless the
     assert.equal(route(change), 'pages');
   }
   assert.equal(route({}, true), 'whole');
-  assert.equal(route({ hasBitmaps: true }), 'whole');
   assert.equal(route({ offer: { path: 'stream', takesPages: false, reason: null } }), 'whole');
 });
 
@@ -89,6 +89,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
     [choose({ sendsUnencodedPages: false }), /because the link compresses$/],
     [choose({ hasBandwidthLimit: true }), /because the link has a bandwidth limit$/],
     [choose({ awaitsSwitchover: false }), /does not let dwcp time the switchover$/],
+    [choose({ mayMissWrites: true }), /misses writes without KVM$/],
     [choose({ offer }), /the destination offers none$/],
     [choose({ previousFailure: 'it broke' }), /^private; it broke$/],
   ] as const) {

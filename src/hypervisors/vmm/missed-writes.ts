@@ -1,0 +1,27 @@
+/** Without KVM, QEMU can leave writes out of its stream. Only a parsed stream gets a rescan for them. */
+import type { RoundReport } from '../../ports/hypervisor.ts';
+import type { MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
+import type { RamDigestsWithCoverage } from '../../ports/vmm/ram.ts';
+import { missedWritesError } from '../../protocols/migration/errors.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+
+export function mayMissWrites(digests: RamDigestsWithCoverage | null): boolean {
+  return (digests?.poorlyTrackedBlocks ?? []).length > 0;
+}
+
+/** For an unparsed stream, in which only the verification can find a missed write. */
+export function refuseUndetectableMissedWrites(digests: RamDigestsWithCoverage | null): void {
+  if (digests?.coverageWarning && mayMissWrites(digests))
+    throw missedWritesError(digests.coverageWarning);
+}
+
+/** Adds `mayMissWrites` to the last round's report, when it is known whether the stream was parsed. */
+export function withMissedWritesInReport(
+  carrier: MigrationStreamCarrier,
+  digests: RamDigestsWithCoverage | null,
+  done: Completion<RoundReport>,
+): Completion<RoundReport> {
+  if (!mayMissWrites(digests)) return done;
+  return (outcome) =>
+    done(outcome.ok ? succeeded({ ...outcome.value, mayMissWrites: !carrier.isParsed }) : outcome);
+}

@@ -1,0 +1,32 @@
+/**
+ * NUMA nodes and memory modules are RAM blocks of their own in QEMU's migration stream. The source
+ * names them in the VM's description, and both hosts number their pages in that order to verify them.
+ */
+import type { GuestDescription } from '../../ports/hypervisor.ts';
+import type { RamBlock } from '../../ports/vmm/ram.ts';
+
+/** The feature in a link's hello. A host without it looks for one block of the memory's size. */
+export const MEMORY_BLOCKS_FEATURE = 'memory-blocks';
+
+export function totalBytesOf(blocks: readonly RamBlock[]): number {
+  return blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+}
+
+/** `directBytes` is the size of the shared RAM if that is offered for the direct path, or null. */
+export function withMemoryLayout(
+  description: GuestDescription,
+  blocks: readonly RamBlock[],
+  directBytes: number | null,
+): GuestDescription {
+  const blockBytes = blocks.length > 0 ? totalBytesOf(blocks) : null;
+  const memoryBytes = directBytes ?? blockBytes ?? description.memoryBytes;
+  // They are named for the direct path too, because the destination may decline it.
+  const fields = blockBytes === memoryBytes && { memoryBlocks: blocks.map(({ name }) => name) };
+  return { ...description, memoryBytes, launch: { ...description.launch, ...fields } };
+}
+
+/** Empty if the source named none, or if the field is malformed. */
+export function readMemoryBlocks(launch: GuestDescription['launch'] = {}): readonly string[] {
+  const { memoryBlocks: names } = launch;
+  return Array.isArray(names) && names.every((name) => typeof name === 'string') ? names : [];
+}
