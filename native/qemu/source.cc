@@ -264,7 +264,8 @@ void Source::Decide() {
   if (queue->reader_wakeup().fd() < 0 || queue->sender_wakeup().fd() < 0)
     return PassThrough("the agent is out of file descriptors");
   mode_ = Mode::kPages;
-  if (!rescanned.empty()) rescan_.emplace(choice_.pid, std::move(rescanned), pages);
+  if (!rescanned.empty())
+    rescan_.emplace(choice_.pid, std::move(rescanned), pages, parser_.has_virtio_mem());
   if (!is_staged()) FrameWritten();
   Frame(kControlLayout, layout.bytes.data(), layout.bytes.size());
   {

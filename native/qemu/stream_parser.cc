@@ -233,6 +233,7 @@ size_t StreamParser::ReadEarlyDevice(FieldReader* in) {
   const std::optional<uint64_t> bitmap_bytes = SkipVirtioMemFields(in);
   if (!in->complete()) return 0;
   if (!bitmap_bytes) return BecomeOpaque(kUnknownSection);
+  has_virtio_mem_ = true;
   open_side_section_ = header.section;
   return PassSideBytes(State::kSideFooter, *in, *bitmap_bytes);
 }

@@ -30,6 +30,7 @@ class StreamParser final : public TokenReader {
   void ReadUntilPostcopy() { reads_until_postcopy_ = true; }
   const std::vector<RamBlock>& blocks() const { return blocks_; }
   uint32_t ram_section() const { return ram_section_; }
+  bool has_virtio_mem() const { return has_virtio_mem_; }
   // Whether the final RAM section and its footer have been read.
   bool ram_ended() const { return ram_ended_; }
 
@@ -77,6 +78,7 @@ class StreamParser final : public TokenReader {
   uint32_t capabilities_left_ = 0;
   bool reads_until_postcopy_ = false;
   bool shares_memory_ = false;
+  bool has_virtio_mem_ = false;
   bool ram_started_ = false;
   bool ram_ending_ = false;
   bool ram_ended_ = false;

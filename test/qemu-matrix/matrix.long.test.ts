@@ -46,6 +46,12 @@ const DISK_AND_MONITOR = [
 
 for (const args of RELEASES) {
   const { version, qemu } = fetchQemu(args);
+  test(`QEMU ${version}, private memory: a dirty bitmap does not keep the VM from the pipeline`, async () => {
+    const { receipt } = await migrate(qemu, 'memory-backend-ram', 'datacenter', {
+      hasBitmap: true,
+    });
+    assert.deepEqual([receipt.verified, receipt.zeroPages > 0], [true, true]);
+  });
   for (const { memory, backend, dataPath } of MEMORIES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the downtime is within the limit`, async (t) => {
@@ -60,21 +66,16 @@ for (const args of RELEASES) {
   }
 }
 
-for (const [cause, variant] of Object.entries({
-  'post-copy is allowed': { allowPostcopy: true },
-  'the VM has a dirty bitmap': { hasBitmap: true },
-})) {
-  test(`QEMU 7.2's stream is verified before the switchover if ${cause}, however long that takes`, async () => {
-    const { qemu } = fetchQemu(DEBIAN_12);
-    const reasons = new Set<string>();
-    // Whether QEMU misses a write in this run is a matter of chance.
-    await migrate(qemu, 'memory-backend-ram', 'datacenter', variant, reasons).then(
-      ({ receipt }) => assert.equal(receipt.verified, true),
-      (error) => assert.equal(error.code, 'ERR_DWCP_VERIFY_FAILED', error),
-    );
-    assert.ok(reasons.has('verifying memory before the VM resumes'), [...reasons].join('\n'));
-  });
-}
+test("QEMU 7.2's stream is verified before the switchover if post-copy is allowed, however long that takes", async () => {
+  const { qemu } = fetchQemu(DEBIAN_12);
+  const reasons = new Set<string>();
+  // Whether QEMU misses a write in this run is a matter of chance.
+  await migrate(qemu, 'memory-backend-ram', 'datacenter', { allowPostcopy: true }, reasons).then(
+    ({ receipt }) => assert.equal(receipt.verified, true),
+    (error) => assert.equal(error.code, 'ERR_DWCP_VERIFY_FAILED', error),
+  );
+  assert.ok(reasons.has('verifying memory before the VM resumes'), [...reasons].join('\n'));
+});
 
 function fetchQemu(args: readonly string[]) {
   const found = execFileSync('node', ['scripts/qemu.mjs', ...args], { encoding: 'utf8' });

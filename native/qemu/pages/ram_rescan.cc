@@ -12,11 +12,15 @@ constexpr uint32_t kSlicePages = 16384;
 
 }  // namespace
 
-RamRescan::RamRescan(pid_t pid, std::vector<Range> ranges, uint64_t page_count)
-    : pid_(pid), sent_(page_count), unscanned_(std::move(ranges)) {}
+RamRescan::RamRescan(pid_t pid, std::vector<Range> ranges, uint64_t page_count, bool skips_unsent)
+    : pid_(pid),
+      sent_(page_count),
+      is_skipped_(page_count, skips_unsent),
+      unscanned_(std::move(ranges)) {}
 
 void RamRescan::RecordSent(const std::vector<PageQueue::Page>& pages) {
   for (const auto& [number, bytes] : pages) {
+    is_skipped_[number] = false;
     if (bytes == nullptr) {
       sent_.Reset(number);
     } else {
@@ -38,9 +42,18 @@ std::vector<PageQueue::Page> RamRescan::Step(const PageQueue::Buffer& buffer) {
 }
 
 void RamRescan::ScanSlice() {
-  Range& range = unscanned_.back();
+  Range& rest = unscanned_.back();
+  const auto first = is_skipped_.cbegin() + rest.first_page;
+  const auto end = std::find(first, first + std::min(rest.pages, kSlicePages), !*first);
+  const auto pages = static_cast<uint32_t>(end - first);
+  if (!*first) Compare({rest.address, rest.first_page, pages});
+  rest = {rest.address + pages * kPageBytes, rest.first_page + pages, rest.pages - pages};
+  if (rest.pages == 0) unscanned_.pop_back();
+}
+
+void RamRescan::Compare(Range range) {
   DigestScan scan{digester_, nullptr, pid_, range.address};
-  scan.page_count = std::min(range.pages, kSlicePages);
+  scan.page_count = range.pages;
   const DigestRuns found = ScanDigests(scan);
   const PageDigest* digests = found.digests.data();
   for (const DigestRuns::Run& run : found.runs) {
@@ -53,7 +66,6 @@ void RamRescan::ScanSlice() {
     }
     digests += run.digest_count;
   }
-  if (range.pages == 0) unscanned_.pop_back();
 }
 
 }  // namespace dwcp::qemu

@@ -19,7 +19,9 @@ class RamRescan {
     uint32_t pages;
   };
 
-  RamRescan(pid_t pid, std::vector<Range> ranges, uint64_t page_count);
+  // `skips_unsent` leaves out the pages that QEMU never sent. With virtio-mem they are unplugged,
+  // and reading them would take long and could allocate them.
+  RamRescan(pid_t pid, std::vector<Range> ranges, uint64_t page_count, bool skips_unsent);
   void RecordSent(const std::vector<PageQueue::Page>& pages);
   bool is_done() const { return unscanned_.empty() && changed_.empty(); }
   // Does a bounded part of the work, and returns changed pages, which it has read into `buffer`.
@@ -32,11 +34,13 @@ class RamRescan {
     uint64_t address;
   };
   void ScanSlice();
+  void Compare(Range range);
 
   const pid_t pid_;
   const PageDigester digester_ = PageDigester::Random();
   // XORed with the digest of a zero page, so that unused RAM allocates no entries.
   PageTable<PageDigest> sent_;
+  std::vector<bool> is_skipped_;
   std::vector<Range> unscanned_;
   std::vector<ChangedPage> changed_;
 };

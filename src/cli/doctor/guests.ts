@@ -1,6 +1,6 @@
 /** Checks QEMU and KVM, to find out which VMs this host can run and migrate. */
 import { fileURLToPath } from 'node:url';
-import { TCG_QEMU_MAJOR_MIN } from '../../hypervisors/vmm/stream/ram-blocks.ts';
+import { TCG_QEMU_MAJOR_MIN } from '../../hypervisors/vmm/stream/emulation-faults.ts';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { type Finding, missingFinding, okFinding, warningFinding } from './finding.ts';
 import type { DoctorHost } from './host.ts';

@@ -87,7 +87,7 @@ export async function states(client: AdminClient): Promise<readonly string[]> {
 }
 
 /** A directory that no agent scans for its own guests. */
-function operatorsDir(cluster: DemoCluster): string {
+export function operatorsDir(cluster: DemoCluster): string {
   return join(cluster.directory, 'operator');
 }
 

@@ -4,7 +4,8 @@ import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { countsOn, directory, GUEST, PAGES, start, withHosts } from './hosts.ts';
+import { OPERATORS_MONITOR, tell } from '../operator.ts';
+import { countsOn, directory, GUEST, operatorsDir, PAGES, start, withHosts } from './hosts.ts';
 
 test('a VM with more video memory than RAM takes the direct path', () =>
   withHosts(async (hosts) => {
@@ -30,7 +31,7 @@ function filledDimm(id: string, size: string, address: string): readonly string[
 test("DIMMs are verified in QEMU's stream, parsed or not, even if one has the size of the base memory", () =>
   withHosts(async (hosts) => {
     const dimms = [
-      ...filledDimm('large', '256M', '0x100000000'),
+      ...filledDimm('small', '32M', '0x100000000'),
       ...filledDimm('same', '64M', '0x110000000'),
     ];
     await start(hosts, [...EXPANDABLE, ...dimms], 'stream');
@@ -40,7 +41,7 @@ test("DIMMs are verified in QEMU's stream, parsed or not, even if one has the si
     ] as const) {
       const options = { to, allowPostcopy, maxDowntimeMs: 30_000 };
       const { verified, comparedPages, rawBytes } = await from.migrate('vm', options, () => {});
-      assert.deepEqual([verified, comparedPages], [true, 6 * PAGES]);
+      assert.deepEqual([verified, comparedPages], [true, 2.5 * PAGES]);
       assert.ok(rawBytes > 2 * 2 ** 20, 'the DIMMs held their data');
       await countsOn(hosts.watch, 2);
     }
@@ -68,3 +69,16 @@ test("an emulated VM with virtio-mem takes dwcp's pipeline, which finds missed w
     2000,
     'off',
   ));
+
+test('an emulated VM whose later memory backend is the larger would crash QEMU, so it migrates only while paused', () =>
+  withHosts(async (hosts) => {
+    const dimm = filledDimm('large', '256M', '0x100000000');
+    await start(hosts, [...EXPANDABLE, ...OPERATORS_MONITOR, ...dimm], 'stream');
+    const migrate = () => hosts.a.migrate('vm', { to: 'b', allowPostcopy: true }, () => {});
+    await assert.rejects(hosts.a.checkMove('vm', { to: 'b' }), /crashes .* "large" is larger/);
+    await assert.rejects(migrate(), /crashes .* "large" is larger/);
+    await countsOn(hosts.watch, 2);
+    await tell(operatorsDir(hosts.cluster), 'stop', {});
+    const { verified, comparedPages } = await migrate();
+    assert.deepEqual([verified, comparedPages], [true, 5 * PAGES]);
+  }));

@@ -4,9 +4,9 @@
  * would notice a mismatch only after all memory was copied.
  */
 import { z } from 'zod';
-import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
+import { listRamBlocks } from '../../vmm/stream/ram-blocks.ts';
 
 /** The size in bytes of each of QEMU's RAM blocks, by name. */
 export type RamBlockSizes = Readonly<Record<string, number>>;
@@ -16,14 +16,8 @@ const RAM_BLOCKS_MAX = 256;
 const RESIZABLE_BLOCK_PREFIX = '/rom@etc/';
 const schema = z.record(z.string(), z.number());
 
-/** Parses the human monitor's text, because QMP has no stable query for RAM blocks. */
 export async function readRamBlocks(qmp: QmpClient): Promise<RamBlockSizes> {
-  const command = { 'command-line': 'info ramblock' };
-  const table =
-    (await qmp.ask<string>('human-monitor-command', command).catch(nullIfQemuRefused)) ?? '';
-  // The columns are name, page size, offset and used bytes.
-  const rows = [...table.matchAll(/^ *(\S+) +\d+ \w+ +0x\w+ +(0x\w+)/gm)];
-  const sizes = rows.map(([, name = '', used]) => [name, Number(used)] as const);
+  const sizes = (await listRamBlocks(qmp)).map(({ name, sizeBytes }) => [name, sizeBytes] as const);
   const fixedSizeBlocks = sizes.filter(([name]) => !name.startsWith(RESIZABLE_BLOCK_PREFIX));
   return Object.fromEntries(fixedSizeBlocks.slice(0, RAM_BLOCKS_MAX));
 }

@@ -16,6 +16,7 @@ import { parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
+import { refuseIfStreamCrashesQemu } from '../../vmm/stream/emulation-faults.ts';
 import { isChrooted } from '../confinement/confinement.ts';
 import { checkTapsUnchanged } from '../network/changes.ts';
 import { checkRelativeDiskPaths, refuseRunningBlockJobs } from '../preflight.ts';
@@ -52,6 +53,7 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
   ]);
   checkMigratable(name, parseMigrationInfo(migration));
   refuseContainerizedQemu(name, pid, runDirectory);
+  if (!vm.isDirect) await refuseIfStreamCrashesQemu(qmp);
   if (verify !== 'off' && !vm.isDirect && readMemoryBlocks(launch).length === 0)
     await checkRamIsReadable(pid, vm.memoryBytes);
   const { copied, shared } = readDiskParameters({ disks, launch });

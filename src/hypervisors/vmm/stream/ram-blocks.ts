@@ -1,17 +1,15 @@
-/** Finds the RAM blocks of a VM's memory backends in its QEMU process. */
+/** Finds a VM's RAM blocks. It parses the human monitor's text, because QMP has no such queries. */
 import type { RamBlock } from '../../../ports/vmm/ram.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../../protocols/vmm/answers.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { totalBytesOf } from '../../../protocols/vmm/memory-blocks.ts';
-import { acceleratorOf } from '../accelerator.ts';
 import { canAccessProcessMemory, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
 
-/** Under emulation, earlier releases miss a write to a page that is still in a vCPU's TLB. */
-export const TCG_QEMU_MAJOR_MIN = 9;
-
 /** A line of `info mtree -f`: the first guest address, the region's name, and the offset in it. */
 const MTREE_RAM_LINE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
+/** A line of `info ramblock`: the name, the page size, the offset and the used bytes. */
+const RAM_BLOCK_LINE = /^ *(\S+) +\d+ \w+ +(0x\w+) +(0x\w+)/gm;
 /** The end of the answer to `gpa2hva`: the region's name, and the address in QEMU. */
 const GPA2HVA_REPLY = /\((\S+)\) is (0x[0-9a-f]+)/;
 
@@ -36,34 +34,17 @@ export async function findMemoryBlocks(
   return totalBytesOf(base) === memoryBytes ? [...base, ...(await blocksOf('dimm'))] : [];
 }
 
-/** The blocks in which QEMU may miss writes while it migrates. Empty if dwcp may not read them. */
-export async function findPoorlyTrackedBlocks(
-  qmp: QmpClient,
-  pid: number,
-): Promise<readonly RamBlock[]> {
-  const [{ qemu }, backends] = await Promise.all([
-    qmp.ask<{ readonly qemu: { readonly major: number } }>('query-version'),
-    qmp.ask('query-memdev').then(listOf),
-  ]);
-  // Later releases reset the TLB only for their first RAM block, so they still miss writes to
-  // further NUMA nodes and to memory modules.
-  const tracksEmulatedWrites = qemu.major >= TCG_QEMU_MAJOR_MIN && backends.length <= 1;
-  if (tracksEmulatedWrites || (await acceleratorOf(qmp)) !== 'tcg') return [];
-  if (!canAccessProcessMemory(pid)) return [];
-  return await locateBackends(qmp, backends);
-}
-
 /** Leaves out a backend that is not in the guest's address space. */
-async function locateBackends(
+export async function locateBackends(
   qmp: QmpClient,
   backends: ReturnType<typeof listOf>,
 ): Promise<readonly RamBlock[]> {
   if (backends.length === 0) return [];
-  const askHumanMonitor = async (line: string): Promise<string> =>
-    String(
-      await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfQemuRefused),
-    );
-  const ranges = [...(await askHumanMonitor('info mtree -f')).matchAll(MTREE_RAM_LINE)];
+  // The address spaces come in no fixed order, and memory modules are in two of them.
+  const views = (await askHumanMonitor(qmp, 'info mtree -f')).split('FlatView #');
+  const guestView = views.find((view) => view.includes(' AS "memory",')) ?? '';
+  const ranges = [...guestView.matchAll(MTREE_RAM_LINE)];
+  const listed = await listRamBlocks(qmp);
   const blocks: RamBlock[] = [];
   for (const { id, size } of backends) {
     const path = `/objects/${id}`;
@@ -71,10 +52,36 @@ async function locateBackends(
       ranges.find(([, , region]) => region === id || region === path) ?? [];
     if (name === undefined) continue;
     const [, regionName, hostAddress = ''] =
-      GPA2HVA_REPLY.exec(await askHumanMonitor(`gpa2hva 0x${start}`)) ?? [];
+      GPA2HVA_REPLY.exec(await askHumanMonitor(qmp, `gpa2hva 0x${start}`)) ?? [];
     if (regionName !== name) continue;
     const address = BigInt(hostAddress) - BigInt(`0x${offset}`);
-    blocks.push({ name, address, sizeBytes: numberOrNull(size) ?? 0 });
+    blocks.push({ name: streamNameOf(name, listed), address, sizeBytes: numberOrNull(size) ?? 0 });
   }
   return blocks;
+}
+
+/** A PCI device, such as virtio-mem, puts its address before the name of its memory. */
+function streamNameOf(region: string, listed: readonly ListedRamBlock[]): string {
+  if (listed.some(({ name }) => name === region)) return region;
+  return listed.find(({ name }) => name.endsWith(`/${region}`))?.name ?? region;
+}
+
+export interface ListedRamBlock extends Omit<RamBlock, 'address'> {
+  /** Its place in the one range in which QEMU tracks writes to all blocks. */
+  readonly offset: number;
+}
+
+export async function listRamBlocks(qmp: QmpClient): Promise<readonly ListedRamBlock[]> {
+  const rows = [...(await askHumanMonitor(qmp, 'info ramblock')).matchAll(RAM_BLOCK_LINE)];
+  return rows.map(([, name = '', offset, used]) => ({
+    name,
+    offset: Number(offset),
+    sizeBytes: Number(used),
+  }));
+}
+
+async function askHumanMonitor(qmp: QmpClient, line: string): Promise<string> {
+  return String(
+    await qmp.ask('human-monitor-command', { 'command-line': line }).catch(nullIfQemuRefused),
+  );
 }

@@ -8,11 +8,13 @@ import { readMemoryBlocks, totalBytesOf } from '../../../protocols/vmm/memory-bl
 import { DwcpError } from '../../../util/errors.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
-import { findMemoryBlocks, findPoorlyTrackedBlocks } from './ram-blocks.ts';
+import { findPoorlyTrackedBlocks, refuseIfStreamCrashesQemu } from './emulation-faults.ts';
+import { findMemoryBlocks } from './ram-blocks.ts';
 
 const UNCOVERED_MEMORY =
   "in QEMU's stream, memory modules are verified only if they are DIMMs and both hosts run 0.3.0 or later";
 
+/** Both drivers call this before QEMU's stream begins, so it also refuses one that would crash QEMU. */
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
   qmp: QmpClient,
@@ -27,6 +29,7 @@ export async function openSourceDigests(
     ),
     names.length > 0 ? findMemoryBlocks(qmp, { pid, memoryBytes }) : [],
     findPoorlyTrackedBlocks(qmp, pid),
+    refuseIfStreamCrashesQemu(qmp),
   ]);
   const blocks = names.map((name) => requireBlock(foundBlocks, name));
   const coveredBytes = blocks.length > 0 ? totalBytesOf(blocks) : memoryBytes;
