@@ -73,6 +73,8 @@ export class PageRounds {
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
   #firstRoundSlices: FirstRoundSlices | null = null;
+  #pauseRequestedAtUs: number | null = null;
+  #pauseDelayUs = 0;
   #hasTrackingBegun = false;
   /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
   #failure: DwcpError | null = null;
@@ -125,7 +127,14 @@ export class PageRounds {
   }
 
   round(done: Completion<RoundReport>): void {
+    if (this.#pauseRequestedAtUs !== null)
+      this.#pauseDelayUs = Math.floor(this.#host.nowUs() - this.#pauseRequestedAtUs);
     this.#begin(done, false);
+  }
+
+  /** A round that begins after this shows that the VM has not paused yet. */
+  notePauseRequested(): void {
+    this.#pauseRequestedAtUs = this.#host.nowUs();
   }
 
   /** Sends the last dirty pages. The VM and its devices must be paused. */
@@ -267,7 +276,7 @@ export class PageRounds {
     const report = { sentPages, remainingBytes: 0, elapsedUs, stopped: isLast };
     if (isLast) {
       this.#round = null;
-      return done(succeeded(report));
+      return done(succeeded({ ...report, pauseDelayUs: this.#pauseDelayUs }));
     }
     this.#scanAfterRound(scanUs, (scanOutcome) => {
       if (!scanOutcome.ok) return this.#failRound(round, scanOutcome.error);

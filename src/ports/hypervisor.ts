@@ -222,6 +222,8 @@ export interface OutgoingOptions extends TransferIdentity, StreamSourceOptions {
   /** The disks announced to the destination. Absent means none. */
   readonly disks?: readonly DiskDescription[];
   readonly maxDowntimeMs: number;
+  /** How far the limit may be raised if the migration does not converge; default not at all. */
+  readonly maxDowntimeCeilingMs?: number;
   readonly profile: TransferProfile;
   /** The hosts will compare the VM's memory; default false. */
   readonly verifies?: boolean;
@@ -313,6 +315,8 @@ export interface RoundReport {
    * not resume it.
    */
   readonly staysPaused?: boolean;
+  /** In the last round: the VM still ran for at least this long after `stopAndCopy`. Default 0. */
+  readonly pauseDelayUs?: number;
   /** Set in the last round if the hypervisor's dirty tracking is faulty, and no rescan made up for it. */
   readonly mayMissWrites?: boolean;
 }

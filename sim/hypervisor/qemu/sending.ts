@@ -20,6 +20,8 @@ const STEP_US = 1_000;
 const IDLE_STEP_US = 10_000;
 /** QEMU rereads its parameters at least this often, however low the bandwidth limit is. */
 const RATE_WINDOW_US = 100_000;
+/** One VM in four has video memory to send before it pauses, for up to this long. */
+const VIDEO_MEMORY_US_MAX = 500_000;
 const FINISH_US = [10, 20_000] as const;
 
 export class Sending {
@@ -36,6 +38,7 @@ export class Sending {
   #isAcknowledged = false;
   #isStepDue = false;
   #sentAtUs = 0;
+  #videoMemorySentAtUs = 0;
   #error: string | null = null;
 
   constructor(qemu: SimQemu) {
@@ -114,6 +117,9 @@ export class Sending {
       (qemu.settings.has('x-ignore-shared') ? FEATURE.ignoresShared : 0) |
       (qemu.settings.has('postcopy-ram') ? FEATURE.postcopy : 0);
     channel.write(record(RECORD.header, features));
+    if (qemu.settings.has('x-ignore-shared') && this.#random.below(4) === 0)
+      this.#videoMemorySentAtUs =
+        qemu.simHost.world.nowUs + this.#random.below(VIDEO_MEMORY_US_MAX);
     this.#link.ram.sync();
     this.#setStatus('active');
     this.#stepAfter(STEP_US / 10);
@@ -188,6 +194,7 @@ export class Sending {
       if (settings.has('auto-converge')) ram.autoConverge();
     }
     if (runs && settings.has('switchover-ack') && !this.#isAcknowledged) return;
+    if (this.#qemu.simHost.world.nowUs < this.#videoMemorySentAtUs) return;
     const fits = ram.left.length * this.#pageUs() <= settings.parameters['downtime-limit'] * 1_000;
     // With post-copy requested, QEMU still completes by pre-copy when the remainder fits.
     const isPrecopy = fits && (isPassOver || this.#wantsPostcopy);

@@ -53,6 +53,7 @@ export function buildOutgoingOptions(
     epoch,
     migrationId,
     maxDowntimeMs,
+    maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? maxDowntimeMs,
     maxBandwidth,
     memoryBytes,
     disks,

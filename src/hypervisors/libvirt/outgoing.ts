@@ -32,6 +32,7 @@ import { fieldsOf, listOf, numberOrNull } from '../../protocols/vmm/answers.ts';
 import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { readMemoryBlocks } from '../../protocols/vmm/memory-blocks.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
+import { DIRECT_DOWNTIME_LIMIT_MS } from '../../protocols/vmm/source/unshared-ram.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
@@ -145,7 +146,8 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#vm = vm;
     this.#options = options;
     this.#resources = resources;
-    this.#machine = new DomainSource(domain.id.name, options.maxDowntimeMs);
+    const limitMs = offer.path === 'direct' ? DIRECT_DOWNTIME_LIMIT_MS : options.maxDowntimeMs;
+    this.#machine = new DomainSource(domain.id.name, limitMs);
     this.#runner = new StateMachineRunner({
       machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
       process: domain,

@@ -19,7 +19,7 @@ const answer = (tag: 'leaveRamOut' | 'perform' | 'round' | 'lastRound', more = {
 
 /** A switchover whose Perform has begun. `next` names the effects of an input, without timers. */
 function performing() {
-  const source = new DirectDomainSource('web', false);
+  const source = new DirectDomainSource('web', false, { maxDowntimeMs: 300 });
   const next = (input: Input): string[] =>
     source
       .step(input)
@@ -41,9 +41,18 @@ test('the switchover pauses the VM, then sends the last pages, then the device s
 
 test('a copy round that began before the VM paused is followed by a final round', () => {
   const { next } = performing();
-  assert.deepEqual(next({ type: 'timer', tag: 'catchUp' }), ['round']);
+  assert.deepEqual(next({ type: 'timer', tag: 'catchUp' }), ['round', 'execute']);
   assert.deepEqual(next({ type: 'paused' }), []);
   assert.deepEqual(next(answer('round')), ['lastRound']);
+});
+
+test('the switchover fails if video memory does not converge under any allowed limit', () => {
+  const { next } = performing();
+  const effects = [2, 4, 6, 8].flatMap((normal) => {
+    const outcome = succeeded({ status: 'active', ram: { normal, total: 4096 } });
+    return next({ type: 'answer', tag: 'unsharedProgress', outcome });
+  });
+  assert.deepEqual(effects, ['execute', 'execute', 'execute', 'done false']);
 });
 
 test("the switchover fails if libvirt's Perform phase ends before the last pages have arrived", () => {
@@ -57,7 +66,7 @@ test("the switchover fails if libvirt's Perform phase ends before the last pages
 });
 
 test("after an abort, no late reply starts libvirt's Perform phase", () => {
-  const source = new DirectDomainSource('web', false);
+  const source = new DirectDomainSource('web', false, { maxDowntimeMs: 300 });
   source.step({ type: 'stopAndCopy' });
   source.step({ type: 'close' });
   assert.deepEqual(source.step(answer('leaveRamOut')), []);

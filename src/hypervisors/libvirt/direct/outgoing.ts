@@ -83,7 +83,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         onFailure: (error) => this.#runner.send({ type: 'pagesFailed', error }),
       },
     );
-    const machine = new DirectDomainSource(name, mustRecheckNestedVirt);
+    const machine = new DirectDomainSource(name, mustRecheckNestedVirt, options);
     const perform = (effect: DirectEffect): void => this.#perform(effect);
     this.#runner = new StateMachineRunner({ machine, process, clock, perform });
   }
@@ -125,6 +125,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
+    this.#pageRounds.notePauseRequested();
     this.#request({ type: 'stopAndCopy' }, done);
   }
 

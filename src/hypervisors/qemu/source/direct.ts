@@ -38,7 +38,7 @@ export class DirectOutgoing implements OutgoingMigration {
    * never touched are not sent.
    */
   constructor(
-    dependencies: SourceDependencies & Pick<DirectOptions, 'mayRunNestedGuest'>,
+    dependencies: SourceDependencies & Pick<DirectOptions, 'mayRunNestedGuest' | 'limits'>,
     ram: TrackedRam,
     isDestinationRamZeroed: boolean,
   ) {
@@ -69,6 +69,7 @@ export class DirectOutgoing implements OutgoingMigration {
       throw error;
     }
     const machine = new DirectSource(guestName, isPausedByOperator, {
+      limits: dependencies.limits,
       socketPath,
       copiesDisks: hasDisks,
       mayRunNestedGuest,
@@ -99,6 +100,7 @@ export class DirectOutgoing implements OutgoingMigration {
 
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#dependencies.stopDeduplication();
+    this.#rounds.notePauseRequested();
     this.#runner.request({ type: 'stopAndCopy' }, done);
   }
 
@@ -140,6 +142,8 @@ export class DirectOutgoing implements OutgoingMigration {
   #perform(effect: DirectEffect): void {
     const { process } = this.#dependencies.vm;
     switch (effect.type) {
+      case 'round':
+        return this.round(this.#runner.answer(effect.tag));
       case 'lastRound':
         return this.#rounds.sendLastRound(
           this.#failIfRamTruncated(this.#runner.answer(effect.tag)),

@@ -14,7 +14,7 @@ import {
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { decodeQemuEndpoint, type StreamPathOffer } from '../../../protocols/vmm/endpoint.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
-import { needsSwitchoverAck } from '../../../protocols/vmm/settings.ts';
+import { needsSwitchoverAck, UNLIMITED_DOWNTIME_MS } from '../../../protocols/vmm/settings.ts';
 import {
   chooseDataPath,
   type DataPath,
@@ -199,7 +199,14 @@ function* openDirect(
     yield* closeUnusedTracking(pendingTrackedRam);
     throw error;
   }
-  return new DirectOutgoing(dependencies, yield* pendingTrackedRam, isDestinationRamEmpty);
+  // Dirty bitmaps need the limit that `enableBitmapMigration` set, which must not come down.
+  const hasBitmaps = confirmedBitmapsOf(context.options).length > 0;
+  const limits = hasBitmaps ? { maxDowntimeMs: UNLIMITED_DOWNTIME_MS } : context.options;
+  return new DirectOutgoing(
+    { ...dependencies, limits },
+    yield* pendingTrackedRam,
+    isDestinationRamEmpty,
+  );
 }
 
 function* closeUnusedTracking(pendingTrackedRam: Steps<TrackedRam>): Steps<void> {

@@ -18,11 +18,18 @@ import { setCapabilitiesCommand } from '../../vmm/settings.ts';
 import { nestedGuestSwitchoverError, QUERY_NESTING } from '../../vmm/source/nesting.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
+import {
+  AWAIT_FIRST_CATCH_UP,
+  AWAIT_NEXT_CATCH_UP,
+  CANCEL_CATCH_UP,
+  type DowntimeLimits,
+  QUERY_UNSHARED_PROGRESS,
+  UnsharedRamConvergence,
+  type UnsharedRamTag,
+} from '../../vmm/source/unshared-ram.ts';
 
 /** Set as late as possible, because `virsh managedsave` would leave the RAM out too. */
 const IGNORE_SHARED_RAM_COMMAND = setCapabilitiesCommand({ 'x-ignore-shared': true });
-/** QEMU sends its video memory before it pauses the VM. Rounds keep up with the guest meanwhile. */
-const CATCH_UP_ROUND_DELAY_MS = 200;
 
 type Phase =
   | 'copying'
@@ -59,7 +66,7 @@ export type DirectRequestTag =
   | ThrottleTag
   | SelfTaggedEffectType
   | 'leaveRamOut'
-  | 'catchUp'
+  | UnsharedRamTag
   | 'nesting';
 
 export type DirectInput =
@@ -74,22 +81,17 @@ export type DirectEffect =
 
 type Effects = readonly (DirectEffect | QemuProcessEffect<DirectRequestTag>)[];
 
-const SET_CATCH_UP_ROUND_TIMER = {
-  type: 'setTimer',
-  tag: 'catchUp',
-  afterMs: CATCH_UP_ROUND_DELAY_MS,
-} as const;
-const CANCEL_CATCH_UP_ROUND_TIMER = { type: 'cancelTimer', tag: 'catchUp' } as const;
-
 export class DirectDomainSource {
   readonly #vm: string;
   readonly #mayRunNestedGuests: boolean;
   readonly #phases: PhaseMachine<Phase>;
+  readonly #unsharedRam: UnsharedRamConvergence;
   readonly #throttle = new VcpuThrottle();
   #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
 
   /** `mayRunNestedGuests`: the guest may start a nested guest during the migration. */
-  constructor(vm: string, mayRunNestedGuests: boolean) {
+  constructor(vm: string, mayRunNestedGuests: boolean, limits: DowntimeLimits) {
+    this.#unsharedRam = new UnsharedRamConvergence(limits);
     this.#vm = vm;
     this.#mayRunNestedGuests = mayRunNestedGuests;
     this.#phases = new PhaseMachine(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
@@ -109,12 +111,12 @@ export class DirectDomainSource {
         );
       case 'paused':
         // The throttle stays until now, or the VM would dirty more than the last round may carry.
-        return [CANCEL_CATCH_UP_ROUND_TIMER, ...this.#throttle.lift(), ...this.#onPaused()];
+        return [CANCEL_CATCH_UP, ...this.#throttle.lift(), ...this.#onPaused()];
       case 'answer':
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'renewal') return this.#throttle.renew();
-        return this.#enter('catchingUp', { type: 'round' });
+        return this.#enter('catchingUp', { type: 'round' }, QUERY_UNSHARED_PROGRESS);
       case 'pagesFailed':
         if (this.#phases.is('copying', 'copied')) return [{ type: 'fail', error: input.error }];
         return this.#fail(input.error);
@@ -122,7 +124,7 @@ export class DirectDomainSource {
       case 'exited':
         return [];
       case 'close':
-        return this.#enter('closed', CANCEL_CATCH_UP_ROUND_TIMER, ...this.#throttle.lift());
+        return this.#enter('closed', CANCEL_CATCH_UP, ...this.#throttle.lift());
       default:
         return unreachable(input);
     }
@@ -136,13 +138,15 @@ export class DirectDomainSource {
 
   #onReply(tag: DirectRequestTag, outcome: Outcome<unknown>): Effects {
     if (tag === 'throttle') return this.#throttle.onReply(outcome);
-    if (tag === 'renewal') return [];
+    if (tag === 'renewal' || tag === 'unsharedLimit') return [];
+    if (tag === 'unsharedProgress')
+      return outcome.ok ? this.#onUnsharedProgress(outcome.value) : [];
     if (!outcome.ok) return this.#fail(outcome.error);
     switch (tag) {
       case 'leaveRamOut':
-        return this.#enter('pausing', SET_CATCH_UP_ROUND_TIMER, { type: 'perform' });
+        return this.#enter('pausing', AWAIT_FIRST_CATCH_UP, { type: 'perform' });
       case 'round':
-        if (this.#phases.is('catchingUp')) return this.#enter('pausing', SET_CATCH_UP_ROUND_TIMER);
+        if (this.#phases.is('catchingUp')) return this.#enter('pausing', AWAIT_NEXT_CATCH_UP);
         return this.#enter('lastRound', { type: 'lastRound' });
       case 'lastRound':
         this.#lastRoundReport = outcome.value as RoundReport;
@@ -162,6 +166,12 @@ export class DirectDomainSource {
     }
   }
 
+  #onUnsharedProgress(answer: unknown): Effects {
+    if (!this.#phases.is('pausing', 'catchingUp')) return [];
+    const next = this.#unsharedRam.onProgress(answer);
+    return next.ok ? next.value : this.#fail(next.error);
+  }
+
   #completeStopAndCopy(): Effects {
     return this.#enter('copied', requestSucceeded('stopAndCopy', this.#lastRoundReport));
   }
@@ -172,7 +182,7 @@ export class DirectDomainSource {
   }
 
   #fail(error: DwcpError): Effects {
-    return this.#enter('failed', CANCEL_CATCH_UP_ROUND_TIMER, requestFailed('stopAndCopy', error));
+    return this.#enter('failed', CANCEL_CATCH_UP, requestFailed('stopAndCopy', error));
   }
 }
 

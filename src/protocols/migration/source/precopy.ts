@@ -249,6 +249,7 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
     state.verifyMode = 'strict';
     state.omitsVerificationFromResult = false;
   }
+  if (state.vmPausedAtUs !== null) state.vmPausedAtUs += outcome.value.pauseDelayUs ?? 0;
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
   state.enterPhase('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');

@@ -28,6 +28,15 @@ import {
 } from '../../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 import {
+  AWAIT_FIRST_CATCH_UP,
+  AWAIT_NEXT_CATCH_UP,
+  CANCEL_CATCH_UP,
+  type DowntimeLimits,
+  QUERY_UNSHARED_PROGRESS,
+  UnsharedRamConvergence,
+  type UnsharedRamTag,
+} from '../../vmm/source/unshared-ram.ts';
+import {
   isLiveRunState,
   isPausedByMigration,
   mayBeRunning,
@@ -58,6 +67,9 @@ type Phase =
   | 'leavingRamOut'
   /** QEMU's migration has been started, and has not reached `pre-switchover` yet. */
   | 'pausing'
+  | 'catchingUp'
+  /** The VM is paused, and the round that began while it ran has not ended yet. */
+  | 'endingRound'
   | 'checkingNesting'
   | 'lastRound'
   | 'continuing'
@@ -74,7 +86,9 @@ const TRANSITIONS: Transitions<Phase> = {
   checking: ['recordingCause', 'leavingRamOut', ...FINAL_PHASES],
   recordingCause: ['leavingRamOut', ...FINAL_PHASES],
   leavingRamOut: ['pausing', ...FINAL_PHASES],
-  pausing: ['checkingNesting', 'lastRound', ...FINAL_PHASES],
+  pausing: ['catchingUp', 'checkingNesting', 'lastRound', ...FINAL_PHASES],
+  catchingUp: ['pausing', 'endingRound', ...FINAL_PHASES],
+  endingRound: ['checkingNesting', 'lastRound', ...FINAL_PHASES],
   checkingNesting: ['lastRound', ...FINAL_PHASES],
   lastRound: ['continuing', 'sendingDevices', ...FINAL_PHASES],
   continuing: ['sendingDevices', ...FINAL_PHASES],
@@ -86,7 +100,14 @@ const TRANSITIONS: Transitions<Phase> = {
   closed: [],
 };
 
-export type DirectTag = Phase | ThrottleTag | 'migrate' | 'sideCheck' | 'watch' | 'whyEnded';
+export type DirectTag =
+  | Phase
+  | ThrottleTag
+  | UnsharedRamTag
+  | 'migrate'
+  | 'sideCheck'
+  | 'watch'
+  | 'whyEnded';
 
 export type DirectInput =
   | { readonly type: 'stopAndCopy' | 'freezeForSwitchover' | 'close' }
@@ -95,6 +116,7 @@ export type DirectInput =
 
 export type DirectEffect =
   | ThrottleEffect
+  | { readonly type: 'round'; readonly tag: DirectTag }
   /** Scans and sends the last pages. Answered with their `RoundReport`. */
   | { readonly type: 'lastRound'; readonly tag: DirectTag }
   /**
@@ -110,9 +132,10 @@ const SET_HANG_POLL_TIMER = {
   tag: 'watch',
   afterMs: HANG_POLL_INTERVAL_MS,
 } as const;
-const CANCEL_HANG_POLL_TIMER = { type: 'cancelTimer', tag: 'watch' } as const;
+const CANCEL_TIMERS: Effects = [{ type: 'cancelTimer', tag: 'watch' }, CANCEL_CATCH_UP];
 
 export interface DirectOptions {
+  readonly limits: DowntimeLimits;
   /** Where QEMU writes the device state. */
   readonly socketPath: string;
   /** Disks are copied too, so `OutgoingDisks` lets QEMU continue once it has read their last blocks. */
@@ -125,6 +148,7 @@ export class DirectSource {
   readonly #vm: string;
   readonly #options: DirectOptions;
   readonly #phases: PhaseMachine<Phase>;
+  readonly #unsharedRam: UnsharedRamConvergence;
   readonly #throttle = new VcpuThrottle();
   #isPausedByOperator: boolean;
   #lastRoundReport: RoundReport = { sentPages: 0, remainingBytes: 0, elapsedUs: 1, stopped: true };
@@ -143,6 +167,7 @@ export class DirectSource {
   constructor(vm: string, isPausedByOperator: boolean, options: DirectOptions) {
     this.#vm = vm;
     this.#options = options;
+    this.#unsharedRam = new UnsharedRamConvergence(options.limits);
     this.#isPausedByOperator = isPausedByOperator;
     this.#phases = new PhaseMachine(`the direct migration of "${vm}"`, TRANSITIONS, 'copying');
   }
@@ -167,6 +192,7 @@ export class DirectSource {
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'renewal') return this.#throttle.renew();
+        if (input.tag === 'catchUp') return this.#catchUp();
         // Poll QEMU while waiting for it to pause the VM. A hung QEMU sends no event, so only a
         // command that times out reveals the hang.
         return [SET_HANG_POLL_TIMER, execute('watch', 'query-status')];
@@ -178,7 +204,7 @@ export class DirectSource {
         return [];
       case 'close':
         this.#phases.enter('closed');
-        return [CANCEL_HANG_POLL_TIMER, ...this.#throttle.lift()];
+        return [...CANCEL_TIMERS, ...this.#throttle.lift()];
       default:
         return unreachable(input);
     }
@@ -189,7 +215,12 @@ export class DirectSource {
       case 'throttle':
         return this.#throttle.onReply(outcome);
       case 'renewal':
+      case 'unsharedLimit':
         return [];
+      case 'unsharedProgress':
+        return outcome.ok ? this.#onUnsharedProgress(outcome.value) : [];
+      case 'catchUp':
+        return this.#onCaughtUp(outcome);
       case 'migrate':
         return outcome.ok ? [] : this.#onUnsolicitedError(outcome.error);
       case 'watch':
@@ -225,7 +256,10 @@ export class DirectSource {
       }
       case 'leavingRamOut':
         this.#phases.enter('pausing');
-        return [execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` })];
+        return [
+          AWAIT_FIRST_CATCH_UP,
+          execute('migrate', 'migrate', { uri: `unix:${this.#options.socketPath}` }),
+        ];
       case 'checkingNesting': {
         const error = nestedGuestSwitchoverError(this.#vm, answer);
         return error === null ? this.#beginLastRound() : this.#fail(error);
@@ -247,6 +281,35 @@ export class DirectSource {
       default:
         return this.#continueIfCheckPassed();
     }
+  }
+
+  #catchUp(): Effects {
+    this.#phases.enter('catchingUp');
+    return [{ type: 'round', tag: 'catchUp' }, QUERY_UNSHARED_PROGRESS];
+  }
+
+  #onCaughtUp(outcome: Outcome<unknown>): Effects {
+    if (this.#phases.is('failed')) return [];
+    if (!outcome.ok) return this.#fail(outcome.error);
+    if (this.#phases.is('endingRound')) return this.#onPaused();
+    this.#phases.enter('pausing');
+    return [AWAIT_NEXT_CATCH_UP];
+  }
+
+  #onUnsharedProgress(answer: unknown): Effects {
+    if (!this.#phases.is('pausing', 'catchingUp')) return [];
+    const next = this.#unsharedRam.onProgress(answer);
+    return next.ok ? next.value : this.#fail(next.error);
+  }
+
+  #onPaused(): Effects {
+    if (this.#phases.is('catchingUp')) {
+      this.#phases.enter('endingRound');
+      return [];
+    }
+    return this.#options.mayRunNestedGuest
+      ? this.#sendCommand('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
+      : this.#beginLastRound();
   }
 
   #beginLastRound(): Effects {
@@ -295,12 +358,9 @@ export class DirectSource {
   #onQmpEvent(event: QmpEvent): Effects {
     if (event.name === 'RESUME') return this.#onResumed();
     const status = migrationStatus(event);
-    if (status === 'pre-switchover' && this.#phases.is('pausing')) {
-      const next = this.#options.mayRunNestedGuest
-        ? this.#sendCommand('checkingNesting', QUERY_NESTING.command, QUERY_NESTING.args)
-        : this.#beginLastRound();
+    if (status === 'pre-switchover' && this.#phases.is('pausing', 'catchingUp')) {
       // The throttle stays until now, or the VM would dirty more than the last round may carry.
-      return [CANCEL_HANG_POLL_TIMER, ...this.#throttle.lift(), ...next];
+      return [...CANCEL_TIMERS, ...this.#throttle.lift(), ...this.#onPaused()];
     }
     if (status !== 'failed' && status !== 'cancelled') return [];
     this.#finalMigrationStatus = status;
@@ -319,7 +379,7 @@ export class DirectSource {
   }
 
   get #isPausing(): boolean {
-    return this.#phases.is('leavingRamOut', 'pausing');
+    return this.#phases.is('leavingRamOut', 'pausing', 'catchingUp');
   }
 
   #startConcurrentCheck(type: 'checkUnchanged' | 'checkRamLeftOut'): Effects[number] {
@@ -347,6 +407,6 @@ export class DirectSource {
       : 'stopAndCopy';
     this.#phases.enter('failed');
     this.#awaitsConcurrentCheck = false;
-    return [CANCEL_HANG_POLL_TIMER, requestFailed(request, error)];
+    return [...CANCEL_TIMERS, requestFailed(request, error)];
   }
 }

@@ -14,6 +14,7 @@ import {
   refusalOfRunState,
   runStateOf,
 } from '../status.ts';
+import { DIRECT_DOWNTIME_LIMIT_MS } from './unshared-ram.ts';
 
 /**
  * The `downtime-limit` given to QEMU. QEMU pauses the VM as soon as the remaining memory fits its
@@ -21,11 +22,6 @@ import {
  * knows the link's rates, pauses the VM.
  */
 export const STREAM_DOWNTIME_LIMIT_MS = 5;
-/**
- * QEMU's `downtime-limit` when dwcp copies the shared RAM itself. QEMU then sends only unshared
- * memory, such as video RAM.
- */
-const DIRECT_DOWNTIME_LIMIT_MS = 20;
 
 export function throwIfAlreadyMigrating(vm: string, info: MigrationInfo): void {
   if (isMigrationOver(info)) return;

@@ -10,6 +10,7 @@ interface Effect<Tag> {
   readonly type: string;
   readonly tag?: Tag;
   readonly command?: string;
+  readonly args?: Readonly<Record<string, unknown>>;
   readonly cause?: string;
   readonly request?: string;
   readonly outcome?: Outcome<unknown>;

@@ -10,11 +10,13 @@ import { Bench, TIMEOUT } from './bench.ts';
 
 type DirectSourceBench = Bench<DirectTag, DirectInput>;
 
+const limits = { maxDowntimeMs: 300, maxDowntimeCeilingMs: 1000 };
 const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a disc was changed');
 
 function pausing(hasDisks = false, status = 'running'): DirectSourceBench {
   const bench: DirectSourceBench = new Bench(
     new DirectSource('vm', false, {
+      limits,
       socketPath: '/out',
       copiesDisks: hasDisks,
       mayRunNestedGuest: false,
@@ -40,6 +42,31 @@ test('the last scan waits for QEMU to pause, and the device state is sent after 
   assert.deepEqual(inLastRound().answer('lastRound').pending, ['checkRamLeftOut']);
   const bench = freezingSource().status('finish-migrate').answer('checkUnchanged').answer('freeze');
   assert.deepEqual(bench.results, ['stopAndCopy ok', 'freezeForSwitchover ok']);
+});
+
+test('rounds go on until QEMU pauses the VM, and one that spans the pause is not the last', () => {
+  const bench = pausing().tick().answer('round').tick();
+  bench.event('MIGRATION', { status: 'pre-switchover' });
+  assert.ok(!bench.pending.includes('lastRound'));
+  bench.answer('round').answer('checkRamLeftOut').answer('lastRound').answer('migrate-continue');
+  assert.deepEqual(bench.results, ['stopAndCopy ok']);
+  assert.ok(!bench.tick().pending.includes('round'));
+});
+
+test("busy video memory raises QEMU's limit up to the ceiling, and then fails the migration", () => {
+  const bench = pausing();
+  for (const normal of [9, 11, 12, 22, 33, 43, 44]) {
+    assert.deepEqual(bench.results, []);
+    bench
+      .tick()
+      .answer('query-migrate', { status: 'active', ram: { normal, total: 40_960 } })
+      .answer('round');
+  }
+  assert.deepEqual(
+    bench.effects.flatMap(({ args }) => args?.['downtime-limit'] ?? []),
+    [150, 300, 1000],
+  );
+  assert.deepEqual(bench.results, ['stopAndCopy ERR_DWCP_NOT_CONVERGING']);
 });
 
 test('when disks are copied, QEMU stays in pre-switchover after the last round, and a changed drive fails the freeze', () => {
@@ -79,12 +106,14 @@ test('a VM is not frozen for switchover if it was modified, is running, or was r
 
 test('a QEMU that hangs while it pauses fails the switchover', () => {
   const bench = pausing().tick().answer('query-status', TIMEOUT);
+  bench.answer('round', TIMEOUT).answer('query-migrate', TIMEOUT);
   assert.deepEqual([bench.results, bench.tick().pending], [['stopAndCopy ERR_DWCP_TIMEOUT'], []]);
 });
 
 function throttled(): DirectSourceBench {
   const bench: DirectSourceBench = new Bench(
     new DirectSource('vm', false, {
+      limits,
       socketPath: '/out',
       copiesDisks: false,
       mayRunNestedGuest: false,
@@ -134,7 +163,7 @@ test('no device state is sent after an abort', () => {
 
 test('QEMU is not told to migrate in a run state that is not known to be safe', () => {
   for (const status of ['restore-vm', 'save-vm', 'debug', 'of-a-later-qemu']) {
-    const options = { socketPath: '/out', copiesDisks: false, mayRunNestedGuest: false };
+    const options = { limits, socketPath: '/out', copiesDisks: false, mayRunNestedGuest: false };
     const bench: DirectSourceBench = new Bench(new DirectSource('vm', false, options));
     bench.send({ type: 'stopAndCopy' }).status(status).answer('checkUnchanged');
     assert.deepEqual([bench.pending, bench.results], [[], ['stopAndCopy ERR_DWCP_GUEST_STATE']]);
