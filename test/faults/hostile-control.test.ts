@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { randomBytes } from 'node:crypto';
 import { connect as connectTcp } from 'node:net';
 import { after, before, test } from 'node:test';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
@@ -74,7 +73,8 @@ test('a client that does not speak TLS is refused, with a single protocol error'
   const gone = new Promise((resolve) => socket.on('close', resolve));
   socket.on('error', () => {});
   socket.resume();
-  socket.write(randomBytes(512));
+  // Random bytes would now and then begin like a TLS record, whose rest the listener would await.
+  socket.write('SSH-2.0-OpenSSH_9.2\r\n');
   await gone;
   await until(() => refused.length > 0);
   assert.equal(refused.length, 1);
