@@ -13,7 +13,7 @@ import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
-import { StartOverError } from '../../../protocols/migration/errors.ts';
+import { missedWritesError, StartOverError } from '../../../protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -30,7 +30,7 @@ import {
   POSTCOPY_UNACKED_WINDOW_BYTES,
   passThroughCarrier,
 } from '../../vmm/carrier.ts';
-import { withMissedWritesInReport } from '../../vmm/missed-writes.ts';
+import { mayMissWrites, withMissedWritesInReport } from '../../vmm/missed-writes.ts';
 import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
@@ -122,6 +122,11 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   stopForPostcopy(done: Completion<void>): void {
+    const { vm, options } = this.#dependencies;
+    if (options.verifies && mayMissWrites(this.#digests)) {
+      const error = missedWritesError('the migration would need post-copy, which is not verified');
+      return vm.memory.host.later(() => done(failed(error)));
+    }
     this.#runner.request({ type: 'stopForPostcopy' }, done);
   }
 

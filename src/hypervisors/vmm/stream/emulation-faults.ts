@@ -37,7 +37,7 @@ export async function refuseIfStreamCrashesQemu(qmp: QmpClient): Promise<void> {
   if (larger === undefined || !isLiveRunState(runStateOf(await qmp.ask('query-status')))) return;
   const what = `without KVM, this QEMU crashes when it migrates a running VM whose memory "${larger.name}" is larger than its first memory backend`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Keep the VM paused while it migrates, or restart it with KVM or with its largest memory backend first.',
+    hint: 'Keep the VM paused while it migrates, or restart it with KVM or with its largest memory backend first. RAM from -m alone comes last, unless -machine memory-backend= names it.',
   });
 }
 
