@@ -105,6 +105,8 @@ export type DirectTag =
   | ThrottleTag
   | UnsharedRamTag
   | 'migrate'
+  | 'runState'
+  | 'pauseCause'
   | 'sideCheck'
   | 'watch'
   | 'whyEnded';
@@ -221,7 +223,10 @@ export class DirectSource {
         return outcome.ok ? this.#onUnsharedProgress(outcome.value) : [];
       case 'catchUp':
         return this.#onCaughtUp(outcome);
+      case 'runState':
+        return outcome.ok ? this.#onRunStateChanged(runStateOf(outcome.value)) : [];
       case 'migrate':
+      case 'pauseCause':
         return outcome.ok ? [] : this.#onUnsolicitedError(outcome.error);
       case 'watch':
         return outcome.ok || !this.#isPausing ? [] : this.#fail(outcome.error);
@@ -302,6 +307,13 @@ export class DirectSource {
     return next.ok ? next.value : this.#fail(next.error);
   }
 
+  #onRunStateChanged(runState: string): Effects {
+    if (isPausedByMigration(runState) || this.#phases.is('failed')) return [];
+    this.#isPausedByOperator = !isLiveRunState(runState);
+    const cause = pauseCauseWhileMigrating(this.#isPausedByOperator);
+    return [{ type: 'recordPauseCause', tag: 'pauseCause', cause }];
+  }
+
   #onPaused(): Effects {
     if (this.#phases.is('catchingUp')) {
       this.#phases.enter('endingRound');
@@ -356,6 +368,9 @@ export class DirectSource {
   }
 
   #onQmpEvent(event: QmpEvent): Effects {
+    // Only the run state tells an operator's pause from that of QEMU's migration.
+    if (this.#isPausing && (event.name === 'STOP' || event.name === 'RESUME'))
+      return [execute('runState', 'query-status')];
     if (event.name === 'RESUME') return this.#onResumed();
     const status = migrationStatus(event);
     if (status === 'pre-switchover' && this.#phases.is('pausing', 'catchingUp')) {

@@ -37,7 +37,7 @@ function freezingSource(): DirectSourceBench {
 }
 
 test('the last scan waits for QEMU to pause, and the device state is sent after the last pages', () => {
-  assert.deepEqual(pausing().event('STOP').pending, []);
+  assert.deepEqual(pausing().event('STOP').status('finish-migrate').pending, []);
   assert.deepEqual(inLastRound().answer('checkRamLeftOut').pending, ['lastRound']);
   assert.deepEqual(inLastRound().answer('lastRound').pending, ['checkRamLeftOut']);
   const bench = freezingSource().status('finish-migrate').answer('checkUnchanged').answer('freeze');
@@ -67,6 +67,26 @@ test("busy video memory raises QEMU's limit up to the ceiling, and then fails th
     [150, 300, 1000],
   );
   assert.deepEqual(bench.results, ['stopAndCopy ERR_DWCP_NOT_CONVERGING']);
+});
+
+test('a pause or a resume while QEMU sends video memory holds at the destination', () => {
+  for (const [before, event, after, cause] of [
+    ['running', 'STOP', 'paused', 'own'],
+    ['paused', 'RESUME', 'running', 'moving'],
+  ] as const) {
+    const bench = pausing(true, before)
+      .event(event)
+      .status(after)
+      .answer(`recordPauseCause ${cause}`);
+    bench
+      .event('MIGRATION', { status: 'pre-switchover' })
+      .answer('checkRamLeftOut')
+      .answer('lastRound');
+    assert.deepEqual(bench.effects.at(-1)?.outcome, {
+      ok: true,
+      value: { staysPaused: after === 'paused' },
+    });
+  }
 });
 
 test('when disks are copied, QEMU stays in pre-switchover after the last round, and a changed drive fails the freeze', () => {
