@@ -199,7 +199,7 @@ function* openDirect(
     yield* closeUnusedTracking(pendingTrackedRam);
     throw error;
   }
-  // Dirty bitmaps need the limit that `enableBitmapMigration` set, which must not come down.
+  // With dirty bitmaps QEMU's limit no longer stands for a time, and may not be lowered.
   const hasBitmaps = confirmedBitmapsOf(context.options).length > 0;
   const limits = hasBitmaps ? { maxDowntimeMs: UNLIMITED_DOWNTIME_MS } : context.options;
   return new DirectOutgoing(

@@ -4,6 +4,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { command, type QmpSequence, runCommands } from '../../vmm/qmp-sequence.ts';
 import { setCapabilitiesCommand, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../../vmm/source/prepare.ts';
+import { DIRECT_DOWNTIME_LIMIT_MS } from '../../vmm/source/unshared-ram.ts';
 
 /** The bitmaps of one block node. */
 export interface CarriedBitmaps {
@@ -45,24 +46,25 @@ export function* enableBitmapMigration(
   });
   // QEMU sends bitmaps only while the VM is paused, but until then counts each bit as a byte that
   // remains. Unless its threshold allows for that, it never ends a round and never pauses the VM.
-  const thresholdParameters = isDirect
-    ? { 'downtime-limit': UNLIMITED_DOWNTIME_MS }
-    : streamThresholdParameters(settings, carriedBitmaps);
+  const thresholdParameters = thresholdParametersFor(settings, carriedBitmaps, isDirect);
   yield* runCommands(
     setCapabilitiesCommand({ 'dirty-bitmaps': true }),
     command('migrate-set-parameters', { 'block-bitmap-mapping': mapping, ...thresholdParameters }),
   );
 }
 
-function streamThresholdParameters(
+function thresholdParametersFor(
   settings: MigrationSettings,
   carriedBitmaps: readonly CarriedBitmaps[],
+  isDirect: boolean,
 ): MigrationSettings['parameters'] {
   const totalBits = carriedBitmaps.reduce((sum, { bits }) => sum + bits, 0);
   if ('avail-switchover-bandwidth' in settings.parameters) {
     const bytes = totalBits + ROUND_END_RAM_BYTES_MAX;
-    return { 'avail-switchover-bandwidth': Math.ceil((bytes * 1000) / STREAM_DOWNTIME_LIMIT_MS) };
+    const limitMs = isDirect ? DIRECT_DOWNTIME_LIMIT_MS : STREAM_DOWNTIME_LIMIT_MS;
+    return { 'avail-switchover-bandwidth': Math.ceil((bytes * 1000) / limitMs) };
   }
+  if (isDirect) return { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
   if (totalBits <= OLD_QEMU_BITMAP_BITS_MAX) return {};
   const names = carriedBitmaps.flatMap((each) => each.names).join(', ');
   const what = `the VM's dirty bitmaps (${names}) are too large for QEMU before 8.2, which may never finish the migration`;

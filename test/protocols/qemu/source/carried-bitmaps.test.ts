@@ -19,3 +19,9 @@ test('large dirty bitmaps are refused with QEMU before 8.2, except on the direct
   assert.throws(() => commandsFor(OLD_QEMU, 2 ** 20 + 1), /\(backup\) are too large/);
   assert.match(commandsFor(OLD_QEMU, 2 ** 24, true), /block-bitmap-mapping/);
 });
+
+test('on the direct path, dirty bitmaps do not let QEMU pause before it has sent the video memory', () => {
+  // 1 MiB for the bitmap and 1 MiB of memory, in 20 ms.
+  assert.match(commandsFor(NEW_QEMU, 2 ** 20, true), /"avail-switchover-bandwidth":104857600/);
+  assert.doesNotMatch(commandsFor(NEW_QEMU, 2 ** 20, true), /downtime-limit/);
+});
