@@ -82,14 +82,3 @@ test('an emulated VM whose later memory backend is the larger would crash QEMU, 
     const { verified, comparedPages } = await migrate();
     assert.deepEqual([verified, comparedPages], [true, 5 * PAGES]);
   }));
-
-test('an emulated VM with a DIMM stays on its source rather than lose writes in post-copy', () =>
-  withHosts(async (hosts) => {
-    await start(hosts, [...EXPANDABLE, ...filledDimm('small', '32M', '0x100000000')], 'stream');
-    const hurried = { to: 'b', maxDowntimeMs: 1, maxBandwidth: 2_000_000, allowPostcopy: true };
-    await assert.rejects(
-      hosts.a.migrate('vm', hurried, () => {}),
-      /misses writes.*post-copy/,
-    );
-    await countsOn(hosts.watch, 2);
-  }));

@@ -27,7 +27,10 @@ interface Hosts {
   ): () => boolean;
 }
 
-async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
+async function withGuest(
+  work: (hosts: Hosts) => Promise<void>,
+  moreArgs: readonly string[] = [],
+): Promise<void> {
   const busy: LinuxGuestCommandLine = await prepareLinuxVm(
     'counter',
     128 * MIB,
@@ -47,7 +50,7 @@ async function withGuest(work: (hosts: Hosts) => Promise<void>): Promise<void> {
   try {
     const [a, b] = [cluster.clients.get('a'), cluster.clients.get('b')];
     assert.ok(a !== undefined && b !== undefined);
-    await a.startGuest('qemu', GUEST, { args: busy.args });
+    await a.startGuest('qemu', GUEST, { args: [...busy.args, ...moreArgs] });
     await watch.ready();
     const fail: Hosts['fail'] = (point, failPointHost = 'a') => {
       const path = failPoint(directory, failPointHost);
@@ -89,6 +92,18 @@ test('a VM that does not converge migrates by post-copy if allowed, keeps counti
     assert.deepEqual([back.postcopy, back.verified], [false, true]);
     assert.equal(watch.fault, null);
   }));
+
+test('an emulated VM with a second memory backend stays on its source rather than lose writes in post-copy', () =>
+  withGuest(
+    async ({ a }) => {
+      await assert.rejects(
+        a.migrate(GUEST, HURRIED, () => {}),
+        /misses writes.*would need post-copy/,
+      );
+      await until(async () => (await states(a)).join() === 'running');
+    },
+    ['-object', 'memory-backend-ram,id=more,size=16M'],
+  ));
 
 test('a post-copy migration completes without losing a page after its link is cut', () =>
   withGuest(async (hosts) => {
