@@ -130,12 +130,11 @@ test('a VM with an undeclared local disk or with RAM that cannot be verified is 
     execFileSync('truncate', ['-s', '1M', cluster.host('a').file('disk.raw')]);
     const drive = ['-drive', `if=none,id=d0,format=raw,file=${disk}`];
     const device = ['-device', 'virtio-blk-pci,drive=d0'];
-    const halves = ['n0', 'n1'].flatMap((id) => {
-      return ['-object', `memory-backend-ram,id=${id},size=32M`, '-numa', `node,memdev=${id}`];
-    });
-    const machine = ['-machine', 'q35,accel=tcg', '-m', '64M', '-nodefaults'];
+    // A single private backend is found by its size, which the video memory has too.
+    const ram = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
+    const video = ['-device', 'VGA,romfile=,vgamem_mb=64'];
     await a.startGuest('qemu', 'vm', {
-      args: [...machine, ...halves, ...COUNTER, ...drive, ...device],
+      args: [...MACHINE, ...ram, ...video, ...COUNTER, ...drive, ...device],
     });
     await watch.ready();
     const migrate = (verify: 'after' | 'off') =>
