@@ -24,6 +24,7 @@
         # codec
         'binding/codec_binding.cc',
         'codec/baselines.cc',
+        'codec/byte_codec.cc',
         'codec/chooser.cc',
         'codec/delta.cc',
         'codec/entropy.cc',

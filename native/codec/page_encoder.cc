@@ -9,14 +9,6 @@
 #include "memory/region.h"
 
 namespace dwcp {
-namespace {
-
-// The largest compressed size that still saves enough to justify decompression at the peer.
-size_t WorthwhileBytesMax(size_t raw_bytes) { return raw_bytes - raw_bytes / 32; }
-// Smaller payloads gain nothing from compression.
-constexpr size_t kCodecBytesMin = 64;
-
-}  // namespace
 
 void PageEncoder::Free::operator()(uint8_t* bytes) const {
   ::operator delete (bytes, std::align_val_t{4096});

@@ -12,6 +12,11 @@ struct ZSTD_DCtx_s;
 
 namespace dwcp {
 
+// The largest compressed size that still saves enough to justify decompression at the peer.
+constexpr size_t WorthwhileBytesMax(size_t raw_bytes) { return raw_bytes - raw_bytes / 32; }
+// Smaller payloads gain nothing from compression.
+constexpr size_t kCodecBytesMin = 64;
+
 class Compressor {
  public:
   Compressor();

@@ -36,7 +36,7 @@ uint16_t HeaderCheck(const uint8_t* header) {
 FrameError CheckChunk(const FrameHeader& h) {
   if (h.seq == 0) return FrameError::kName;
   if (h.raw_bytes > kChunkBytesMax || h.encoded_bytes > h.raw_bytes) return FrameError::kLength;
-  const bool is_encoded = h.type == FrameType::kChunkPages && h.codec() != Codec::kNone;
+  const bool is_encoded = h.codec() != Codec::kNone;
   if (!is_encoded && h.encoded_bytes != h.raw_bytes) return FrameError::kLength;
   if (is_encoded && h.encoded_bytes == 0) return FrameError::kLength;
   if (h.map_entries > kMapEntriesMax) return FrameError::kMap;
@@ -79,7 +79,8 @@ FrameError CheckByType(const FrameHeader& h) {
       return CheckChunk(h);
     case FrameType::kChunkBytes:
       if (h.map_entries != 0) return FrameError::kMap;
-      if (flags > kEndOfBytes) return FrameError::kType;
+      if ((flags & ~kCodecMask) != 0 && flags != kEndOfBytes) return FrameError::kType;
+      if (h.codec() > Codec::kZstd) return FrameError::kType;
       if ((flags == kEndOfBytes) != (h.raw_bytes == 0)) return FrameError::kLength;
       return CheckChunk(h);
     case FrameType::kAck:

@@ -68,7 +68,7 @@ enum class FrameType : uint8_t {
 constexpr uint32_t kEndOfBytes = 1;
 // Bit 1, in a zero-copy chunk: `raw_bytes` of pages come after the body, outside its CRC.
 constexpr uint32_t kPagesFollow = 2;
-// Bits 4-7 of a page chunk's flags: the codec of its whole payload.
+// Bits 4-7 of a chunk's flags: the codec of its whole payload.
 constexpr uint32_t kCodecShift = 4;
 constexpr uint32_t kCodecMask = 0xfu << kCodecShift;
 // Bit 8: the body is encrypted and authenticated.
@@ -118,7 +118,7 @@ struct FrameHeader {
   uint64_t credit;         // ack only: absolute bytes
   uint16_t refused;        // ack only: pages refused so far, modulo 2^16
   uint32_t map_entries;    // page chunk only
-  uint32_t flags;          // kEncrypted, kEndOfBytes, kPagesFollow, the codec of a page chunk
+  uint32_t flags;          // kEncrypted, kEndOfBytes, kPagesFollow, the codec of a chunk
   uint32_t raw_bytes;      // chunk: bytes before encoding
   uint32_t encoded_bytes;  // chunk: bytes on the wire after the map
   uint32_t tag;            // CRC32C of the header (with a zero tag) and body; 0 if encrypted
@@ -136,10 +136,11 @@ struct FrameHeader {
            type == FrameType::kChunkZeroCopy;
   }
   // How much of the window the chunk uses. Zero-copy pages count in full, because a retransmission
-  // would carry them in its payload.
+  // would carry them in its payload. So do a stream's compressed bytes, because the receiver holds
+  // them expanded.
   uint64_t credit_bytes() const {
-    const uint32_t pages_bytes = type == FrameType::kChunkZeroCopy ? raw_bytes - encoded_bytes : 0;
-    return kHeaderBytes + uint64_t{body_bytes} + pages_bytes;
+    const uint32_t saved_bytes = type == FrameType::kChunkPages ? 0 : raw_bytes - encoded_bytes;
+    return kHeaderBytes + uint64_t{body_bytes} + saved_bytes;
   }
   Codec codec() const { return static_cast<Codec>((flags & kCodecMask) >> kCodecShift); }
 };

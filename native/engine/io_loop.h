@@ -5,6 +5,7 @@
 #include <thread>
 #include <vector>
 
+#include "codec/byte_codec.h"
 #include "codec/page_decoder.h"
 #include "engine/pollable.h"
 #include "memory/page_kernels.h"
@@ -30,6 +31,7 @@ class IoLoop {
   // The CRCs of the pages of the chunk that this thread builds.
   PageCrc* page_crcs() { return page_crcs_.data(); }
   PageDecoder& decoder() { return decoder_; }
+  ByteCodec& byte_codec() { return byte_codec_; }
   // Frees `object` after the current batch of epoll events, which may still point to it.
   void DeleteLater(std::unique_ptr<Pollable> object) {
     pending_deletes_.push_back(std::move(object));
@@ -52,6 +54,7 @@ class IoLoop {
   std::vector<std::unique_ptr<Pollable>> pending_deletes_;
   std::vector<PageCrc> page_crcs_;
   PageDecoder decoder_;
+  ByteCodec byte_codec_;
   std::thread thread_;
 };
 

@@ -1,9 +1,11 @@
-// libFuzzer target for the page decoder. With any chunk, decoding stays in bounds, and records that
+// libFuzzer target for both decoders. With any chunk, decoding stays in bounds, and records that
 // pass the checks can be applied safely. See scripts/sanitize.mjs.
+#include <algorithm>
 #include <cstdlib>
 #include <cstring>
 #include <vector>
 
+#include "codec/byte_codec.h"
 #include "codec/page_decoder.h"
 #include "memory/region.h"
 
@@ -49,6 +51,17 @@ void Walk(const std::vector<dwcp::MapEntry>& map, const uint8_t* records, uint32
   Require(at == records + raw_bytes);
 }
 
+// Decodes the payload as a byte stream's chunk, and then sends the result through both directions.
+void CheckByteCodec(dwcp::FrameHeader header, std::vector<uint8_t> payload) {
+  static dwcp::ByteCodec codec;
+  payload.resize(std::max(header.raw_bytes, header.encoded_bytes));
+  if (payload.empty() || !codec.Decompress(header, payload.data())) return;
+  const std::vector<uint8_t> original = payload;
+  header.encoded_bytes = codec.Compress(header.codec(), payload.data(), header.raw_bytes);
+  if (header.encoded_bytes < header.raw_bytes) Require(codec.Decompress(header, payload.data()));
+  Require(payload == original);
+}
+
 }  // namespace
 
 // The input is: mode, map entry count, raw size, map, payload. A fuzzer cannot guess valid
@@ -89,6 +102,7 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   }
   header.encoded_bytes = static_cast<uint32_t>(payload.size());
   if (header.codec() == dwcp::Codec::kNone) header.raw_bytes = header.encoded_bytes;
+  if (mode >= 128) CheckByteCodec(header, payload);
   if (dwcp::CheckMap(header, map.data(), kPages) != dwcp::FrameError::kNone) return 0;
   const uint8_t* records = decoder.Decode(header, map.data(), payload.data());
   if (records != nullptr) Walk(map, records, header.raw_bytes);

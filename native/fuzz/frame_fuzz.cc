@@ -44,6 +44,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
   Require(header.seq > 0 && header.encoded_bytes <= dwcp::kChunkBytesMax);
   Require(header.map_entries <= dwcp::kMapEntriesMax);
   Require(header.plain_bytes() == header.map_entries * uint64_t{8} + header.encoded_bytes);
+  if (header.type == dwcp::FrameType::kChunkBytes) {
+    Require(header.encoded_bytes <= header.raw_bytes && header.raw_bytes <= dwcp::kChunkBytesMax);
+    Require(header.credit_bytes() > header.raw_bytes);
+  }
   const bool is_zero_copy = header.type == dwcp::FrameType::kChunkZeroCopy;
   if (header.type != dwcp::FrameType::kChunkPages && !is_zero_copy) return 0;
   std::vector<dwcp::MapEntry> map(header.map_entries);

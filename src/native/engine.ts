@@ -137,7 +137,9 @@ export interface NativeEngine {
    * once the transfer is closed.
    */
   isWritten(transfer: number, sequence: number): boolean | null;
-  sendCounters(transfer: number): (PageSendCounters & { readonly localBytes: number }) | null;
+  sendCounters(
+    transfer: number,
+  ): (PageSendCounters & { readonly localBytes: number; readonly compressedBytes: number }) | null;
   receiveCounters(
     transfer: number,
   ): (PageReceiveCounters & { readonly localBytes: number; readonly wireBytes: number }) | null;
@@ -154,6 +156,7 @@ export interface NativeEngine {
     epoch: number,
     listenPath: string | number,
     windowBytes: number,
+    mayCompress: boolean,
   ): HandleOrErrno;
   receiveBytes(
     link: number,

@@ -39,6 +39,8 @@ export type * from './transport/transfers.ts';
 export interface BulkTransport {
   /** Whether links can be opened with `isTcpZeroCopy`. */
   readonly hasTcpZeroCopy?: boolean;
+  /** Whether links can be opened with `compressesBytes`. */
+  readonly hasByteCompression?: boolean;
   /**
    * `onRefused` reports connections that ended before they joined a link, such as port scans and
    * floods.
@@ -148,6 +150,8 @@ export interface BulkLinkOptions {
    * transfer that allows them at both ends.
    */
   readonly isTcpZeroCopy?: boolean;
+  /** Both sides support compressed chunks in a byte stream. */
+  readonly compressesBytes?: boolean;
 }
 
 /**

@@ -60,6 +60,7 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
 
 class NativeBulkTransport implements BulkTransport {
   readonly hasTcpZeroCopy = true;
+  readonly hasByteCompression = true;
   readonly #engine: NativeEngine;
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();
@@ -134,7 +135,7 @@ class NativeBulkTransport implements BulkTransport {
       this.#transferListeners,
       this.#cache,
       id,
-      options.peer,
+      options,
     );
     if (this.#canUseDiskReferences) link.storage = createNativeSharedStorage(this.#engine, id);
     if (options.keys) link.setKeys(options.keys);

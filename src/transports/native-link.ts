@@ -14,6 +14,7 @@ import type {
   BulkLink,
   BulkLinkCounters,
   BulkLinkLanes,
+  BulkLinkOptions,
   BulkLinkTuning,
   BulkPathStats,
   BulkSettingsChangeProgress,
@@ -82,6 +83,7 @@ export class NativeBulkLink implements BulkLink {
   readonly #engine: NativeEngine;
   readonly #transferListeners: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;
+  readonly #compressesBytes: boolean;
   #lastCounters: BulkLinkCounters = NO_LINK_COUNTERS;
   #codecPolicy: CodecPolicy = { kind: 'raw' };
 
@@ -90,13 +92,14 @@ export class NativeBulkLink implements BulkLink {
     transferListeners: Map<number, Listener<EngineEvent>>,
     cache: NativeContentCache | null,
     id: number,
-    peer: string,
+    { peer, compressesBytes = false }: BulkLinkOptions,
   ) {
     this.#engine = engine;
     this.#transferListeners = transferListeners;
     this.#cache = cache;
     this.id = id;
     this.peer = peer;
+    this.#compressesBytes = compressesBytes;
   }
 
   setRdma(policy: RdmaPolicy, why: string, isZeroCopy = false): void {
@@ -175,7 +178,7 @@ export class NativeBulkLink implements BulkLink {
     const counters = (): PageSendCounters => {
       const currentCounters = this.#engine.sendCounters(handle);
       if (currentCounters !== null) {
-        const { localBytes: _, ...pages } = currentCounters;
+        const { localBytes: _local, compressedBytes: _compressed, ...pages } = currentCounters;
         lastCounters = pages;
       }
       return lastCounters;
@@ -274,16 +277,17 @@ export class NativeBulkLink implements BulkLink {
 
   sendBytes(options: ByteSendOptions, listener: Listener<ByteSendEvent>): ByteSender {
     const { transferId, epoch, listenPath, windowBytes } = options;
+    const mayCompress = this.#compressesBytes && !options.isAlreadyEncoded;
     const handle = this.#requireHandle(
-      this.#engine.sendBytes(this.id, transferId, epoch, listenPath, windowBytes),
+      this.#engine.sendBytes(this.id, transferId, epoch, listenPath, windowBytes, mayCompress),
       listenPath,
     );
     let lastCounters: ByteCounters = NO_BYTE_COUNTERS;
     const counters = (): ByteCounters => {
       const currentCounters = this.#engine.sendCounters(handle);
       if (currentCounters !== null) {
-        const { localBytes, ackedBytes, wireBytes } = currentCounters;
-        lastCounters = { localBytes, ackedBytes, wireBytes };
+        const { localBytes, compressedBytes, ackedBytes, wireBytes } = currentCounters;
+        lastCounters = { localBytes, compressedBytes, ackedBytes, wireBytes };
       }
       return lastCounters;
     };

@@ -78,8 +78,10 @@ Napi::Value EngineWrap::SendBytes(const Napi::CallbackInfo& info) {
   const int fd = path.empty() ? Duplicate(info[3]) : ListenLocal(path);
   if (fd < 0) return HandleOrErrno(info.Env(), fd);
   const int handle = engine_->NextHandle();
-  const bool added = link->AddSender(
-      std::make_unique<ByteSender>(link, handle, Name(info, 1), ToUint64(info, 4), fd, path));
+  auto sender =
+      std::make_unique<ByteSender>(link, handle, Name(info, 1), ToUint64(info, 4), fd, path);
+  if (info[5].As<Napi::Boolean>()) sender->AllowCompression();
+  const bool added = link->AddSender(std::move(sender));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }
 

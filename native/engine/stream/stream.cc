@@ -329,7 +329,8 @@ bool Stream::OnHeader() {
   body_bytes_read_ = 0;
   if (frame_.is_chunk()) {
     rx_ = link_->pool().Take();
-    rx_->Reserve(frame_.encoded_bytes);
+    // The bytes of a stream are decompressed in this buffer.
+    rx_->Reserve(frame_.type == FrameType::kChunkBytes ? frame_.raw_bytes : frame_.encoded_bytes);
   }
   return true;
 }

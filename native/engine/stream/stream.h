@@ -132,7 +132,7 @@ class Stream final : public Pollable {
   bool OnRefusedFrame();
   bool OnRefusalsConfirmedFrame();
   bool OnContentFrame();
-  bool IsPlainChunk(Buffer* buffer) const;
+  bool DecodeChunk(Buffer* buffer, DecodedChunk* decoded);
   bool CheckChunk(Buffer* buffer) const;
   bool DecryptChunk(Buffer* buffer);
   bool OnChunk();

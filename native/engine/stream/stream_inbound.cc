@@ -33,8 +33,17 @@ bool Stream::OnAckFrame() {
   return true;
 }
 
-bool Stream::IsPlainChunk(Buffer* buffer) const {
-  return frame_.type == FrameType::kChunkPages && IsPlain(frame_, buffer->map());
+// Returns false if the payload does not match the header. Releases the engine's lock meanwhile.
+bool Stream::DecodeChunk(Buffer* buffer, DecodedChunk* decoded) {
+  if (frame_.type == FrameType::kChunkBytes && frame_.codec() != Codec::kNone) {
+    buffer->payload_bytes = frame_.raw_bytes;
+    Engine::Unlocked unlocked(engine_);
+    return loop()->byte_codec().Decompress(frame_, buffer->payload);
+  }
+  if (frame_.type != FrameType::kChunkPages || IsPlain(frame_, buffer->map())) return true;
+  Engine::Unlocked unlocked(engine_);
+  decoded->records = decoded->decoder->Decode(frame_, buffer->map(), buffer->payload);
+  return decoded->records != nullptr;
 }
 
 // Verifies the CRC of an unencrypted chunk. Runs without the engine's lock.
@@ -128,16 +137,10 @@ bool Stream::WriteChunk(bool is_fresh) {
     return RejectReplayed();
   }
   DecodedChunk decoded_chunk{nullptr, &loop()->decoder()};
-  if (frame_.type == FrameType::kChunkPages && !IsPlainChunk(buffer)) {
-    {
-      Engine::Unlocked unlocked(engine_);
-      decoded_chunk.records = loop()->decoder().Decode(frame_, buffer->map(), buffer->payload);
-    }
-    if (decoded_chunk.records == nullptr) {
-      pool.Give(buffer);
-      counters.chunks_corrupt++;
-      return Refuse("a chunk's payload does not match its header");
-    }
+  if (!DecodeChunk(buffer, &decoded_chunk)) {
+    pool.Give(buffer);
+    counters.chunks_corrupt++;
+    return Refuse("a chunk's payload does not match its header");
   }
   const Offer offer = receiver->core().Offered(frame_.seq, frame_.credit_bytes());
   if (offer == Offer::kNew) {

@@ -105,7 +105,7 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
   }
   // No bytes from a readable socket means end-of-file, which is sent in order as an empty chunk.
   if (got == 0 && !readable_) return false;
-  buffer->payload_bytes = buffer->raw_bytes = static_cast<uint32_t>(got);
+  buffer->raw_bytes = static_cast<uint32_t>(got);
   local_bytes_ += got;
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + link_->chunk_bytes(), stream->id());
   if (got == 0) {
@@ -113,16 +113,22 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
     end_seq_ = seq;
   }
   Keep(seq, buffer);
+  const Codec codec = allows_compression_ ? link_->chooser().Best().codec : Codec::kNone;
   {
     Engine::Unlocked unlocked(link_->engine());
-    FinishFrame(buffer, seq, FrameType::kChunkBytes, 0, got == 0 ? kEndOfBytes : 0, nullptr,
-                link_->keys());
+    buffer->payload_bytes =
+        stream->loop()->byte_codec().Compress(codec, buffer->payload, buffer->raw_bytes);
+    uint32_t flags = got == 0 ? kEndOfBytes : 0;
+    if (buffer->payload_bytes < got) flags = static_cast<uint32_t>(codec) << kCodecShift;
+    FinishFrame(buffer, seq, FrameType::kChunkBytes, 0, flags, nullptr, link_->keys());
   }
-  core_.Built(seq, buffer->frame_bytes());
+  if (buffer->payload_bytes < got) compressed_bytes_ += got;
+  // As in FrameHeader::credit_bytes, the window counts the bytes before compression.
+  core_.Built(seq, buffer->frame_bytes() + got - buffer->payload_bytes);
   return true;
 }
 
-void ByteSender::Released(const Buffer& buffer) { acked_bytes_ += buffer.payload_bytes; }
+void ByteSender::Released(const Buffer& buffer) { acked_bytes_ += buffer.raw_bytes; }
 
 void ByteSender::Advanced() {
   if (!ended_ || drained_ || core_.cumulative() < end_seq_) return;
@@ -167,6 +173,7 @@ SendCounters ByteSender::counters() const {
   SendCounters counters;
   counters.wire_bytes = wire_bytes_;
   counters.local_bytes = local_bytes_;
+  counters.compressed_bytes = compressed_bytes_;
   counters.acked_bytes = acked_bytes_;
   return counters;
 }

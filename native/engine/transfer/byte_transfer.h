@@ -32,6 +32,8 @@ class ByteSender final : public Sender {
   ByteSender(Link* link, int handle, TransferName name, uint64_t window_bytes, int listen_fd,
              std::string path);
   ~ByteSender() override;
+  // Compresses the bytes while the link encodes. The peer must support that.
+  void AllowCompression() { allows_compression_ = true; }
   void WriteReturn(const uint8_t* bytes, size_t count);
   void Fail(const std::string& code, const std::string& message) override;
   SendCounters counters() const override;
@@ -50,11 +52,13 @@ class ByteSender final : public Sender {
   std::unique_ptr<LocalSocket> listener_;
   std::unique_ptr<LocalSocket> local_;
   std::string path_;
+  bool allows_compression_ = false;
   bool readable_ = false;
   bool ended_ = false;
   bool drained_ = false;
   uint64_t end_seq_ = 0;
   uint64_t local_bytes_ = 0;
+  uint64_t compressed_bytes_ = 0;  // of `local_bytes_`
   uint64_t acked_bytes_ = 0;
   std::vector<uint8_t> return_;
 };

@@ -36,7 +36,7 @@ class Stream;
 struct SendCounters {
   uint64_t zero_pages = 0, duplicate_pages = 0, delta_pages = 0, compressed_pages = 0;
   uint64_t raw_pages = 0, raw_bytes = 0, wire_bytes = 0, acked_bytes = 0;
-  uint64_t pending_pages = 0, local_bytes = 0, baseline_bytes = 0;
+  uint64_t pending_pages = 0, local_bytes = 0, compressed_bytes = 0, baseline_bytes = 0;
   uint64_t indexed_bytes = 0, referenced_bytes = 0;
 };
 

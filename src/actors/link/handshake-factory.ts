@@ -11,7 +11,7 @@ import type { DwcpError } from '../../util/errors.ts';
 import { contentCacheFeatures } from './content.ts';
 import { MODES_FEATURE } from './modes.ts';
 import { rdmaFeatures, requiredRdmaFeatures } from './rdma.ts';
-import { TCP_ZERO_COPY_FEATURE } from './reusable-bulk-link.ts';
+import { BYTE_COMPRESSION_FEATURE, TCP_ZERO_COPY_FEATURE } from './reusable-bulk-link.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
 export interface LinkOptions {
@@ -41,6 +41,7 @@ export class LinkHandshakeFactory {
         ...[MODES_FEATURE, ...ENCRYPTION_FEATURES, ...contentCacheFeatures(links.bulk)],
         ...rdmaFeatures(rdma),
         ...(links.bulk.hasTcpZeroCopy ? [TCP_ZERO_COPY_FEATURE] : []),
+        ...(links.bulk.hasByteCompression ? [BYTE_COMPRESSION_FEATURE] : []),
         ...new Set(links.features),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,

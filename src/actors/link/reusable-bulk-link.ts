@@ -13,6 +13,8 @@ import type { LinksOptions } from './spawn.ts';
 
 /** The handshake feature for zero-copy chunks over TCP. */
 export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
+/** The handshake feature for compressed chunks in a byte stream. */
+export const BYTE_COMPRESSION_FEATURE = 'compressed-bytes';
 
 export class ReusableBulkLink {
   readonly #linksOptions: LinksOptions;
@@ -63,9 +65,14 @@ export class ReusableBulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
-    const isTcpZeroCopy = features.includes(TCP_ZERO_COPY_FEATURE);
-    const peer = this.#peer;
-    const bulk = transport.openLink({ peer, windowBytes, chunkBytes, keys, isTcpZeroCopy });
+    const bulk = transport.openLink({
+      peer: this.#peer,
+      windowBytes,
+      chunkBytes,
+      keys,
+      isTcpZeroCopy: features.includes(TCP_ZERO_COPY_FEATURE),
+      compressesBytes: features.includes(BYTE_COMPRESSION_FEATURE),
+    });
     bulk.setMaxBandwidth(this.#maxBytesPerSec);
     this.#modeController.prepare(bulk);
     this.#current = { bulk, peerIncarnation };

@@ -89,7 +89,8 @@ export class RelayedConnection {
       epoch: isInitiator ? FORWARD_DIRECTION : RETURN_DIRECTION,
       windowBytes: WINDOW_BYTES,
     };
-    this.#sender = link.sendBytes({ ...transferParameters, listenPath: fd }, (event) => {
+    const sendOptions = { ...transferParameters, listenPath: fd, isAlreadyEncoded: true };
+    this.#sender = link.sendBytes(sendOptions, (event) => {
       if (event.type === 'drained') this.#finishDirection();
       if (event.type === 'failed') onBroken(event.error.message);
     });

@@ -32,6 +32,7 @@ import { fieldsOf, listOf, numberOrNull } from '../../protocols/vmm/answers.ts';
 import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { readMemoryBlocks } from '../../protocols/vmm/memory-blocks.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
+import { streamProgress } from '../../protocols/vmm/source/stream-progress.ts';
 import { DIRECT_DOWNTIME_LIMIT_MS } from '../../protocols/vmm/source/unshared-ram.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
@@ -182,23 +183,7 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const { info } = this.#machine;
-    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#streamCarrier.counters();
-    const qemuCounters = {
-      zeroPages: info.zeroPages,
-      duplicatePages: 0,
-      deltaPages: 0,
-      compressedPages: 0,
-      rawPages: info.normalPages,
-      rawBytes: info.normalPages * PAGE_BYTES,
-    };
-    return {
-      ...(pages ?? qemuCounters),
-      wireBytes,
-      ackedBytes,
-      remainingBytes: info.remainingBytes + waitingBytes,
-      dirtyBytesPerSec: info.dirtyPagesPerSec * PAGE_BYTES,
-    };
+    return streamProgress(this.#machine.info, this.#streamCarrier.counters(), PAGE_BYTES);
   }
 
   /** Completes when Perform has returned. */

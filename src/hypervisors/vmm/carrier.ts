@@ -16,7 +16,7 @@ export const UNACKED_WINDOW_BYTES: number = 8 * 2 ** 20;
 export const POSTCOPY_UNACKED_WINDOW_BYTES: number = 2 * 2 ** 20;
 
 /**
- * Creates a carrier that sends QEMU's migration stream as it is. `defer` must run its argument
+ * Creates a carrier that sends QEMU's migration stream unparsed. `defer` must run its argument
  * asynchronously.
  */
 export function passThroughCarrier(
@@ -37,10 +37,7 @@ export function passThroughCarrier(
   const sender = link.sendBytes({ transferId, epoch, listenPath, windowBytes }, onEvent);
   return {
     ...unbufferedFlowControl(defer),
-    counters: () => {
-      const { wireBytes, ackedBytes } = sender.counters();
-      return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
-    },
+    counters: () => ({ ...sender.counters(), pages: null, waitingBytes: 0 }),
     writeReturn: (bytes) => sender.writeReturn(bytes),
     close: () => sender.close(),
   };

@@ -138,7 +138,10 @@ export type LocalEndpoint = string | number;
 export interface ByteSendOptions extends TransferIdentity {
   /** If this is a path, the sender listens on it and accepts exactly one connection. */
   readonly listenPath: LocalEndpoint;
+  /** Counts the bytes before compression. */
   readonly windowBytes: number;
+  /** Keeps the link from compressing the bytes, which it otherwise does while it encodes pages. */
+  readonly isAlreadyEncoded?: boolean;
 }
 
 export interface ByteSender {
@@ -175,6 +178,8 @@ export type ByteReceiveEvent =
 export interface ByteCounters {
   /** The bytes that the sender read from its local socket, or that the receiver wrote. */
   readonly localBytes: number;
+  /** How many of those the sender compressed. Default 0. */
+  readonly compressedBytes?: number;
   readonly ackedBytes: number;
   readonly wireBytes: number;
 }

@@ -12,6 +12,8 @@ import type { RamBlock } from './ram.ts';
 export interface CarrierCounters {
   /** Page counts by encoding. Null when the stream passes through unparsed. */
   readonly pages: (PageClasses & SharedDiskReadCounters & { readonly rawBytes: number }) | null;
+  /** How many bytes of an unparsed stream were compressed. Default 0. */
+  readonly compressedBytes?: number;
   readonly wireBytes: number;
   readonly ackedBytes: number;
   /** Bytes that were read from QEMU but have not reached the other host yet. */

@@ -24,6 +24,7 @@ import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { isStartOverMessage } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
+import { streamProgress } from '../../../protocols/vmm/source/stream-progress.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import {
   dedicatedConnectionCarrier,
@@ -85,24 +86,8 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const { info } = this.#machine;
     const { pageBytes } = this.#dependencies.vm.description;
-    const { pages, wireBytes, ackedBytes, waitingBytes } = this.#streamCarrier.counters();
-    const qemuCounters = {
-      zeroPages: info.zeroPages,
-      duplicatePages: 0,
-      deltaPages: 0,
-      compressedPages: 0,
-      rawPages: info.normalPages,
-      rawBytes: info.normalPages * pageBytes,
-    };
-    return {
-      ...(pages ?? qemuCounters),
-      wireBytes,
-      ackedBytes,
-      remainingBytes: info.remainingBytes + waitingBytes,
-      dirtyBytesPerSec: info.dirtyPagesPerSec * pageBytes,
-    };
+    return streamProgress(this.#machine.info, this.#streamCarrier.counters(), pageBytes);
   }
 
   /**

@@ -82,13 +82,13 @@ export class PageCarrier implements MigrationStreamCarrier {
   }
 
   counters(): CarrierCounters {
-    const { wireBytes, ackedBytes } = this.#controlStream.counters();
-    if (this.#pageSender === null) return { pages: null, wireBytes, ackedBytes, waitingBytes: 0 };
+    const control = this.#controlStream.counters();
+    if (this.#pageSender === null) return { ...control, pages: null, waitingBytes: 0 };
     const { pendingPages, ...pages } = this.#pageSender.counters();
     return {
       pages,
-      wireBytes: wireBytes + pages.wireBytes,
-      ackedBytes: ackedBytes + pages.ackedBytes,
+      wireBytes: control.wireBytes + pages.wireBytes,
+      ackedBytes: control.ackedBytes + pages.ackedBytes,
       waitingBytes: pendingPages * PAGE_BYTES,
     };
   }

@@ -57,8 +57,8 @@ const DIRECT_DATA_PATH: DataPath = { memory: { dataPath: 'direct', reason: null 
 const NO_DIRECT_OFFER_REASON =
   'the destination offers no direct path: its release is older, or its migrations.directUnderKvm is false';
 
-const UNCOMPRESSED_STREAM_REASON =
-  "uncompressed, because the destination runs a release before 0.3.0 or its agent may not write to QEMU's memory";
+const UNPARSED_STREAM_REASON =
+  "unparsed, because the destination runs a release before 0.3.0 or its agent may not write to QEMU's memory";
 
 export function chooseDataPath(facts: DataPathFacts): DataPath {
   const { directPathObstacle, prepared } = facts;
@@ -96,7 +96,7 @@ function chooseStreamRoute(
   const takesPages = offer.takesPages || stagingBytes > 0;
   const pathThroughEngine = (why: string): DataPath => {
     if (facts.mayPostcopy) return streamDataPath(why, 'whole');
-    if (!takesPages) return streamDataPath(`${why}; ${UNCOMPRESSED_STREAM_REASON}`, 'whole');
+    if (!takesPages) return streamDataPath(`${why}; ${UNPARSED_STREAM_REASON}`, 'whole');
     return { ...streamDataPath(why, 'pages'), ...(stagingBytes > 0 && { stagingBytes }) };
   };
   if (previousFailure !== null) return pathThroughEngine(`${reason}; ${previousFailure}`);
