@@ -254,6 +254,8 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    * verified.
    */
   readonly uncompared?: string | null;
+  /** The hypervisor may leave writes out, which nothing would detect after post-copy. */
+  readonly mayMissWrites?: boolean;
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
   /** A random key with which the destination hashes the pages that it has already received. */

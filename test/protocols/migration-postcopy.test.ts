@@ -57,6 +57,18 @@ function failAtEachStep(fault: Fault, judge: (world: MigrationWorld, story: stri
 }
 
 describe('a non-converging VM with post-copy allowed', () => {
+  it('stays at the source if its QEMU may miss writes, unless verification is off', () => {
+    for (const [verify, host] of [
+      ['after', 'source'],
+      ['off', 'destination'],
+    ] as const) {
+      const world = newWorld({ verify, mayMissWrites: true });
+      heal(world);
+      check(world);
+      assert.equal(world.guest.copies[host], 'running');
+    }
+  });
+
   it('migrates in this order: pause, record, commit, resume, send the remaining pages, destroy the source', () => {
     const world = newWorld();
     while (world.advance(0));

@@ -129,8 +129,8 @@ export class SourceSide {
         return later('opens', () => {
           this.#hasWritten = false;
           this.#world.attempts.streamed = this.#world.attempts.prepared;
-          const { uncompared } = this.#options;
-          const outgoing = uncompared ? ({ uncompared } as OutgoingMigration) : null;
+          const { uncompared, mayMissWrites } = this.#options;
+          const outgoing = { uncompared, mayMissWrites } as OutgoingMigration;
           this.step({ type: 'opened', outcome: succeeded(outgoing) });
         });
       case 'round':

@@ -13,7 +13,7 @@ import type { Digests } from '../../../ports/memory.ts';
 import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
-import { missedWritesError, StartOverError } from '../../../protocols/migration/errors.ts';
+import { StartOverError } from '../../../protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -40,6 +40,7 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly memory: MemoryPath;
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
+  readonly mayMissWrites: boolean;
   readonly #dependencies: SourceDependencies;
   readonly #digests: RamDigestsWithCoverage;
   readonly #connection: DedicatedConnection | null;
@@ -57,6 +58,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.memory = memory;
     this.comparesBefore = route !== 'pages';
     this.uncompared = digests.coverageWarning;
+    this.mayMissWrites = mayMissWrites(digests);
     this.#dependencies = dependencies;
     this.#digests = digests;
     this.#connection = connection;
@@ -107,11 +109,6 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   stopForPostcopy(done: Completion<void>): void {
-    const { vm, options } = this.#dependencies;
-    if (options.verifies && mayMissWrites(this.#digests)) {
-      const error = missedWritesError('the migration would need post-copy, which is not verified');
-      return vm.memory.host.later(() => done(failed(error)));
-    }
     this.#runner.request({ type: 'stopForPostcopy' }, done);
   }
 

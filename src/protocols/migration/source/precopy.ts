@@ -122,6 +122,7 @@ export function onOutgoingOpened(
   state.omitsVerificationFromResult =
     peerLacksDigests && state.verifyMode === 'after' && !isVerifyModeExplicit;
   state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
+  state.mayMissWrites = outcome.ok && outcome.value?.mayMissWrites === true;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
   state.isVmStateWritten = false;
@@ -211,7 +212,12 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
     state.pendingOperation = 'help';
     return state.emit({ type: 'help', help: decision.help });
   }
-  if (decision.action === 'postcopy') return pauseForPostcopy(state, decision.reason);
+  if (decision.action === 'postcopy') {
+    if (!state.mayMissWrites || state.verifyMode === 'off')
+      return pauseForPostcopy(state, decision.reason);
+    const why = 'the migration would need post-copy, which is not verified';
+    return beginAbort(state, missedWritesError(why), true);
+  }
   state.enterPhase('stopAndCopy', decision.reason);
   state.vmPausedAtUs = state.nowUs;
   setReconnectGraceTimer(state);
