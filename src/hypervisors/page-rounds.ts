@@ -73,7 +73,8 @@ export class PageRounds {
   #round: Round | null = null;
   #dirtyBytesPerSec = 0;
   #firstRoundSlices: FirstRoundSlices | null = null;
-  #pauseRequestedAtUs: number | null = null;
+  #pauseRequestedAtUs = 0;
+  #latestRoundAtUs = 0;
   #pauseDelayUs = 0;
   #hasTrackingBegun = false;
   /** Set once a round or a scan has failed. Its pages may be in no dirty set, so no round may follow. */
@@ -127,14 +128,17 @@ export class PageRounds {
   }
 
   round(done: Completion<RoundReport>): void {
-    if (this.#pauseRequestedAtUs !== null)
-      this.#pauseDelayUs = Math.floor(this.#host.nowUs() - this.#pauseRequestedAtUs);
+    this.#latestRoundAtUs = this.#host.nowUs();
     this.#begin(done, false);
   }
 
-  /** A round that begins after this shows that the VM has not paused yet. */
   notePauseRequested(): void {
     this.#pauseRequestedAtUs = this.#host.nowUs();
+  }
+
+  /** The VM still ran when the latest round began. A round alone does not show that. */
+  noteNotPausedYet(): void {
+    this.#pauseDelayUs = Math.floor(this.#latestRoundAtUs - this.#pauseRequestedAtUs);
   }
 
   /** Sends the last dirty pages. The VM and its devices must be paused. */

@@ -42,8 +42,12 @@ test('the VM counts as running until the start of the last round before its paus
     const rounds = openRounds();
     await toPromise((done) => rounds.round(done));
     rounds.notePauseRequested();
-    for (let count = 0; count < catchUpRounds; count += 1)
+    for (let count = 0; count < catchUpRounds; count += 1) {
       await toPromise((done) => rounds.round(done));
+      rounds.noteNotPausedYet();
+    }
+    // QEMU has paused the VM, but reports that only after it has flushed its disks.
+    await toPromise((done) => rounds.round(done));
     const report = await toPromise<RoundReport>((done) => rounds.sendLastRound(done));
     assert.equal(report.pauseDelayUs, delayUs);
   }

@@ -52,7 +52,21 @@ test('the switchover fails if video memory does not converge under any allowed l
     const outcome = succeeded({ status: 'active', ram: { normal, total: 4096 } });
     return next({ type: 'answer', tag: 'unsharedProgress', outcome });
   });
-  assert.deepEqual(effects, ['execute', 'execute', 'execute', 'done false']);
+  assert.deepEqual(effects, [...Array(3).fill(['notPausedYet', 'execute']).flat(), 'done false']);
+});
+
+test('the VM counts as running during a catch-up round only if QEMU was still copying', () => {
+  const { next } = performing();
+  const progress = (status: string) =>
+    next({ type: 'answer', tag: 'unsharedProgress', outcome: succeeded({ status }) });
+  assert.deepEqual([progress('active'), progress('device')], [['notPausedYet'], []]);
+});
+
+test('the switchover fails if QEMU refuses a higher downtime limit', () => {
+  const outcome = failed(new DwcpError('ERR_DWCP_QMP', 'refused'));
+  assert.deepEqual(performing().next({ type: 'answer', tag: 'unsharedLimit', outcome }), [
+    'done false',
+  ]);
 });
 
 test("the switchover fails if libvirt's Perform phase ends before the last pages have arrived", () => {

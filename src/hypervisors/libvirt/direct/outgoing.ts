@@ -186,6 +186,8 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         return this.#openedDeviceStateMigration.stopAndCopy(answer('perform'));
       case 'round':
         return this.round(answer('round'));
+      case 'notPausedYet':
+        return this.#pageRounds.noteNotPausedYet();
       case 'lastRound':
         return this.#pageRounds.sendLastRound(this.#failIfRamTruncated(answer('lastRound')));
       case 'releaseDevices':

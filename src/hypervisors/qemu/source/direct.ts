@@ -144,6 +144,8 @@ export class DirectOutgoing implements OutgoingMigration {
     switch (effect.type) {
       case 'round':
         return this.round(this.#runner.answer(effect.tag));
+      case 'notPausedYet':
+        return this.#rounds.noteNotPausedYet();
       case 'lastRound':
         return this.#rounds.sendLastRound(
           this.#failIfRamTruncated(this.#runner.answer(effect.tag)),

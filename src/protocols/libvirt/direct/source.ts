@@ -23,6 +23,7 @@ import {
   AWAIT_NEXT_CATCH_UP,
   CANCEL_CATCH_UP,
   type DowntimeLimits,
+  type NotPausedYetEffect,
   QUERY_UNSHARED_PROGRESS,
   UnsharedRamConvergence,
   type UnsharedRamTag,
@@ -76,6 +77,7 @@ export type DirectInput =
 
 export type DirectEffect =
   | ThrottleEffect
+  | NotPausedYetEffect
   | SourceEffect<never>
   | { readonly type: SelfTaggedEffectType | 'releaseDevices' };
 
@@ -138,9 +140,9 @@ export class DirectDomainSource {
 
   #onReply(tag: DirectRequestTag, outcome: Outcome<unknown>): Effects {
     if (tag === 'throttle') return this.#throttle.onReply(outcome);
-    if (tag === 'renewal' || tag === 'unsharedLimit') return [];
-    if (tag === 'unsharedProgress')
-      return outcome.ok ? this.#onUnsharedProgress(outcome.value) : [];
+    if (tag === 'renewal') return [];
+    if (tag === 'unsharedProgress' || tag === 'unsharedLimit')
+      return this.#onUnsharedRamReply(tag, outcome);
     if (!outcome.ok) return this.#fail(outcome.error);
     switch (tag) {
       case 'leaveRamOut':
@@ -166,9 +168,9 @@ export class DirectDomainSource {
     }
   }
 
-  #onUnsharedProgress(answer: unknown): Effects {
+  #onUnsharedRamReply(tag: UnsharedRamTag, outcome: Outcome<unknown>): Effects {
     if (!this.#phases.is('pausing', 'catchingUp')) return [];
-    const next = this.#unsharedRam.onProgress(answer);
+    const next = this.#unsharedRam.onReply(tag, outcome);
     return next.ok ? next.value : this.#fail(next.error);
   }
 

@@ -32,6 +32,7 @@ import {
   AWAIT_NEXT_CATCH_UP,
   CANCEL_CATCH_UP,
   type DowntimeLimits,
+  type NotPausedYetEffect,
   QUERY_UNSHARED_PROGRESS,
   UnsharedRamConvergence,
   type UnsharedRamTag,
@@ -118,6 +119,7 @@ export type DirectInput =
 
 export type DirectEffect =
   | ThrottleEffect
+  | NotPausedYetEffect
   | { readonly type: 'round'; readonly tag: DirectTag }
   /** Scans and sends the last pages. Answered with their `RoundReport`. */
   | { readonly type: 'lastRound'; readonly tag: DirectTag }
@@ -217,10 +219,10 @@ export class DirectSource {
       case 'throttle':
         return this.#throttle.onReply(outcome);
       case 'renewal':
-      case 'unsharedLimit':
         return [];
+      case 'unsharedLimit':
       case 'unsharedProgress':
-        return outcome.ok ? this.#onUnsharedProgress(outcome.value) : [];
+        return this.#onUnsharedRamReply(tag, outcome);
       case 'catchUp':
         return this.#onCaughtUp(outcome);
       case 'runState':
@@ -301,9 +303,9 @@ export class DirectSource {
     return [AWAIT_NEXT_CATCH_UP];
   }
 
-  #onUnsharedProgress(answer: unknown): Effects {
+  #onUnsharedRamReply(tag: UnsharedRamTag, outcome: Outcome<unknown>): Effects {
     if (!this.#phases.is('pausing', 'catchingUp')) return [];
-    const next = this.#unsharedRam.onProgress(answer);
+    const next = this.#unsharedRam.onReply(tag, outcome);
     return next.ok ? next.value : this.#fail(next.error);
   }
 

@@ -16,6 +16,10 @@ const PAGE_BYTES = 4096;
 export type UnsharedRamTag = 'catchUp' | 'unsharedProgress' | 'unsharedLimit';
 type Effect = QemuProcessEffect<UnsharedRamTag>;
 
+/** QEMU had not paused the VM when the latest catch-up round began, so the downtime starts later. */
+export type NotPausedYetEffect = { readonly type: 'notPausedYet' };
+const NOT_PAUSED_YET: NotPausedYetEffect = { type: 'notPausedYet' };
+
 /** Most VMs have paused by then. */
 export const AWAIT_FIRST_CATCH_UP: Effect = { type: 'setTimer', tag: 'catchUp', afterMs: 200 };
 export const AWAIT_NEXT_CATCH_UP: Effect = { type: 'setTimer', tag: 'catchUp', afterMs: 50 };
@@ -35,18 +39,23 @@ export class UnsharedRamConvergence {
     this.#untriedLimitsMs = [maxDowntimeMs / 2, maxDowntimeMs, maxDowntimeCeilingMs];
   }
 
-  /** Takes the answer to `QUERY_UNSHARED_PROGRESS`. */
-  onProgress(answer: unknown): Outcome<readonly Effect[]> {
-    const { status, normalPages, zeroPages, totalBytes } = parseMigrationInfo(answer);
+  onReply(
+    tag: UnsharedRamTag,
+    outcome: Outcome<unknown>,
+  ): Outcome<readonly (Effect | NotPausedYetEffect)[]> {
+    if (tag === 'unsharedLimit') return outcome.ok ? succeeded([]) : outcome;
+    // The next round asks again.
+    if (!outcome.ok) return succeeded([]);
+    const { status, normalPages, zeroPages, totalBytes } = parseMigrationInfo(outcome.value);
+    if (status !== 'active') return succeeded([]);
     const sentBytes = (normalPages + zeroPages) * PAGE_BYTES;
-    if (status !== 'active' || sentBytes - this.#sentBytesAtLastStep <= totalBytes)
-      return succeeded([]);
+    if (sentBytes - this.#sentBytesAtLastStep <= totalBytes) return succeeded([NOT_PAUSED_YET]);
     this.#sentBytesAtLastStep = sentBytes;
     const nextMs = this.#untriedLimitsMs.shift();
     if (nextMs === undefined) return failed(notConvergingError(this.#limitMs));
     this.#limitMs = Math.max(this.#limitMs, Math.min(UNLIMITED_DOWNTIME_MS, Math.ceil(nextMs)));
     const limit = { 'downtime-limit': this.#limitMs };
-    return succeeded([execute('unsharedLimit', 'migrate-set-parameters', limit)]);
+    return succeeded([NOT_PAUSED_YET, execute('unsharedLimit', 'migrate-set-parameters', limit)]);
   }
 }
 
