@@ -4,6 +4,7 @@
  */
 import { DwcpError } from '../util/errors.ts';
 import { type InterruptibleWork, runToCompletion } from '../util/slices.ts';
+import { totalSizeBytes } from '../util/total-size.ts';
 import { formatBytes } from '../util/units.ts';
 import {
   memAvailableBytes,
@@ -127,8 +128,4 @@ function noFreeMemoryError(
   return new DwcpError('ERR_DWCP_NO_ROOM', `"${name}" needs ${neededText}, and ${freeText}`, {
     hint,
   });
-}
-
-function totalSizeBytes(ram: readonly RamPart[]): number {
-  return ram.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
 }

@@ -4,13 +4,10 @@
  */
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { RamBlock } from '../../ports/vmm/ram.ts';
+import { totalSizeBytes } from '../../util/total-size.ts';
 
 /** The feature in a link's hello. A host without it looks for one block of the memory's size. */
 export const MEMORY_BLOCKS_FEATURE = 'memory-blocks';
-
-export function totalBytesOf(blocks: readonly RamBlock[]): number {
-  return blocks.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-}
 
 /** `directBytes` is the size of the shared RAM if that is offered for the direct path, or null. */
 export function withMemoryLayout(
@@ -18,7 +15,7 @@ export function withMemoryLayout(
   blocks: readonly RamBlock[],
   directBytes: number | null,
 ): GuestDescription {
-  const blockBytes = blocks.length > 0 ? totalBytesOf(blocks) : null;
+  const blockBytes = blocks.length > 0 ? totalSizeBytes(blocks) : null;
   const memoryBytes = directBytes ?? blockBytes ?? description.memoryBytes;
   // They are named for the direct path too, because the destination may decline it.
   const fields = blockBytes === memoryBytes && { memoryBlocks: blocks.map(({ name }) => name) };

@@ -12,6 +12,7 @@ import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
+import { totalSizeBytes } from '../../../util/total-size.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageOperations } from '../../memory/page-host.ts';
 import { passThroughCarrier } from '../../vmm/carrier.ts';
@@ -26,7 +27,6 @@ import {
   destinationRam,
   MEMFD_BACKEND,
   type RamFile,
-  totalSizeBytes,
   trackRam,
 } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';

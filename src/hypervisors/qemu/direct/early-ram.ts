@@ -4,7 +4,8 @@
  */
 import { statSync } from 'node:fs';
 import { DwcpError } from '../../../util/errors.ts';
-import { type RamFile, type RamPath, totalSizeBytes } from '../../vmm/direct/ram-files.ts';
+import { totalSizeBytes } from '../../../util/total-size.ts';
+import type { RamFile, RamPath } from '../../vmm/direct/ram-files.ts';
 import { smapsEntriesOf } from '../../vmm/memory.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 

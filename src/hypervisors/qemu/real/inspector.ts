@@ -18,11 +18,12 @@ import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
+import { totalSizeBytes } from '../../../util/total-size.ts';
 import { valueIfPresent } from '../../record-file.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
 import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
-import { findRam, totalSizeBytes } from '../../vmm/direct/ram-files.ts';
+import { findRam } from '../../vmm/direct/ram-files.ts';
 import { NO_DISKS, pickDiskDescription } from '../../vmm/disk-parameters.ts';
 import {
   type FdPathByLostFile,

@@ -109,10 +109,6 @@ export function compareById(one: RamPath, other: RamPath): number {
   return one.id < other.id ? -1 : 1;
 }
 
-export function totalSizeBytes(files: readonly Pick<RamPath, 'sizeBytes'>[]): number {
-  return files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-}
-
 /** The address in QEMU of each backend's memory, by id. Empty where QEMU is too old to print addresses. */
 async function readRamBlockAddresses(qmp: QmpClient): Promise<ReadonlyMap<string, bigint>> {
   const command = { 'command-line': 'info ramblock' };

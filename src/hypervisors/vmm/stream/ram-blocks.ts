@@ -2,7 +2,7 @@
 import type { RamBlock } from '../../../ports/vmm/ram.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../../protocols/vmm/answers.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
-import { totalBytesOf } from '../../../protocols/vmm/memory-blocks.ts';
+import { totalSizeBytes } from '../../../util/total-size.ts';
 import { canAccessProcessMemory, type QemuRamLocation } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
 
@@ -31,7 +31,7 @@ export async function findMemoryBlocks(
       backends.filter(({ id }) => deviceTypes.get(`/objects/${id}`) === deviceType),
     );
   const base = await blocksOf(undefined);
-  return totalBytesOf(base) === memoryBytes ? [...base, ...(await blocksOf('dimm'))] : [];
+  return totalSizeBytes(base) === memoryBytes ? [...base, ...(await blocksOf('dimm'))] : [];
 }
 
 /** Leaves out a backend that is not in the guest's address space. */

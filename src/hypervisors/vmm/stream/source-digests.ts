@@ -4,9 +4,11 @@ import type {
   RamDigestsWithCoverage,
   SourceDigestOptions,
 } from '../../../ports/vmm/ram.ts';
-import { readMemoryBlocks, totalBytesOf } from '../../../protocols/vmm/memory-blocks.ts';
+import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { totalSizeBytes } from '../../../util/total-size.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
+import { memoizingQmpClient } from '../memoizing-qmp.ts';
 import type { QmpClient } from '../qmp.ts';
 import { findPoorlyTrackedBlocks, refuseIfStreamCrashesQemu } from './emulation-faults.ts';
 import { findMemoryBlocks } from './ram-blocks.ts';
@@ -17,9 +19,10 @@ const UNCOVERED_MEMORY =
 /** Both drivers call this before QEMU's stream begins, so it also refuses one that would crash QEMU. */
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
-  qmp: QmpClient,
+  monitor: QmpClient,
   { digestKey: key, launch }: SourceDigestOptions,
 ): Promise<RamDigestsWithCoverage> {
+  const qmp = memoizingQmpClient(monitor);
   const names = readMemoryBlocks(launch);
   const [sizes, hasBalloon, foundBlocks, poorlyTrackedBlocks] = await Promise.all([
     qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
@@ -32,7 +35,7 @@ export async function openSourceDigests(
     refuseIfStreamCrashesQemu(qmp),
   ]);
   const blocks = names.map((name) => requireBlock(foundBlocks, name));
-  const coveredBytes = blocks.length > 0 ? totalBytesOf(blocks) : memoryBytes;
+  const coveredBytes = blocks.length > 0 ? totalSizeBytes(blocks) : memoryBytes;
   const coversAll = coveredBytes >= memoryBytes + (sizes['plugged-memory'] ?? 0);
   // QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
   // content no longer matters, so it gets a marker that matches any page. Without a digest key, the
