@@ -36,7 +36,7 @@ interface QueuedWrite {
 }
 
 export interface NodeDiskOptions {
-  /** The most descriptors kept open between operations. The least recently used closes first. */
+  /** The most descriptors kept open while idle. The least recently used closes first. */
   readonly openFilesMax?: number;
 }
 
@@ -288,7 +288,9 @@ export class NodeDisk implements Disk {
   }
 
   #closeExcessDescriptors(then: () => void): void {
-    const isFull = this.#openDescriptors.size + this.#dsyncDescriptors.size > this.#openFilesMax;
+    // The next operation usually continues with the same file, and a paused VM may be waiting for it.
+    const openFilesMax = Math.max(this.#openFilesMax, this.#queue.length > 0 ? 1 : 0);
+    const isFull = this.#openDescriptors.size + this.#dsyncDescriptors.size > openFilesMax;
     const [oldest] =
       this.#openDescriptors.size > 0 ? this.#openDescriptors.keys() : this.#dsyncDescriptors.keys();
     if (oldest === undefined || !isFull) return then();
