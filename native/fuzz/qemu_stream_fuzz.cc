@@ -62,10 +62,11 @@ void RoundTrip(const uint8_t* data, size_t bytes, size_t piece_bytes) {
   Require(bytes == 0 || std::memcmp(checker.bytes().data(), data, bytes) == 0);
 }
 
-void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes) {
+void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes,
+         const std::vector<std::string>& block_names) {
   static const dwcp::PageDigester kDigester = dwcp::PageDigester::Random();
   dwcp::qemu::FedPages fed(kDigester, 1);
-  dwcp::qemu::StreamTap tap(&fed, {});
+  dwcp::qemu::StreamTap tap(&fed, block_names);
   for (size_t at = 0; at < bytes; at += piece_bytes) {
     tap.Feed(data + at, std::min(piece_bytes, bytes - at));
   }
@@ -94,7 +95,8 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
     RoundTrip<dwcp::qemu::MultifdParser>(data + 1, bytes - 1, piece_bytes);
   } else {
     RoundTrip<dwcp::qemu::StreamParser>(data + 1, bytes - 1, piece_bytes);
-    Tap(data + 1, bytes - 1, piece_bytes);
+    Tap(data + 1, bytes - 1, piece_bytes, {});
+    Tap(data + 1, bytes - 1, piece_bytes, {"absent", "pc.ram", "pc.ram"});
     Place(data + 1, bytes - 1, piece_bytes);
   }
   return 0;
