@@ -56,6 +56,9 @@ constexpr double kReserveChunks = 4;
 // Below this rate, copying a page takes a few percent of the time that the link needs for it.
 constexpr double kSlowLinkRate = 20e6;
 constexpr double kAlwaysCompressedBelow = kTypicalProfiles[kLz4Step].rate / 2;
+// One thread of zstd can fill a link below this rate.
+constexpr double kZstdOutputRate =
+    kTypicalProfiles[kZstdStep].rate / kTypicalProfiles[kZstdStep].ratio;
 // The cap on the estimated link rate, in bytes per second. Compression never pays on a faster link.
 constexpr double kWireMax = 20e9;
 
@@ -135,6 +138,11 @@ CodecChoice CodecChooser::Best() const {
   if (policy_.kind == CodecPolicy::Kind::kRaw) return kCodecLadder[0];
   if (policy_.kind == CodecPolicy::Kind::kFixed) return policy_.fixed;
   return kCodecLadder[BestStep()];
+}
+
+Codec CodecChooser::ForByteStream() const {
+  if (policy_.kind != CodecPolicy::Kind::kAdaptive) return Best().codec;
+  return wire_rate_ < kZstdOutputRate ? Codec::kZstd : Codec::kLz4;
 }
 
 // The estimates are averages, and cannot know what else needs the processors. The queue shows that

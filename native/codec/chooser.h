@@ -36,6 +36,8 @@ class CodecChooser {
   bool has_time() const;
   // Returns the codec with the highest estimated throughput, or the one that the policy prescribes.
   CodecChoice Best() const;
+  // Returns the codec for a byte stream, whose chunks are too small to be measured.
+  Codec ForByteStream() const;
   // Records a chunk that was encoded as Next said. `cost` holds CPU time and `took_us` elapsed
   // time. Their ratio over many chunks is the CPU share that encoding gets.
   void Encoded(const CodecTrial& trial, const CodecCost& cost, const CodecCost& rival_cost,

@@ -15,7 +15,7 @@ import { MIB, type Pair, type PairOptions, pairUp, someKeys } from './bulk-pair.
 
 const TRANSFER = { transferId: 5, epoch: 2, windowBytes: MIB };
 const LZ4: CodecPolicy = { kind: 'fixed', codec: 'lz4', level: 1 };
-const ZSTD: CodecPolicy = { kind: 'fixed', codec: 'zstd', level: 3 };
+const ADAPTIVE: CodecPolicy = { kind: 'adaptive' };
 const LZ4_FLAG = 1 << 4;
 /** A third is random. The rest compresses well, and shows any change of order. */
 const BYTES = Buffer.concat([
@@ -62,7 +62,7 @@ async function send(
 }
 
 test('a link that encodes compresses a byte stream, except for its random bytes', async (t) => {
-  for (const policy of [LZ4, ZSTD]) {
+  for (const policy of [LZ4, ADAPTIVE]) {
     for (const keys of [null, someKeys()]) {
       const { wireBytes, compressedBytes = 0 } = await send(await openTunnel(t, { keys }), policy);
       assert.ok(wireBytes < 4.5 * MIB, `${wireBytes} bytes on the wire`);
@@ -74,8 +74,8 @@ test('a link that encodes compresses a byte stream, except for its random bytes'
 test('a byte stream is not compressed on a raw link, for an older peer, or if it is already encoded', async (t) => {
   for (const { wireBytes } of [
     await send(await openTunnel(t), { kind: 'raw' }),
-    await send(await openTunnel(t, { compressesBytes: false }), ZSTD),
-    await send(await openTunnel(t), ZSTD, true),
+    await send(await openTunnel(t, { compressesBytes: false }), ADAPTIVE),
+    await send(await openTunnel(t), ADAPTIVE, true),
   ])
     assert.ok(wireBytes > BYTES.length);
 });

@@ -113,7 +113,7 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
     end_seq_ = seq;
   }
   Keep(seq, buffer);
-  const Codec codec = allows_compression_ ? link_->chooser().Best().codec : Codec::kNone;
+  const Codec codec = allows_compression_ ? link_->chooser().ForByteStream() : Codec::kNone;
   {
     Engine::Unlocked unlocked(link_->engine());
     buffer->payload_bytes =

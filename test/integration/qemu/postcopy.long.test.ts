@@ -1,5 +1,6 @@
 /** Post-copy with two real QEMUs: a Linux guest that writes faster than its link carries. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -10,6 +11,8 @@ import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
 import { armFailPoint, type FailPoint, isArmed } from '../faults/fail-point.ts';
+import { directory as filesDirectory, GUEST as SMALL_GUEST } from './counter.ts';
+import { start, withHosts } from './hosts.ts';
 
 const MIB = 2 ** 20;
 const HURRIED = { to: 'b', maxDowntimeMs: 20, maxBandwidth: 48_000_000, allowPostcopy: true };
@@ -92,6 +95,24 @@ test('a VM that does not converge migrates by post-copy if allowed, keeps counti
     assert.deepEqual([back.postcopy, back.verified], [false, true]);
     assert.equal(watch.fault, null);
   }));
+
+test('allowing post-copy does not turn compression off', () =>
+  withHosts(async (hosts) => {
+    const file = join(filesDirectory, 'text');
+    writeFileSync(file, Buffer.alloc(16 * MIB, 'some text'));
+    await start(hosts, [
+      ...SMALL_GUEST,
+      '-device',
+      `loader,file=${file},addr=0x1000000,force-raw=on`,
+    ]);
+    const options = { to: 'b', allowPostcopy: true, maxDowntimeMs: 30_000 };
+    const receipt = await hosts.a.migrate(GUEST, options, () => {});
+    assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
+    assert.ok(
+      receipt.compressedPages >= 4096 && receipt.wireBytes < 4 * MIB,
+      JSON.stringify(receipt),
+    );
+  }, 'internet'));
 
 test('an emulated VM with a second memory backend stays on its source rather than lose writes in post-copy', () =>
   withGuest(
