@@ -52,6 +52,7 @@ export class SourceReportBuilder {
   #earlierAttemptTotals: TransferCounters = EMPTY_TRANSFER_PROGRESS;
   #goodputBytesPerSec = 0;
   #lastSharedDiskReadBytes = 0;
+  #isFirstRound = true;
   #downtimeMs = 0;
   #cutoverDurationMs: number | null = null;
 
@@ -65,6 +66,7 @@ export class SourceReportBuilder {
   onOpened(outgoing: OutgoingMigration): void {
     this.#earlierAttemptTotals = this.#transferCounters;
     this.#outgoing = outgoing;
+    this.#isFirstRound = true;
   }
 
   /**
@@ -93,7 +95,10 @@ export class SourceReportBuilder {
     const { dirtyBytesPerSec, referencedBytes: total = 0 } = this.#transferCounters;
     const referencedBytes = Math.max(0, total - this.#lastSharedDiskReadBytes);
     this.#lastSharedDiskReadBytes = total;
-    return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes };
+    const nonZeroBytes = this.#transferCounters.rawBytes - this.#earlierAttemptTotals.rawBytes;
+    const dataBytes = this.#isFirstRound ? nonZeroBytes - referencedBytes : undefined;
+    this.#isFirstRound = false;
+    return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes, dataBytes };
   }
 
   receipt(

@@ -46,7 +46,13 @@ export type ConvergenceRemedy =
  * The measurements of one pre-copy round. `ConvergenceLadder` adds the downtime limit and the
  * history of earlier rounds.
  */
-export type RoundMeasurements = Omit<ConvergenceInput, 'maxDowntimeMs' | 'trend' | 'emptyRoundMs'>;
+export type RoundMeasurements = Omit<
+  ConvergenceInput,
+  'maxDowntimeMs' | 'trend' | 'emptyRoundMs'
+> & {
+  /** `sentBytes` without the memory that the guest does not use. Only a first round sends that. */
+  readonly dataBytes?: number | undefined;
+};
 
 export type LadderDecision = {
   readonly reason: string;
@@ -73,7 +79,7 @@ const DOWNTIME_HEADROOM_FACTOR = 1.1;
 const RATE_SAMPLE_BYTES_MIN = 2 ** 20;
 const POSTCOPY_STEP_TEXT = 'post-copy';
 
-export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'elapsedUs'>;
+export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'dataBytes' | 'elapsedUs'>;
 
 interface PendingConvergenceMeasure {
   readonly help: ConvergenceRemedy;
@@ -118,7 +124,7 @@ export class ConvergenceLadder {
   }
 
   decideAfterRound(measured: RoundMeasurements): LadderDecision {
-    const round = { ...measured, ...this.#rateSampleFor(measured) };
+    const round = this.#withLinkRate(measured);
     this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
@@ -135,7 +141,7 @@ export class ConvergenceLadder {
 
   /** Judges a round of a held migration, for which no measure is taken. */
   evaluateHeldMigrationRound(measured: RoundMeasurements): ConvergenceDecision {
-    const round = { ...measured, ...this.#rateSampleFor(measured) };
+    const round = this.#withLinkRate(measured);
     this.#recordEmptyRound(measured);
     return this.#decide(round, this.#trend.add(round.remainingBytes));
   }
@@ -151,16 +157,26 @@ export class ConvergenceLadder {
   }
 
   /**
+   * Unused memory can make the link look a hundred times faster than it is. Leaving it out errs the
+   * other way, so that is done only if the next round will be large enough to correct the rate.
+   */
+  #withLinkRate(measured: RoundMeasurements): RoundMeasurements {
+    const { sentBytes, dataBytes = sentBytes, elapsedUs } = this.#rateSampleFor(measured);
+    const isNextRoundMeasurable = measured.remainingBytes >= RATE_SAMPLE_BYTES_MIN;
+    return { ...measured, sentBytes: isNextRoundMeasurable ? dataBytes : sentBytes, elapsedUs };
+  }
+
+  /**
    * The bytes and time from which the link's rate is computed. A round that sent very little
    * measures only latency, so the last large round is used instead. After a broken link or an agent
    * restart, a quiet VM may never send a large one: then the largest so far is used.
    */
-  #rateSampleFor({ sentBytes, elapsedUs }: RoundRateSample): RoundRateSample {
+  #rateSampleFor(round: RoundRateSample): RoundRateSample {
     if (
       this.#rateSample === null ||
-      sentBytes >= Math.min(RATE_SAMPLE_BYTES_MIN, this.#rateSample.sentBytes)
+      round.sentBytes >= Math.min(RATE_SAMPLE_BYTES_MIN, this.#rateSample.sentBytes)
     ) {
-      this.#rateSample = { sentBytes, elapsedUs };
+      this.#rateSample = round;
     }
     return this.#rateSample;
   }

@@ -149,7 +149,7 @@ export function onOutgoingOpened(
 
 export function onRoundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {
   if (state.phase !== 'precopy') return;
-  const { outcome, dirtyBytesPerSec, maxBytesPerSec, referencedBytes = 0 } = input;
+  const { outcome, dirtyBytesPerSec, maxBytesPerSec, referencedBytes = 0, dataBytes } = input;
   state.pendingOperation = null;
   if (!outcome.ok) {
     return tryRecoverFromTransferError(state, outcome.error)
@@ -178,13 +178,13 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
   }
   // Later rounds do not refer to storage, so those pages would make the link look too fast.
   const sentBytes = Math.max(0, sentPages * parameters.pageBytes - referencedBytes);
+  const rate = { sentBytes, dataBytes, elapsedUs };
   state.remainingBytes = remainingBytes;
-  if (state.isPeerProcessStarting) return awaitPeerProcessStart(state, { sentBytes, elapsedUs });
+  if (state.isPeerProcessStarting) return awaitPeerProcessStart(state, rate);
   const { hold } = state;
   const measurements = {
     round: state.round - (hold?.roundCountAtSeriesStart ?? 0),
-    sentBytes,
-    elapsedUs,
+    ...rate,
     scanMs: Math.floor(scanUs / 1000),
     remainingBytes,
     dirtyBytesPerSec,

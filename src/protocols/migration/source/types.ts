@@ -115,6 +115,8 @@ export interface RoundRates {
   readonly maxBytesPerSec: number;
   /** The part of the round that the destination read from shared storage. */
   readonly referencedBytes?: number;
+  /** After a first round, what the link carried of it: neither zero pages nor references. */
+  readonly dataBytes?: number | undefined;
 }
 
 export type SourceInput =
