@@ -123,8 +123,7 @@ bool ByteSender::Build(Buffer* buffer, Stream* stream) {
     FinishFrame(buffer, seq, FrameType::kChunkBytes, 0, flags, nullptr, link_->keys());
   }
   if (buffer->payload_bytes < got) compressed_bytes_ += got;
-  // As in FrameHeader::credit_bytes, the window counts the bytes before compression.
-  core_.Built(seq, buffer->frame_bytes() + got - buffer->payload_bytes);
+  core_.Built(seq, buffer->credit_bytes());
   return true;
 }
 

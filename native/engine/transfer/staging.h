@@ -69,11 +69,8 @@ struct Buffer {
   }
   // The size of the frame plus that of any zero-copy pages.
   uint64_t wire_bytes() const { return frame_bytes() + (is_zero_copy() ? raw_bytes : 0); }
-  // How much of the flow-control window this chunk uses. Zero-copy pages count in full, although
-  // they are not in the frame.
-  uint64_t credit_bytes() const {
-    return is_zero_copy() ? meta_bytes + uint64_t{raw_bytes} : frame_bytes();
-  }
+  // As FrameHeader::credit_bytes, for a zero-copy chunk or a chunk of a byte stream.
+  uint64_t credit_bytes() const { return frame_bytes() + raw_bytes - payload_bytes; }
 
   // FillIovecs fills `parts` with the frame's bytes from `offset` on, and returns the number of
   // iovecs.
