@@ -110,6 +110,8 @@ const DEFAULTS = {
 function pressUntilShutdown(qemu: Client): Promise<void> {
   return poll(async () => {
     await qemu.ask('system_powerdown').catch(() => qemu.hasExited());
-    return qemu.events.includes('SHUTDOWN');
+    // A command that meets the exit breaks the connection before the last event is read.
+    await qemu.fixture.letGuestRun?.();
+    return qemu.events.includes('SHUTDOWN') || qemu.exits.length > 0;
   }, 'the guest ignores the power button');
 }
