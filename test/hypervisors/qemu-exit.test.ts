@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -53,6 +54,25 @@ test('the exit of a QEMU is reported once, even if its QMP socket closes before 
   guest.state(() => {});
   await delay(20);
   assert.equal(exits.join(), 'ERR_DWCP_GUEST_FAILED', 'told once');
+});
+
+test("QEMU's last event is delivered even if a command meets the closed socket first", async (t) => {
+  const path = join(directory, 'closing');
+  const server = createServer().listen(path);
+  t.after(() => server.close());
+  const seen: string[] = [];
+  const opening = openQmp({
+    path,
+    onEvent: ({ name }) => seen.push(name),
+    onClose: () => seen.push('close'),
+  });
+  const [socket] = (await once(server, 'connection')) as [Socket];
+  socket.write('{"QMP":{}}\n{"return":{},"id":1}\n');
+  const qmp = await opening;
+  socket.write('{"event":"SHUTDOWN"}\n');
+  socket.destroy();
+  await assert.rejects(Promise.any([qmp.ask('query-status'), qmp.ask('stop'), qmp.ask('cont')]));
+  assert.deepEqual(seen, ['SHUTDOWN', 'close']);
 });
 
 test('the exit of a QEMU without a QMP connection is detected at the next poll of its state', async () => {

@@ -22,8 +22,6 @@ export interface Socket {
 }
 
 export interface Fixture {
-  /** Gives a real guest time to react. */
-  letGuestRun?(): Promise<void>;
   /**
    * Resolves with a function that opens the port. Call it once for each agent that manages the
    * QEMU.

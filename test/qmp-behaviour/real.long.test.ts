@@ -6,11 +6,11 @@ import { connect, createServer, type Socket as NetSocket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, type TestContext } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
 import { RealQemuProcess } from '../../src/hypervisors/qemu/process.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import type { QemuProcess } from '../../src/ports/vmm/process.ts';
+import { readToEndAfterBrokenPipe } from '../../src/util/read-to-end.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { until } from '../util/until.ts';
 import type { Fixture, LaunchOptions, Socket } from './fixture.ts';
@@ -34,7 +34,6 @@ class RealFixture implements Fixture {
   readonly until = async (holds: () => boolean, what: string): Promise<void> => {
     await until(holds, what);
   };
-  readonly letGuestRun = (): Promise<void> => setTimeout(250);
   readonly #t: TestContext;
   readonly #directory = mkdtempSync(join(root, 'test-'));
   #paths = 0;
@@ -84,11 +83,7 @@ class RealFixture implements Fixture {
 
   #socketOver(socket: NetSocket): Socket {
     // The QEMU at the other end may have exited. The tests detect that from QEMU itself.
-    socket.on('error', () => {});
-    // After a failed write Node would close the socket, and drop QEMU's unread last message.
-    const write = socket._write.bind(socket);
-    socket._write = (bytes, encoding, done) => write(bytes, encoding, () => done());
-    Object.assign(socket, { _writev: null });
+    readToEndAfterBrokenPipe(socket).on('error', () => {});
     this.#t.after(() => void socket.destroy());
     return {
       write: (bytes) => socket.write(bytes),

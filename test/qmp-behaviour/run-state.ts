@@ -110,8 +110,6 @@ const DEFAULTS = {
 function pressUntilShutdown(qemu: Client): Promise<void> {
   return poll(async () => {
     await qemu.ask('system_powerdown').catch(() => qemu.hasExited());
-    // A command that meets the exit breaks the connection before the last event is read.
-    await qemu.fixture.letGuestRun?.();
-    return qemu.events.includes('SHUTDOWN') || qemu.exits.length > 0;
+    return qemu.events.includes('SHUTDOWN');
   }, 'the guest ignores the power button');
 }

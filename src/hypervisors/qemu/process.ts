@@ -41,7 +41,7 @@ export class RealQemuProcess implements QemuProcess {
       for (const listener of [...this.#eventListeners]) listener(event);
     },
     onClose: ({ code, cause }) => {
-      // After a failed write, Node closes the socket without reading the rest.
+      // If a write fails other than by a broken pipe, Node drops the unread events.
       const mayHaveUnreadEvents = (cause as NodeJS.ErrnoException | undefined)?.syscall === 'write';
       this.hasDeliveredAllEvents = !mayHaveUnreadEvents && code !== 'ERR_DWCP_PROTOCOL';
       this.#onDisconnected();

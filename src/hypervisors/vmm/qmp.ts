@@ -9,6 +9,7 @@ import type { DedicatedConnection } from '../../ports/transport.ts';
 import type { QmpEvent } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
+import { readToEndAfterBrokenPipe } from '../../util/read-to-end.ts';
 import { descriptorOf } from '../../util/socket-descriptor.ts';
 
 export interface QmpListener {
@@ -68,7 +69,8 @@ export class Qmp {
       () => this.fail(timeoutError('the greeting', options.path)),
       REPLY_TIMEOUT_MS,
     );
-    this.socket = connect(options.path);
+    // QEMU's last event tells a shutdown from a crash.
+    this.socket = readToEndAfterBrokenPipe(connect(options.path));
     this.socket.setEncoding('utf8');
     this.socket.on('data', (text: string) => this.receive(text));
     this.socket.on('error', (cause) => this.fail(connectionLostError(options.path, cause)));
