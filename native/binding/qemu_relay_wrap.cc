@@ -25,6 +25,30 @@ std::vector<std::string> StringsOf(const Napi::Value& value) {
   return strings;
 }
 
+std::optional<qemu::BlockChoice> BlockChoiceOf(const Napi::Value& value) {
+  if (value.IsNull()) return std::nullopt;
+  const auto choice = value.As<Napi::Object>();
+  const auto bytes = [&](const char* name) {
+    return static_cast<uint64_t>(choice.Get(name).As<Napi::Number>().Int64Value());
+  };
+  return qemu::BlockChoice{bytes("blockBytesMin"), StringsOf(choice.Get("leadingRamBlocks")),
+                           bytes("stagingBytes")};
+}
+
+qemu::RescannedBlocks RescannedBlocksOf(const Napi::Value& value) {
+  if (value.IsUndefined()) return {};
+  const auto rescan = value.As<Napi::Object>();
+  qemu::RescannedBlocks rescanned{rescan.Get("pid").As<Napi::Number>().Int32Value(), {}};
+  const auto blocks = rescan.Get("blocks").As<Napi::Array>();
+  for (uint32_t i = 0; i < blocks.Length(); i++) {
+    const auto block = blocks.Get(i).As<Napi::Object>();
+    bool is_lossless = false;
+    rescanned.addresses[block.Get("name").ToString()] =
+        block.Get("address").As<Napi::BigInt>().Uint64Value(&is_lossless);
+  }
+  return rescanned;
+}
+
 }  // namespace
 
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
@@ -38,18 +62,8 @@ Napi::Function QemuSourceWrap::Define(Napi::Env env) {
 QemuSourceWrap::QemuSourceWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
   const std::string listen_path = info[1].As<Napi::String>();
   const std::string control_path = info[2].As<Napi::String>();
-  qemu::BlockChoice choice{static_cast<uint64_t>(info[3].As<Napi::Number>().Int64Value()), {}};
-  choice.first = StringsOf(info[4]);
-  choice.staging_bytes = static_cast<uint64_t>(info[5].As<Napi::Number>().Int64Value());
-  choice.pid = info[6].As<Napi::Number>().Int32Value();
-  const auto rescanned = info[7].As<Napi::Array>();
-  for (uint32_t i = 0; i < rescanned.Length(); i++) {
-    const auto block = rescanned.Get(i).As<Napi::Object>();
-    bool is_lossless = false;
-    choice.rescanned[block.Get("name").ToString()] =
-        block.Get("address").As<Napi::BigInt>().Uint64Value(&is_lossless);
-  }
-  source_.Start(info[0], listen_path, control_path, choice);
+  source_.Start(info[0], listen_path, control_path, BlockChoiceOf(info[3]),
+                RescannedBlocksOf(info[4]));
 }
 
 void QemuSourceWrap::Close(const Napi::CallbackInfo&) { source_.Close(); }
@@ -147,7 +161,7 @@ Napi::Function DeviceGateWrap::Define(Napi::Env env) {
 DeviceGateWrap::DeviceGateWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
   const std::string listen_path = info[1].As<Napi::String>();
   const std::string onward_path = info[2].As<Napi::String>();
-  gate_.Start(info[0], listen_path, onward_path);
+  gate_.Start(info[0], listen_path, onward_path, RescannedBlocksOf(info[3]));
 }
 
 void DeviceGateWrap::Open(const Napi::CallbackInfo&) {

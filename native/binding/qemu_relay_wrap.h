@@ -10,8 +10,7 @@
 
 namespace dwcp {
 
-// The JavaScript class QemuSource(onEvents, listenPath, nonPageStreamPath, blockBytesMin,
-// leadingRamBlocks, stagingBytes).
+// The JavaScript class QemuSource(onEvents, listenPath, nonPageStreamPath, splitBlocks, rescan).
 class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
  public:
   static Napi::Function Define(Napi::Env env);
@@ -44,7 +43,7 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   RunningRelay<qemu::Target> target_;
 };
 
-// The JavaScript class DeviceGate(onEvents, listenPath, onwardPath).
+// The JavaScript class DeviceGate(onEvents, listenPath, onwardPath, rescan).
 class DeviceGateWrap : public Napi::ObjectWrap<DeviceGateWrap> {
  public:
   static Napi::Function Define(Napi::Env env);

@@ -159,8 +159,15 @@ void Round(const std::string& directory, uint64_t seed, Tally* tally) {
   size_t unacknowledged = 0;
   bool finished = false, failed = false;
   std::vector<uint8_t> in_flight, loaded;
+  std::optional<BlockChoice> choice;
+  if (!one_in(6)) choice = BlockChoice{kPageBytes, {}};
+  // The rescan finds zeros, so each data page of the stream has changed. Or it cannot read them.
+  const std::vector<uint8_t> source_ram(kPages * kPageBytes);
+  RescannedBlocks rescanned{getpid(), {}};
+  if (one_in(3))
+    rescanned.addresses["pc.ram"] = one_in(8) ? 0 : reinterpret_cast<uint64_t>(source_ram.data());
   {
-    Source source([] {}, out_path, control_path, {kPageBytes, {}});
+    Source source([] {}, out_path, control_path, choice, rescanned);
     Target target([] {}, {carried_path, in_path, getpid(), kPages, dwcp::PageDigester::Random()});
     End control, waiting, writing{dwcp::ConnectLocal(out_path)};
     End carried{dwcp::ConnectLocal(carried_path)};

@@ -19,11 +19,13 @@ int OrThrow(int fd, const std::string& path) {
 
 }  // namespace
 
-DeviceGate::DeviceGate(Notify notify, std::string listen_path, const std::string& onward_path)
+DeviceGate::DeviceGate(Notify notify, std::string listen_path, const std::string& onward_path,
+                       RescannedBlocks rescanned)
     : Relay(std::move(notify)),
       listen_path_(std::move(listen_path)),
       piece_(kPieceBytes),
-      parser_(this) {
+      rescan_(std::move(rescanned), &parser_, this),
+      parser_(&rescan_) {
   onward_.Adopt(OrThrow(ConnectLocal(onward_path), onward_path));
   listen_fd_ = OrThrow(ListenLocal(listen_path_), listen_path_);
   Start();
@@ -42,6 +44,8 @@ void DeviceGate::Open() {
 }
 
 bool DeviceGate::MayRead() {
+  // QEMU counts queued bytes as delivered, so they would add to the downtime.
+  if (phase_ == Phase::kPassing && onward_.queued_bytes() > 0) return false;
   return qemu_.open() && !qemu_ended_ && !onward_.full() && writer_.bytes().size() < kHeldBytesMax;
 }
 
@@ -52,6 +56,7 @@ void DeviceGate::Prepare(std::vector<pollfd>* wanted) {
   }
   if (phase_ == Phase::kOpen && qemu_ended_) onward_.EndAfterQueue();
   if (!onward_.Flush()) Fail("the connection to the destination broke");
+  if (rescan_.is_running() && MayRead()) Wake();
   // A socket with no wanted event is left out: poll always reports a hang-up, and would spin.
   const auto want = [wanted](const Peer& peer, bool reads) {
     const short events = (reads ? POLLIN : 0) | (peer.queued_bytes() > 0 ? POLLOUT : 0);
@@ -79,7 +84,13 @@ void DeviceGate::Turn(const std::vector<pollfd>& ready) {
     }
   }
   if (!qemu_.Flush()) Fail("QEMU closed its connection");
-  if (EventsOf(ready, qemu_.fd()) != 0 && MayRead()) ReadQemu();
+  if (!MayRead()) return;
+  if (rescan_.is_running()) {
+    ContinueRescan();
+  } else if (EventsOf(ready, qemu_.fd()) != 0) {
+    ReadQemu();
+  }
+  if (phase_ != Phase::kHolding) Forward();
 }
 
 void DeviceGate::ReadQemu() {
@@ -90,7 +101,14 @@ void DeviceGate::ReadQemu() {
     if (phase_ == Phase::kPassing) return Fail("it ended before QEMU paused the VM");
     parser_.Finish();
   }
-  if (phase_ != Phase::kHolding) Forward();
+}
+
+void DeviceGate::ContinueRescan() {
+  try {
+    rescan_.Step(piece_.data(), piece_.size());
+  } catch (const std::system_error& error) {
+    Fail(std::string("the paused VM's video memory is unreadable: ") + error.what());
+  }
 }
 
 void DeviceGate::Forward() {

@@ -5,6 +5,7 @@
 // stream back from the final RAM section on. QEMU writes that section once the VM is paused and its
 // disks are drained, and the destination's devices must not load before the last pages are there.
 #pragma once
+#include "qemu/pages/ram_rescan.h"
 #include "qemu/relay.h"
 #include "qemu/stream_parser.h"
 #include "qemu/stream_writer.h"
@@ -15,7 +16,8 @@ namespace dwcp::qemu {
 class DeviceGate final : public Relay, private TokenSink {
  public:
   // Listens at `listen_path` for QEMU, and forwards to `onward_path`. Throws std::system_error.
-  DeviceGate(Notify notify, std::string listen_path, const std::string& onward_path);
+  DeviceGate(Notify notify, std::string listen_path, const std::string& onward_path,
+             RescannedBlocks rescanned);
   ~DeviceGate() override;
 
   // Ends the hold. Call it only after the event "paused".
@@ -31,6 +33,7 @@ class DeviceGate final : public Relay, private TokenSink {
   bool IsTrace(const Token& token);
   bool MayRead();
   void ReadQemu();
+  void ContinueRescan();
   void Forward();
   void Fail(const std::string& message);
 
@@ -42,6 +45,7 @@ class DeviceGate final : public Relay, private TokenSink {
   Peer qemu_;
   Peer onward_;
   std::vector<uint8_t> piece_;
+  RamRescan rescan_;
   StreamParser parser_;
   StreamWriter writer_;
   Phase phase_ = Phase::kPassing;

@@ -40,12 +40,17 @@ bool IsWhole(const std::vector<uint8_t>& devices) {
 }  // namespace
 
 Source::Source(Notify notify, std::string listen_path, const std::string& control_path,
-               BlockChoice choice)
+               std::optional<BlockChoice> choice, RescannedBlocks rescanned)
     : Relay(std::move(notify)),
       listen_path_(std::move(listen_path)),
-      choice_(std::move(choice)),
-      parser_(this),
+      choice_(choice.value_or(BlockChoice{})),
+      rescan_(std::move(rescanned), &parser_, this),
+      parser_(&rescan_),
       buffer_(new uint8_t[PageQueue::kBufferBytes]) {
+  if (!choice) {
+    mode_ = Mode::kPassThrough;
+    parser_.ReadUntilPostcopy();
+  }
   const int control_fd = ConnectLocal(control_path);
   if (control_fd < 0) Refuse(control_fd, control_path);
   control_.Adopt(control_fd);
@@ -80,6 +85,8 @@ void Source::NotifyWhenCarried() {
 bool Source::MayRead() {
   if (!qemu_.open() || qemu_ended_ || control_.full() || !reading_) return false;
   if (mode_ == Mode::kPages) return queue_->HasCapacity();
+  // QEMU counts queued bytes as delivered, so they would add to the downtime.
+  if (mode_ == Mode::kPassThrough) return control_.queued_bytes() == 0;
   return mode_ != Mode::kAwaitsChunks && mode_ != Mode::kFailed;
 }
 
@@ -96,6 +103,7 @@ void Source::Prepare(std::vector<pollfd>* wanted) {
     qemu_.Close();
     Fail("the control stream broke");
   }
+  if (rescan_.is_running() && MayRead()) Wake();
   if (listen_fd_ >= 0) wanted->push_back({listen_fd_, POLLIN, 0});
   if (qemu_.open()) {
     short events = MayRead() && !lets_qemu_write_ ? POLLIN : 0;
@@ -133,7 +141,9 @@ void Source::Turn(const std::vector<pollfd>& ready) {
     qemu_ended_ = true;
     qemu_.Close();
   }
-  if (EventsOf(ready, qemu_.fd()) != 0 && MayRead()) ReadQemu();
+  if (!MayRead()) return;
+  if (rescan_.is_running()) return ContinueRescan();
+  if (EventsOf(ready, qemu_.fd()) != 0) ReadQemu();
 }
 
 void Source::Accept() {
@@ -158,7 +168,20 @@ void Source::ReadQemu() {
     if (mode_ == Mode::kUndecided)
       PassThrough("QEMU's migration stream ended before its first page");
   }
-  if (rescan_) rescan_->RecordSent(read_pages_);
+  SendParsed();
+}
+
+void Source::ContinueRescan() {
+  try {
+    rescan_.Step(buffer_.get(), PageQueue::kBufferBytes);
+    SendParsed();
+  } catch (const std::system_error& error) {
+    mode_ = Mode::kFailed;
+    Emit("rescanFailed", std::string("the paused VM's RAM is unreadable: ") + error.what());
+  }
+}
+
+void Source::SendParsed() {
   if (queue_ != nullptr) queue_->Push(read_pages_, &buffer_);
   read_pages_.clear();
   if (mode_ == Mode::kPages) FrameWritten();
@@ -168,7 +191,6 @@ void Source::ReadQemu() {
 // Sends the device state as soon as the last chunk of pages has its sequence number. The
 // destination waits for that chunk, which saves a round trip of downtime.
 void Source::EndRam() {
-  if (rescan_ && !rescan_->is_done()) return QueueMissedWrites();
   const std::optional<uint64_t> last_sequence = queue_->LastSequence();
   if (!last_sequence || (is_staged() && !queue_->IsAcknowledged())) return;
   ByteOutput awaited;
@@ -176,17 +198,6 @@ void Source::EndRam() {
   Frame(kControlRamEnded, awaited.bytes.data(), awaited.bytes.size());
   mode_ = Mode::kDevices;
   SendUnframed();
-}
-
-void Source::QueueMissedWrites() {
-  if (!queue_->HasCapacity()) return;
-  try {
-    queue_->Push(rescan_->Step(buffer_), &buffer_);
-    Wake();
-  } catch (const std::system_error& error) {
-    mode_ = Mode::kFailed;
-    Emit("rescanFailed", std::string("the paused VM's RAM is unreadable: ") + error.what());
-  }
 }
 
 void Source::SendUnframed() {
@@ -246,15 +257,10 @@ void Source::Decide() {
   layout.Be32(chosen.size());
   first_pages_.resize(parser_.blocks().size());
   uint64_t pages = 0;
-  std::vector<RamRescan::Range> rescanned;
   for (const size_t index : chosen) {
     const RamBlock& block = parser_.blocks()[index];
     first_pages_[index] = static_cast<uint32_t>(pages);
     pages += block.bytes / kTargetPageBytes;
-    if (const auto found = choice_.rescanned.find(block.name); found != choice_.rescanned.end()) {
-      const auto block_pages = static_cast<uint32_t>(block.bytes / kTargetPageBytes);
-      rescanned.push_back({found->second, *first_pages_[index], block_pages});
-    }
     layout.Str8(block.name);
     layout.Be64(block.bytes);
   }
@@ -264,8 +270,6 @@ void Source::Decide() {
   if (queue->reader_wakeup().fd() < 0 || queue->sender_wakeup().fd() < 0)
     return PassThrough("the agent is out of file descriptors");
   mode_ = Mode::kPages;
-  if (!rescanned.empty())
-    rescan_.emplace(choice_.pid, std::move(rescanned), pages, parser_.has_virtio_mem());
   if (!is_staged()) FrameWritten();
   Frame(kControlLayout, layout.bytes.data(), layout.bytes.size());
   {

@@ -1,9 +1,8 @@
 // The source's relay. QEMU writes its migration stream to this relay's socket. The pages of large
 // RAM blocks go into a PageQueue, numbered through those blocks. All other bytes go, in order, into
-// the control stream. If the stream cannot be parsed up to its first page, it is passed through
-// unchanged.
+// the control stream. If the stream cannot be parsed up to its first page, it is passed through.
+// Either way, a RamRescan adds the writes that QEMU missed.
 #pragma once
-#include <map>
 #include <memory>
 #include <optional>
 
@@ -23,17 +22,14 @@ struct BlockChoice {
   // For a destination up to release 35eca741, which buffers the pages of all blocks and writes the
   // RAM's sections itself: the size of its buffer. Otherwise 0.
   uint64_t staging_bytes = 0;
-  // The blocks that need a RamRescan, by name, with their addresses in process `pid`.
-  std::map<std::string, uint64_t> rescanned = {};
-  pid_t pid = 0;
 };
 
 class Source final : public Relay, private TokenSink {
  public:
   // Listens at `listen_path` for QEMU's migration stream, and writes the control stream to the
-  // socket at `control_path`. Throws std::system_error.
+  // socket at `control_path`. Without a `choice`, it takes no pages out. Throws std::system_error.
   Source(Notify notify, std::string listen_path, const std::string& control_path,
-         BlockChoice choice);
+         std::optional<BlockChoice> choice, RescannedBlocks rescanned = {});
   ~Source() override;
 
   // Null before the event "pages".
@@ -60,8 +56,9 @@ class Source final : public Relay, private TokenSink {
   void FrameWritten();
   void Accept();
   void ReadQemu();
+  void ContinueRescan();
+  void SendParsed();
   void EndRam();
-  void QueueMissedWrites();
   void SendUnframed();
   void SeekEnd();
   bool is_staged() const { return choice_.staging_bytes > 0; }
@@ -79,6 +76,7 @@ class Source final : public Relay, private TokenSink {
   std::shared_ptr<PageQueue> queue_;
 
   // State that only the relay thread touches.
+  RamRescan rescan_;
   StreamParser parser_;
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
@@ -97,7 +95,6 @@ class Source final : public Relay, private TokenSink {
   std::vector<PageQueue::Page> read_pages_;
   std::optional<uint32_t> page_;  // the page whose bytes come next
   std::vector<uint8_t> split_page_;
-  std::optional<RamRescan> rescan_;
 };
 
 }  // namespace dwcp::qemu

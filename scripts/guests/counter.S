@@ -1,6 +1,7 @@
 # Firmware guest: 16-bit real mode, given to QEMU with -bios. It counts in memory; for each count it
 # dirties 16 pages and writes "tick N" (eight hex digits) to COM1. A gap or a repeat shows that memory was lost.
 # With the symbol SLEEPS it counts 200 times a second, and is halted in between.
+# With DRAWS it keeps the count in the video memory of the card in PCI slot 5, which needs emulation.
     .code16
     .globl _start
 _start:
@@ -9,8 +10,30 @@ _start:
     mov %ax, %ds
     mov %ax, %ss
     mov $0x7c00, %sp
-    xor %ebx, %ebx            # the counter lives in memory at 0x600
-    mov %ebx, 0x600
+.ifdef DRAWS
+    .macro configure register, value
+    mov $0xcf8, %dx
+    mov $0x80000000 + (5 << 11) + \register, %eax
+    out %eax, %dx
+    mov $0xcfc, %dx
+    mov $\value, %eax
+    out %eax, %dx
+    .endm
+    .set COUNT, 0xe0000000    # beyond the segment's limit, which emulation does not check
+    configure 0x10, COUNT     # where the card's memory is
+    configure 0x04, 2         # turns it on
+    .set SCREEN_END, COUNT + 250 * 4096
+    mov $COUNT, %edi          # noise, so that the screen takes time to send
+1:  imul $1664525, %eax
+    add $1013904223, %eax
+    mov %eax, (%edi)
+    add $4, %edi
+    cmp $SCREEN_END, %edi
+    jb 1b
+.else
+    .set COUNT, 0x600
+.endif
+    addr32 movl $0, COUNT
 .ifdef SLEEPS
     movw $wake, 8 * 4
     movw $0xf000, 8 * 4 + 2
@@ -32,9 +55,16 @@ _start:
     set 0x40, 0x17
 .endif
 next:
-    mov 0x600, %ebx
+    addr32 mov COUNT, %ebx
     inc %ebx
-    mov %ebx, 0x600
+    addr32 mov %ebx, COUNT
+.ifdef DRAWS
+    mov $COUNT, %edi
+1:  mov %ebx, (%edi)
+    add $4096, %edi
+    cmp $SCREEN_END, %edi
+    jb 1b
+.endif
     # dirty: one dword in each of 16 pages from 0x20000 up
     mov $0x2000, %ax
     mov %ax, %es

@@ -3,7 +3,7 @@
  */
 
 import type { DigestKey } from '../ports/memory.ts';
-import type { RamBlock } from '../ports/vmm/ram.ts';
+import type { RamRescan } from '../ports/vmm/ram.ts';
 import { addon, callNative } from './addon.ts';
 import type { DigestTableHandle } from './digests.ts';
 import { digestKeyBytes, type NativeRegion } from './memory.ts';
@@ -14,16 +14,14 @@ export interface QemuAddon {
     onEvents: (events: readonly QemuSourceEvent[]) => void,
     listenPath: string,
     nonPageStreamPath: string,
-    blockBytesMin: number,
-    leadingRamBlocks: readonly string[],
-    stagingBytes: number,
-    pid: number,
-    rescannedBlocks: readonly RamBlock[],
+    splitBlocks: SplitBlocks | null,
+    rescan: RamRescan | undefined,
   ) => NativeQemuSource;
   readonly DeviceGate: new (
     onEvents: (events: readonly DeviceGateEvent[]) => void,
     listenPath: string,
     forwardSocketPath: string,
+    rescan: RamRescan | undefined,
   ) => NativeDeviceStateGate;
   readonly QemuTarget: new (
     onEvents: (events: readonly QemuTargetEvent[]) => void,
@@ -73,7 +71,7 @@ export interface QemuSourceEvent {
    * - `carried`: the answer to `notifyWhenCarried`.
    * - `written`: the whole stream is written. Not every QEMU's stream produces this event.
    * - `failed`: the stream became unparsable after pages had already been taken.
-   * - `rescanFailed`: the RAM of `rescannedBlocks` could not be read.
+   * - `rescanFailed`: a block of `rescan` could not be read.
    */
   readonly type: 'pages' | 'passThrough' | 'carried' | 'written' | 'failed' | 'rescanFailed';
   readonly message: string;
@@ -97,43 +95,28 @@ export interface QemuSourceOptions {
   readonly listenPath: string;
   /** The socket that takes the rest of QEMU's stream, to be sent to the destination as bytes. */
   readonly nonPageStreamPath: string;
+  /** Null leaves all pages in the stream. */
+  readonly splitBlocks: SplitBlocks | null;
+  readonly rescan: RamRescan | undefined;
+}
+
+/** The RAM blocks whose pages are taken out of the stream. */
+interface SplitBlocks {
   /** The pages of smaller RAM blocks stay in the stream. */
   readonly blockBytesMin: number;
   /** The blocks whose pages are numbered first, whatever their size. */
   readonly leadingRamBlocks: readonly string[];
   /** As `StreamPathOffer.stagingBytes`, or 0. */
   readonly stagingBytes: number;
-  /** The source QEMU. */
-  readonly pid: number;
-  /** As `CarrierOptions.rescannedBlocks`. */
-  readonly rescannedBlocks: readonly RamBlock[];
 }
 
 export function openQemuSource(
-  {
-    listenPath,
-    nonPageStreamPath,
-    blockBytesMin,
-    leadingRamBlocks,
-    stagingBytes,
-    pid,
-    rescannedBlocks,
-  }: QemuSourceOptions,
+  { listenPath, nonPageStreamPath, splitBlocks, rescan }: QemuSourceOptions,
   onEvent: (event: QemuSourceEvent) => void,
 ): NativeQemuSource {
   const onEvents = (events: readonly QemuSourceEvent[]): void => events.forEach(onEvent);
   return callNative(
-    () =>
-      new addon.QemuSource(
-        onEvents,
-        listenPath,
-        nonPageStreamPath,
-        blockBytesMin,
-        leadingRamBlocks,
-        stagingBytes,
-        pid,
-        rescannedBlocks,
-      ),
+    () => new addon.QemuSource(onEvents, listenPath, nonPageStreamPath, splitBlocks, rescan),
   );
 }
 
@@ -253,17 +236,20 @@ export interface NativeDeviceStateGate {
   close(): void;
 }
 
+interface DeviceGateOptions {
+  readonly listenPath: string;
+  readonly forwardSocketPath: string;
+  readonly rescan?: RamRescan | undefined;
+}
+
 /**
  * Listens at `listenPath` for the stream of a QEMU that has `x-ignore-shared` on, and forwards it
  * to `forwardSocketPath` in the form that a QEMU without that capability loads.
  */
 export function openDeviceGate(
-  {
-    listenPath,
-    forwardSocketPath,
-  }: { readonly listenPath: string; readonly forwardSocketPath: string },
+  { listenPath, forwardSocketPath, rescan }: DeviceGateOptions,
   onEvent: (event: DeviceGateEvent) => void,
 ): NativeDeviceStateGate {
   const onEvents = (events: readonly DeviceGateEvent[]): void => events.forEach(onEvent);
-  return callNative(() => new addon.DeviceGate(onEvents, listenPath, forwardSocketPath));
+  return callNative(() => new addon.DeviceGate(onEvents, listenPath, forwardSocketPath, rescan));
 }

@@ -1,6 +1,7 @@
 /** The libvirt driver's ports on a simulated host, and the state behind them that outlives an agent. */
 
 import { openDomainRecords } from '../../../src/hypervisors/libvirt/domain-records.ts';
+import { passThroughCarrier } from '../../../src/hypervisors/vmm/carrier.ts';
 import type { Snapshot } from '../../../src/ports/libvirt/daemon.ts';
 import type { DomainDiskHost } from '../../../src/ports/libvirt/disks.ts';
 import type {
@@ -145,6 +146,9 @@ export class LibvirtMachine {
         return { path, uri: `unix://${path}`, remove: () => {} };
       },
       openPageCarrier: (options) => pageCarrier(guests, null, options),
+      openByteCarrier: (options) =>
+        passThroughCarrier(options, (run) => guests.later(TURN_US, run)),
+      planVideoRescan: (_vm, done) => done(succeeded(undefined)),
       findMemoryBlocks: (_vm, done) => done(succeeded([])),
       openDigests: ({ pid }, options, done) => {
         const process = new SimQemuProcess(guests, this.qemu(pid));

@@ -19,8 +19,9 @@ const TRANSFER_DELAY_US = [10, 5_000] as const;
 
 export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): SourceMemory {
   const { qemu } = process;
+  const host = simPageHost(guests, () => qemu);
   return {
-    host: simPageHost(guests, () => qemu),
+    host,
     trackRam: (done) => guests.answer(done, () => attempt(() => track(guests, process))),
     openDigests: ({ digestKey }, done) =>
       guests.answer(done, () =>
@@ -30,6 +31,7 @@ export function simSourceMemory(guests: HostGuests, process: SimQemuProcess): So
         }),
       ),
     openPageCarrier: (options) => pageCarrier(guests, qemu, options),
+    openByteCarrier: (options) => passThroughCarrier(options, (run) => host.later(run)),
     enableSharedDiskReferences: (_options, done) => guests.answer(done, () => succeeded(() => {})),
   };
 }

@@ -14,7 +14,7 @@ import type { BeginMigrationResult } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
-import type { RamDigestsWithCoverage } from '../../ports/vmm/ram.ts';
+import type { RamDigestsWithCoverage, RamRescan } from '../../ports/vmm/ram.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import {
   filteredCookieOf,
@@ -37,7 +37,6 @@ import { DIRECT_DOWNTIME_LIMIT_MS } from '../../protocols/vmm/source/unshared-ra
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
-import { passThroughCarrier } from '../vmm/carrier.ts';
 import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
 import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { PAGE_BYTES } from '../vmm/memory.ts';
@@ -69,6 +68,7 @@ interface MigrationResources {
   readonly cookie: Uint8Array;
   readonly socket: StreamSocket;
   readonly digests: RamDigestsWithCoverage | null;
+  readonly rescan: RamRescan | undefined;
   readonly sendsSeparatePages: boolean;
   readonly uncopiedDiskFiles: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => MigrationStreamCarrier;
@@ -99,13 +99,16 @@ export class DomainOutgoing implements OutgoingMigration {
     openCustomCarrier?: (options: CarrierOptions) => MigrationStreamCarrier,
   ): Steps<DomainOutgoing> {
     const { domain } = vm;
-    const { streams, later } = domain.host;
+    const { streams } = domain.host;
     const cookie = filteredCookieOf(options.endpoint);
     const job = yield* beginMigrationJob(vm, options);
     const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
     const digests = openCustomCarrier
       ? null
       : yield* call<RamDigestsWithCoverage>((done) => streams.openDigests(domain, options, done));
+    const rescan = digests
+      ? digests.rescan
+      : yield* call<RamRescan | undefined>((done) => streams.planVideoRescan(domain, done));
     const offer = decodeQemuEndpoint(options.endpoint).memory;
     const sendsSeparatePages =
       openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
@@ -113,10 +116,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const openCarrier = (carrierOptions: CarrierOptions): MigrationStreamCarrier => {
       if (sendsSeparatePages)
         return streams.openPageCarrier(carrierOptions, domain, options.digestKey);
-      return (
-        openCustomCarrier?.(carrierOptions) ??
-        passThroughCarrier(carrierOptions, later.bind(domain.host))
-      );
+      return openCustomCarrier?.(carrierOptions) ?? streams.openByteCarrier(carrierOptions);
     };
     const socket = streams.newSocket(domain.id.name);
     try {
@@ -125,6 +125,7 @@ export class DomainOutgoing implements OutgoingMigration {
         cookie,
         socket,
         digests,
+        rescan,
         sendsSeparatePages,
         uncopiedDiskFiles: files,
         openCarrier,
@@ -162,7 +163,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#streamCarrier = resources.openCarrier({
       ...carrierOptions,
       ramBlocks: readMemoryBlocks(options.launch),
-      rescannedBlocks: resources.digests?.poorlyTrackedBlocks,
+      rescan: resources.rescan,
       onFailure,
     });
     this.#stopUsingOfferedDisks = deduplicateWithOfferedDisks(

@@ -1,4 +1,7 @@
-/** Without KVM, QEMU can leave writes out of its stream. Only a parsed stream gets a rescan for them. */
+/**
+ * Without KVM, QEMU can leave writes to the guest's RAM out of its stream. The rescan for them is
+ * certain only in the pipeline: elsewhere a stream that cannot be parsed goes on without it.
+ */
 import type { RoundReport } from '../../ports/hypervisor.ts';
 import type { MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../ports/vmm/ram.ts';
@@ -6,10 +9,10 @@ import { missedWritesError } from '../../protocols/migration/errors.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 export function mayMissWrites(digests: RamDigestsWithCoverage | null): boolean {
-  return (digests?.poorlyTrackedBlocks ?? []).length > 0;
+  return digests?.rescan?.includesGuestRam === true;
 }
 
-/** For an unparsed stream, in which only the verification can find a missed write. */
+/** Outside the pipeline, only the verification can show that no write was missed. */
 export function refuseUndetectableMissedWrites(digests: RamDigestsWithCoverage | null): void {
   if (digests?.coverageWarning && mayMissWrites(digests))
     throw missedWritesError(digests.coverageWarning);

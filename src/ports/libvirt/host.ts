@@ -15,6 +15,7 @@ import type {
   RamBlock,
   RamDigests,
   RamDigestsWithCoverage,
+  RamRescan,
   SourceDigestOptions,
 } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
@@ -175,6 +176,9 @@ export interface DomainStreams {
   newSocket(domain: string): StreamSocket;
   /** As `SourceMemory.openPageCarrier`. */
   openPageCarrier(options: CarrierOptions, vm: StreamedVm, key: DigestKey): MigrationStreamCarrier;
+  /** As `SourceMemory.openByteCarrier`. */
+  openByteCarrier(options: CarrierOptions): MigrationStreamCarrier;
+  planVideoRescan(vm: StreamedVm, done: Completion<RamRescan | undefined>): void;
   findMemoryBlocks(vm: StreamedVm, done: Completion<readonly RamBlock[]>): void;
   openDigests(
     vm: StreamedVm,

@@ -93,6 +93,8 @@ export interface SourceMemory {
    * separately. Throws if the link to the destination is closed.
    */
   openPageCarrier(options: CarrierOptions, key: DigestKey): MigrationStreamCarrier;
+  /** Opens a transfer that leaves the pages in the stream. Throws like `openPageCarrier`. */
+  openByteCarrier(options: CarrierOptions): MigrationStreamCarrier;
   /**
    * Checks that the destination sees the disks that are not copied, and lets memory pages that
    * equal one of their blocks be sent as references. Completes with an idempotent function that

@@ -7,7 +7,7 @@ import type {
   SharedDiskReadCounters,
   TransferIdentity,
 } from '../transport.ts';
-import type { RamBlock } from './ram.ts';
+import type { RamRescan } from './ram.ts';
 
 export interface CarrierCounters {
   /** Page counts by encoding. Null when the stream passes through unparsed. */
@@ -41,8 +41,7 @@ export interface CarrierOptions extends TransferIdentity {
   readonly profile: TransferProfile;
   /** As `RamDigestsWithCoverage.blocks`. The destination's digests then cover the same blocks. */
   readonly ramBlocks?: readonly string[] | undefined;
-  /** Once the VM is paused, these are compared with what QEMU sent, and changed pages sent again. */
-  readonly rescannedBlocks?: readonly RamBlock[] | undefined;
+  readonly rescan?: RamRescan | undefined;
   /** The size of the buffer in which an old destination collects the pages. Default 0, for none. */
   readonly stagingBytes?: number;
   readonly windowBytes?: number;

@@ -31,6 +31,8 @@ export interface DestinationRam {
 export interface TrackedRam {
   readonly region: RamRegion;
   readonly tracker: DirtyTracker;
+  /** For the video memory, which QEMU still sends itself. */
+  readonly rescan?: RamRescan | undefined;
   /**
    * Checks that QEMU's running migration leaves this RAM out of its stream, since dwcp sends it.
    */
@@ -45,6 +47,17 @@ export interface RamBlock {
   readonly sizeBytes: number;
 }
 
+/**
+ * The blocks in which a QEMU may miss writes while it migrates. Once the VM is paused, they are
+ * compared with what QEMU sent, and changed pages are sent again.
+ */
+export interface RamRescan {
+  readonly pid: number;
+  readonly blocks: readonly RamBlock[];
+  /** False if all of the blocks are video memory. */
+  readonly includesGuestRam: boolean;
+}
+
 /** Digests a QEMU's RAM as it is now. Fails with `ERR_DWCP_UNSUPPORTED` if it cannot be read. */
 export interface RamDigests {
   read(firstPage: number, pageCount: number, done: Completion<Digests>): void;
@@ -54,8 +67,7 @@ export interface RamDigests {
 export type SourceDigestOptions = Pick<OutgoingOptions, 'digestKey' | 'launch'>;
 
 export interface RamDigestsWithCoverage extends RamDigests {
-  /** The blocks in which this QEMU may miss writes while it migrates. */
-  readonly poorlyTrackedBlocks?: readonly RamBlock[];
+  readonly rescan?: RamRescan | undefined;
   /**
    * A message that says which guest memory these digests do not cover, or null if they cover all.
    */

@@ -5,7 +5,7 @@ import { QemuFeeder } from '../../../src/hypervisors/vmm/stream/feeder.ts';
 import { PageCarrier } from '../../../src/hypervisors/vmm/stream/page-carrier.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
-import type { RamBlock } from '../../../src/ports/vmm/ram.ts';
+import type { RamBlock, RamRescan } from '../../../src/ports/vmm/ram.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
 import { type FakeQemu, PAGE_BYTES, socketPath } from './fake-qemu.ts';
 
@@ -54,6 +54,11 @@ export function dial(t: TestContext, path: string): Socket {
   return socket;
 }
 
+/** This process stands in for the source QEMU. */
+export function rescanOf(blocks: readonly RamBlock[]): RamRescan {
+  return { pid: process.pid, blocks, includesGuestRam: true };
+}
+
 export interface PipelineOptions {
   readonly ramPages: number;
   readonly ramBlocks?: readonly string[];
@@ -79,7 +84,7 @@ export async function openPipeline(
       listenPath,
       profile: 'v3',
       ramBlocks,
-      rescannedBlocks,
+      rescan: rescannedBlocks && rescanOf(rescannedBlocks),
       onWritten: () => events.push('written'),
       onFailure: ({ message }) => events.push(message),
     },

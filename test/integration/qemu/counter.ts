@@ -62,6 +62,14 @@ export async function countsOn(watch: TickWatch, by: number): Promise<void> {
   assert.equal(watch.fault, null);
 }
 
+/** `GUEST` with its count in the memory of this video card. */
+export function drawingOn(card: string): readonly string[] {
+  const drawing = join(directory, 'drawing.bin');
+  execFileSync('node', ['scripts/guests/counter.mjs', drawing, 'counter', 'DRAWS=1']);
+  const args = GUEST.map((arg) => (arg === firmware ? drawing : arg));
+  return [...args, '-device', `${card},romfile=,addr=5`];
+}
+
 function withNoise(sizeBytes: number): readonly string[] {
   const noise = join(directory, `noise-${sizeBytes}.bin`);
   writeFileSync(noise, randomBytes(sizeBytes));

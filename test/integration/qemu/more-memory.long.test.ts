@@ -5,7 +5,16 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { OPERATORS_MONITOR, tell } from '../operator.ts';
-import { countsOn, directory, GUEST, operatorsDir, PAGES, start, withHosts } from './hosts.ts';
+import {
+  countsOn,
+  directory,
+  drawingOn,
+  GUEST,
+  operatorsDir,
+  PAGES,
+  start,
+  withHosts,
+} from './hosts.ts';
 
 test('a VM with more video memory than RAM takes the direct path', () =>
   withHosts(async (hosts) => {
@@ -14,6 +23,28 @@ test('a VM with more video memory than RAM takes the direct path', () =>
     assert.deepEqual({ memory, verified }, { memory: 'direct', verified: true });
     await countsOn(hosts.watch, 2);
   }));
+
+for (const [dataPath, card] of [
+  ['direct', 'VGA'],
+  ['stream', 'VGA,vgamem_mb=8'],
+] as const) {
+  test(`an emulated VM loses no write to its video memory on the ${dataPath} path, or with post-copy allowed`, () =>
+    withHosts(async (hosts) => {
+      await start(hosts, drawingOn(card), dataPath);
+      // QEMU misses writes only after its first pass.
+      await hosts.a.setMaxBandwidth('b', 4e6);
+      await hosts.b.setMaxBandwidth('a', 4e6);
+      const { memory } = await hosts.a.migrate('vm', { to: 'b' }, () => {});
+      assert.equal(memory, dataPath);
+      await countsOn(hosts.watch, 20);
+      await hosts.b.migrate(
+        'vm',
+        { to: 'a', allowPostcopy: true, maxDowntimeMs: 30_000 },
+        () => {},
+      );
+      await countsOn(hosts.watch, 20);
+    }));
+}
 
 const EXPANDABLE = GUEST.map((arg) => (arg === '64M' ? '64M,slots=2,maxmem=1G' : arg));
 

@@ -15,7 +15,6 @@ import { attempt } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
 import { freeMemoryBytes } from '../../free-memory.ts';
 import { nativePageOperations } from '../../memory/page-host.ts';
-import { passThroughCarrier } from '../../vmm/carrier.ts';
 import {
   localWriteTrackingHost,
   probeWriteTrackingProblem,
@@ -35,6 +34,7 @@ import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { HUGETLBFS_MAGIC } from '../../vmm/ram-arguments.ts';
+import { openRelayedCarrier } from '../../vmm/stream/byte-carrier.ts';
 import { inspectBackingDirectory, ramBackingPath, TMPFS_MAGIC } from './backing-directory.ts';
 
 /** The RAM backend's name in the name of its file: in libvirt's directory, on hugetlbfs, or a memfd. */
@@ -124,33 +124,20 @@ async function unsuitableRamReason(
 }
 
 function openDeviceStateCarrier(options: CarrierOptions, onPaused: () => void): DeviceStateCarrier {
-  const { listenPath } = options;
-  const downstreamSocketPath = `${listenPath}.c`;
-  const downstreamCarrier = passThroughCarrier(
-    { ...options, listenPath: downstreamSocketPath },
-    setImmediate,
-  );
+  const { listenPath, rescan } = options;
   let isDeviceGateOpen = false;
-  const gate = attempt(() =>
-    openDeviceGate({ listenPath, forwardSocketPath: downstreamSocketPath }, ({ type, message }) => {
+  const carrier = openRelayedCarrier(options, (forwardSocketPath) =>
+    openDeviceGate({ listenPath, forwardSocketPath, rescan }, ({ type, message }) => {
       if (type === 'paused') return onPaused();
       // Once the device state is on its way, libvirt reports how the migration ended.
       if (!isDeviceGateOpen) options.onFailure(streamRelayError(message));
     }),
   );
-  if (!gate.ok) {
-    downstreamCarrier.close();
-    throw gate.error;
-  }
   return {
-    ...downstreamCarrier,
+    ...carrier,
     release() {
       isDeviceGateOpen = true;
-      gate.value.open();
-    },
-    close() {
-      gate.value.close();
-      downstreamCarrier.close();
+      carrier.relay.open();
     },
   };
 }

@@ -4,6 +4,8 @@ import type { QmpArguments } from '../../../ports/vmm/process.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
+import { openByteCarrier } from '../../vmm/stream/byte-carrier.ts';
+import { planVideoRescan } from '../../vmm/stream/emulation-faults.ts';
 import { QemuFeeder } from '../../vmm/stream/feeder.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { findMemoryBlocks } from '../../vmm/stream/ram-blocks.ts';
@@ -14,6 +16,9 @@ export function realDomainStreams(runDirectory: string): DomainStreams {
   return {
     newSocket: (domain) => newStreamSocket(runDirectory, domain),
     openPageCarrier: (options, vm, key) => new PageCarrier(options, vm, key),
+    openByteCarrier,
+    planVideoRescan: (vm, done) =>
+      completeFromPromise(() => planVideoRescan(monitorOf(vm), vm.pid), done),
     findMemoryBlocks: (vm, done) =>
       completeFromPromise(() => findMemoryBlocks(monitorOf(vm), vm), done),
     openDigests: (vm, options, done) =>

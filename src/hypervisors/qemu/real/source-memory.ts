@@ -13,6 +13,8 @@ import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { deduplicateWithOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
+import { openByteCarrier } from '../../vmm/stream/byte-carrier.ts';
+import { planVideoRescan } from '../../vmm/stream/emulation-faults.ts';
 import { PageCarrier } from '../../vmm/stream/page-carrier.ts';
 import { openSourceDigests } from '../../vmm/stream/source-digests.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
@@ -32,6 +34,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
         done,
       ),
     openPageCarrier: (options, key) => new PageCarrier(options, { pid, memoryBytes }, key),
+    openByteCarrier,
     enableSharedDiskReferences: (options, done) =>
       completeFromPromise(async () => {
         readDiskOffers(options.endpoint, readDiskParameters(options));
@@ -45,7 +48,7 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
 }
 
 async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<TrackedRam> {
-  const ram = await findRam(qmp, pid);
+  const [ram, rescan] = await Promise.all([findRam(qmp, pid), planVideoRescan(qmp, pid)]);
   if ('reason' in ram)
     throw new DwcpError(
       'ERR_DWCP_GUEST_STATE',
@@ -59,6 +62,7 @@ async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<Track
   return {
     region,
     tracker,
+    rescan,
     checkSharedRamExcluded: (done) =>
       completeFromPromise(() => checkSharedRamExcluded(qmp, sharedRamBytes), done),
   };

@@ -21,7 +21,6 @@ import {
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
 import { PageRounds } from '../../page-rounds.ts';
-import { passThroughCarrier } from '../../vmm/carrier.ts';
 import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
@@ -57,13 +56,13 @@ export class DirectOutgoing implements OutgoingMigration {
       { ...transfer, digestKey, transferId: pagesTransferId(transferId) },
     );
     try {
-      const carrierOptions = {
+      this.#deviceStateCarrier = vm.memory.openByteCarrier({
         ...transfer,
         transferId,
         listenPath: socketPath,
+        rescan: ram.rescan,
         onWritten: () => {},
-      };
-      this.#deviceStateCarrier = passThroughCarrier(carrierOptions, (run) => host.later(run));
+      });
     } catch (error) {
       this.#rounds.close();
       throw error;

@@ -33,7 +33,7 @@ import { pauseCauseWhileMigrating } from '../../../protocols/vmm/source/requests
 import { isLiveRunState, refusalOfRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
-import { mayMissWrites, refuseUndetectableMissedWrites } from '../../vmm/missed-writes.ts';
+import { refuseUndetectableMissedWrites } from '../../vmm/missed-writes.ts';
 import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState, openDedicatedConnection } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
@@ -126,7 +126,7 @@ function* openStream(
     isPlainTcp: Boolean(options.link.dedicated),
     isBenchmarkBaseline: options.profile === 'v1',
     copiesDisks: hasDisks,
-    mayMissWrites: mayMissWrites(digests),
+    needsRescan: digests.rescan !== undefined,
     stagingBytes: stagingBytesFor(offer, options.digestKey),
     awaitsSwitchover,
     previousFailure:

@@ -26,11 +26,7 @@ import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { streamProgress } from '../../../protocols/vmm/source/stream-progress.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
-import {
-  dedicatedConnectionCarrier,
-  POSTCOPY_UNACKED_WINDOW_BYTES,
-  passThroughCarrier,
-} from '../../vmm/carrier.ts';
+import { dedicatedConnectionCarrier, POSTCOPY_UNACKED_WINDOW_BYTES } from '../../vmm/carrier.ts';
 import { mayMissWrites, withMissedWritesInReport } from '../../vmm/missed-writes.ts';
 import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { linkEncodingState } from './dedicated.ts';
@@ -152,17 +148,17 @@ export class StreamOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten, onFailure };
+    const { rescan } = this.#digests;
     if (route === 'pages') {
       const { digestKey } = options;
       const ramBlocks = readMemoryBlocks(this.#dependencies.options.launch);
-      const { poorlyTrackedBlocks: rescannedBlocks } = this.#digests;
       return vm.memory.openPageCarrier(
-        { ...carrierOptions, ramBlocks, rescannedBlocks, stagingBytes },
+        { ...carrierOptions, ramBlocks, rescan, stagingBytes },
         digestKey,
       );
     }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_UNACKED_WINDOW_BYTES } : {};
-    return passThroughCarrier({ ...carrierOptions, ...window }, defer);
+    return vm.memory.openByteCarrier({ ...carrierOptions, ...window, rescan });
   }
 
   #perform(effect: StreamTransportEffect): void {

@@ -3,28 +3,46 @@
  * after the TLB was reset. Releases before 9.0 never reset it. Later ones, up to at least 11.1, reset
  * it for a range that has each RAM block's size but begins at the first block.
  */
-import type { RamBlock } from '../../../ports/vmm/ram.ts';
+import type { RamBlock, RamRescan } from '../../../ports/vmm/ram.ts';
 import { listOf } from '../../../protocols/vmm/answers.ts';
 import { isLiveRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';
 import type { QmpClient } from '../qmp.ts';
-import { listRamBlocks, locateBackends } from './ram-blocks.ts';
+import { listRamBlocks, locateBackends, locateVideoMemory } from './ram-blocks.ts';
 
 export const TCG_QEMU_MAJOR_MIN = 9;
 
-/** The blocks in which QEMU may miss writes while it migrates. Empty if dwcp may not read them. */
-export async function findPoorlyTrackedBlocks(
-  qmp: QmpClient,
-  pid: number,
-): Promise<readonly RamBlock[]> {
-  const [resets, backends] = await Promise.all([
+/** For a stream with all of the VM's memory. Undefined if none is needed, or if dwcp may not read it. */
+export async function planRescan(qmp: QmpClient, pid: number): Promise<RamRescan | undefined> {
+  if (!(await isEmulatedAndReadable(qmp, pid))) return undefined;
+  const [resets, backends, video] = await Promise.all([
     resetsTlb(qmp),
     qmp.ask('query-memdev').then(listOf),
+    locateVideoMemory(qmp),
   ]);
-  if ((resets && backends.length <= 1) || (await acceleratorOf(qmp)) !== 'tcg') return [];
-  return canAccessProcessMemory(pid) ? await locateBackends(qmp, backends) : [];
+  const ram = resets && backends.length <= 1 ? [] : await locateBackends(qmp, backends);
+  return rescanOf(pid, ram, video);
+}
+
+/** As `planRescan`, for the direct path, on which dwcp tracks the guest's RAM itself. */
+export async function planVideoRescan(qmp: QmpClient, pid: number): Promise<RamRescan | undefined> {
+  if (!(await isEmulatedAndReadable(qmp, pid))) return undefined;
+  return rescanOf(pid, [], await locateVideoMemory(qmp));
+}
+
+function rescanOf(
+  pid: number,
+  ram: readonly RamBlock[],
+  video: readonly RamBlock[],
+): RamRescan | undefined {
+  const blocks = [...ram, ...video];
+  return blocks.length === 0 ? undefined : { pid, blocks, includesGuestRam: ram.length > 0 };
+}
+
+async function isEmulatedAndReadable(qmp: QmpClient, pid: number): Promise<boolean> {
+  return (await acceleratorOf(qmp)) === 'tcg' && canAccessProcessMemory(pid);
 }
 
 /** QEMU aborts if the guest writes to a block whose range would end beyond the first block. */

@@ -63,11 +63,8 @@ export class PageCarrier implements MigrationStreamCarrier {
         {
           listenPath,
           nonPageStreamPath,
-          blockBytesMin,
-          leadingRamBlocks: ramBlocks,
-          stagingBytes,
-          pid: qemu.pid,
-          rescannedBlocks: options.rescannedBlocks ?? [],
+          splitBlocks: { blockBytesMin, leadingRamBlocks: ramBlocks, stagingBytes },
+          rescan: options.rescan,
         },
         (event) => this.#onSourceEvent(event),
       );

@@ -1,4 +1,5 @@
 /** Finds a VM's RAM blocks. It parses the human monitor's text, because QMP has no such queries. */
+import { basename } from 'node:path';
 import type { RamBlock } from '../../../ports/vmm/ram.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../../protocols/vmm/answers.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
@@ -8,8 +9,10 @@ import type { QmpClient } from '../qmp.ts';
 
 /** A line of `info mtree -f`: the first guest address, the region's name, and the offset in it. */
 const MTREE_RAM_LINE = /^ *(\w+)-\w+ \(prio -?\d+, ram\): (\S+)(?: @(\w+))?/gm;
-/** A line of `info ramblock`: the name, the page size, the offset and the used bytes. */
-const RAM_BLOCK_LINE = /^ *(\S+) +\d+ \w+ +(0x\w+) +(0x\w+)/gm;
+/** A line of `info ramblock`: the name, the page size, the offset, two sizes, and perhaps the address. */
+const RAM_BLOCK_LINE = /^ *(\S+) +\d+ \w+ +(0x\w+) +(0x\w+)(?: +0x\w+ +(0x\w+))?/gm;
+/** The memory of QEMU's display adapters. Most of them share `vga.vram`. */
+const VIDEO_BLOCK_NAME = /(?:^|\/)(?:vga\.vram|qxl\.(?:vga)?vram|bochs-display-vram)$/;
 /** The end of the answer to `gpa2hva`: the region's name, and the address in QEMU. */
 const GPA2HVA_REPLY = /\((\S+)\) is (0x[0-9a-f]+)/;
 
@@ -40,24 +43,62 @@ export async function locateBackends(
   backends: ReturnType<typeof listOf>,
 ): Promise<readonly RamBlock[]> {
   if (backends.length === 0) return [];
-  // The address spaces come in no fixed order, and memory modules are in two of them.
-  const views = (await askHumanMonitor(qmp, 'info mtree -f')).split('FlatView #');
-  const guestView = views.find((view) => view.includes(' AS "memory",')) ?? '';
-  const ranges = [...guestView.matchAll(MTREE_RAM_LINE)];
+  const ranges = await listGuestRanges(qmp);
   const listed = await listRamBlocks(qmp);
   const blocks: RamBlock[] = [];
   for (const { id, size } of backends) {
-    const path = `/objects/${id}`;
-    const [, start, name, offset = '0'] =
-      ranges.find(([, , region]) => region === id || region === path) ?? [];
-    if (name === undefined) continue;
-    const [, regionName, hostAddress = ''] =
-      GPA2HVA_REPLY.exec(await askHumanMonitor(qmp, `gpa2hva 0x${start}`)) ?? [];
-    if (regionName !== name) continue;
-    const address = BigInt(hostAddress) - BigInt(`0x${offset}`);
-    blocks.push({ name: streamNameOf(name, listed), address, sizeBytes: numberOrNull(size) ?? 0 });
+    const range = ranges.find(({ region }) => region === id || region === `/objects/${id}`);
+    if (range === undefined) continue;
+    const address = await findRegionAddress(qmp, range);
+    const name = streamNameOf(range.region, listed);
+    if (address !== null) blocks.push({ name, address, sizeBytes: numberOrNull(size) ?? 0 });
   }
   return blocks;
+}
+
+/**
+ * QEMU before 8.1 lists no addresses. There a block is found only if the guest has mapped it, and
+ * if no second card has one of the same name.
+ */
+export async function locateVideoMemory(qmp: QmpClient): Promise<readonly RamBlock[]> {
+  const video = (await listRamBlocks(qmp)).filter(({ name }) => VIDEO_BLOCK_NAME.test(name));
+  const findInGuest = async (wanted: string): Promise<bigint | null> => {
+    if (video.filter(({ name }) => basename(name) === wanted).length > 1) return null;
+    const range = (await listGuestRanges(qmp)).find(({ region }) => region === wanted);
+    return range === undefined ? null : await findRegionAddress(qmp, range);
+  };
+  const blocks: RamBlock[] = [];
+  for (const { name, sizeBytes, address: listedAddress } of video) {
+    const address = listedAddress ?? (await findInGuest(basename(name)));
+    if (address !== null) blocks.push({ name, address, sizeBytes });
+  }
+  return blocks;
+}
+
+/** A part of a memory region in the guest's address space. The numbers are hexadecimal. */
+interface GuestRange {
+  readonly start: string;
+  readonly region: string;
+  readonly offsetInRegion: string;
+}
+
+async function listGuestRanges(qmp: QmpClient): Promise<readonly GuestRange[]> {
+  // The address spaces come in no fixed order, and memory modules are in two of them.
+  const views = (await askHumanMonitor(qmp, 'info mtree -f')).split('FlatView #');
+  const guestView = views.find((view) => view.includes(' AS "memory",')) ?? '';
+  const rows = [...guestView.matchAll(MTREE_RAM_LINE)];
+  return rows.map(([, start = '', region = '', offsetInRegion = '0']) => ({
+    start,
+    region,
+    offsetInRegion,
+  }));
+}
+
+/** Where the range's region begins in QEMU. Null if the guest has moved it meanwhile. */
+async function findRegionAddress(qmp: QmpClient, range: GuestRange): Promise<bigint | null> {
+  const reply = await askHumanMonitor(qmp, `gpa2hva 0x${range.start}`);
+  const [, region, address = ''] = GPA2HVA_REPLY.exec(reply) ?? [];
+  return region === range.region ? BigInt(address) - BigInt(`0x${range.offsetInRegion}`) : null;
 }
 
 /** A PCI device, such as virtio-mem, puts its address before the name of its memory. */
@@ -69,14 +110,16 @@ function streamNameOf(region: string, listed: readonly ListedRamBlock[]): string
 export interface ListedRamBlock extends Omit<RamBlock, 'address'> {
   /** Its place in the one range in which QEMU tracks writes to all blocks. */
   readonly offset: number;
+  readonly address: bigint | null;
 }
 
 export async function listRamBlocks(qmp: QmpClient): Promise<readonly ListedRamBlock[]> {
   const rows = [...(await askHumanMonitor(qmp, 'info ramblock')).matchAll(RAM_BLOCK_LINE)];
-  return rows.map(([, name = '', offset, used]) => ({
+  return rows.map(([, name = '', offset, used, address]) => ({
     name,
     offset: Number(offset),
     sizeBytes: Number(used),
+    address: address === undefined ? null : BigInt(address),
   }));
 }
 

@@ -10,7 +10,7 @@ import { totalSizeBytes } from '../../../util/total-size.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
 import { memoizingQmpClient } from '../memoizing-qmp.ts';
 import type { QmpClient } from '../qmp.ts';
-import { findPoorlyTrackedBlocks, refuseIfStreamCrashesQemu } from './emulation-faults.ts';
+import { planRescan, refuseIfStreamCrashesQemu } from './emulation-faults.ts';
 import { findMemoryBlocks } from './ram-blocks.ts';
 
 const UNCOVERED_MEMORY =
@@ -24,14 +24,14 @@ export async function openSourceDigests(
 ): Promise<RamDigestsWithCoverage> {
   const qmp = memoizingQmpClient(monitor);
   const names = readMemoryBlocks(launch);
-  const [sizes, hasBalloon, foundBlocks, poorlyTrackedBlocks] = await Promise.all([
+  const [sizes, hasBalloon, foundBlocks, rescan] = await Promise.all([
     qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
     qmp.ask('query-balloon').then(
       () => true,
       () => false,
     ),
     names.length > 0 ? findMemoryBlocks(qmp, { pid, memoryBytes }) : [],
-    findPoorlyTrackedBlocks(qmp, pid),
+    planRescan(qmp, pid),
     refuseIfStreamCrashesQemu(qmp),
   ]);
   const blocks = names.map((name) => requireBlock(foundBlocks, name));
@@ -44,7 +44,7 @@ export async function openSourceDigests(
   return {
     ...openRamDigests({ pid, memoryBytes, blocks, marksDiscarded }, key),
     coverageWarning: coversAll ? null : UNCOVERED_MEMORY,
-    poorlyTrackedBlocks,
+    rescan,
   };
 }
 

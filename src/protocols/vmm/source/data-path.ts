@@ -26,8 +26,8 @@ export interface PreparedDestinationFacts extends LinkEncodingState {
   /** The benchmark baseline was asked for, which only the engine has. */
   readonly isBenchmarkBaseline: boolean;
   readonly copiesDisks: boolean;
-  /** QEMU's dirty tracking is faulty for this VM, which only the route `pages` makes up for. */
-  readonly mayMissWrites: boolean;
+  /** QEMU's dirty tracking is faulty for this VM, so dwcp has to read its stream. */
+  readonly needsRescan: boolean;
   /** Why an earlier attempt of this migration failed, as a clause for the result. */
   readonly previousFailure: string | null;
   /** See {@link stagingBytesFor}. Default 0. */
@@ -109,7 +109,7 @@ function chooseStreamRoute(
   const dedicatedConnectionObstacle = reasonToUseBulkTransport(prepared);
   if (dedicatedConnectionObstacle !== null)
     return pathWithoutDedicatedConnection(dedicatedConnectionObstacle);
-  if (prepared.mayMissWrites)
+  if (prepared.needsRescan)
     return pathWithoutDedicatedConnection('this QEMU misses writes without KVM');
   // A QEMU that paused the VM by itself resumes it when the connection breaks.
   if (!prepared.awaitsSwitchover)

@@ -21,7 +21,7 @@ const PREPARED: PreparedDestinationFacts = {
   isPlainTcp: false,
   isBenchmarkBaseline: false,
   copiesDisks: false,
-  mayMissWrites: false,
+  needsRescan: false,
   previousFailure: null,
   awaitsSwitchover: true,
 };
@@ -89,7 +89,7 @@ test('only a fast, unencrypted link gets a dedicated connection, and other links
     [choose({ sendsUnencodedPages: false }), /because the link compresses$/],
     [choose({ hasBandwidthLimit: true }), /because the link has a bandwidth limit$/],
     [choose({ awaitsSwitchover: false }), /does not let dwcp time the switchover$/],
-    [choose({ mayMissWrites: true }), /misses writes without KVM$/],
+    [choose({ needsRescan: true }), /misses writes without KVM$/],
     [choose({ offer }), /the destination offers none$/],
     [choose({ previousFailure: 'it broke' }), /^private; it broke$/],
   ] as const) {
