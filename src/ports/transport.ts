@@ -36,11 +36,14 @@ export type * from './transport/pipes.ts';
 export type * from './transport/storage.ts';
 export type * from './transport/transfers.ts';
 
+/** Links can be opened with `isTcpZeroCopy`. */
+export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
+/** Links can be opened with `compressesBytes`. */
+export const BYTE_COMPRESSION_FEATURE = 'compressed-bytes';
+
 export interface BulkTransport {
-  /** Whether links can be opened with `isTcpZeroCopy`. */
-  readonly hasTcpZeroCopy?: boolean;
-  /** Whether links can be opened with `compressesBytes`. */
-  readonly hasByteCompression?: boolean;
+  /** What a link's handshake offers for this transport. Default none. */
+  readonly features?: readonly string[];
   /**
    * `onRefused` reports connections that ended before they joined a link, such as port scans and
    * floods.

@@ -17,6 +17,7 @@ import type {
   RefusedConnections,
   TcpInfo,
 } from '../ports/transport.ts';
+import { BYTE_COMPRESSION_FEATURE, TCP_ZERO_COPY_FEATURE } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
@@ -59,8 +60,7 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
 }
 
 class NativeBulkTransport implements BulkTransport {
-  readonly hasTcpZeroCopy = true;
-  readonly hasByteCompression = true;
+  readonly features: readonly string[] = [TCP_ZERO_COPY_FEATURE, BYTE_COMPRESSION_FEATURE];
   readonly #engine: NativeEngine;
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();

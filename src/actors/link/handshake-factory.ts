@@ -11,7 +11,6 @@ import type { DwcpError } from '../../util/errors.ts';
 import { contentCacheFeatures } from './content.ts';
 import { MODES_FEATURE } from './modes.ts';
 import { rdmaFeatures, requiredRdmaFeatures } from './rdma.ts';
-import { BYTE_COMPRESSION_FEATURE, TCP_ZERO_COPY_FEATURE } from './reusable-bulk-link.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
 export interface LinkOptions {
@@ -40,8 +39,7 @@ export class LinkHandshakeFactory {
       features: [
         ...[MODES_FEATURE, ...ENCRYPTION_FEATURES, ...contentCacheFeatures(links.bulk)],
         ...rdmaFeatures(rdma),
-        ...(links.bulk.hasTcpZeroCopy ? [TCP_ZERO_COPY_FEATURE] : []),
-        ...(links.bulk.hasByteCompression ? [BYTE_COMPRESSION_FEATURE] : []),
+        ...(links.bulk.features ?? []),
         ...new Set(links.features),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,

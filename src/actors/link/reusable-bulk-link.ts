@@ -3,18 +3,19 @@
  * control connection is re-established, unless the peer restarted, so that transfers continue.
  */
 
-import type { BulkKeys, BulkLink, ControlChannel } from '../../ports/transport.ts';
+import {
+  type BulkKeys,
+  type BulkLink,
+  BYTE_COMPRESSION_FEATURE,
+  type ControlChannel,
+  TCP_ZERO_COPY_FEATURE,
+} from '../../ports/transport.ts';
 import { equalBytesConstantTime, type LinkAgreement } from '../../protocols/link/handshake.ts';
 import { wipeSecrets } from '../../protocols/link/link-keys.ts';
 import { sessionKeys } from './encryption.ts';
 import type { LinkModeController } from './modes.ts';
 import { negotiatedRdmaSettings } from './rdma.ts';
 import type { LinksOptions } from './spawn.ts';
-
-/** The handshake feature for zero-copy chunks over TCP. */
-export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
-/** The handshake feature for compressed chunks in a byte stream. */
-export const BYTE_COMPRESSION_FEATURE = 'compressed-bytes';
 
 export class ReusableBulkLink {
   readonly #linksOptions: LinksOptions;
