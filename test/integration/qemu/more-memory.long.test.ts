@@ -16,11 +16,17 @@ import {
   withHosts,
 } from './hosts.ts';
 
-test('a VM with more video memory than RAM takes the direct path', () =>
+test('an emulated VM with more video memory than RAM would crash QEMU, so it takes the direct path only while paused', () =>
   withHosts(async (hosts) => {
-    await start(hosts, [...GUEST, '-device', 'VGA,romfile=,vgamem_mb=64']);
-    const { memory, verified } = await hosts.a.migrate('vm', { to: 'b' }, () => {});
+    const [source = '', destination = ''] = hosts.cluster.dataDirs;
+    await start(hosts, [...drawingOn('VGA,vgamem_mb=128'), ...OPERATORS_MONITOR]);
+    const migrate = () => hosts.a.migrate('vm', { to: 'b' }, () => {});
+    await assert.rejects(hosts.a.checkMove('vm', { to: 'b' }), /crashes .*vga.vram" is larger/);
+    await assert.rejects(migrate(), /crashes .*vga.vram" is larger/);
+    await tell(source, 'stop');
+    const { memory, verified } = await migrate();
     assert.deepEqual({ memory, verified }, { memory: 'direct', verified: true });
+    await tell(destination, 'cont');
     await countsOn(hosts.watch, 2);
   }));
 

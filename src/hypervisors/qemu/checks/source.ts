@@ -53,7 +53,7 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
   ]);
   checkMigratable(name, parseMigrationInfo(migration));
   refuseContainerizedQemu(name, pid, runDirectory);
-  if (!vm.isDirect) await refuseIfStreamCrashesQemu(qmp);
+  await refuseIfStreamCrashesQemu(qmp, vm);
   if (verify !== 'off' && !vm.isDirect && readMemoryBlocks(launch).length === 0)
     await checkRamIsReadable(pid, vm.memoryBytes);
   const { copied, shared } = readDiskParameters({ disks, launch });

@@ -9,13 +9,18 @@ import { isLiveRunState, runStateOf } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';
+import { memoizingQmpClient } from '../memoizing-qmp.ts';
 import type { QmpClient } from '../qmp.ts';
-import { listRamBlocks, locateBackends, locateVideoMemory } from './ram-blocks.ts';
+import { isVideoMemory, listRamBlocks, locateBackends, locateVideoMemory } from './ram-blocks.ts';
 
 export const TCG_QEMU_MAJOR_MIN = 9;
 
-/** For a stream with all of the VM's memory. Undefined if none is needed, or if dwcp may not read it. */
+/**
+ * For a stream with all of the VM's memory. Undefined if no rescan is needed, or if dwcp may not read
+ * the memory. Both drivers call this before the stream begins, so it also refuses one that would crash QEMU.
+ */
 export async function planRescan(qmp: QmpClient, pid: number): Promise<RamRescan | undefined> {
+  await refuseIfStreamCrashesQemu(qmp, { isDirect: false });
   if (!(await isEmulatedAndReadable(qmp, pid))) return undefined;
   const [resets, backends, video] = await Promise.all([
     resetsTlb(qmp),
@@ -27,7 +32,12 @@ export async function planRescan(qmp: QmpClient, pid: number): Promise<RamRescan
 }
 
 /** As `planRescan`, for the direct path, on which dwcp tracks the guest's RAM itself. */
-export async function planVideoRescan(qmp: QmpClient, pid: number): Promise<RamRescan | undefined> {
+export async function planVideoRescan(
+  monitor: QmpClient,
+  pid: number,
+): Promise<RamRescan | undefined> {
+  const qmp = memoizingQmpClient(monitor);
+  await refuseIfStreamCrashesQemu(qmp, { isDirect: true });
   if (!(await isEmulatedAndReadable(qmp, pid))) return undefined;
   return rescanOf(pid, [], await locateVideoMemory(qmp));
 }
@@ -45,17 +55,25 @@ async function isEmulatedAndReadable(qmp: QmpClient, pid: number): Promise<boole
   return (await acceleratorOf(qmp)) === 'tcg' && canAccessProcessMemory(pid);
 }
 
-/** QEMU aborts if the guest writes to a block whose range would end beyond the first block. */
-export async function refuseIfStreamCrashesQemu(qmp: QmpClient): Promise<void> {
-  if (listOf(await qmp.ask('query-memdev')).length <= 1) return;
-  if (!(await resetsTlb(qmp)) || (await acceleratorOf(qmp)) !== 'tcg') return;
+/**
+ * QEMU aborts if the guest writes to a block of its stream whose range would end beyond the first
+ * block. On the direct path, the memory backends are not in the stream.
+ */
+export async function refuseIfStreamCrashesQemu(
+  qmp: QmpClient,
+  { isDirect }: { readonly isDirect: boolean },
+): Promise<void> {
+  if ((await acceleratorOf(qmp)) !== 'tcg') return;
   const blocks = await listRamBlocks(qmp);
   const firstBytes = blocks.find(({ offset }) => offset === 0)?.sizeBytes ?? 0;
-  const larger = blocks.find(({ sizeBytes }) => sizeBytes > firstBytes);
+  const largerBlocks = blocks.filter(({ sizeBytes }) => sizeBytes > firstBytes);
+  if (largerBlocks.length === 0 || !(await resetsTlb(qmp))) return;
+  const streamsSeveralBackends = !isDirect && listOf(await qmp.ask('query-memdev')).length > 1;
+  const larger = streamsSeveralBackends ? largerBlocks[0] : largerBlocks.find(isVideoMemory);
   if (larger === undefined || !isLiveRunState(runStateOf(await qmp.ask('query-status')))) return;
   const what = `without KVM, this QEMU crashes when it migrates a running VM whose memory "${larger.name}" is larger than its first memory backend`;
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Keep the VM paused while it migrates, or restart it with KVM or with its largest memory backend first. RAM from -m alone comes last, unless -machine memory-backend= names it.',
+    hint: 'Keep the VM paused while it migrates, or restart it with KVM or with a first memory backend that is at least as large. RAM from -m alone comes last, unless -machine memory-backend= names it.',
   });
 }
 

@@ -56,12 +56,16 @@ export async function locateBackends(
   return blocks;
 }
 
+export function isVideoMemory({ name }: ListedRamBlock): boolean {
+  return VIDEO_BLOCK_NAME.test(name);
+}
+
 /**
  * QEMU before 8.1 lists no addresses. There a block is found only if the guest has mapped it, and
  * if no second card has one of the same name.
  */
 export async function locateVideoMemory(qmp: QmpClient): Promise<readonly RamBlock[]> {
-  const video = (await listRamBlocks(qmp)).filter(({ name }) => VIDEO_BLOCK_NAME.test(name));
+  const video = (await listRamBlocks(qmp)).filter(isVideoMemory);
   const findInGuest = async (wanted: string): Promise<bigint | null> => {
     if (video.filter(({ name }) => basename(name) === wanted).length > 1) return null;
     const range = (await listGuestRanges(qmp)).find(({ region }) => region === wanted);

@@ -10,13 +10,12 @@ import { totalSizeBytes } from '../../../util/total-size.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
 import { memoizingQmpClient } from '../memoizing-qmp.ts';
 import type { QmpClient } from '../qmp.ts';
-import { planRescan, refuseIfStreamCrashesQemu } from './emulation-faults.ts';
+import { planRescan } from './emulation-faults.ts';
 import { findMemoryBlocks } from './ram-blocks.ts';
 
 const UNCOVERED_MEMORY =
   "in QEMU's stream, memory modules are verified only if they are DIMMs and both hosts run 0.3.0 or later";
 
-/** Both drivers call this before QEMU's stream begins, so it also refuses one that would crash QEMU. */
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
   monitor: QmpClient,
@@ -32,7 +31,6 @@ export async function openSourceDigests(
     ),
     names.length > 0 ? findMemoryBlocks(qmp, { pid, memoryBytes }) : [],
     planRescan(qmp, pid),
-    refuseIfStreamCrashesQemu(qmp),
   ]);
   const blocks = names.map((name) => requireBlock(foundBlocks, name));
   const coveredBytes = blocks.length > 0 ? totalSizeBytes(blocks) : memoryBytes;
