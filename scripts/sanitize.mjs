@@ -141,6 +141,13 @@ const runs = [
     args: (time) => [String(time)],
   },
   {
+    name: 'engine_timers',
+    sanitize: 'address,undefined',
+    files: ['native/fuzz/engine_timers.cc', ...engine],
+    seconds: 1,
+    args: () => [],
+  },
+  {
     name: 'engine_faults',
     sanitize: 'address,undefined',
     files: ['native/fuzz/engine_faults.cc', ...engine],

@@ -167,7 +167,7 @@ class Engine {
   // Returns the microseconds until the first link that is held by its bandwidth limit may send
   // again, or `wait_us` if that is sooner.
   uint64_t UntilPacedUs(uint64_t now_us, uint64_t wait_us);
-  // The loop for listeners and local sockets, which need no load balancing.
+  // The loop for listeners, local sockets and the links' timers, which need no load balancing.
   IoLoop* first_loop() { return loops_.front().get(); }
   size_t io_threads() const { return loop_count_; }
   bool stopping() const { return stopping_; }

@@ -86,8 +86,10 @@ void IoLoop::Run() {
       engine_->Tick(this, now_us);
     }
     if (count > 0) last_event_us = now_us;
+    // The first loop runs the timers of all links, even if their streams are on other loops.
+    const bool has_timers = stream_count > 0 || this == engine_->first_loop();
     const bool is_idle =
-        stream_count == 0 || (now_us - last_event_us >= kIdleTickUs && !engine_->HasTransfers());
+        !has_timers || (now_us - last_event_us >= kIdleTickUs && !engine_->HasTransfers());
     const uint64_t wait_us = engine_->UntilPacedUs(now_us, is_idle ? kIdleTickUs : kTickUs);
     timeout_ms = static_cast<int>((wait_us + 999) / 1000);
   }
