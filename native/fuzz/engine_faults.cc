@@ -36,6 +36,8 @@ using dwcp::RogueClient;
 using Random = std::mt19937_64;
 
 constexpr uint64_t kRoundMaxUs = 10000000;
+// Chunks sent to a rogue client wait until it leaves, which must not count as a deadlock.
+constexpr uint64_t kLingerMaxUs = 500000;
 constexpr uint64_t kOvertimeUs = 30000000;
 constexpr size_t kIoThreads = 4, kEncodeThreads = 3;
 // This many consecutive rounds share part of their page contents, so that the cache gets hits.
@@ -113,10 +115,11 @@ class ByteEnds {
     close(sink_listener_);
     Random random(seed_);
     size_t got = 0;
-    uint64_t word;
-    while (recv(fd, &word, sizeof word, MSG_WAITALL) == static_cast<ssize_t>(sizeof word)) {
-      if (word != random()) Die("a carried byte stream differs", seed_);
-      got += sizeof word;
+    uint64_t block[512];
+    for (ssize_t count; (count = recv(fd, block, sizeof block, MSG_WAITALL)) > 0; got += count) {
+      for (ssize_t i = 0; i < count / 8; i++) {
+        if (block[i] != random()) Die("a carried byte stream differs", seed_);
+      }
     }
     close(fd);
     equal_ = got == bytes_;
@@ -221,8 +224,9 @@ class Round {
     while (acked_batches_ < batches || (with_bytes && !drained_) || !pipe.done()) {
       if (!pipe.Step()) Die("the bytes of a pipe differ", seed_);
       if (acked_batches_ == sent_batches && sent_batches < batches) {
-        Edit(from.get(), to.get());
+        // A chunk may be acknowledged while a thread still copies its pages to resend them.
         Engine::Guard guard(source.get());
+        Edit(from.get(), to.get());
         if (random_() % 3 == 0) source->link(source_link)->SetCodecPolicy(DrawPolicy());
         sender_end->Send(all);
         sent_batches++;
@@ -406,7 +410,7 @@ class Round {
       rekeys_--;
       Rekey();
     }
-    if (random_() % 256 == 0) lingering_.clear();
+    if (random_() % 256 == 0 || Engine::NowUs() > linger_end_us_) lingering_.clear();
     if (kills_ > 0 && random_() % 8 == 0) {
       Side& side = random_() % 2 == 0 ? listening_ : dialling_;
       if (!side.streams.empty()) {
@@ -436,7 +440,9 @@ class Round {
     for (uint64_t i = 0; i < kind; i++)
       rogue_client.Send(DamagedFrame(random_, name_, page_count_));
     // Keep some connections open, so that chunks are sent to a peer that never reads them.
-    if (random_() % 2 == 0) lingering_.push_back(std::move(rogue_client));
+    if (random_() % 2 != 0) return;
+    lingering_.push_back(std::move(rogue_client));
+    linger_end_us_ = Engine::NowUs() + kLingerMaxUs;
   }
   void Count(Side& source, int source_link, Side& target, int target_link,
              const dwcp::Receiver& receiver) {
@@ -472,6 +478,7 @@ class Round {
   uint64_t page_count_ = 0;
   std::set<int> dialled_;
   std::vector<RogueClient> lingering_;
+  uint64_t linger_end_us_ = 0;
 };
 
 }  // namespace

@@ -130,8 +130,8 @@ bool Stream::WriteChunk(bool is_fresh) {
     pool.Give(buffer);
     return Refuse(wrong);
   }
-  // Close the stream if this frame is a replay. If the chunk was genuine after all, nothing is
-  // lost: the sender re-encrypts it and resends it on another stream.
+  // Close the stream if this frame is a replay. If the chunk was only too old for the replay
+  // window, nothing is lost: the sender re-encrypts it and resends it on another stream.
   if (IsReplay(is_fresh, receiver->core().Holds(frame_.seq))) {
     pool.Give(buffer);
     return RejectReplayed();
