@@ -105,9 +105,10 @@ double CpuSeconds() {
   return static_cast<double>(used.tv_sec) + static_cast<double>(used.tv_nsec) / 1e9;
 }
 
-// Whether CPU use drops. Queued work may fill the first intervals, but a busy loop fills them all.
+// Whether CPU use drops, which it never does in a busy loop. It may take seconds: a target searches
+// that long for a RAM block whose name or size was corrupted.
 bool BecomesIdle() {
-  for (int interval = 0; interval < 10; interval++) {
+  for (int interval = 0; interval < 400; interval++) {
     const double before = CpuSeconds();
     usleep(100000);
     if (CpuSeconds() - before <= 0.02) return true;
