@@ -34,7 +34,6 @@ export class LinkSession {
    * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
    */
   readonly nextFrameCallbacks: (() => void)[] = [];
-  rttUs: number | null = null;
   #pendingRttSampleUs: number | null = null;
   #lastPingAtUs = 0;
   #sentPingCount = 0;
@@ -74,8 +73,7 @@ export class LinkSession {
   }
 
   onPong(nowUs: number): void {
-    this.rttUs = nowUs - this.#lastPingAtUs;
-    this.#pendingRttSampleUs = this.rttUs;
+    this.#pendingRttSampleUs = nowUs - this.#lastPingAtUs;
   }
 
   /** The round trip of a ping answered since the last call, or null. */

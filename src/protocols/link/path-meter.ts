@@ -1,7 +1,7 @@
 /**
  * Measures a link's path from the link's own traffic, interval by interval. Each figure is a bound.
  * The rate of an unsaturated link is only a lower bound. A round trip under load includes our own
- * queues and is only an upper bound.
+ * queues and is only an upper bound. So is that of a ping, which also waits for both agents.
  */
 import type { BulkPathStats } from '../../ports/transport.ts';
 
@@ -44,10 +44,14 @@ const CAPACITY_SAMPLE_BLOCKED_FRACTION_MAX = 0.2;
  * capacity.
  */
 const RATE_LIMITED_FRACTION = 0.9;
+/** Pings are steady if this many in a row differ by at most this fraction of the shortest. */
+const STEADY_PING_COUNT = 4;
+const STEADY_PING_SPREAD_FRACTION = 0.2;
 const UNKNOWN_BOUNDS: MeasurementBounds = { lowerBound: null, upperBound: null };
 
 export class PathMeter {
   #previousReading: { readonly nowUs: number; readonly facts: BulkPathStats } | null = null;
+  #recentPingsUs: readonly number[] = [];
 
   /**
    * Measures the interval since the last call. Returns null on the first call, and if the number of
@@ -55,6 +59,7 @@ export class PathMeter {
    */
   sample(input: PathMeterInput): PathSample | null {
     const { nowUs, facts, pingRttUs } = input;
+    const pingBounds = pingRttUs === null ? UNKNOWN_BOUNDS : this.#takePing(pingRttUs, facts);
     const last = this.#previousReading;
     this.#previousReading = { nowUs, facts };
     if (last === null || nowUs <= last.nowUs || facts.streams !== last.facts.streams) return null;
@@ -65,7 +70,8 @@ export class PathMeter {
     const resentSegments = facts.segmentsResent - last.facts.segmentsResent;
     return {
       atUs: nowUs,
-      rttUs: roundTripBounds(facts, ackedBytes > 0, isSaturated, pingRttUs),
+      rttUs:
+        ackedBytes > 0 && facts.rttUs > 0 ? trafficRoundTripBounds(facts, isSaturated) : pingBounds,
       bytesPerSec:
         ackedBytes === 0 ? UNKNOWN_BOUNDS : bandwidthBounds(input, last, ackedBytes, isSaturated),
       lossShare: sentSegments > 0 ? Math.max(0, resentSegments) / sentSegments : null,
@@ -77,18 +83,29 @@ export class PathMeter {
   reset(): void {
     this.#previousReading = null;
   }
+
+  /**
+   * On a busy host a ping takes tens of milliseconds over any distance. The kernel's shortest round
+   * trip has no such delay, but dates from the link's last traffic. So pings overrule it only if
+   * they are steady, as a longer path makes them and a busy host does not.
+   */
+  #takePing(pingUs: number, { rttMinUs }: BulkPathStats): MeasurementBounds {
+    const pingsUs = [...this.#recentPingsUs, pingUs].slice(-STEADY_PING_COUNT);
+    this.#recentPingsUs = pingsUs;
+    const shortestUs = Math.min(...pingsUs);
+    const isSteady =
+      pingsUs.length === STEADY_PING_COUNT &&
+      Math.max(...pingsUs) <= shortestUs * (1 + STEADY_PING_SPREAD_FRACTION);
+    const lowerBound = isSteady ? shortestUs : Math.min(pingUs, rttMinUs) || null;
+    return { lowerBound, upperBound: pingUs };
+  }
 }
 
-function roundTripBounds(
-  facts: BulkPathStats,
-  hasTraffic: boolean,
+function trafficRoundTripBounds(
+  { rttUs, rttMinUs }: BulkPathStats,
   isSaturated: boolean,
-  pingUs: number | null,
 ): MeasurementBounds {
-  if (isSaturated && facts.rttUs > 0)
-    return { lowerBound: facts.rttMinUs || null, upperBound: facts.rttUs };
-  if (hasTraffic && facts.rttUs > 0) return { lowerBound: facts.rttUs, upperBound: facts.rttUs };
-  return pingUs === null ? UNKNOWN_BOUNDS : { lowerBound: pingUs, upperBound: pingUs };
+  return { lowerBound: isSaturated ? rttMinUs || null : rttUs, upperBound: rttUs };
 }
 
 function bandwidthBounds(

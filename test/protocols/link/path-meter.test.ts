@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { BulkPathStats } from '../../../src/ports/transport.ts';
+import { ModeClassifier } from '../../../src/protocols/link/mode-classifier.ts';
 import {
   PathMeter,
   type PathMeterInput,
@@ -63,6 +64,38 @@ test('an idle link yields no rate estimate, and takes its round-trip time from p
     'what the kernel has is of long ago',
   );
   assert.deepEqual(second({}, { pingRttUs: 700 })?.rttUs, { lowerBound: 700, upperBound: 700 });
+});
+
+/** The modes that an idle `datacenter` link is advised to take, with one ping a second. */
+function modesAdvisedBy(pingsMs: readonly number[], kernelRttMs: number): string[] {
+  const [meter, classifier] = [new PathMeter(), new ModeClassifier()];
+  const facts = { ...NOTHING, rttMinUs: kernelRttMs * 1000 };
+  const modes = pingsMs.flatMap((pingMs, at) => {
+    const input = { nowUs: at * SECOND_US, facts, pingRttUs: pingMs * 1000, limitBytesPerSec: 0 };
+    const sample = meter.sample(input);
+    if (sample !== null) classifier.add(sample);
+    return classifier.verdict('datacenter')?.mode ?? [];
+  });
+  return [...new Set(modes)];
+}
+
+/** Measured over loopback, by an agent that was receiving VMs. */
+const BUSY_HOST_PINGS_MS = [5, 17, 16, 7, 10, 8, 16, 55, 37, 32, 32, 4, 5, 14, 25, 4, 41, 17, 18];
+
+test('the slow pings of a busy host do not make a short path count as long', () => {
+  assert.deepEqual(modesAdvisedBy(BUSY_HOST_PINGS_MS, 0.05), []);
+  const overloaded = BUSY_HOST_PINGS_MS.map((ms) => 10 * ms);
+  assert.deepEqual(modesAdvisedBy(overloaded, 0.05), []);
+});
+
+test('a long path is recognized although its hosts are busy', () => {
+  const pingsMs = BUSY_HOST_PINGS_MS.map((ms) => 80 + ms);
+  assert.deepEqual(modesAdvisedBy(pingsMs, 80), ['internet']);
+});
+
+test('steady pings show that the path of an idle link has become longer', () => {
+  const pingsMs = [81, 84, 82, 88, 81, 83, 81, 86, 82, 81, 85, 82, 81, 83];
+  assert.deepEqual(modesAdvisedBy(pingsMs, 0.05), ['internet']);
 });
 
 test("round-trip time measured under the link's own load is only an upper bound", () => {
