@@ -328,6 +328,21 @@ void ReadPieces(const Napi::CallbackInfo& info) {
   RunOnOwnThread(kThreadName, info[3], run, answer);
 }
 
+// JavaScript function skipHole(fd, offset, done).
+void SkipHole(const Napi::CallbackInfo& info) {
+  const int fd = info[0].As<Napi::Number>();
+  const auto offset = std::make_shared<off_t>(static_cast<off_t>(ToUint64(info[1])));
+  const auto run = [fd, offset] {
+    off_t end = lseek(fd, *offset, SEEK_DATA);
+    if (end < 0 && errno == ENXIO) end = lseek(fd, 0, SEEK_END);
+    // After any other error the storage cannot tell, and everything counts as data.
+    *offset = std::max(*offset, end);
+  };
+  RunOnOwnThread(kThreadName, info[2], run, [offset](Napi::Env env) -> Napi::Value {
+    return Napi::Number::New(env, static_cast<double>(*offset));
+  });
+}
+
 // JavaScript function syncPaths(paths, done): makes files or directories durable.
 void SyncPaths(const Napi::CallbackInfo& info) {
   const auto given = info[0].As<Napi::Array>();
@@ -369,6 +384,7 @@ void RegisterDisk(Napi::Env env, Napi::Object exports) {
   exports.Set("dropPages", Napi::Function::New<DropPages>(env));
   exports.Set("inspectFile", Napi::Function::New<InspectFile>(env));
   exports.Set("readPieces", Napi::Function::New<ReadPieces>(env));
+  exports.Set("skipHole", Napi::Function::New<SkipHole>(env));
   exports.Set("syncPaths", Napi::Function::New<SyncPaths>(env));
 }
 

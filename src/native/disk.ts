@@ -56,6 +56,7 @@ export interface DiskAddon {
     bytes: number,
     done: NativeCallback<Buffer>,
   ): void;
+  skipHole(fd: number, offset: number, done: NativeCallback<number>): void;
   syncPaths(paths: readonly string[], done: NativeCallback<void>): void;
 }
 
@@ -245,6 +246,11 @@ export function readAtOffsets(
   bytes: number,
 ): Promise<Buffer> {
   return callStorageAsync((done) => addon.readPieces(fd, offsets, bytes, done));
+}
+
+/** The end of the hole at `offset`, or `offset` if there is none. Moves the file's position. */
+export function skipHole(fd: number, offset: number): Promise<number> {
+  return callStorageAsync((done) => addon.skipHole(fd, offset, done));
 }
 
 /** Calls fsync on files or directories. They share one commit of the file system's journal. */

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -7,6 +8,7 @@ import {
   compareContent,
   readFileFingerprint,
 } from '../../src/hypervisors/vmm/disks/contents/content.ts';
+import { hashFile } from '../../src/hypervisors/vmm/disks/contents/hash-file.ts';
 import {
   describeImage,
   filePathOfImageName,
@@ -69,6 +71,39 @@ test('a huge shared file is not hashed, and matches only the same file, not a co
   assert.equal(await compareContent(huge, renumbered, soon()), 'equal');
   assert.equal(await compareContent(copy, content, soon()), 'unproven');
   assert.equal(await compareContent(join(directory, 'none'), content, soon()), 'missing');
+});
+
+function writeAt(file: string, offsets: readonly number[]): string {
+  const fd = fs.openSync(file, 'r+');
+  for (const offset of offsets) fs.writeSync(fd, 'x', offset);
+  fs.closeSync(fd);
+  return file;
+}
+
+test('a file with holes has the hash that earlier releases gave it by reading every byte', async () => {
+  const sha256 = (bytes: Buffer): Buffer => createHash('sha256').update(bytes).digest();
+  const layouts = [[], [0], [MIB - 1, 5 * MIB], [3 * MIB + 7], [8 * MIB - 1]];
+  for (const mib of [0, 1, 8, 8.5]) {
+    for (const offsets of layouts) {
+      const file = writeAt(sparse('holes', mib), offsets);
+      const bytes = fs.readFileSync(file);
+      const chunkHashes = [];
+      for (let at = 0; at <= bytes.length; at += MIB)
+        chunkHashes.push(sha256(bytes.subarray(at, at + MIB)));
+      const expected = sha256(Buffer.concat(chunkHashes)).toString('hex');
+      assert.equal(await hashFile(file), expected, `${mib} MiB, data at ${offsets}`);
+    }
+  }
+});
+
+test('the holes of a large file are not read, and a byte amid them changes its hash', async () => {
+  const readBytes = (): number => Number(/\d+/.exec(fs.readFileSync('/proc/self/io', 'utf8')));
+  const before = readBytes();
+  const hashes = new Set();
+  for (const offsets of [[], [20_000 * MIB], [20_001 * MIB]])
+    hashes.add(await hashFile(writeAt(sparse('thin', 2 ** 15), offsets)));
+  assert.equal(hashes.size, 3);
+  assert.ok(readBytes() - before < 100 * MIB, `${readBytes() - before} bytes were read`);
 });
 
 test('a json: or blkdebug: image name resolves to a path only if exactly one local file underlies the image', () => {

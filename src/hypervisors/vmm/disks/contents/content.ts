@@ -2,13 +2,12 @@
  * Tells whether two hosts have files of equal content, reading as little as possible. A file is
  * sampled and hashed at most once while it stays unchanged, and never on the event loop.
  */
-import { createHash, webcrypto } from 'node:crypto';
 import type { BigIntStats } from 'node:fs';
-import { open } from 'node:fs/promises';
 import { setTimeout as delay } from 'node:timers/promises';
 import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
 import { fileIdentityOf, fingerprintOfImage, withFile } from '../../../image-files.ts';
+import { hashFile } from './hash-file.ts';
 
 const hashSchema = z.string().max(128);
 export const fileFingerprintSchema: z.ZodType<FileFingerprint> = z.object({
@@ -22,7 +21,6 @@ export type ContentComparison = 'equal' | 'different' | 'missing' | 'unproven' |
 
 /** Smaller files are always hashed, which takes a fraction of a second. */
 const SMALL_FILE_BYTES_MAX = 256 * 2 ** 20;
-const CHUNK_BYTES = 2 ** 20;
 /** File times are coarse, so a younger file could change again without getting a new time. */
 const CACHEABLE_FILE_AGE_MIN_MS = 1_000;
 /**
@@ -162,25 +160,4 @@ function digestOf(file: string, { version, stamp, isCacheable }: InspectedFile):
     () => digestsByFileVersion.delete(version),
   );
   return entry.digest;
-}
-
-/** SHA-256 over the SHA-256 of each MiB, because Node hashes only whole buffers on other threads. */
-async function hashFile(file: string): Promise<string> {
-  const handle = await open(file, 'r');
-  const [chunk, zeros] = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)];
-  const hashOf = async (bytes: Buffer): Promise<Buffer> =>
-    Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes));
-  try {
-    const [fileHash, zeroChunkHash] = [createHash('sha256'), await hashOf(zeros)];
-    for (let filledBytes = CHUNK_BYTES; filledBytes === CHUNK_BYTES; ) {
-      filledBytes = 0;
-      for (let read = 1; read > 0 && filledBytes < CHUNK_BYTES; filledBytes += read)
-        read = (await handle.read(chunk, filledBytes, CHUNK_BYTES - filledBytes)).bytesRead;
-      const bytes = chunk.subarray(0, filledBytes);
-      fileHash.update(bytes.equals(zeros) ? zeroChunkHash : await hashOf(bytes));
-    }
-    return fileHash.digest('hex');
-  } finally {
-    await handle.close();
-  }
 }

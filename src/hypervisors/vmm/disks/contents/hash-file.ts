@@ -1,0 +1,45 @@
+/**
+ * The hash of a whole file: SHA-256 over the SHA-256 of each MiB, because Node hashes only whole
+ * buffers on other threads. Definitions store it, and hosts of different releases compare it.
+ */
+import { createHash, webcrypto } from 'node:crypto';
+import type { FileHandle } from 'node:fs/promises';
+import { skipHole } from '../../../../native.ts';
+import { withFile } from '../../../image-files.ts';
+
+const CHUNK_BYTES = 2 ** 20;
+/** The event loop hashes the digests of this many skipped chunks in about a millisecond. */
+const SKIPPED_CHUNKS_MAX = 8_192;
+
+/** Holes are not read, and hash like the zeros that they stand for. */
+export function hashFile(file: string): Promise<string> {
+  return withFile(file, 'r', async (handle) => {
+    const [chunk, zeros] = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)];
+    const [fileHash, zeroChunkHash] = [createHash('sha256'), await sha256(zeros)];
+    for (let offset = 0; ; ) {
+      const bytes = await readChunk(handle, chunk, offset);
+      offset += bytes.length;
+      if (bytes.equals(zeros)) {
+        const holeChunks = Math.floor(((await skipHole(handle.fd, offset)) - offset) / CHUNK_BYTES);
+        const skippedChunks = Math.min(holeChunks, SKIPPED_CHUNKS_MAX);
+        fileHash.update(Buffer.alloc((1 + skippedChunks) * zeroChunkHash.length, zeroChunkHash));
+        offset += skippedChunks * CHUNK_BYTES;
+      } else {
+        fileHash.update(await sha256(bytes));
+      }
+      if (bytes.length < CHUNK_BYTES) return fileHash.digest('hex');
+    }
+  });
+}
+
+/** Fills `chunk`, unless the file ends first, and resolves with the filled part. */
+async function readChunk(handle: FileHandle, chunk: Buffer, offset: number): Promise<Buffer> {
+  let filled = 0;
+  for (let read = 1; read > 0 && filled < chunk.length; filled += read)
+    read = (await handle.read(chunk, filled, chunk.length - filled, offset + filled)).bytesRead;
+  return chunk.subarray(0, filled);
+}
+
+async function sha256(bytes: Buffer): Promise<Buffer> {
+  return Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes));
+}
