@@ -1,6 +1,6 @@
 /** Inspects disk image files and block devices on this host. */
 
-import { createHash } from 'node:crypto';
+import { webcrypto } from 'node:crypto';
 import {
   closeSync,
   constants,
@@ -132,7 +132,9 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
       (_, at) => at * sampleStrideBytes,
     );
     const samples = await readAtOffsets(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
-    return createHash('sha256').update(String(sizeBytes)).update(samples).digest('hex');
+    // Unlike `createHash`, this keeps the megabytes of samples off the event loop.
+    const hashed = Buffer.concat([Buffer.from(String(sizeBytes)), samples]);
+    return Buffer.from(await webcrypto.subtle.digest('SHA-256', hashed)).toString('hex');
   } finally {
     await handle.close();
   }
