@@ -106,14 +106,17 @@ double CpuSeconds() {
 }
 
 // Whether CPU use drops, which it never does in a busy loop. It may take seconds: a target searches
-// that long for a RAM block whose name or size was corrupted.
+// that long for a RAM block whose name or size was corrupted. One quiet interval proves little,
+// because a loaded machine can keep a spinning thread waiting.
 bool BecomesIdle() {
-  for (int interval = 0; interval < 400; interval++) {
+  constexpr int kQuietIntervals = 3;
+  int quiet = 0;
+  for (int interval = 0; interval < 400 && quiet < kQuietIntervals; interval++) {
     const double before = CpuSeconds();
     usleep(100000);
-    if (CpuSeconds() - before <= 0.02) return true;
+    quiet = CpuSeconds() - before <= 0.02 ? quiet + 1 : 0;
   }
-  return false;
+  return quiet == kQuietIntervals;
 }
 
 // The part of a destination QEMU that BlockFinder needs: it loads the last page record that it got.
