@@ -89,7 +89,7 @@ test('the slow pings of a busy host do not make a short path count as long', () 
 });
 
 test('a long path is recognized although its hosts are busy', () => {
-  const pingsMs = BUSY_HOST_PINGS_MS.map((ms) => 80 + ms);
+  const pingsMs = BUSY_HOST_PINGS_MS.map((ms) => 80 + 10 * ms);
   assert.deepEqual(modesAdvisedBy(pingsMs, 80), ['internet']);
 });
 
