@@ -333,8 +333,10 @@ void SkipHole(const Napi::CallbackInfo& info) {
   const int fd = info[0].As<Napi::Number>();
   const auto offset = std::make_shared<off_t>(static_cast<off_t>(ToUint64(info[1])));
   const auto run = [fd, offset] {
+    // The size comes first, so that data which is appended meanwhile does not count as a hole.
+    const off_t size = lseek(fd, 0, SEEK_END);
     off_t end = lseek(fd, *offset, SEEK_DATA);
-    if (end < 0 && errno == ENXIO) end = lseek(fd, 0, SEEK_END);
+    if (end < 0 && errno == ENXIO) end = size;
     // After any other error the storage cannot tell, and everything counts as data.
     *offset = std::max(*offset, end);
   };

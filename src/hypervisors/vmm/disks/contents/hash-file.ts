@@ -10,24 +10,27 @@ import { withFile } from '../../../image-files.ts';
 const CHUNK_BYTES = 2 ** 20;
 /** The event loop hashes the digests of this many skipped chunks in about a millisecond. */
 const SKIPPED_CHUNKS_MAX = 8_192;
+/** Zeros that are no hole, as on a block device, are read this far before the next try to skip. */
+const SKIP_RETRY_BYTES = 16 * CHUNK_BYTES;
 
 /** Holes are not read, and hash like the zeros that they stand for. */
 export function hashFile(file: string): Promise<string> {
   return withFile(file, 'r', async (handle) => {
     const [chunk, zeros] = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)];
     const [fileHash, zeroChunkHash] = [createHash('sha256'), await sha256(zeros)];
+    let nextSkipOffset = 0;
     for (let offset = 0; ; ) {
       const bytes = await readChunk(handle, chunk, offset);
       offset += bytes.length;
-      if (bytes.equals(zeros)) {
-        const holeChunks = Math.floor(((await skipHole(handle.fd, offset)) - offset) / CHUNK_BYTES);
-        const skippedChunks = Math.min(holeChunks, SKIPPED_CHUNKS_MAX);
-        fileHash.update(Buffer.alloc((1 + skippedChunks) * zeroChunkHash.length, zeroChunkHash));
-        offset += skippedChunks * CHUNK_BYTES;
-      } else {
-        fileHash.update(await sha256(bytes));
-      }
+      const isZeros = bytes.equals(zeros);
+      fileHash.update(isZeros ? zeroChunkHash : await sha256(bytes));
       if (bytes.length < CHUNK_BYTES) return fileHash.digest('hex');
+      if (!isZeros || offset < nextSkipOffset) continue;
+      const holeChunks = Math.floor(((await skipHole(handle.fd, offset)) - offset) / CHUNK_BYTES);
+      const skippedChunks = Math.min(holeChunks, SKIPPED_CHUNKS_MAX);
+      fileHash.update(Buffer.alloc(skippedChunks * zeroChunkHash.length, zeroChunkHash));
+      offset += skippedChunks * CHUNK_BYTES;
+      if (skippedChunks === 0) nextSkipOffset = offset + SKIP_RETRY_BYTES;
     }
   });
 }
