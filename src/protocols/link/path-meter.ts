@@ -1,7 +1,7 @@
 /**
  * Measures a link's path from the link's own traffic, interval by interval. Each figure is a bound.
  * The rate of an unsaturated link is only a lower bound. A round trip under load includes our own
- * queues and is only an upper bound. So is that of a ping, which also waits for both agents.
+ * queues and is only an upper bound. So is a single ping, which also waits for both agents.
  */
 import type { BulkPathStats } from '../../ports/transport.ts';
 
@@ -87,7 +87,7 @@ export class PathMeter {
   /**
    * On a busy host a ping takes tens of milliseconds over any distance. The kernel's shortest round
    * trip has no such delay, but dates from the link's last traffic. So pings overrule it only if
-   * they are steady, as a longer path makes them and a busy host does not.
+   * they are steady, which points to a longer path: the delays of a busy host usually vary.
    */
   #takePing(pingUs: number, { rttMinUs }: BulkPathStats): MeasurementBounds {
     const pingsUs = [...this.#recentPingsUs, pingUs].slice(-STEADY_PING_COUNT);
