@@ -47,6 +47,9 @@ const TRANSACTIONS = { beforeSave: 100, asProof: 10 };
 /** A restored guest runs slowly at first, because TCG must translate its code again. */
 const SETTLE_MS = 500;
 
+const DROP_TRIES_MAX = 10;
+const DROP_RETRY_MS = 100;
+
 const run = promisify(execFile);
 
 export async function serverFiles(): Promise<ServerFiles> {
@@ -98,9 +101,18 @@ export async function withFreshDisk(
 export async function copyToStorage(from: string, to: string): Promise<void> {
   await run('cp', ['--sparse=always', '--reflink=never', from, to]);
   await run('sync', [to]);
-  await run('dd', [`if=${to}`, 'iflag=nocache', 'count=0']);
-  const { stdout } = await run('fincore', ['--noheadings', '--output', 'PAGES', to]);
-  assert(Number(stdout) === 0, `${to} is not cached. Is TMPDIR on a disk, and not in memory?`);
+  // The kernel keeps a page that something else holds at that moment, so one try may not be enough.
+  for (let tries = 1; (await dropFromPageCache(to)) !== 0; tries += 1) {
+    assert(tries < DROP_TRIES_MAX, `${to} leaves the page cache. Is TMPDIR on a disk?`);
+    await delay(DROP_RETRY_MS);
+  }
+}
+
+/** Resolves with the number of pages that are still cached. */
+async function dropFromPageCache(path: string): Promise<number> {
+  await run('dd', [`if=${path}`, 'iflag=nocache', 'count=0']);
+  const { stdout } = await run('fincore', ['--noheadings', '--output', 'PAGES', path]);
+  return Number(stdout);
 }
 
 /** QEMU's manual asks for `cache=none` on shared storage. */
