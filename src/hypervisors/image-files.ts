@@ -1,6 +1,5 @@
 /** Inspects disk image files and block devices on this host. */
 
-import { webcrypto } from 'node:crypto';
 import {
   closeSync,
   constants,
@@ -18,6 +17,7 @@ import { type FileHandle, open, readFile } from 'node:fs/promises';
 import { readAtOffsets, readSizeAndLockState } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
+import { sha256 } from './sha256.ts';
 
 const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
@@ -132,9 +132,7 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
       (_, at) => at * sampleStrideBytes,
     );
     const samples = await readAtOffsets(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
-    // Unlike `createHash`, this keeps the megabytes of samples off the event loop.
-    const hashed = Buffer.concat([Buffer.from(String(sizeBytes)), samples]);
-    return Buffer.from(await webcrypto.subtle.digest('SHA-256', hashed)).toString('hex');
+    return (await sha256(Buffer.concat([Buffer.from(String(sizeBytes)), samples]))).toString('hex');
   } finally {
     await handle.close();
   }

@@ -2,10 +2,11 @@
  * The hash of a whole file: SHA-256 over the SHA-256 of each MiB, because Node hashes only whole
  * buffers on other threads. Definitions store it, and hosts of different releases compare it.
  */
-import { createHash, webcrypto } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import type { FileHandle } from 'node:fs/promises';
 import { skipHole } from '../../../../native.ts';
 import { withFile } from '../../../image-files.ts';
+import { sha256 } from '../../../sha256.ts';
 
 const CHUNK_BYTES = 2 ** 20;
 /** The event loop hashes the digests of this many skipped chunks in about a millisecond. */
@@ -41,8 +42,4 @@ async function readChunk(handle: FileHandle, chunk: Buffer, offset: number): Pro
   for (let read = 1; read > 0 && filled < chunk.length; filled += read)
     read = (await handle.read(chunk, filled, chunk.length - filled, offset + filled)).bytesRead;
   return chunk.subarray(0, filled);
-}
-
-async function sha256(bytes: Buffer): Promise<Buffer> {
-  return Buffer.from(await webcrypto.subtle.digest('SHA-256', bytes));
 }
