@@ -55,7 +55,7 @@ test('an interval limited by the sender is not evidence of a slow network path',
   assert.deepEqual(paced?.bytesPerSec, only, 'its operator limited it');
 });
 
-test('an idle link yields no rate estimate, and takes its round-trip time from pings only', () => {
+test('an idle link yields no rate estimate, and a round-trip time only after a ping', () => {
   const silent = second({});
   assert.deepEqual(silent?.bytesPerSec, { lowerBound: null, upperBound: null });
   assert.deepEqual(
@@ -79,7 +79,7 @@ function modesAdvisedBy(pingsMs: readonly number[], kernelRttMs: number): string
   return [...new Set(modes)];
 }
 
-/** Measured over loopback, by an agent that was receiving VMs. */
+/** Picked from the pings over loopback of an agent that was receiving VMs. */
 const BUSY_HOST_PINGS_MS = [5, 17, 16, 7, 10, 8, 16, 55, 37, 32, 32, 4, 5, 14, 25, 4, 41, 17, 18];
 
 test('the slow pings of a busy host do not make a short path count as long', () => {
