@@ -9,6 +9,8 @@
 
 namespace {
 
+using Activity = dwcp::StorageAccount::Activity;
+
 constexpr uint64_t kTickUs = 20000, kChunkBytes = 256 * 1024;
 // The link alone needs this long.
 constexpr double kPlainUs = 10e6;
@@ -18,26 +20,46 @@ struct Outcome {
   double storage_share;  // of the time
 };
 
-// While storage is in use, the link keeps `kept` of its `rate`, in bytes per microsecond, and
-// references save `saved` times that rate.
-Outcome Transfer(double rate, double kept, double saved) {
+// How a transfer goes while it uses storage, and while it does not.
+struct Conditions {
+  double rate;       // of the link, in bytes per microsecond
+  double kept;       // the share of its pace that the transfer keeps beside storage
+  double saved = 0;  // what references save, as a share of `rate`
+  // The share of `rate` that the encoders supply, once the link has been measured.
+  double supplied = 1;
+  double indexing_rate = 0;  // in bytes per microsecond
+};
+
+Outcome Transfer(const Conditions& given) {
   std::mt19937 random(1);
   std::uniform_real_distribution<double> noise(0.8, 1.2);
   dwcp::StorageAccount account;
-  double left = rate * kPlainUs, unacknowledged = 0, us = 0, storage_us = 0;
+  double left = given.rate * given.supplied * kPlainUs, unacknowledged = 0, us = 0, storage_us = 0;
   for (; left > 0 && us < 10 * kPlainUs; us += kTickUs) {
     const bool uses = account.allows();
-    const double bytes = rate * kTickUs * noise(random);
-    const double sent = uses ? bytes * kept : bytes, spared = uses ? bytes * saved : 0;
+    const bool are_encoders_late = given.supplied < 1 && (uses || storage_us > 0);
+    const double bytes = given.rate * kTickUs * noise(random);
+    const double sent = bytes * (are_encoders_late ? given.supplied : 1) * (uses ? given.kept : 1);
+    const double spared = uses ? bytes * given.saved : 0;
     left -= sent + spared;
     for (unacknowledged += sent; unacknowledged >= kChunkBytes; unacknowledged -= kChunkBytes) {
       account.Acknowledged(kChunkBytes);
     }
     account.Saved(spared);
-    account.Elapsed(kTickUs, uses);
+    if (uses) account.Indexed(static_cast<uint64_t>(given.indexing_rate * kTickUs));
+    account.Elapsed(kTickUs, !uses               ? Activity::kLinkAlone
+                             : are_encoders_late ? Activity::kWithStorageButEncodersLate
+                                                 : Activity::kWithStorage);
     if (uses) storage_us += kTickUs;
   }
   return {us / kPlainUs, storage_us / us};
+}
+
+void CheckBusyHost(double rate) {
+  DWCP_CHECK(Transfer({rate, 1, 0, 0.4, 200}).storage_share > 0.9,
+             "storage is not blamed for late encoders");
+  DWCP_CHECK(Transfer({rate, 0.5, 0, 0.4, 2500}).slowdown < 1.1,
+             "useless indexing that takes one of two cores costs under a tenth");
 }
 
 }  // namespace
@@ -46,13 +68,14 @@ int main() {
   int transfers = 0;
   for (const double rate : {12.0, 30.0, 120.0}) {
     for (const double kept : {0.0, 0.2, 0.5, 0.9}) {
-      DWCP_CHECK(Transfer(rate, kept, 0).slowdown < 1.1, "useless storage costs under a tenth");
-      DWCP_CHECK(Transfer(rate, kept, 3).slowdown < 0.4, "storage that pays stays in use");
+      DWCP_CHECK(Transfer({rate, kept}).slowdown < 1.1, "useless storage costs under a tenth");
+      DWCP_CHECK(Transfer({rate, kept, 3}).slowdown < 0.4, "storage that pays stays in use");
       transfers += 2;
     }
-    DWCP_CHECK(Transfer(rate, 1, 0).storage_share > 0.9, "harmless indexing goes on");
+    DWCP_CHECK(Transfer({rate, 1}).storage_share > 0.9, "harmless indexing goes on");
+    CheckBusyHost(rate);
   }
-  DWCP_CHECK(Transfer(0.25, 1, 0).storage_share > 0.5, "a chunk a second is no stall");
-  DWCP_CHECK(Transfer(1200, 1, 3).storage_share == 0, "a fast link uses no storage");
+  DWCP_CHECK(Transfer({0.25, 1}).storage_share > 0.5, "a chunk a second is no stall");
+  DWCP_CHECK(Transfer({1200, 1, 3}).storage_share == 0, "a fast link uses no storage");
   std::printf("storage_account_property: transfers=%d\n", transfers);
 }

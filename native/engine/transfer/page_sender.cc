@@ -85,7 +85,8 @@ void PageSender::AddBatch(const PageSet& pages) {
 
 void PageSender::Tick(uint64_t now_us) {
   if (references_ == nullptr) return;
-  references_->Tick(now_us, !failed_ && batches_.pending_pages() > 0, EncodesAhead());
+  const bool has_pages = !failed_ && batches_.pending_pages() > 0;
+  references_->Tick(now_us, {has_pages, EncodesAhead(), encoding_ > 0 && !HasLead()});
 }
 
 void PageSender::UsePolicy(const CodecPolicy& policy) {
@@ -255,6 +256,8 @@ uint64_t PageSender::backlog_bytes() const {
   return bytes - std::min(bytes, reserved_bytes + waiting_bytes());
 }
 
+bool PageSender::HasLead() const { return 2 * backlog_bytes() > chooser().lead_bytes(); }
+
 void PageSender::EncodeAhead(PageEncoder* encoder) {
   sent_.reset();
   CodecChooser& chooser = this->chooser();
@@ -272,7 +275,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
                          references_ != nullptr ? references_->index() : nullptr);
   const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
-  if (2 * backlog > chooser.lead_bytes()) chunks_in_a_row_ = 0;
+  if (HasLead()) chunks_in_a_row_ = 0;
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max())
     chooser.AdjustBias(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;

@@ -18,16 +18,26 @@ bool ChunkReferences::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash
   return true;
 }
 
-void SentReferences::Tick(uint64_t now_us, bool has_pages, bool is_encoded) {
+void SentReferences::Tick(uint64_t now_us, const SenderState& sender) {
   const uint64_t before_us = std::exchange(ticked_us_, now_us);
   if (has_ended_ || before_us == 0) return;
-  if (has_pages) {
-    const bool was_indexing = is_allowed_ && !index_->is_complete();
-    const bool was_reading = std::exchange(has_referenced_, false) || waiting_pages_ > 0;
-    account_.Elapsed(std::min(kTickUsMax, now_us - before_us), was_indexing || was_reading);
+  if (sender.has_pages) {
+    const uint64_t indexed_before = std::exchange(accounted_index_bytes_, index_->read_bytes());
+    account_.Indexed(accounted_index_bytes_ - indexed_before);
+    account_.Elapsed(std::min(kTickUsMax, now_us - before_us), ActivitySinceTick(sender));
+    has_referenced_ = has_refusal_ = false;
   }
-  is_allowed_ = is_encoded && account_.allows();
-  index_->SetReading(is_allowed_ && has_pages);
+  is_allowed_ = sender.is_encoded && account_.allows();
+  index_->SetReading(is_allowed_ && sender.has_pages);
+}
+
+StorageAccount::Activity SentReferences::ActivitySinceTick(const SenderState& sender) const {
+  using Activity = StorageAccount::Activity;
+  // Storage is why the encoders are late if they build a page twice, or only one chunk at a time.
+  if (has_refusal_ || is_full()) return Activity::kWithStorage;
+  const bool was_indexing = is_allowed_ && !index_->is_complete();
+  if (!was_indexing && !has_referenced_ && waiting_pages_ == 0) return Activity::kLinkAlone;
+  return sender.are_encoders_late ? Activity::kWithStorageButEncodersLate : Activity::kWithStorage;
 }
 
 void SentReferences::Queued(const PageSet& pages) {
@@ -73,7 +83,7 @@ bool SentReferences::Refused(uint32_t page) {
   if (!referenced_.Has(page)) return false;
   referenced_.Remove(page);
   accepted_pages_--;
-  has_referenced_ = true;
+  has_refusal_ = true;
   window_pages_ = std::max(kWindowPagesMin, window_pages_ - 1);
   account_.Saved(-WholeBytes());
   return true;

@@ -39,8 +39,12 @@ class SentReferences {
       : index_(std::move(index)), queued_(page_count), referenced_(page_count) {}
   ~SentReferences() { End(); }
 
-  // `has_pages` says that pages are unacknowledged, and `is_encoded` that the link encodes them.
-  void Tick(uint64_t now_us, bool has_pages, bool is_encoded);
+  struct SenderState {
+    bool has_pages;          // some are unacknowledged
+    bool is_encoded;         // the link encodes them
+    bool are_encoders_late;  // they are at work, and the link has little left to send
+  };
+  void Tick(uint64_t now_us, const SenderState& sender);
   // References end with the first round, when a page is queued again: pages that were written since
   // are rarely in the index, and must not wait for storage.
   void Queued(const PageSet& pages);
@@ -63,6 +67,7 @@ class SentReferences {
  private:
   // The upper bound leaves room below the limit at which the sender would stop altogether.
   static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kRefusablePagesMax * 3 / 4;
+  StorageAccount::Activity ActivitySinceTick(const SenderState& sender) const;
   // Makes no more references, and frees the index.
   void End();
   // What a page takes on the wire if it is sent in full.
@@ -71,13 +76,13 @@ class SentReferences {
   const std::shared_ptr<StorageIndex> index_;
   StorageAccount account_;
   PageSet queued_, referenced_;
-  uint64_t ticked_us_ = 0;
+  uint64_t ticked_us_ = 0, accounted_index_bytes_ = 0;
   // How many references may wait. Refusals shrink it to what the storage reads before the timeout.
   uint64_t window_pages_ = kWindowPagesMax;
   uint64_t waiting_pages_ = 0, waiting_bytes_ = 0, accepted_pages_ = 0;
   uint64_t whole_pages_ = 0, whole_bytes_ = 0;
   bool is_allowed_ = false;
-  bool has_referenced_ = false;  // since the last tick
+  bool has_referenced_ = false, has_refusal_ = false;  // since the last tick
   bool has_ended_ = false;
 };
 

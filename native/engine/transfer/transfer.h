@@ -192,6 +192,8 @@ class PageSender final : public Sender {
   bool AwaitsContent();
   // The encoded bytes that the wire has yet to deliver.
   uint64_t backlog_bytes() const;
+  // Whether that is enough to keep the wire busy while the encoders wait for a processor.
+  bool HasLead() const;
 
   std::shared_ptr<Region> region_;
   PageQueue* const queue_;  // the region's; null if the caller sends the batches
