@@ -20,6 +20,7 @@ import type { SessionLimits } from '../../protocols/consensus/sessions/table.ts'
 import type { ProposalOutcome } from '../../protocols/raft/session-machine.ts';
 import type { Command } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
+import { areBytesEqual } from '../../util/equal-bytes.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ProposalLimits } from './options.ts';
 import type { ForwardRejectionCode } from './wire.ts';
@@ -368,10 +369,6 @@ const TOO_MANY_REQUESTS_HINT =
 
 function hasExpired({ isOver, deadlineUs }: Proposal, nowUs: number): boolean {
   return !isOver && deadlineUs !== null && deadlineUs <= nowUs;
-}
-
-function areBytesEqual(a: Uint8Array, b: Uint8Array): boolean {
-  return a.length === b.length && a.every((byte, at) => byte === b[at]);
 }
 
 function tooLargeError(bytes: number, maxBytes: number): DwcpError {

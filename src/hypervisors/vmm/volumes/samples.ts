@@ -1,9 +1,10 @@
 /** Samples a volume past the page cache, which knows nothing of what other hosts write. */
-import { createHash, webcrypto } from 'node:crypto';
+import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
 import { readSizeAndLockState } from '../../../native.ts';
 import type { SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
 import { withFile } from '../../image-files.ts';
+import { sha256 } from '../../sha256.ts';
 
 declare const WebAssembly: {
   readonly Memory: new (pages: { initial: number }) => { readonly buffer: ArrayBuffer };
@@ -30,8 +31,7 @@ export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSa
       for (const [at, offset] of unreadOffsets) {
         const { bytesRead } = await volume.read(buffer, 0, buffer.length, offset);
         isBlank &&= buffer.fill(0, bytesRead).equals(zeros);
-        const digest = await webcrypto.subtle.digest('SHA-256', buffer);
-        digests[at] = Buffer.from(digest).toString('base64', 0, 15);
+        digests[at] = (await sha256(buffer)).toString('base64', 0, 15);
       }
     };
     await Promise.all(Array.from({ length: CONCURRENT_READERS }, readRemainingSamples));
