@@ -19,6 +19,8 @@ class StorageIndex {
   virtual void SetReading(bool is_reading) = 0;
   virtual bool is_complete() const = 0;
   virtual uint64_t read_bytes() const = 0;
+  // The processor time of all its threads so far.
+  virtual uint64_t cpu_us() const = 0;
   // Makes a reference to a disk page that probably equals this page. Thread-safe.
   virtual bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const = 0;
   // Ends indexing and frees the index. Name finds nothing afterwards.

@@ -21,16 +21,17 @@ class StorageAccount {
   // False until the link's own rate is known.
   bool allows() const {
     if (!is_measured_) return false;
-    // Both sums lack the chunk that is on its way. Storage can only hold the link back, so a higher
+    Sum all_storage = with_storage_;
+    all_storage.Add(encoders_late_);
+    // The sums lack the chunk that is on its way. Storage can only hold the link back, so a higher
     // rate beside it is the link's own too.
     const double rate =
         std::max((without_storage_.wire_bytes + chunk_bytes_) / without_storage_.us,
-                 with_storage_.wire_bytes / std::max(with_storage_.us, without_storage_.us));
-    const double lost_us =
-        with_storage_.LostUs(rate) - chunk_bytes_ / rate +
-        std::min(encoders_late_.LostUs(rate), encoders_late_.indexed_bytes / kIndexingRate);
-    const double elapsed_us = without_storage_.us + with_storage_.us + encoders_late_.us;
-    return rate < kFastRate && lost_us < kAdvanceUs + kTolerance * elapsed_us;
+                 all_storage.wire_bytes / std::max(all_storage.us, without_storage_.us));
+    const double lost_us = with_storage_.LostUs(rate) - chunk_bytes_ / rate +
+                           std::min(encoders_late_.LostUs(rate), encoders_late_.indexing_us);
+    const double tolerated_us = kAdvanceUs + kTolerance * (without_storage_.us + all_storage.us);
+    return rate < kFastRate && lost_us < tolerated_us;
   }
 
   void Acknowledged(uint64_t wire_bytes) {
@@ -40,7 +41,8 @@ class StorageAccount {
   }
   // Records bytes that references kept off the wire. A refusal takes them back.
   void Saved(double bytes) { unattributed_.saved_bytes += bytes; }
-  void Indexed(uint64_t bytes) { unattributed_.indexed_bytes += static_cast<double>(bytes); }
+  // Records the time for which indexing has kept the processors from other work.
+  void Indexed(uint64_t us) { unattributed_.indexing_us += static_cast<double>(us); }
   // Records time in which the transfer had pages to send.
   void Elapsed(uint64_t us, Activity activity) {
     if (chunk_bytes_ == 0) return;
@@ -57,8 +59,6 @@ class StorageAccount {
  private:
   // In bytes per microsecond: 2 Gbit/s. With compression, such a link outruns most storage.
   static constexpr double kFastRate = 250;
-  // The bytes of indexing that delay a busy host by a microsecond: two slow cores at 2.5 GB/s each.
-  static constexpr double kIndexingRate = 5000;
   // Acknowledgements come in bursts, so the first measurement needs several.
   static constexpr double kMeasureUs = 200e3, kMeasureUsMax = 2e6, kChunksMin = 4;
   // The share of the time that storage may lose, and an advance with which to begin.
@@ -69,12 +69,12 @@ class StorageAccount {
       us += other.us;
       wire_bytes += other.wire_bytes;
       saved_bytes += other.saved_bytes;
-      indexed_bytes += other.indexed_bytes;
+      indexing_us += other.indexing_us;
     }
     // Against a link of that rate that works alone. Negative for a gain.
     double LostUs(double rate) const { return us - (wire_bytes + saved_bytes) / rate; }
 
-    double us = 0, wire_bytes = 0, saved_bytes = 0, indexed_bytes = 0;
+    double us = 0, wire_bytes = 0, saved_bytes = 0, indexing_us = 0;
   };
   Sum without_storage_, with_storage_, encoders_late_, unattributed_;
   double chunk_bytes_ = 0;  // the largest so far

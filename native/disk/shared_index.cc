@@ -5,6 +5,8 @@
 #include <future>
 #include <utility>
 
+#include "codec/thread_time.h"
+
 namespace dwcp::disk {
 namespace {
 
@@ -123,6 +125,7 @@ void SharedIndex::Index(Image* image, const DiskSecret& secret, uint64_t pages_m
 void SharedIndex::Read(Unread* unread, DiskContents* table) {
   const AlignedPages buffer = AllocatePages(kReadPages);
   while (AwaitTurn()) {
+    const uint64_t start_cpu_us = ThreadUs();
     const auto [first, count] = unread->Take();
     if (count == 0) return;
     unread->image->Read(first, count, buffer.get());
@@ -131,6 +134,7 @@ void SharedIndex::Read(Unread* unread, DiskContents* table) {
       if (!IsZeroPage(bytes)) table->Record(first + i, CrcOfPage(bytes));
     }
     read_bytes_ += count * kPageBytes;
+    cpu_us_ += ThreadUs() - start_cpu_us;
   }
 }
 

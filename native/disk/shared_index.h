@@ -21,6 +21,7 @@ class SharedIndex final : public StorageIndex, public std::enable_shared_from_th
   void SetReading(bool is_reading) override;
   bool is_complete() const override { return is_complete_; }
   uint64_t read_bytes() const override { return read_bytes_; }
+  uint64_t cpu_us() const override { return cpu_us_; }
   bool Name(const uint8_t* bytes, PageCrc crc, ContentHash* name) const override;
   void Close() override;
 
@@ -37,7 +38,7 @@ class SharedIndex final : public StorageIndex, public std::enable_shared_from_th
   const uint64_t pages_max_;
   // Replaced as a whole, because encoding threads read it without `mutex_`.
   std::shared_ptr<const Tables> tables_ = std::make_shared<const Tables>();
-  std::atomic<uint64_t> read_bytes_{0};
+  std::atomic<uint64_t> read_bytes_{0}, cpu_us_{0};
   std::atomic<bool> is_complete_{false};
   std::mutex mutex_;  // never held during I/O
   std::condition_variable changed_;

@@ -27,7 +27,7 @@ struct Conditions {
   double saved = 0;  // what references save, as a share of `rate`
   // The share of `rate` that the encoders supply, once the link has been measured.
   double supplied = 1;
-  double indexing_rate = 0;  // in bytes per microsecond
+  double indexing = 0;  // the share of the processors that it takes
 };
 
 Outcome Transfer(const Conditions& given) {
@@ -46,7 +46,7 @@ Outcome Transfer(const Conditions& given) {
       account.Acknowledged(kChunkBytes);
     }
     account.Saved(spared);
-    if (uses) account.Indexed(static_cast<uint64_t>(given.indexing_rate * kTickUs));
+    if (uses) account.Indexed(static_cast<uint64_t>(given.indexing * kTickUs));
     account.Elapsed(kTickUs, !uses               ? Activity::kLinkAlone
                              : are_encoders_late ? Activity::kWithStorageButEncodersLate
                                                  : Activity::kWithStorage);
@@ -56,10 +56,12 @@ Outcome Transfer(const Conditions& given) {
 }
 
 void CheckBusyHost(double rate) {
-  DWCP_CHECK(Transfer({rate, 1, 0, 0.4, 200}).storage_share > 0.9,
+  DWCP_CHECK(Transfer({rate, 0.96, 0, 0.4, 0.04}).storage_share > 0.9,
              "storage is not blamed for late encoders");
-  DWCP_CHECK(Transfer({rate, 0.5, 0, 0.4, 2500}).slowdown < 1.1,
-             "useless indexing that takes one of two cores costs under a tenth");
+  for (const double indexing : {0.2, 0.5, 0.8}) {
+    DWCP_CHECK(Transfer({rate, 1 - indexing, 0, 0.4, indexing}).slowdown < 1.1,
+               "useless indexing on a busy host costs under a tenth");
+  }
 }
 
 }  // namespace

@@ -86,7 +86,9 @@ void PageSender::AddBatch(const PageSet& pages) {
 void PageSender::Tick(uint64_t now_us) {
   if (references_ == nullptr) return;
   const bool has_pages = !failed_ && batches_.pending_pages() > 0;
-  references_->Tick(now_us, {has_pages, EncodesAhead(), encoding_ > 0 && !HasLead()});
+  // A chunk with references may still wait for the wire, so the backlog alone would be too little.
+  const bool are_encoders_late = encoding_ > 0 && 2 * encoded_bytes() <= chooser().lead_bytes();
+  references_->Tick(now_us, {has_pages, EncodesAhead(), are_encoders_late});
 }
 
 void PageSender::UsePolicy(const CodecPolicy& policy) {
@@ -250,13 +252,16 @@ bool PageSender::MayEncode() {
   return has_capacity;
 }
 
-uint64_t PageSender::backlog_bytes() const {
+uint64_t PageSender::encoded_bytes() const {
   const uint64_t reserved_bytes = encoding_ * (kChunkFrameOverhead + link_->chunk_bytes());
   const uint64_t bytes = core_.outstanding_bytes();
-  return bytes - std::min(bytes, reserved_bytes + waiting_bytes());
+  return bytes - std::min(bytes, reserved_bytes);
 }
 
-bool PageSender::HasLead() const { return 2 * backlog_bytes() > chooser().lead_bytes(); }
+uint64_t PageSender::backlog_bytes() const {
+  const uint64_t bytes = encoded_bytes();
+  return bytes - std::min(bytes, waiting_bytes());
+}
 
 void PageSender::EncodeAhead(PageEncoder* encoder) {
   sent_.reset();
@@ -275,7 +280,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
                          references_ != nullptr ? references_->index() : nullptr);
   const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
-  if (HasLead()) chunks_in_a_row_ = 0;
+  if (2 * backlog > chooser.lead_bytes()) chunks_in_a_row_ = 0;
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max())
     chooser.AdjustBias(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;

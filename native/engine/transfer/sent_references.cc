@@ -22,8 +22,8 @@ void SentReferences::Tick(uint64_t now_us, const SenderState& sender) {
   const uint64_t before_us = std::exchange(ticked_us_, now_us);
   if (has_ended_ || before_us == 0) return;
   if (sender.has_pages) {
-    const uint64_t indexed_before = std::exchange(accounted_index_bytes_, index_->read_bytes());
-    account_.Indexed(accounted_index_bytes_ - indexed_before);
+    const uint64_t cpu_before_us = std::exchange(index_cpu_us_, index_->cpu_us());
+    account_.Indexed((index_cpu_us_ - cpu_before_us) / cores_);
     account_.Elapsed(std::min(kTickUsMax, now_us - before_us), ActivitySinceTick(sender));
     has_referenced_ = has_refusal_ = false;
   }
@@ -73,6 +73,7 @@ void SentReferences::Built(const ChunkReferences& chunk, const EncodedPages& bui
 void SentReferences::Released(const Buffer& buffer) {
   account_.Acknowledged(buffer.wire_bytes());
   if (buffer.stored_pages == 0) return;
+  has_referenced_ = true;
   waiting_pages_ -= buffer.stored_pages;
   waiting_bytes_ -= buffer.payload_bytes;
   window_pages_ = std::min(kWindowPagesMax, window_pages_ + 1 + buffer.stored_pages / 16);

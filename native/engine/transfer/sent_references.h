@@ -2,6 +2,7 @@
 // by side: a page that is not indexed yet, or that storage has no time for, is sent in full.
 // Every method requires the engine's lock, unless it says otherwise.
 #pragma once
+#include <algorithm>
 #include <memory>
 #include <vector>
 
@@ -11,6 +12,7 @@
 #include "core/storage_account.h"
 #include "engine/transfer/staging.h"
 #include "memory/page_set.h"
+#include "memory/parallel.h"
 
 namespace dwcp {
 
@@ -42,7 +44,7 @@ class SentReferences {
   struct SenderState {
     bool has_pages;          // some are unacknowledged
     bool is_encoded;         // the link encodes them
-    bool are_encoders_late;  // they are at work, and the link has little left to send
+    bool are_encoders_late;  // they are at work, and little of their output is unacknowledged
   };
   void Tick(uint64_t now_us, const SenderState& sender);
   // References end with the first round, when a page is queued again: pages that were written since
@@ -74,9 +76,11 @@ class SentReferences {
   double WholeBytes() const;
 
   const std::shared_ptr<StorageIndex> index_;
+  // Indexing shares these with the encoders. The VMs of a busy host would leave them no more.
+  const uint64_t cores_ = std::min<uint64_t>(2, UsableCores());
   StorageAccount account_;
   PageSet queued_, referenced_;
-  uint64_t ticked_us_ = 0, accounted_index_bytes_ = 0;
+  uint64_t ticked_us_ = 0, index_cpu_us_ = 0;
   // How many references may wait. Refusals shrink it to what the storage reads before the timeout.
   uint64_t window_pages_ = kWindowPagesMax;
   uint64_t waiting_pages_ = 0, waiting_bytes_ = 0, accepted_pages_ = 0;

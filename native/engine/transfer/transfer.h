@@ -190,10 +190,10 @@ class PageSender final : public Sender {
   // Whether to delay sending until the peer has listed the pages that its cache holds, so that
   // those pages can be sent as hashes.
   bool AwaitsContent();
-  // The encoded bytes that the wire has yet to deliver.
+  // The bytes that are encoded and not acknowledged yet.
+  uint64_t encoded_bytes() const;
+  // Those of them that the wire has yet to deliver, without chunks that may wait for storage.
   uint64_t backlog_bytes() const;
-  // Whether that is enough to keep the wire busy while the encoders wait for a processor.
-  bool HasLead() const;
 
   std::shared_ptr<Region> region_;
   PageQueue* const queue_;  // the region's; null if the caller sends the batches
