@@ -49,7 +49,7 @@ function describe(live: readonly LiveCopy[]): string {
   if (live.length === 0) return 'no process of it lives';
   return live
     .map(({ host, instance, isExecuting }) => {
-      return `copy ${instance} on ${host} ${isExecuting ? 'runs' : 'stands still'}`;
+      return `copy ${instance} on ${host} ${isExecuting ? 'runs' : 'is paused'}`;
     })
     .join(', ');
 }

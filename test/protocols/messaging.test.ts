@@ -17,7 +17,7 @@ import {
 
 const UP = { type: 'linkUp', peerSupportsActors: true } as const;
 
-/** A channel whose time stands still unless a test advances it. */
+/** A channel whose clock moves only when a test advances it. */
 class Channel extends ActorChannel {
   nowUs = 0;
 

@@ -56,7 +56,7 @@ for (const args of RELEASES) {
     for (const mode of ['datacenter', 'hybrid', 'internet']) {
       test(`QEMU ${version}, ${memory} memory, ${mode}: the downtime is within the limit`, async (t) => {
         const { receipt, longestGapMs } = await migrate(qemu, backend, mode);
-        const stop = `the guest stood still for ${longestGapMs.toFixed(0)} ms`;
+        const stop = `the guest was paused for ${longestGapMs.toFixed(0)} ms`;
         t.diagnostic(`${stop} of ${receipt.totalMs.toFixed(0)} ms, verified: ${receipt.verified}`);
         assert.equal(receipt.memory, dataPath, receipt.memoryReason ?? '');
         assert.equal(receipt.verified, true);

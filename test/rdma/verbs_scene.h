@@ -162,7 +162,7 @@ inline void Run(ByteChannel& channel, Exchange* exchange, const uint8_t* source,
   uint64_t last_write = 0;
   while (exchange->sent < exchange->to_send || exchange->taken < exchange->to_take ||
          channel.completed() < last_write) {
-    Check(NowMs() < end_ms, "the exchange stands still");
+    Check(NowMs() < end_ms, "the exchange has stalled");
     bool moved = false;
     while (exchange->sent < exchange->to_send) {
       // The source data repeats. Every third message is small and comes from unregistered memory.

@@ -88,7 +88,7 @@ export class Container {
       ...inCgroup(join(this.#plan.cgroup, 'init.scope')),
       ...['nsenter', `--target=${this.#pid}`, '--mount', '--uts', '--ipc', '--net', '--pid'],
       ...['--cgroup', '--root', '--wd', '--no-fork'],
-      // At shutdown systemd stops all processes for a moment. nsenter would stop with its child, for good.
+      // At shutdown systemd stops all processes for a moment. nsenter would stop with its child, and never resume.
       ...['sh', '-c', '"$@"; exit', 'sh', ...AS_HOST_ROOT, ...command],
     ];
   }

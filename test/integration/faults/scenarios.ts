@@ -104,7 +104,7 @@ export const scenarios: readonly Scenario[] = [
   at('destination', 'destination', 'after resume', { isUnknown: true }),
   at('destination', 'destination', 'before put guest', { isUnknown: true }),
   at('destination', 'destination', 'before send resumed', { isUnknown: true }),
-  // The operator believes that the destination is gone for good and claims the guest. When the
+  // The operator believes that the destination will never return and claims the VM. When the
   // destination does return, its copy is obsolete.
   at('destination', 'source', 'before resume', { isUnknown: true, isClaimed: true }),
   at('destination', 'destination', 'after send resumed'),
