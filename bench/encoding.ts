@@ -14,6 +14,7 @@ import {
 } from '../src/native.ts';
 import type { CodecPolicy } from '../src/ports/transport.ts';
 import { assert } from '../src/util/assert.ts';
+import { PAGE_BYTES } from '../src/util/pages.ts';
 import { formatBytes, parseBytes } from '../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Target } from './document.ts';
 import { type Corpus, corpora, sampleImage } from './encoding-corpora.ts';
@@ -44,7 +45,6 @@ interface CodecVariant {
 
 const WAN_BYTES_PER_SEC = 100e6 / 8;
 const CHUNK_BYTES = 256 * 1024;
-const PAGE_BYTES = 4096;
 const MB = 1e6;
 
 /** The pipeline on the `wan` profile comes first. */

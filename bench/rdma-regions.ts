@@ -13,6 +13,7 @@ import type { BulkRdmaCounters } from '../src/ports/rdma.ts';
 import type { BulkLink, BulkStream, BulkTransport } from '../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../src/transports/native-bulk.ts';
 import { assert } from '../src/util/assert.ts';
+import { PAGE_BYTES } from '../src/util/pages.ts';
 import { until } from './until.ts';
 
 export interface RegionShape {
@@ -31,7 +32,6 @@ export interface RegionRun {
 
 const WINDOW_BYTES = 2 ** 24;
 const CHUNK_BYTES = 2 ** 20;
-const PAGE_BYTES = 4096;
 const TIMEOUT_MS = 60_000;
 /** Pages are digested under a key, as in a migration. */
 const NAME = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };

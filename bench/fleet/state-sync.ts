@@ -8,6 +8,7 @@ import { rm, writeFile } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { sha256Hex } from '../../src/system/sha256.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { Bench, BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { runOurs } from '../link/transport-runs.ts';
@@ -18,7 +19,6 @@ import { StateGroup } from './state-group.ts';
 
 const FULL = { megabytes: '1,10,100', hosts: '3,7', repetitions: '5' };
 const QUICK = { megabytes: '2', hosts: '2', repetitions: '1' };
-const PAGE_BYTES = 4_096;
 
 interface Case {
   readonly content: 'random' | 'text';

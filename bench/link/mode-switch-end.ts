@@ -23,6 +23,7 @@ import { systemRandom } from '../../src/system/random.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import { assert } from '../../src/util/assert.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
 export interface ModeEndPlan {
   readonly id: 'a' | 'b';
@@ -56,7 +57,6 @@ export type ModeEndReport =
 
 /** Pages are digested under a key, as in a migration. */
 const TRANSFER = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
-const PAGE_BYTES = 4096;
 const WINDOW_BYTES = 64 * 2 ** 20;
 const PASSES_AHEAD = 4;
 const MAILBOX_LIMIT = 4096;

@@ -17,6 +17,7 @@ import type {
 } from '../../src/ports/transport.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import { assert } from '../../src/util/assert.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
 export interface EndPlan {
   readonly role: 'sender' | 'receiver';
@@ -51,7 +52,6 @@ export type EndReport =
 
 /** Pages are digested under a key, as in a migration. */
 const TRANSFER = { transferId: 1, epoch: 1, digestKey: '5a'.repeat(16) };
-const PAGE_BYTES = 4096;
 const WINDOW_BYTES = 64 * 2 ** 20;
 /**
  * How many passes are queued at once, so that the link never idles while it waits for a pass's last

@@ -1,9 +1,9 @@
 /** The limits that no migration on this machine can beat, measured alongside the migrations. */
 import { createRegion, digestPages } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { runOurs } from '../link/transport-runs.ts';
 
 const GIB = 2 ** 30;
-const PAGE_BYTES = 4096;
 
 export interface Floors {
   /** The throughput of one dwcp link between two prefaulted regions. */

@@ -14,9 +14,10 @@ import {
 } from '../../src/ports/group/shared-state.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { sha256 } from '../agents/group.ts';
-import { PAGE_BYTES, SimMemory, SimPageSet, SimRegion } from '../hypervisor/memory.ts';
+import { SimMemory, SimPageSet, SimRegion } from '../hypervisor/memory.ts';
 import type { SimHost } from '../world/host.ts';
 
 const OPERATION_US = 500;

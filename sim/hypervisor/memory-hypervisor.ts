@@ -9,9 +9,9 @@ import type {
   IncomingOptions,
 } from '../../src/ports/hypervisor.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { GuestProcess } from './guest-process.ts';
 import type { HostGuests } from './host-guests.ts';
-import { PAGE_BYTES } from './memory.ts';
 import { SimMemoryProcess } from './memory-process.ts';
 
 export function memoryGuestIn(guests: HostGuests, process: GuestProcess): MemoryGuest {

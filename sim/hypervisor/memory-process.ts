@@ -3,9 +3,10 @@ import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.
 import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageOperations } from '../../src/ports/memory-process.ts';
 import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { GuestProcess } from './guest-process.ts';
 import { type HostGuests, processGoneError, requireAlive } from './host-guests.ts';
-import { PAGE_BYTES, SimRegion } from './memory.ts';
+import { SimRegion } from './memory.ts';
 import { simPageHost } from './page-host.ts';
 import { trackWrites } from './write-tracker.ts';
 

@@ -12,8 +12,8 @@ import {
 } from '../../src/ports/memory.ts';
 import { compactDigestRun } from '../../src/protocols/migration/digest-runs.ts';
 import { assert } from '../../src/util/assert.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
-export const PAGE_BYTES = 4096;
 const WORDS_PER_PAGE = PAGE_BYTES / 4;
 
 export class SimMemory {

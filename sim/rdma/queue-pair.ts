@@ -5,6 +5,7 @@
  * receiving end can stop it.
  */
 import { assert } from '../../src/util/assert.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { SimEvent } from '../world/event-queue.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Chunk } from './messages.ts';
@@ -56,7 +57,6 @@ interface Posted {
   readonly psn: number;
 }
 
-const PAGE_BYTES = 4_096;
 const HEADER_BYTES = 64;
 const RETRY_US = 60_000;
 const RETRIES_MAX = 7;

@@ -23,6 +23,7 @@ import {
 } from '../util/errors.ts';
 import { integerInRange, numberInRange, type Range } from '../util/input/number.ts';
 import { validateInput } from '../util/input/validator.ts';
+import { PAGE_BYTES } from '../util/pages.ts';
 import { moveOutOfAgentCgroup } from './control-group.ts';
 import { type HostMemorySettings, memoryShortageError } from './free-memory.ts';
 import type { MemoryGuest } from './memory/guest.ts';
@@ -35,7 +36,6 @@ import {
   removeGuestFiles,
   writeGuestPidFile,
 } from './memory/guest-files.ts';
-import { PAGE_BYTES } from './memory/memory.ts';
 import { connectToGuest, openFrozenGuest } from './memory/process.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-control.ts';
 

@@ -18,10 +18,10 @@ import type { PageOperations } from '../ports/memory-process.ts';
 import type { PageSender, SendEvent } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { PAGE_BYTES } from '../util/pages.ts';
 import { attempt } from '../util/steps.ts';
 import { FirstRoundSlices } from './first-round.ts';
 
-const PAGE_BYTES = 4096;
 /** One slice waits behind the one that is being sent, so that the link never idles. */
 const SLICES_IN_FLIGHT_MAX = 2;
 /** A scan this long matters to the downtime, so a single measurement of it is not trusted. */

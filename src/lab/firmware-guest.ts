@@ -2,10 +2,11 @@
  * The demo's fallback VM for machines where KVM works but cannot boot Linux. Its source is
  * scripts/guests/rewriter.S.
  */
+
+import { PAGE_BYTES } from '../util/pages.ts';
 import { runScript } from './linux-guest.ts';
 
 const MIB = 2 ** 20;
-const PAGE_BYTES = 4096;
 /**
  * The fraction of its RAM that this guest fills with data, the same as in the demo's Linux guest.
  */

@@ -3,11 +3,11 @@
  * valid unless overridden.
  */
 import { pageKernels } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
 export const HEADER_BYTES = 48;
 const TAG_OFFSET = 44;
 const MAGIC = 0x42435744;
-const PAGE_BYTES = 4096;
 
 export const FRAME_TYPE = {
   join: 2,

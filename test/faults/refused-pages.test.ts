@@ -12,8 +12,9 @@ import {
   pageDeltaCodec,
   pageKernels,
 } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { DIGEST_KEY, pairUp } from '../transports/bulk-pair.ts';
-import { changed, PAGE_BYTES } from '../util/same-crc.ts';
+import { changed } from '../util/same-crc.ts';
 import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';

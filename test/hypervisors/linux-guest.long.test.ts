@@ -15,10 +15,10 @@ import { join } from 'node:path';
 import { after, before, describe, it } from 'node:test';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
 
-const PAGE_BYTES = 4096;
 const RAM_BYTES = 256 * 2 ** 20;
 /** Writing every page once takes about three seconds. */
 const DIRTY_BYTES_PER_SEC = 64 * 2 ** 20;

@@ -21,11 +21,11 @@ import type { MigrationReceipt } from '../../src/api.ts';
 import type { DemoClient, DemoCluster } from '../../src/lab/cluster.ts';
 import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
 const MIB = 2 ** 20;
-const PAGE_BYTES = 4096;
 const CACHE_BYTES = 64 * MIB;
 /** The tests allow a tenth of the pages to change, which takes over a minute at this rate. */
 const DIRTY_BYTES_PER_SEC = MIB / 32;

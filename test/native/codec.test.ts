@@ -9,9 +9,9 @@ import {
   encodeSample,
   pageDeltaCodec,
 } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
 const MIB = 2 ** 20;
-const PAGE_BYTES = 4096;
 
 /**
  * Assumed figures for each codec and level: input bytes per second per worker, and the compression

@@ -17,9 +17,9 @@ import {
 import type { Digests } from '../../src/ports/memory.ts';
 import { expandDigests, forEachDifference } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_PIECE_PAGES_MAX } from '../../src/protocols/migration/types.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 const PAGES = 10_000;
 /** Single pages, and ranges across the border between two threads' slices. */
 const DATA = [0, 1, 70, 2047, 2048, 2049, 4095, 6144, 6146, PAGES - 1];

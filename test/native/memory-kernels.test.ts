@@ -10,8 +10,7 @@ import {
   mapRegion,
   pageKernels,
 } from '../../src/native.ts';
-
-const PAGE_BYTES = 4096;
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
 test('CRC32C matches the known test vectors, in the hardware and scalar implementations', () => {
   const table = [

@@ -14,8 +14,9 @@ import {
   pageKernels,
 } from '../../src/native.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
-import { changed, changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
+import { changed, changeInFile, hiddenChanges } from '../util/same-crc.ts';
 import { scanned } from '../util/scanned.ts';
 
 const PAGES = 16;

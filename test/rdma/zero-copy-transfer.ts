@@ -13,11 +13,10 @@ import {
 } from '../../src/native.ts';
 import type { PageReceiver, PageSendCounters, PageSender } from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { DIGEST_KEY, type Pair, type PairOptions, pairUp } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { RDMA_ADDRESS } from './device.ts';
-
-const PAGE_BYTES = 4096;
 
 /**
  * Transfers a region in which every fourth page is zero into a region prefilled with other data.

@@ -15,6 +15,7 @@ import {
   fillRegionWithTestPages,
 } from '../../src/native.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { dialJoined, MIB, someKeys } from '../transports/bulk-pair.ts';
 import { until } from '../util/until.ts';
 import { NO_RDMA, RDMA_ADDRESS, TIMEOUT_MS, withMemlock } from './device.ts';
@@ -23,7 +24,6 @@ import { granted, ZeroCopyTransfer, zeroCopyPair } from './zero-copy-transfer.ts
 
 const host = RDMA_ADDRESS ?? '';
 const PEER = fileURLToPath(new URL('./peer-end.js', import.meta.url));
-const PAGE_BYTES = 4096;
 const timeout = 120_000;
 
 const range = (first: number, count: number): number[] =>

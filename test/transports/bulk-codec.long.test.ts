@@ -17,6 +17,7 @@ import {
 import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
 import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import {
   assertEqualMemory,
   DIGEST_KEY,
@@ -26,7 +27,6 @@ import {
   transferPages,
 } from './bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 const POLICIES: readonly CodecPolicy[] = [
   { kind: 'fixed', codec: 'lz4', level: 1 },
   { kind: 'fixed', codec: 'zstd', level: 1 },

@@ -25,9 +25,9 @@ import type {
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { createNativeBulkTransport } from '../../src/transports/native-bulk.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
 export const MIB: number = 2 ** 20;
-const PAGE_BYTES = 4096;
 export const DIGEST_KEY = '000102030405060708090a0b0c0d0e0f';
 
 /** The environment of the two hosts, real or simulated: their transports, memory and clock. */

@@ -27,10 +27,10 @@ import type { ContentCacheCounters } from '../../src/ports/content-cache.ts';
 import type { PageSendCounters } from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { openContentCache } from '../../src/transports/content-cache.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { until } from '../util/until.ts';
 import { assertEqualMemory, MIB, type Pair, pairUp } from './bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-cache-'));
 after(() => rmSync(directory, { recursive: true }));
 

@@ -4,9 +4,9 @@ import { fstatSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { sharedFiles } from '../../src/hypervisors/vmm/memory.ts';
 import { createPageSet, createRegion, digestPages, openProcessRam } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { pairUp } from './bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 const PAGES = 8192;
 const DIGEST_KEY = '0123456789abcdef'.repeat(2);
 

@@ -15,7 +15,8 @@ import {
 import type { DigestKey } from '../../src/ports/memory.ts';
 import type { CodecPolicy } from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
-import { changeInFile, hiddenChanges, PAGE_BYTES } from '../util/same-crc.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { changeInFile, hiddenChanges } from '../util/same-crc.ts';
 import { DIGEST_KEY, pairUp, someKeys } from './bulk-pair.ts';
 
 const PAGES = 256;

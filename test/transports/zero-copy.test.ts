@@ -14,10 +14,10 @@ import {
 } from '../../src/native.ts';
 import type { DigestKey } from '../../src/ports/memory.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { until } from '../util/until.ts';
 import { DIGEST_KEY, dialJoined, type PairOptions, pairUp, someKeys } from './bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 const PAGES = 1024;
 const SIZE_BYTES = PAGES * PAGE_BYTES;
 const CHUNK_BYTES = 64 * PAGE_BYTES;

@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import { anonymousBytes } from '../../bench/endurance/growth.ts';
 import { createPageSet, createRegion, digestPages, joinRegions } from '../../src/native.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { pairUp } from './bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 const PART_PAGES = 2 ** 13;
 /** The source maps one small file again and again, which makes 16 GiB. */
 const PARTS = 512;

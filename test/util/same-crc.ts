@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { readSync, writeSync } from 'node:fs';
 import fc from 'fast-check';
 import { pageKernels } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
-export const PAGE_BYTES = 4096;
 /** A page's checksum consists of one CRC per half, so a record must lie within one half. */
 const HALF_BYTES = PAGE_BYTES / 2;
 const CRC_BYTES = 4;

@@ -5,10 +5,10 @@
 import { copyFileSync, existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { runScript } from '../../../src/lab/linux-guest.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { type LabHost, LOCAL_IMAGES, SHARED } from './host.ts';
 
 const MIB = 2 ** 20;
-const PAGE_BYTES = 4096;
 const TICKS_PER_SEC = 50;
 
 export interface DiskPlan {

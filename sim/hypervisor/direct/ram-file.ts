@@ -1,7 +1,9 @@
 /**
  * A QEMU's RAM as a sparse shared file. Disk reads write to it by DMA, bypassing the page tables.
  */
-import { PAGE_BYTES, SimMemory, SimPageSet } from '../memory.ts';
+
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { SimMemory, SimPageSet } from '../memory.ts';
 
 export class SimRamFile extends SimMemory {
   /** The pages that QEMU's dirty log has, but dwcp's tracker does not. */

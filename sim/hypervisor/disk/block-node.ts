@@ -1,7 +1,7 @@
 /** An image that a simulated QEMU has open, with its dirty bitmaps. */
 
 import { DwcpError } from '../../../src/util/errors.ts';
-import { PAGE_BYTES } from '../memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { SimImage } from './image.ts';
 import type { VolumeAccess } from './volume-access.ts';
 

@@ -1,8 +1,8 @@
 /** The `ImageFiles` port on a simulated host. There are no devices and no links, and space never runs out. */
 import type { ImageFiles } from '../../../src/ports/vmm/disk-images.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { HostGuests } from '../host-guests.ts';
-import { PAGE_BYTES } from '../memory.ts';
 import type { SimImage } from './image.ts';
 import { type HostStorage, SHARED_VOLUME, storageOf } from './storage.ts';
 

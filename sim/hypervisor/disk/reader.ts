@@ -19,8 +19,9 @@ import {
   type Outcome,
   succeeded,
 } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { HostGuests } from '../host-guests.ts';
-import { PAGE_BYTES, SimMemory, SimPageSet, SimRegion } from '../memory.ts';
+import { SimMemory, SimPageSet, SimRegion } from '../memory.ts';
 import type { BlockExport } from './block-layer.ts';
 import { receiveSurvey } from './surveys.ts';
 

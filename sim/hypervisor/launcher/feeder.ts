@@ -6,10 +6,11 @@
 import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
 import type { HostGuests } from '../host-guests.ts';
-import { PAGE_BYTES, SimMemory } from '../memory.ts';
+import { SimMemory } from '../memory.ts';
 import { Channel, type Frame, RECORD, record } from '../qemu/stream.ts';
 
 const WINDOW_BYTES = 8 * 2 ** 20;

@@ -3,9 +3,9 @@
 import type { DomainId } from '../../../src/ports/libvirt/daemon.ts';
 import { disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import { attributeAt, formatXml, parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { SimRamFile } from '../direct/ram-file.ts';
 import type { GuestSpec } from '../host-guests.ts';
-import { PAGE_BYTES } from '../memory.ts';
 import { BRIDGE } from '../needs.ts';
 
 export interface DomainShape extends DomainId {

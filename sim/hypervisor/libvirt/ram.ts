@@ -4,10 +4,11 @@ import type { DeviceStateCarrier, DomainRam } from '../../../src/ports/libvirt/m
 import type { CarrierOptions } from '../../../src/ports/vmm/carrier.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
 import type { SimRamFile } from '../direct/ram-file.ts';
 import { type HostGuests, requireAlive } from '../host-guests.ts';
-import { PAGE_BYTES, SimRegion } from '../memory.ts';
+import { SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { Channel, FEATURE, type Frame, RECORD, record } from '../qemu/stream.ts';

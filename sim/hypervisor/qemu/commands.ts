@@ -1,9 +1,9 @@
 /** The QMP commands of the model, apart from the block layer's. */
 
 import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import { refusal } from '../disk/block-node.ts';
-import { PAGE_BYTES } from '../memory.ts';
 import { type Commands, socketPathOf } from './command.ts';
 import { lockDisks, unlockDisks } from './disk-locks.ts';
 import type { SimQemu } from './qemu.ts';

@@ -1,5 +1,7 @@
 /** The RAM of an outgoing migration: dirty pages, passes, counters and auto-converge. */
-import { PAGE_BYTES, SimPageSet } from '../memory.ts';
+
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { SimPageSet } from '../memory.ts';
 import type { SimQemu } from './qemu.ts';
 import { type Channel, RECORD, record } from './stream.ts';
 

@@ -3,10 +3,10 @@ import {
   QemuRunDirectories,
   RunDirectoryRecords,
 } from '../../../src/hypervisors/qemu/run-directory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { SimHost } from '../../world/host.ts';
 import { storageOf } from '../disk/storage.ts';
 import type { GuestProcess } from '../guest-process.ts';
-import { PAGE_BYTES } from '../memory.ts';
 import { dataDirOf } from '../record-files.ts';
 
 export function qemuRecordsOf(host: SimHost): QemuRunDirectories {

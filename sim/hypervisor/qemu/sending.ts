@@ -3,9 +3,9 @@
  * and then waits for SHUT on the return path. After a failure it resumes a VM that it paused itself, except in post-copy.
  */
 
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { LabelledStream } from '../../world/decisions.ts';
 import { refusal } from '../disk/block-node.ts';
-import { PAGE_BYTES } from '../memory.ts';
 import { lockDisks, unlockDisks } from './disk-locks.ts';
 import type { SimQemu } from './qemu.ts';
 import { RamSender } from './ram-sender.ts';

@@ -2,8 +2,9 @@
  * The bytes between two modelled QEMUs. The stream's format is the model's own, because the simulator carries it
  * unparsed. The return path has QEMU's real format, because the driver parses it.
  */
+
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { joined, type LocalEnd } from '../../transport/bulk/local-socket.ts';
-import { PAGE_BYTES } from '../memory.ts';
 
 /** A record is `be32 value | be32 type | body`. */
 export const RECORD = {

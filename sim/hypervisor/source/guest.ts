@@ -10,11 +10,11 @@ import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts
 import { throwIfAlreadyMigrating } from '../../../src/protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../src/protocols/vmm/status.ts';
 import type { Completion } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { attempt, runSteps } from '../../../src/util/steps.ts';
 import { checkDrivesUnchanged, describeDrives } from '../disk/drives.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import type { HostGuests } from '../host-guests.ts';
-import { PAGE_BYTES } from '../memory.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { runRecordsOf } from '../qemu/run-directory.ts';

@@ -3,7 +3,7 @@
  * `native/codec/baselines.h`.
  */
 import { mayBase } from '../../../src/native.ts';
-import { PAGE_BYTES } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { PageRecord } from './frame.ts';
 
 /** A page with more changed words than this is sent in full. */

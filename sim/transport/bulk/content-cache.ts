@@ -3,7 +3,7 @@
  * and agents. Entries are lost or corrupted at random.
  */
 import type { ContentCacheCounters } from '../../../src/ports/content-cache.ts';
-import { PAGE_BYTES } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { SimHost } from '../../world/host.ts';
 import { fingerprintOf, wordsOf } from './fingerprint.ts';
 

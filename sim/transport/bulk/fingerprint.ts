@@ -4,7 +4,7 @@
  */
 import { pageKernels } from '../../../src/native.ts';
 import { assert } from '../../../src/util/assert.ts';
-import { PAGE_BYTES } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 
 /** The largest prime that is a safe integer. */
 const PRIME = 2n ** 53n - 111n;

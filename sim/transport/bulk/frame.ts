@@ -3,7 +3,7 @@
  * damage on the wire, as in `native/engine/frame.h`.
  */
 import { pageKernels } from '../../../src/native.ts';
-import { PAGE_BYTES } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 
 export const HEADER_BYTES = 40;
 const MAGIC = 0x42435744;

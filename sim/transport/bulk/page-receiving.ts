@@ -12,7 +12,8 @@ import type {
   ReceiveEvent,
 } from '../../../src/ports/transport.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import { PAGE_BYTES, runsOf, SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { runsOf, SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
 import { fingerprintOf, wordsOf, ZERO_CONTENT } from './fingerprint.ts';
 import type { ByteChunk, ChunkName, PageChunk, PageRecord } from './frame.ts';
 import type { Ack, Receiving, TransferHost } from './sending.ts';

@@ -10,7 +10,8 @@ import type {
 } from '../../../src/ports/transport.ts';
 import { assert } from '../../../src/util/assert.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
-import { PAGE_BYTES, SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
 import { SimBaselines } from './baselines.ts';
 import { fingerprintOf, wordsOf, ZERO_CONTENT } from './fingerprint.ts';
 import { encodePages, type PageRecord } from './frame.ts';

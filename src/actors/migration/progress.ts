@@ -5,6 +5,7 @@ import type { SharedDiskReadCounters } from '../../ports/transport.ts';
 import type { DestinationPhase, DestinationResult } from '../../protocols/migration/destination.ts';
 import type { SourcePhase, SourceResult } from '../../protocols/migration/source.ts';
 import type { DwcpError } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 
 export type TransferCounters = TransferProgress & SharedDiskReadCounters;
 
@@ -67,8 +68,6 @@ export class GoodputMeter {
     return this.#smoothedBytesPerSec;
   }
 }
-
-const PAGE_BYTES = 4096;
 
 /**
  * Measures the compression ratio: memory bytes per wire byte since the previous sample, excluding

@@ -31,11 +31,11 @@ import {
   numberInRange,
 } from '../../util/input/number.ts';
 import { list, record, type Validator, validateInput } from '../../util/input/validator.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 import { FENCING_VALIDATORS, SHUTDOWN_VALIDATORS } from './vm-settings.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
-const PAGE_BYTES = 4 * KIB;
 const DOWNTIME_MS_MAX = 3_600_000;
 const DAY_MS = 86_400_000;
 /** The latest time that a `Date` can hold. */

@@ -16,9 +16,9 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt } from '../../util/steps.ts';
 import { MemoryIncoming } from './incoming.ts';
-import { PAGE_BYTES } from './memory.ts';
 import { MemoryOutgoing } from './outgoing.ts';
 
 export class MemoryGuest implements Guest {

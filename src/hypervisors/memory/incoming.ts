@@ -21,9 +21,9 @@ import type { MemoryProcess, PageOperations } from '../../ports/memory-process.t
 import type { PageReceiver } from '../../ports/transport.ts';
 import { expandDigests, perPageDigestRun } from '../../protocols/migration/digest-runs.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt } from '../../util/steps.ts';
 import type { MemoryGuest } from './guest.ts';
-import { PAGE_BYTES } from './memory.ts';
 
 export interface MemoryIncomingOptions extends IncomingOptions {
   /**

@@ -3,8 +3,6 @@ import { closeSync, constants, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../native.ts';
 import type { GuestProcessInfo } from './control.ts';
 
-export const PAGE_BYTES = 4096;
-
 /** Maps the memory through /proc, which requires the guest's user or root. */
 export function mapGuestMemory(process: GuestProcessInfo): NativeRegion {
   const fd = openSync(`/proc/${process.pid}/fd/${process.memoryFd}`, constants.O_RDWR);

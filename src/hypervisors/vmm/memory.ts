@@ -4,7 +4,6 @@ import { join } from 'node:path';
 import { readAtOffsets } from '../../native.ts';
 import { withFile } from '../image-files.ts';
 
-export const PAGE_BYTES = 4096;
 /** The unit of `st_blocks`. */
 const STAT_BLOCK_BYTES = 512;
 

@@ -3,6 +3,7 @@
  * comes from the migration's own scans, because a second tracker would slow the guest down.
  */
 import type { TransferProgress } from '../../ports/hypervisor.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 
 export interface MigrationSample extends TransferProgress {
   readonly nowUs: number;
@@ -24,7 +25,6 @@ export interface GuestProfile {
   readonly fixedMs: number;
 }
 
-const PAGE_BYTES = 4096;
 /**
  * The threshold for detecting a guest that keeps rewriting the same pages. Such a page counts only
  * once per pre-copy round, so the dirty rate looks lower in the long first round than in the

@@ -7,8 +7,8 @@ import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
 import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 
-export const PAGE_BYTES = 4_096;
 const COMPRESSION_SAMPLE_BYTES = 16_384;
 /**
  * A chunk is stored compressed only if it shrinks to this fraction. A smaller gain is not worth

@@ -12,13 +12,8 @@ import type {
 import type { Region } from '../../ports/memory.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
-import {
-  PAGE_BYTES,
-  paddedBytes,
-  readVerifiedChunk,
-  toStateStorageError,
-  withFile,
-} from './chunk-file.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
+import { paddedBytes, readVerifiedChunk, toStateStorageError, withFile } from './chunk-file.ts';
 
 interface RunningTransfer {
   /** Settles once the transfer has closed its file. */

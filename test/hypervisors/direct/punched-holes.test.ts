@@ -13,11 +13,11 @@ import {
   trackExternalProcess,
 } from '../../../src/native.ts';
 import type { TrackedSlice } from '../../../src/ports/memory.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { scanned } from '../../util/scanned.ts';
 import { type PageKind, startRamHolder } from './ram-holder.ts';
 
-const PAGE_BYTES = 4096;
 /** Two page tables, or two huge pages. */
 const PAGES = 1024;
 const FILES = 2;

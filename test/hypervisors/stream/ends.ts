@@ -6,8 +6,9 @@ import { PageCarrier } from '../../../src/hypervisors/vmm/stream/page-carrier.ts
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
 import type { RamBlock, RamRescan } from '../../../src/ports/vmm/ram.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
-import { type FakeQemu, PAGE_BYTES, socketPath } from './fake-qemu.ts';
+import { type FakeQemu, socketPath } from './fake-qemu.ts';
 
 export const TRANSFER: { transferId: number; epoch: number; digestKey: string } = {
   transferId: 7,

@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { createRegion, type NativeRegion } from '../../../src/native.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 
-export const PAGE_BYTES = 4096;
 export const DEVICES: Buffer = Buffer.from('\x04the device state');
 const [ZERO, RAM_SIZE, PAGE, END, CONTINUE] = [2, 4, 8, 0x10, 0x20];
 const COMMAND = 8;

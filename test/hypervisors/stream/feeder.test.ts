@@ -13,6 +13,7 @@ import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../src/protocols/vmm/transfer-ids.ts';
 import { wrapDedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
 import { changed, hiddenChanges } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
@@ -21,7 +22,6 @@ import {
   DEVICES,
   headOf,
   Loader,
-  PAGE_BYTES,
   record,
   startFakeQemu,
   streamOf,

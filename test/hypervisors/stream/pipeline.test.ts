@@ -8,6 +8,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { ramAddress } from '../../../src/hypervisors/vmm/digests/ram-digests.ts';
 import { digestPages } from '../../../src/native.ts';
 import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
 import { openPipeline } from './ends.ts';
@@ -15,7 +16,6 @@ import {
   DEVICES,
   headOf,
   Loader,
-  PAGE_BYTES,
   partOf,
   record,
   recorded,

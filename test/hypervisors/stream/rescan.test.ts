@@ -7,9 +7,10 @@ import { test } from 'node:test';
 import { ramAddress } from '../../../src/hypervisors/vmm/digests/ram-digests.ts';
 import { openDeviceGate, openQemuSource } from '../../../src/native.ts';
 import type { RamRescan } from '../../../src/ports/vmm/ram.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { until } from '../../util/until.ts';
 import { dial, rescanOf } from './ends.ts';
-import { Loader, PAGE_BYTES, record, socketPath, startFakeQemu, streamOf } from './fake-qemu.ts';
+import { Loader, record, socketPath, startFakeQemu, streamOf } from './fake-qemu.ts';
 
 type OpenRelay = (
   listenPath: string,

@@ -15,7 +15,8 @@ import fc from 'fast-check';
 import type { MigrateOptions } from '../../../src/api.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { mapRegion } from '../../../src/native.ts';
-import { changeInFile, hiddenChanges, PAGE_BYTES } from '../../util/same-crc.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { changeInFile, hiddenChanges } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
 import {
   countsOn,

@@ -8,9 +8,9 @@ import type {
   PageSendCounters,
   SharedStorageOffer,
 } from '../../../src/ports/transport.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { DIGEST_KEY, MIB, pairUp } from '../bulk-pair.ts';
 
-const PAGE_BYTES = 4096;
 export const MEMORY: Buffer = randomBytes(8 * MIB);
 const PAGES = MEMORY.length / PAGE_BYTES;
 const TRANSFER = { transferId: 7, epoch: 1 };

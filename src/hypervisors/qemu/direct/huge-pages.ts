@@ -1,9 +1,10 @@
 /** Transparent huge pages for a VM's RAM: how dwcp gets them, and which page size a running VM has. */
 import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
 import { createRegion, createThpRegion, type NativeRegion } from '../../../native.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { attempt } from '../../../util/steps.ts';
 import { commandLine, readTextOrEmpty } from '../../vmm/find-process.ts';
-import { type MappedFile, PAGE_BYTES, sharedFiles } from '../../vmm/memory.ts';
+import { type MappedFile, sharedFiles } from '../../vmm/memory.ts';
 import { HUGETLBFS_MAGIC, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
 
 export const HUGE_PAGE_BYTES: number = 2 ** 21;

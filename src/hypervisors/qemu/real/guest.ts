@@ -3,12 +3,12 @@ import type { GuestDescription, GuestReference } from '../../../ports/hypervisor
 import { DEFAULT_DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import type { Completion } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { realDiskHost, realProcessDisks } from '../../vmm/disks/images/host.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';
-import { PAGE_BYTES } from '../../vmm/memory.ts';
 import type { Qmp, QmpClient } from '../../vmm/qmp.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { cannotAccessDataDirectory } from '../confinement/confinement.ts';

@@ -8,9 +8,10 @@ import { mapRegion, type ProcessMemory, probeProcessPage, scanDigests } from '..
 import type { DigestKey, DigestRun, Digests, Region } from '../../../ports/memory.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { readTextOrEmpty } from '../find-process.ts';
-import { type MappedFile, PAGE_BYTES, readSmaps, sharedFiles } from '../memory.ts';
+import { type MappedFile, readSmaps, sharedFiles } from '../memory.ts';
 
 export interface QemuRamLocation {
   readonly pid: number;

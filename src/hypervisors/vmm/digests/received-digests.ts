@@ -1,7 +1,7 @@
 /** The destination's digests of the pages that it has received. */
 import { digestKeyBytes, pageKernels } from '../../../native.ts';
 import { type DigestKey, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
-import { PAGE_BYTES } from '../memory.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 
 /**
  * Returns a copy of `bytes` in which each digest of all ones, that of a page that never arrived, is

@@ -20,9 +20,9 @@ import {
 } from '../../../protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { attempt } from '../../../util/steps.ts';
 import { digestOfZeros, fillMissingDigests } from '../digests/received-digests.ts';
-import { PAGE_BYTES } from '../memory.ts';
 
 export class ArrivingMemory {
   /** The RAM was untouched. */

@@ -1,6 +1,7 @@
 /** Which pages of its RAM a QEMU process has in use, read from its page tables. */
 import { closeSync, openSync, readSync } from 'node:fs';
-import { type MappedFile, PAGE_BYTES } from '../memory.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
+import type { MappedFile } from '../memory.ts';
 
 const PAGEMAP_ENTRY_BYTES = 8;
 const PAGE_PRESENT_BIT = 1n << 63n;

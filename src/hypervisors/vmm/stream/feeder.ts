@@ -26,9 +26,9 @@ import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { canAccessProcessMemory, ramAddress } from '../digests/ram-digests.ts';
-import { PAGE_BYTES } from '../memory.ts';
 
 /**
  * How often to check whether the final pages have arrived. It is short, because the VM is paused

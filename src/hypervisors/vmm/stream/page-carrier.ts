@@ -20,11 +20,11 @@ import type {
 import { missedWritesError } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { privateRamAddress } from '../digests/ram-digests.ts';
-import { PAGE_BYTES } from '../memory.ts';
 
 /** Firmware and ACPI tables are smaller. They stay in the stream, where QEMU may resize them. */
 const SPLIT_RAM_BLOCK_BYTES_MIN = 16 * 2 ** 20;

@@ -5,13 +5,13 @@
  */
 import type { OutgoingOptions } from '../../../ports/hypervisor.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../util/pages.ts';
 import { execute, type QemuProcessEffect } from '../machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../settings.ts';
 import { parseMigrationInfo } from '../status.ts';
 
 /** QEMU's `downtime-limit` at first. */
 export const DIRECT_DOWNTIME_LIMIT_MS = 20;
-const PAGE_BYTES = 4096;
 
 export type UnsharedRamTag = 'catchUp' | 'unsharedProgress' | 'unsharedLimit';
 type Effect = QemuProcessEffect<UnsharedRamTag>;

@@ -12,8 +12,8 @@ import {
 import type { PageSendCounters, PageSender, SendEvent } from '../../../../ports/transport.ts';
 import type { DiskTransferOptions } from '../../../../ports/vmm/disk-host.ts';
 import { DwcpError } from '../../../../util/errors.ts';
+import { PAGE_BYTES } from '../../../../util/pages.ts';
 import { formatBytes } from '../../../../util/units.ts';
-import { PAGE_BYTES } from '../../memory.ts';
 
 const IN_FLIGHT_BATCHES_MAX = 4;
 

@@ -21,7 +21,7 @@ import { PAGE_HASH_BYTES } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskTransferOptions } from '../../../../ports/vmm/disk-host.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { PAGE_BYTES } from '../../memory.ts';
+import { PAGE_BYTES } from '../../../../util/pages.ts';
 import { PageBatchSender } from './page-batches.ts';
 
 const HASHES_PER_PAGE = PAGE_BYTES / PAGE_HASH_BYTES;
