@@ -30,7 +30,10 @@ struct Conditions {
   double indexing = 0;  // the share of the processors that it takes
 };
 
+int transfers = 0;
+
 Outcome Transfer(const Conditions& given) {
+  ++transfers;
   std::mt19937 random(1);
   std::uniform_real_distribution<double> noise(0.8, 1.2);
   dwcp::StorageAccount account;
@@ -67,12 +70,10 @@ void CheckBusyHost(double rate) {
 }  // namespace
 
 int main() {
-  int transfers = 0;
   for (const double rate : {12.0, 30.0, 120.0}) {
     for (const double kept : {0.0, 0.2, 0.5, 0.9}) {
       DWCP_CHECK(Transfer({rate, kept}).slowdown < 1.1, "useless storage costs under a tenth");
       DWCP_CHECK(Transfer({rate, kept, 3}).slowdown < 0.4, "storage that pays stays in use");
-      transfers += 2;
     }
     DWCP_CHECK(Transfer({rate, 1}).storage_share > 0.9, "harmless indexing goes on");
     CheckBusyHost(rate);
