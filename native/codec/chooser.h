@@ -50,6 +50,8 @@ class CodecChooser {
   // How far encoding should be ahead of the wire. Encoders share the processors with VMs, and a
   // wire that runs dry while they wait for their turn would call for a cheaper codec.
   uint64_t lead_bytes() const { return static_cast<uint64_t>(wire_rate_ * kLeadSec); }
+  // Whether encoders that are this far ahead of the wire count as keeping up with it.
+  bool HasLead(uint64_t ahead_bytes) const { return 2 * ahead_bytes > lead_bytes(); }
 
  private:
   static constexpr double kLeadSec = 0.08;

@@ -87,7 +87,7 @@ void PageSender::Tick(uint64_t now_us) {
   if (references_ == nullptr) return;
   const bool has_pages = !failed_ && batches_.pending_pages() > 0;
   // A chunk with references may still wait for the wire, so the backlog alone would be too little.
-  const bool are_encoders_late = encoding_ > 0 && 2 * encoded_bytes() <= chooser().lead_bytes();
+  const bool are_encoders_late = encoding_ > 0 && !chooser().HasLead(encoded_bytes());
   references_->Tick(now_us, {has_pages, EncodesAhead(), are_encoders_late});
 }
 
@@ -280,7 +280,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
                          references_ != nullptr ? references_->index() : nullptr);
   const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
-  if (2 * backlog > chooser.lead_bytes()) chunks_in_a_row_ = 0;
+  if (chooser.HasLead(backlog)) chunks_in_a_row_ = 0;
   if (was_link_full_ || ++chunks_in_a_row_ > 2 * link_->ahead_max())
     chooser.AdjustBias(was_link_full_);
   if (std::exchange(was_link_full_, false)) chunks_in_a_row_ = 0;

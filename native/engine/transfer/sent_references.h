@@ -76,7 +76,8 @@ class SentReferences {
   double WholeBytes() const;
 
   const std::shared_ptr<StorageIndex> index_;
-  // Indexing shares these with the encoders. The VMs of a busy host would leave them no more.
+  // The cores that indexing and the encoders are assumed to share. It counts only on a busy host,
+  // whose other cores belong to the VMs.
   const uint64_t cores_ = std::min<uint64_t>(2, UsableCores());
   StorageAccount account_;
   PageSet queued_, referenced_;
