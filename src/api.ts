@@ -74,7 +74,8 @@ export interface DwcpNode extends AsyncDisposable {
   adopt(guest: GuestHandle | DomainHandle, options?: CallOptions): Promise<string>;
   /**
    * Stops managing a VM, so that another program can. The VM keeps running, and its name becomes
-   * free.
+   * free. A VM that has a definition keeps its name, and starts on no host, until its process exits,
+   * it is adopted again, or it is undefined.
    */
   release(guestName: string): Promise<void>;
   /** The VMs on this host. */

@@ -216,7 +216,12 @@ export class SimAgents {
         control: simControl(tcp, host),
         bulk,
         hypervisors,
-        vms: { ...this.#options.vms(host), domains: driver?.domains },
+        vms: {
+          ...this.#options.vms(host),
+          domains: driver?.domains,
+          isProcessAlive: ({ pid }) =>
+            this.guests(host).liveProcesses.some((process) => process.pid === pid),
+        },
         cpuUsedUs: () => 0,
         capacity: () => ({
           freeMemoryBytes: GUEST_MEMORY_BYTES,

@@ -6,7 +6,7 @@
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { FileFingerprint } from './file-content.ts';
-import type { Guest } from './hypervisor.ts';
+import type { Guest, GuestReference } from './hypervisor.ts';
 import type { ImageRecord } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type { VolumeInspector } from './volumes.ts';
@@ -186,6 +186,10 @@ export interface VmHostServices {
     templates?: readonly BackingFileFingerprint[],
     onProgress?: OnProgress,
   ) => void;
+  /** False only if the process is known to have exited. Absent if that is never known. */
+  readonly isProcessAlive?:
+    | ((process: Pick<GuestReference, 'pid' | 'startTicks'>) => boolean)
+    | undefined;
   /** Reports the progress of a process that is being killed, until the returned function is called. */
   readonly watchExitProgress?: (pid: number, onProgress: OnProgress) => () => void;
   /** Absent if all hosts have the same backing files. */

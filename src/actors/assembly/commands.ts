@@ -117,7 +117,10 @@ export class NodeCommands {
     this.#dependencies.vms.listings.domainSummaries(done);
   }
 
-  /** Stops managing a VM, which keeps running. A domain loses its definition in the log too. */
+  /**
+   * Stops managing a VM, which keeps running. A domain loses its definition in the log too. Any other
+   * defined VM stays registered, so that no host starts it.
+   */
   release(vm: string, done: Completion<void>): void {
     const { actor, vms } = this.#dependencies;
     if (vms.knowledge.domains.get(vm) !== null)

@@ -176,6 +176,8 @@ function spawnActors(
     endReports,
     hasChangedCluster: hasJoinedOtherCluster,
     recovery: opened.recovery,
+    isDefined: (vm: string): boolean => vms.knowledge.isDefined(vm),
+    isBeingAdopted: (vm: string): boolean => adoption.opening.has(vm),
   };
   const { actor, offRecords } = spawnNodeActor(host, options, dependencies, state, onDemandLinks);
   const checks = (): VmSubsystem => vms;
@@ -362,16 +364,27 @@ function spawnConsensusGroup(
 function spawnNodeActor(
   host: ActorHost,
   options: SpawnNodeOptions,
-  { hypervisors, storage, random, wallMs, cpuUsedUs }: SpawnNodeDependencies,
+  { hypervisors, storage, random, wallMs, cpuUsedUs, vms }: SpawnNodeDependencies,
   state: Pick<
     NodeActorOptions,
-    'view' | 'recovery' | 'ownership' | 'volumes' | 'endReports' | 'hasChangedCluster'
+    | 'view'
+    | 'recovery'
+    | 'ownership'
+    | 'volumes'
+    | 'endReports'
+    | 'hasChangedCluster'
+    | 'isDefined'
+    | 'isBeingAdopted'
   >,
   onDemandLinks: OnDemandLinks,
 ): Pick<SpawnedNode, 'actor'> & { readonly offRecords: VmOffRecords } {
   const { recovery, ownership } = state;
   const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
-  const offRecords = new VmOffRecords({ host: id, storage, ownership }, recovery.off);
+  const { isProcessAlive } = vms;
+  const offRecords = new VmOffRecords(
+    { host: id, storage, ownership, isProcessAlive },
+    recovery.off,
+  );
   const actor = host.spawn(
     nodeActor({
       id,

@@ -9,6 +9,7 @@ import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
+import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
 import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
 import {
   firstFreePollOffsetUs,
@@ -34,8 +35,6 @@ const FULL_VM_POLL_INTERVAL_US = 3_000_000;
  * and block the command that resumes the VM.
  */
 const PENDING_POLLS_MAX = 4;
-/** How long `release` waits for the log. It succeeds even if the log has not answered by then. */
-const RELEASE_TIMEOUT_MS = 2_000;
 
 export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
@@ -48,6 +47,7 @@ export class GuestTable {
    */
   readonly #unrecordedGuests = new WeakSet<Guest>();
   readonly #vmRunReporter: VmRunReporter;
+  readonly #releasedVms: ReleasedVms<NodeContext>;
   readonly #guests = new Map<string, ManagedGuest>();
   readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
   #lastPollAtUs = -FULL_VM_POLL_INTERVAL_US;
@@ -55,6 +55,7 @@ export class GuestTable {
   constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
     this.#options = options;
     this.#proposeUntilApplied = proposeUntilApplied;
+    this.#releasedVms = new ReleasedVms(options, proposeUntilApplied);
     this.#vmRunReporter = new VmRunReporter(
       options.id,
       options.ownership,
@@ -73,7 +74,11 @@ export class GuestTable {
       case 'guestRecorded':
         return this.#onRecorded(message, context);
       case 'released':
-        return this.#onReleased(message, context);
+      case 'killed':
+        return this.#onReleasedOrKilled(message, context);
+      case 'pollReleased':
+      case 'releasedQueried':
+        return this.#releasedVms.receive(message, context);
       case 'recordRemoved':
         return this.#onRecordRemoved(message, context);
       case 'observed':
@@ -152,52 +157,74 @@ export class GuestTable {
     context.effect(() => guest.release?.(released));
   }
 
-  #onReleased({ guest, outcome, done }: GuestReleased, context: NodeContext): void {
+  /** For the VMs that earlier agents released. */
+  watchReleasedVms(context: NodeContext): void {
+    for (const { vm, epoch } of this.#options.offRecords.listReleasedVms())
+      this.#releasedVms.watch(vm, epoch, context);
+  }
+
+  #onReleasedOrKilled({ type, guest, outcome, done }: GuestReleased, context: NodeContext): void {
     const { name } = guest.reference;
     const managed = this.#guests.get(name);
     if (!outcome.ok || managed?.guest !== guest) return context.effect(() => done(outcome));
     this.forget(name);
-    this.#options.endReports?.add(name, managed.epoch, 'stopped');
-    this.ended(name, managed.epoch, context, () => done(outcome));
+    const { epoch } = managed;
+    const { endReports, offRecords } = this.#options;
+    endReports?.add(name, epoch, 'stopped');
+    context.effect(() => {
+      if (type === 'killed') offRecords.ended(name, epoch);
+      else offRecords.recordRelease(name, { ...guest.reference, epoch });
+    });
+    this.#removeRecord(name, epoch, context, { type, done: () => done(outcome) });
   }
 
   /**
-   * Frees the name of a VM that has exited or is no longer managed by dwcp ("released"). The VM's
-   * record on disk is replaced by a note that it is off. That note stays until the replicated log
-   * has unregistered the VM, even across an agent restart.
-   *
+   * Frees the name of a VM that has exited. The VM's record on disk is replaced by a note that it is
+   * off. That note stays until the replicated log has unregistered the VM, even across an agent
+   * restart.
+   */
+  ended(name: string, epoch: number, context: NodeContext): void {
+    context.effect(() => this.#options.offRecords.ended(name, epoch));
+    this.#removeRecord(name, epoch, context);
+  }
+
+  /**
    * The record is removed before the VM is unregistered. In the other order, an agent that
    * restarted in between would kill a released VM, because it kills every recorded VM that the log
    * does not know.
    */
-  ended(name: string, epoch: number, context: NodeContext, onReleased?: () => void): void {
-    const { offRecords, storage } = this.#options;
+  #removeRecord(
+    name: string,
+    epoch: number,
+    context: NodeContext,
+    command?: RecordRemoved['command'],
+  ): void {
     const removed = context.completion<void>((outcome) => {
-      return { type: 'recordRemoved', name, epoch, outcome, onReleased };
+      return { type: 'recordRemoved', name, epoch, outcome, command };
     });
-    context.effect(() => {
-      offRecords.ended(name, epoch);
-      storage.remove(`guest/${name}`, removed);
-    });
+    context.effect(() => this.#options.storage.remove(`guest/${name}`, removed));
   }
 
-  #onRecordRemoved(
-    { name, epoch, outcome, onReleased }: RecordRemoved,
-    context: NodeContext,
-  ): void {
+  #onRecordRemoved({ name, epoch, outcome, command }: RecordRemoved, context: NodeContext): void {
     const { id: host, ownership } = this.#options;
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
-    if (onReleased === undefined) return this.#proposeUntilApplied(unregister, context);
+    if (command === undefined) return this.#proposeUntilApplied(unregister, context);
+    const { type, done } = command;
     if (!outcome.ok) {
       // The VM's record could not be removed, so keep the VM registered in the log. A restarted
       // agent then manages it again, whereas it would kill a recorded VM that the log does not
       // know.
       reportFault(this.#options, outcome.error);
-      return context.effect(onReleased);
+      return context.effect(done);
+    }
+    if (type === 'released') {
+      // The VM may have been adopted again while its record was being removed.
+      if (this.#guests.has(name)) return context.effect(done);
+      return this.#releasedVms.watch(name, epoch, context, done);
     }
     this.#proposeUntilApplied(unregister, context);
     // Wait for the log, because the caller may use the name on another host next.
-    context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, onReleased));
+    context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, done));
   }
 
   /**
@@ -230,6 +257,7 @@ export class GuestTable {
       pollStaggerUs: offsetUs,
       ...initialFields,
     });
+    this.#releasedVms.forget(name);
     context.effect(() => this.#options.offRecords.drop(name));
     const notifyExited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void notifyExited(null)));

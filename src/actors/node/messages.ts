@@ -22,6 +22,7 @@ import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { ClaimEvent } from './custody/claims.ts';
+import type { ReleasedVmMessage } from './custody/released-vms.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
 import type { DryRunMessage } from './migrations/dry-run.ts';
 import type { IncomingDryRunResult } from './migrations/inbox.ts';
@@ -125,7 +126,7 @@ export interface GuestRecorded {
 
 /** The result of releasing or killing a guest. */
 export interface GuestReleased {
-  readonly type: 'released';
+  readonly type: 'released' | 'killed';
   readonly guest: Guest;
   readonly outcome: Outcome<void>;
   readonly done: Completion<void>;
@@ -137,8 +138,8 @@ export interface RecordRemoved {
   readonly name: string;
   readonly epoch: number;
   readonly outcome: Outcome<void>;
-  /** Called when the removal is done. Set only for a released VM, which keeps running unmanaged. */
-  readonly onReleased: (() => void) | undefined;
+  /** Set if an operator's command waits for the removal. */
+  readonly command: { readonly type: GuestReleased['type']; readonly done: () => void } | undefined;
 }
 
 /**
@@ -154,6 +155,7 @@ export interface UnblockedStopOrRelease {
 
 export type GuestMessage =
   | RunReportMessage
+  | ReleasedVmMessage
   | GuestRecorded
   | GuestReleased
   | RecordRemoved

@@ -220,6 +220,9 @@ export class NodeState {
         return this.#operatorCommands.cancelMigrationIfVmExited(message.guest.reference.name);
       case 'guestRecorded':
       case 'released':
+      case 'killed':
+      case 'pollReleased':
+      case 'releasedQueried':
       case 'recordRemoved':
       case 'observed':
       case 'confirmedState':
@@ -323,6 +326,7 @@ export class NodeState {
       if (!isEnded) continue;
       this.#ownership.proposeUntilApplied({ type: 'unregister', vm: name, host, epoch }, context);
     }
+    this.#guests.watchReleasedVms(context);
     for (const { guest, epoch } of recovery.guests) this.#guests.manage(guest, epoch, context);
     for (const frozenMigration of recovery.frozenMigrations)
       this.#recoverFrozenMigration(frozenMigration, context);

@@ -165,11 +165,11 @@ export class OperatorCommands {
     if (!force && guest.powerOff)
       return context.effect(() => guest.powerOff?.(onPowerButtonPressed));
     ends?.add(guestName, epoch, 'stopped');
-    // `kill` does not call the exit listener, so send the `released` message, which removes the
+    // `kill` does not call the exit listener, so send the `killed` message, which removes the
     // VM's records.
     const killed = context.completion<void>((outcome) => {
       if (isHostShutdown && outcome.ok) return { type: 'guestExited', guest };
-      return { type: 'released', guest, outcome, done };
+      return { type: 'killed', guest, outcome, done };
     });
     context.effect(() => guest.kill(killed));
   }

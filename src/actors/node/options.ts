@@ -23,6 +23,9 @@ export interface NodeActorOptions extends MigrationHostSettings {
   /** Whether the VMs of `recovery` got their epochs in another cluster than this one. */
   readonly hasChangedCluster?: () => boolean;
   readonly offRecords: VmOffRecords;
+  /** According to this host's copy of the log. */
+  readonly isDefined: (vm: string) => boolean;
+  readonly isBeingAdopted: (vm: string) => boolean;
   readonly endReports?: VmEndReports | null;
   readonly maxConcurrentMigrations: number;
   /** The default limits of a link and of a migration, in bytes per second. */

@@ -12,6 +12,7 @@ import {
   guestStateError,
   mayStillRunError,
   type PreparationStage,
+  releasedVmRunsError,
 } from '../../protocols/vms/adoption.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
@@ -84,12 +85,22 @@ export class VmAdopter {
     if (this.#vmsBeingAdopted.has(name) || view.guests.has(name)) {
       return done(failed(guestStateError(`"${name}" is already managed here`)));
     }
+    const refusal = candidate.adoptsProcess ? null : this.#releasedVmRefusal(name);
+    if (refusal !== null) return done(failed(refusal));
     this.#vmsBeingAdopted.add(name);
     const core = new Adopt(candidate, checks().knowledge, (entry) =>
       this.#startVerdictAfterRegister(entry),
     );
     const preparation = this.#embedderPreparationTime(name);
     this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
+  }
+
+  /** Null unless a released process of the VM may still run, and is another than `adoptedPid`. */
+  #releasedVmRefusal(vm: string, adoptedPid?: number): DwcpError | null {
+    const { host, offRecords } = this.#dependencies;
+    const released = offRecords.releasedProcessOf(vm);
+    if (released === null || released.pid === adoptedPid) return null;
+    return releasedVmRunsError(vm, host, released.pid);
   }
 
   #embedderPreparationTime(vm: string): PreparationStage | undefined {
@@ -110,6 +121,8 @@ export class VmAdopter {
     const mayBeHere =
       this.#vmsBeingAdopted.has(vm) || view.guests.has(vm) || view.unresponsivePidByVm.has(vm);
     if (ownershipEntry === null) return done(succeeded(null));
+    const refusal = this.#releasedVmRefusal(vm);
+    if (refusal !== null) return done(failed(refusal));
     const verdict = this.#startVerdictOf(ownershipEntry);
     if (mayBeHere || verdict === 'migrating' || (isConfirmedOff && this.#isArriving(vm))) {
       return done(failed(guestStateError(`"${vm}" may already be running on "${host}"`)));
@@ -197,6 +210,10 @@ export class VmAdopter {
         return offRecords.drop(name);
       case 'unregister':
         return this.#unregister(name, effect.epoch);
+      case 'reregister':
+        return this.#reregister(name, effect.epoch, (outcome) =>
+          step({ type: 'reregistered', outcome }),
+        );
       case 'finish':
         this.#vmsBeingAdopted.delete(name);
         run.endEmbedderPreparation?.();
@@ -228,6 +245,8 @@ export class VmAdopter {
   }
 
   #handToNodeActor(guest: Guest, epoch: number, done: Completion<string>): void {
+    const refusal = this.#releasedVmRefusal(guest.reference.name, guest.reference.pid);
+    if (refusal !== null) return done(failed(refusal));
     if (this.#dependencies.node.tell({ type: 'adopt', guest, epoch, done }) === 'accepted') return;
     done(
       failed(
@@ -238,6 +257,13 @@ export class VmAdopter {
         ),
       ),
     );
+  }
+
+  /** Both commands leave together, so that the name is free for as short a time as possible. */
+  #reregister(vm: string, epoch: number, done: Completion<unknown>): void {
+    const { host, ownership } = this.#dependencies;
+    ownership.propose({ type: 'unregister', vm, host, epoch }, REGISTER_TIMEOUT_MS, () => {});
+    ownership.propose({ type: 'register', vm, host }, REGISTER_TIMEOUT_MS, done);
   }
 
   /**

@@ -7,6 +7,7 @@ import type { StartNodeOptions } from '../../api.ts';
 import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { memoryGuest } from '../../hypervisors/memory-guest.ts';
 import { requireMounts } from '../../hypervisors/mounts.ts';
+import { isAlive } from '../../hypervisors/process-control.ts';
 import { watchProgress } from '../../hypervisors/process-progress.ts';
 import {
   readTemplateFingerprints,
@@ -61,6 +62,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
         if (spec.kind === 'qemu') await refuseChangedTemplates(vm, spec.args, templates);
         return handleFor(vm, spec).open({ dataDir, qemu, directUnderKvm, onProgress });
       }, done),
+    isProcessAlive: isAlive,
     watchExitProgress: (pid, onProgress) => watchProgress({ pid: () => pid, onProgress }),
     fingerprintBackingFiles: (spec, done) =>
       completeFromPromise(

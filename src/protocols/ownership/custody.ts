@@ -77,6 +77,23 @@ export function startVerdict(
   return entry.by.type === 'migrated' ? 'renew' : 'start';
 }
 
+export interface ReleasedVmFacts {
+  /** False only if the released process is known to have exited. */
+  readonly mayRun: boolean;
+  readonly isDefined: boolean;
+  readonly isBeingAdopted: boolean;
+}
+
+export type ReleasedVmVerdict = 'keep' | 'free';
+
+/**
+ * Decides whether a released VM stays registered on its host. Any host could boot a defined VM whose
+ * name is free. So only act on `free` if the facts come from a log that has just caught up.
+ */
+export function releasedVmVerdict(facts: ReleasedVmFacts): ReleasedVmVerdict {
+  return facts.isBeingAdopted || (facts.mayRun && facts.isDefined) ? 'keep' : 'free';
+}
+
 export interface LocalVmProcess {
   readonly host: string;
   readonly epoch: number;

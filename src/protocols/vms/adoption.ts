@@ -17,6 +17,7 @@ import type { StartVerdict, VmStartRecord } from '../ownership/custody.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { adoptionPlan, refusalToStartProcess, type StartPlan } from './boot.ts';
 import type { HostKnowledge } from './procedure.ts';
+import { lastRunEnd } from './restart/wanted.ts';
 
 export interface AdoptedVm {
   readonly name: string;
@@ -46,7 +47,7 @@ export type AdoptInput =
   | { readonly type: 'prepared' | 'rechecked' | 'startRecorded'; readonly outcome: Outcome<void> }
   | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
   | { readonly type: 'opened'; readonly outcome: Outcome<GuestReference> }
-  | { readonly type: 'managed' | 'killed'; readonly outcome: Outcome<unknown> };
+  | { readonly type: 'managed' | 'killed' | 'reregistered'; readonly outcome: Outcome<unknown> };
 
 export type AdoptEffect =
   | { readonly type: 'propose'; readonly command: OwnershipCommand }
@@ -58,6 +59,8 @@ export type AdoptEffect =
   /** The process could not be killed, so this host no longer knows that the VM is off. */
   | { readonly type: 'dropOffRecord' }
   | { readonly type: 'manage' | 'unregister'; readonly epoch: number }
+  /** Unregisters `epoch` and registers the VM again, without waiting in between. */
+  | { readonly type: 'reregister'; readonly epoch: number }
   | { readonly type: 'finish'; readonly outcome: Outcome<string> };
 
 type Effects = readonly AdoptEffect[];
@@ -71,6 +74,7 @@ type Phase =
   | 'recordingLaunch'
   | 'opening'
   | 'managing'
+  | 'reregistering'
   | 'killing'
   | 'ended';
 
@@ -83,7 +87,8 @@ const TRANSITIONS: Transitions<Phase> = {
   rechecking: ['recordingLaunch', 'opening', 'ended'],
   recordingLaunch: ['opening', 'ended'],
   opening: ['managing', 'ended'],
-  managing: ['killing', 'ended'],
+  managing: ['reregistering', 'killing', 'ended'],
+  reregistering: ['ended'],
   killing: ['ended'],
   ended: [],
 };
@@ -140,8 +145,10 @@ export class Adopt {
         this.#openedGuest = input.outcome.value;
         return this.#enter('managing', { type: 'manage', epoch: this.#epoch });
       case 'managed':
-        if (input.outcome.ok) return this.#finish(succeeded(this.#adoptedVm.name));
-        return this.#detachOrKill(input.outcome.error);
+        return input.outcome.ok ? this.#onManaged() : this.#detachOrKill(input.outcome.error);
+      case 'reregistered':
+        // The VM is managed either way, and the node registers a managed VM that has no entry.
+        return this.#finish(succeeded(this.#adoptedVm.name));
       case 'killed':
         return this.#onKilled(input.outcome);
     }
@@ -218,6 +225,18 @@ export class Adopt {
     const host = this.#knowledge.self;
     const command = { type: 'unregister', vm: this.#adoptedVm.name, host, epoch } as const;
     return this.#enter('renewing', { type: 'propose', command });
+  }
+
+  /**
+   * A release marks its epoch as stopped, so the VM would never fail over or restart in it. The new
+   * epoch comes last, so that a failed adoption does not free the name of a running VM.
+   */
+  #onManaged(): Effects {
+    const { name, adoptsProcess, isDomain } = this.#adoptedVm;
+    const end = adoptsProcess && !isDomain ? lastRunEnd(name, this.#knowledge) : null;
+    return end?.ending === 'stopped' && end.epoch === this.#epoch
+      ? this.#enter('reregistering', { type: 'reregister', epoch: this.#epoch })
+      : this.#finish(succeeded(name));
   }
 
   /** Detaches from a process that was already running, or kills one that this adoption started. */
@@ -301,6 +320,13 @@ export function mayStillRunError(vm: string, host: string): DwcpError {
   const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
+  });
+}
+
+export function releasedVmRunsError(vm: string, host: string, pid: number): DwcpError {
+  const what = `"${vm}" was released, and is still running on "${host}" as process ${pid}`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: `Shut that process down first. Or manage it again, by running on ${host}: dwcp vm adopt ${shellQuote(vm)} --qmp SOCKET`,
   });
 }
 

@@ -75,6 +75,8 @@ export async function startTestNode(
       resumeGraceMs: 300_000,
       ownership,
       offRecords,
+      isDefined: () => false,
+      isBeingAdopted: () => false,
       log: () => {},
       wallMs: () => 0,
     }),

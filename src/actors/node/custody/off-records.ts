@@ -2,11 +2,13 @@
  * An "off note" is a durable record that a VM which this host owns is not running here: it was
  * taken over from another host but not yet started, or has exited but is not yet unregistered. An
  * owned VM may start only if it has such a note, so a lost note causes a refusal, never a second
- * copy. During a start, a `VmStartRecord` is at times stored in its place.
+ * copy. During a start, a `VmStartRecord` is at times stored in its place, and after a release the
+ * `ReleasedProcess`.
  */
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';
+import type { VmHostServices } from '../../../ports/vms.ts';
 import {
   unfinishedStartStage,
   type VmOffRecord,
@@ -17,12 +19,23 @@ import { readJson } from '../../../util/input/json.ts';
 
 const OFF_RECORD_KEY_PREFIX = 'off/';
 
-/** With `start`, the epoch is 0, which no VM has. So no release takes it as proof that the VM is off. */
-export interface StoredOffRecord extends VmOffRecord {
-  readonly start?: VmStartRecord;
+/** A process that runs on outside dwcp, and the ownership epoch under which its VM is registered. */
+export interface ReleasedProcess {
+  readonly pid: number;
+  readonly startTicks: number;
+  readonly epoch: number;
 }
 
-export interface VmOffRecordsDependencies {
+/**
+ * With `start` or `released`, the epoch is 0, which no VM has. So no version of dwcp takes it as
+ * proof that the VM is off.
+ */
+export interface StoredOffRecord extends VmOffRecord {
+  readonly start?: VmStartRecord;
+  readonly released?: ReleasedProcess;
+}
+
+export interface VmOffRecordsDependencies extends Pick<VmHostServices, 'isProcessAlive'> {
   readonly host: string;
   readonly storage: Storage;
   readonly ownership: Ownership;
@@ -63,6 +76,31 @@ export class VmOffRecords {
     this.#put(vm, { epoch, isEnded: true });
   }
 
+  recordRelease(vm: string, { pid, startTicks, epoch }: ReleasedProcess): void {
+    this.#put(vm, { epoch: 0, isEnded: false, released: { pid, startTicks, epoch } });
+  }
+
+  listReleasedVms(): readonly { readonly vm: string; readonly epoch: number }[] {
+    return [...this.#records].flatMap(([vm, { released }]) =>
+      released ? { vm, epoch: released.epoch } : [],
+    );
+  }
+
+  /** The VM's released process, if it may still run. One that has exited is recorded as ended. */
+  releasedProcessOf(vm: string): ReleasedProcess | null {
+    const released = this.#records.get(vm)?.released;
+    if (released === undefined) return null;
+    if (this.#dependencies.isProcessAlive?.(released) !== false) return released;
+    this.endRelease(vm);
+    return null;
+  }
+
+  /** From now on, the VM's released process prevents no start. */
+  endRelease(vm: string): void {
+    const released = this.#records.get(vm)?.released;
+    if (released !== undefined) this.ended(vm, released.epoch);
+  }
+
   /** Null unless this host owns the VM for a start that has not yet recorded a process. */
   unfinishedStartStage(vm: string): VmStartRecord['stage'] | null {
     const { host, ownership } = this.#dependencies;
@@ -99,6 +137,10 @@ export class VmOffRecords {
     // Ignore log entries that are replayed at startup. They do not prove that the VM is off,
     // because an earlier agent process may have started the VM after they were written.
     if (previousEpoch === entry?.epoch || ownership.hasCaughtUp?.() === false) return;
+    // A new epoch, as from a forced recovery, does not end a released process.
+    const released = this.releasedProcessOf(vm);
+    if (released !== null)
+      return this.recordRelease(vm, { ...released, epoch: entry?.epoch ?? released.epoch });
     if (entry === null || entry.by.type === 'migrated') return this.drop(vm);
     this.#put(vm, { epoch: entry.epoch, isEnded: false });
   }
@@ -137,7 +179,13 @@ export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, 
       epoch: fields.epoch,
       isEnded: fields.isEnded === true,
       ...(isStart && { start: { stage, epoch } }),
+      ...(isReleasedProcess(fields.released) && { released: fields.released }),
     });
   }
   return offRecords;
+}
+
+function isReleasedProcess(value: unknown): value is ReleasedProcess {
+  const { pid, startTicks, epoch }: Partial<ReleasedProcess> = Object(value);
+  return [pid, startTicks, epoch].every(Number.isSafeInteger);
 }
