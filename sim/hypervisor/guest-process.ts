@@ -55,6 +55,8 @@ export class GuestProcess implements GuestInstance {
   readonly missingPages: Set<number> = new Set();
   /** An agent has marked the process as a recorded VM. */
   isProtected = false;
+  /** An agent has begun to release the process. */
+  wasReleased = false;
   /** The guest runs a guest of its own, whose virtual APIC is the last page. */
   isNesting = false;
   /** Since when its storage client has been frozen or dead. */

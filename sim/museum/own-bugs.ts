@@ -108,4 +108,12 @@ export const ownBugs: readonly Bug[] = [
     scenario: 'migration',
     checkers: ['devices-left'],
   },
+  {
+    id: 'released-vm-started-again',
+    story:
+      'A release frees the name of a VM that is still defined, so a start boots a second copy.',
+    source: 'dwcp release 5b17db69',
+    scenario: 'operations',
+    checkers: ['host/gone-first', 'one-runner'],
+  },
 ];

@@ -45,6 +45,8 @@ const SHARES = {
   backups: 15,
   /** The QEMU VMs are libvirt's domains. */
   domains: 30,
+  /** Plain QEMU VMs are released, and keep running outside dwcp. */
+  releases: 20,
   /** The run ends with long sequences that faults at random do not produce. */
   epilogue: 8,
 } as const;
@@ -58,5 +60,7 @@ export function drawFeatures(world: World): ReadonlySet<Feature> {
   const features = new Set(names.filter(isDrawn));
   // Domains can be adopted only under Raft. They meet PBFT after a change of engine.
   if (features.has('pbft')) features.delete('domains');
+  // The site then has no plain QEMU VM.
+  if (features.has('domains')) features.delete('releases');
   return features;
 }

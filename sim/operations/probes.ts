@@ -12,6 +12,7 @@ export const PROBES = [
   'a VM started under PBFT',
   'a start failed for its record',
   'a VM was declared off',
+  'the start of a released VM was refused',
   'an operator claimed a VM',
   'a claim resumed a frozen copy',
   'a late claim was refused',
@@ -96,6 +97,7 @@ export function countFeatures(site: Site): void {
       'a late claim was refused',
       command.type === 'claim' && /not by the host|already/.test(message),
     );
+    count('the start of a released VM was refused', /was released, and is still/.test(message));
     count('a stop ended a held migration', /cancelled by a stop/.test(message));
     count('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
   });

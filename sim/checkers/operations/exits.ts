@@ -1,6 +1,7 @@
 /**
  * Checks that an agent exits by itself only after a disk failure, a replaced data directory, a
- * forced recovery, or its removal from the cluster. A removed host's agent must leave no VM running.
+ * forced recovery, or its removal from the cluster. A removed host's agent must leave no managed
+ * VM running.
  */
 import { RestartNeededError } from '../../../src/actors/consensus/cluster-errors.ts';
 import type { Site } from '../../operations/site/site.ts';
@@ -17,7 +18,9 @@ export function watchExits({ journal, world, agents, copies, machines }: Site): 
     if (!hadStarted || agents.hostsWithDiskErrors.has(host) || machines[host.index]?.hasLostRecords)
       return;
     if (!leaving.has(host.name)) return world.violate('exits', `${host.name}: ${error.message}`);
-    const left = copies.on(host).find(({ process }) => process.runs && !process.isFrozen);
+    const left = copies
+      .on(host)
+      .find(({ process }) => process.runs && !process.isFrozen && !process.wasReleased);
     if (left === undefined) return;
     world.violate('exits', `${host.name} leaves ${left.process.vm} running: ${error.message}`);
   });

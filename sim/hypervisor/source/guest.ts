@@ -59,7 +59,10 @@ function filesOf(qemu: SimQemu): GuestFiles {
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
     placeFilesAndChownImages: () => {},
-    release: () => run.release(),
+    release: () => {
+      run.release();
+      qemu.wasReleased = true;
+    },
   };
 }
 

@@ -31,7 +31,7 @@ export type Command =
   | { readonly type: 'setRules'; readonly vm: string; readonly rules: VmRules }
   | { readonly type: 'start'; readonly vm: string; readonly host?: string }
   | { readonly type: 'stop'; readonly vm: string; readonly force: boolean }
-  | { readonly type: 'alreadyOff'; readonly vm: string }
+  | { readonly type: 'alreadyOff' | 'release'; readonly vm: string }
   | ({ readonly type: 'claim'; readonly vm: string } & ClaimTerms)
   /** Only a held migration has `ids`, because its operator needs them before it ends. */
   | {
@@ -93,6 +93,8 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
       return commands.stop(command.vm, command, done);
     case 'alreadyOff':
       return commands.stop(command.vm, { alreadyOff: true }, done);
+    case 'release':
+      return commands.release(command.vm, done);
     case 'claim':
       return commands.claim(command.vm, OPERATOR, command, done);
     case 'migrate':

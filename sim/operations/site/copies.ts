@@ -9,7 +9,7 @@ export interface Copy {
   readonly bornUs: number;
   /** The process was killed by a fault or directly by an operator, not by an agent. */
   isKilledFromOutside: boolean;
-  /** The host's data directory was emptied or restored while the process lived. */
+  /** The process was released, or its host's data directory was emptied or restored while it lived. */
   isForgotten: boolean;
 }
 
@@ -28,6 +28,7 @@ export class Copies {
   /** Notes the processes that have started or ended since the last call. Runs after every event. */
   poll(): void {
     this.#recordStarts();
+    for (const copy of this.liveCopies) copy.isForgotten ||= copy.process.wasReleased;
     if (this.liveCopies.every(isAlive)) return;
     const ended = this.liveCopies.filter((copy) => !isAlive(copy));
     this.liveCopies = this.liveCopies.filter(isAlive);
@@ -75,6 +76,11 @@ export class Copies {
   /** The manual has the operator look for processes on a host that lost its records. */
   killForgotten(copies: readonly Copy[]): void {
     for (const copy of copies) if (copy.isForgotten && !this.isListed(copy)) this.kill(copy);
+  }
+
+  /** An operator shuts down the VM's released process, unless an agent manages it again. */
+  killReleased(vm: string): void {
+    this.killForgotten(this.of(vm).filter(({ process }) => process.wasReleased));
   }
 
   #recordStarts(): void {

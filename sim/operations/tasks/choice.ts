@@ -23,6 +23,7 @@ import {
 import { anyPlan } from './plans.ts';
 import { rebootAllInOrder, rebootInOrder } from './reboots.ts';
 import { damageRecord } from './records.ts';
+import { release } from './releases.ts';
 import { repairAnyHost } from './repair.ts';
 import { restartWithVirsh, useVirsh } from './virsh.ts';
 import { crash, redefine, restart, startMissingVm, startTwice } from './vms.ts';
@@ -89,6 +90,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   rebootAllInOrder: { needs: 'reboots', weight: 1, run: rebootAllInOrder },
   hold: { needs: 'holds', weight: 12, run: holdMigration },
   holdPlan: { needs: 'holds', weight: 3, run: (op, { name }) => holdEvacuation(op, name) },
+  release: { needs: 'releases', weight: 8, run: release },
   virsh: { needs: 'domains', weight: 5, run: useVirsh },
   restartWithVirsh: { needs: 'domains', weight: 1, run: restartWithVirsh },
   migrateDomain: { needs: 'domains', weight: 10, run: migrate },

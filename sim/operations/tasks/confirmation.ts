@@ -31,6 +31,7 @@ export function* confirm(op: Operator, at: SimHost, vm: string): Script {
   yield* demand(op, 'recovery', 60, function* () {
     if (!op.agents.includes(at)) return `${at.name} does not answer`;
     if (!namesNewestDisk(op, at, vm)) {
+      site.copies.killReleased(vm);
       // A frozen copy must be resumed or discarded first.
       if (site.copies.of(vm).length > 0)
         return (yield* bringUp(op, vm)) ?? `the log lacks the disk of ${vm}`;

@@ -50,6 +50,7 @@ export function clearStaleMark(
 export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | undefined> {
   const { site } = op;
   const { spec, domain } = site.vms.find(({ name }) => name === vm) ?? {};
+  if (site.isCalm) site.copies.killReleased(vm);
   if (spec?.kind !== 'qemu' || !site.isCalm || site.copies.of(vm).length > 0) return undefined;
   const last = site.agents.log.vm(vm).last;
   const found = op.agents.flatMap((host) => {

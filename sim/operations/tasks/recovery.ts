@@ -46,6 +46,12 @@ function* followAdvice(
     const isLost = holder === null || op.listed(dead, vm) === null;
     return isLost ? yield* takeOver(op, vm, dead) : undefined;
   }
+  if (errorTextOf(refusal).includes('was released, and is still running')) {
+    // Most operators leave it running while the faults last, so that those can hit it.
+    if (!op.site.isCalm && op.chance(70)) return undefined;
+    op.site.copies.killReleased(vm);
+    return at;
+  }
   if (isBeyondTheLog(op, vm, refusal)) return yield* nameCurrentDisk(op, vm);
   if (errorTextOf(refusal).includes('--already-off')) return yield* declareOff(op, vm, at, refusal);
   return (
