@@ -130,7 +130,7 @@ function notConnectedError(host: string): DwcpError {
 export function hostOwnsVmsError({ host, vms }: Pick<GroupMember, 'host' | 'vms'>): DwcpError {
   const what = `"${host}" still owns or is receiving ${vms.map((vm) => `"${vm}"`).join(', ')}`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Migrate these VMs to other hosts first. If the host being removed is powered off and cannot run them any more, add --host-is-fenced.',
+    hint: 'Migrate these VMs to other hosts first, or undefine one that was released. If the host being removed is powered off and cannot run them any more, add --host-is-fenced.',
   });
 }
 
