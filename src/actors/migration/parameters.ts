@@ -11,6 +11,7 @@ import {
   RESUME_GRACE_MS_MAX,
 } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 
 export interface MigrationHostSettings {
@@ -23,24 +24,55 @@ export interface MigrationHostSettings {
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
 
+export interface DescriptionForMigration extends GuestDescription {
+  /** The host allows post-copy by default, but the VM's disks rule it out. */
+  readonly skipsDefaultPostcopy?: boolean;
+}
+
 /** Gets the VM's current description for a migration with these options. */
 export function describeForMigration(
   guest: Guest,
   options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect' | 'namesMemoryBlocks'>,
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
-  done: Completion<GuestDescription>,
+  done: Completion<DescriptionForMigration>,
 ): void {
   if (guest.describe === undefined) return done(succeeded(guest.description));
+  const describe = (mayPostcopy: boolean, onDescribed: Completion<GuestDescription>): void => {
+    const requestOptions = { ...options, mayPostcopy };
+    if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, onDescribed);
+    else guest.describe?.(requestOptions, onDescribed);
+  };
   const mayPostcopy =
-    options.verify !== 'strict' && (options.allowPostcopy ?? host.allowPostcopy ?? false);
-  const requestOptions = { ...options, mayPostcopy };
-  if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, done);
-  else guest.describe(requestOptions, done);
+    options.verify !== 'strict' &&
+    ABILITIES_BY_GUEST_KIND[guest.description.kind].postcopy &&
+    (options.allowPostcopy ?? host.allowPostcopy ?? false);
+  if (!mayPostcopy || options.allowPostcopy === true) return describe(mayPostcopy, done);
+  // Only a description tells which disks are copied, and by then it has chosen the data path.
+  describe(true, (described) => {
+    if (!described.ok) return done(described);
+    checkDisksAllowPostcopy(guest, described.value, (isAllowed) => {
+      if (isAllowed) return done(described);
+      describe(false, (again) =>
+        done(again.ok ? succeeded({ ...again.value, skipsDefaultPostcopy: true }) : again),
+      );
+    });
+  });
+}
+
+/** Storage that cannot be handed over at all is refused later, by the preflight check. */
+function checkDisksAllowPostcopy(
+  { handover }: Guest,
+  { disks = [], launch }: GuestDescription,
+  onChecked: (isAllowed: boolean) => void,
+): void {
+  if (disks.length > 0 || handover === undefined) return onChecked(disks.length === 0);
+  const parameters = { launchJson: JSON.stringify(launch), allowPostcopy: true };
+  handover.check(parameters, ({ ok }) => onChecked(ok));
 }
 
 export function buildMigrationParameters(
   name: Pick<MigrationParameters, 'migrationId' | 'transferId' | 'epoch'>,
-  description: GuestDescription,
+  description: DescriptionForMigration,
   options: MigrateOptions,
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'resumeGraceMs'>,
 ): Outcome<MigrationParameters> {
@@ -49,6 +81,7 @@ export function buildMigrationParameters(
   // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
   // skipped.
   if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
+  const isPostcopyDefault = host.allowPostcopy === true && !description.skipsDefaultPostcopy;
   const launchJson = JSON.stringify(launch);
   if (launchJson.length > JSON_FIELD_BYTES_MAX)
     return failed(launchConfigTooLargeError(description, launchJson));
@@ -63,7 +96,7 @@ export function buildMigrationParameters(
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
     resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
     verify: options.verify ?? 'after',
-    allowPostcopy: postcopyError === null && (options.allowPostcopy ?? host.allowPostcopy ?? false),
+    allowPostcopy: postcopyError === null && (options.allowPostcopy ?? isPostcopyDefault),
     ...(disks.length === 0 ? {} : { disks }),
     ...(options.hold ? { isHeld: true } : {}),
     ...(options.hold && options.cutoverAt ? { cutoverAt: options.cutoverAt } : {}),
@@ -151,8 +184,8 @@ export const PLACEHOLDER_PARAMETERS: Omit<
   'migrationId' | 'guestName' | 'guestKind' | 'epoch'
 > = {
   transferId: 0,
-  memoryBytes: 4096,
-  pageBytes: 4096,
+  memoryBytes: PAGE_BYTES,
+  pageBytes: PAGE_BYTES,
   machine: {},
   launchJson: '{}',
   maxDowntimeMs: DEFAULT_MAX_DOWNTIME_MS,

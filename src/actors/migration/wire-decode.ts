@@ -18,6 +18,7 @@ import {
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { guestName as guestNameForm } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
 import { decodeDigests } from './digest-wire.ts';
 import { VERIFY_TO_WIRE } from './wire.ts';
 
@@ -138,14 +139,14 @@ export function decodeParameters(
   const guestKind = GUEST_KINDS.find((kind) => kind === request.guestKind);
   const machine = request.machine ?? {};
   requireValidMessage(guestKind !== undefined, `guest kind "${request.guestKind}"`);
-  requireValidMessage(pageBytes === 4096, `page size ${pageBytes}`);
+  requireValidMessage(pageBytes === PAGE_BYTES, `page size ${pageBytes}`);
   requireValidMessage(
     Object.keys(machine).length <= MACHINE_PROPERTIES_MAX,
     'too many machine keys',
   );
   const memoryBytes = requireWholeNumber(request.memoryBytes, 'memoryBytes');
   requireValidMessage(
-    memoryBytes > 0 && memoryBytes % 4096 === 0,
+    memoryBytes > 0 && memoryBytes % PAGE_BYTES === 0,
     `memory of ${memoryBytes} bytes`,
   );
   json(launchJson ?? '{}');
@@ -165,7 +166,7 @@ export function decodeParameters(
     transferId: requireWholeNumber(request.transferId, 'transferId'),
     epoch: requireWholeNumber(request.epoch, 'epoch'),
     memoryBytes,
-    pageBytes: 4096,
+    pageBytes: PAGE_BYTES,
     machine,
     launchJson: launchJson ?? '{}',
     maxDowntimeMs: requireWholeNumber(request.maxDowntimeMs, 'maxDowntimeMs'),

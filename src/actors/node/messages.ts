@@ -9,7 +9,7 @@ import type {
   MigrateOptions,
   MigrationReceipt,
 } from '../../api.ts';
-import type { Guest, GuestDescription, WorkloadReport } from '../../ports/hypervisor.ts';
+import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -20,6 +20,7 @@ import type { DestinationResult } from '../../protocols/migration/destination.ts
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
+import type { DescriptionForMigration } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { ClaimEvent } from './custody/claims.ts';
 import type { ReleasedVmMessage } from './custody/released-vms.ts';
@@ -46,7 +47,7 @@ export interface MigrateCommand {
 export interface GuestDescribed {
   readonly type: 'described';
   readonly migrationId: string;
-  readonly described: Outcome<GuestDescription>;
+  readonly described: Outcome<DescriptionForMigration>;
 }
 
 /**

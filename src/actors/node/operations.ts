@@ -1,6 +1,5 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 
-import type { GuestDescription } from '../../ports/hypervisor.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
 import { MEMORY_BLOCKS_FEATURE } from '../../protocols/vmm/memory-blocks.ts';
@@ -8,6 +7,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { newDigestKey } from '../ids.ts';
 import {
   buildMigrationParameters,
+  type DescriptionForMigration,
   describeForMigration,
   firstRoundBytesOf,
 } from '../migration/parameters.ts';
@@ -54,7 +54,7 @@ export class OperatorCommands {
       mayGoDirect: () => host.view.flags.evaluateAndRecord('direct-memory', migrationId),
       namesMemoryBlocks: !links.lacksFeature(command.options.to, MEMORY_BLOCKS_FEATURE),
     };
-    const onDescribed = context.completion<GuestDescription>((described) => {
+    const onDescribed = context.completion<DescriptionForMigration>((described) => {
       return { type: 'described', migrationId, described };
     });
     context.effect(() => describeForMigration(guest, request, host, onDescribed));

@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../../api.ts';
-import type { Guest, GuestDescription } from '../../../ports/hypervisor.ts';
+import type { Guest } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
@@ -21,6 +21,7 @@ import {
 } from '../../../util/errors.ts';
 import {
   buildMigrationParameters,
+  type DescriptionForMigration,
   describeForMigration,
   firstRoundBytesOf,
 } from '../../migration/parameters.ts';
@@ -250,7 +251,7 @@ function checkSourceVm(
   links: LinkTable,
   done: Completion<SourceCheckResult>,
 ): void {
-  const preflightDescribedGuest: Completion<GuestDescription> = (described) => {
+  const preflightDescribedGuest: Completion<DescriptionForMigration> = (described) => {
     if (!described.ok) return done(described);
     const parameters = buildMigrationParameters(
       { migrationId: id, transferId: 0, epoch: 0 },

@@ -1,0 +1,65 @@
+/** Migrations from a host that allows post-copy by default. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import {
+  buildMigrationParameters,
+  describeForMigration,
+} from '../../src/actors/migration/parameters.ts';
+import type { MigrateOptions } from '../../src/api.ts';
+import type { DiskDescription, Guest } from '../../src/ports/hypervisor.ts';
+import type { StorageHandover } from '../../src/ports/storage-handover.ts';
+import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
+
+const HOST = { allowPostcopy: true, resumeGraceMs: 0 };
+const COPIED_DISK = { name: 'vda', format: 'raw', sizeBytes: PAGE_BYTES, usedBytes: 0 };
+
+/** Like a QEMU with shared RAM, it takes the direct path unless post-copy is allowed. */
+function guestWith(disks: readonly DiskDescription[], cache: 'none' | 'unsafe'): Guest {
+  const memory = { memoryBytes: PAGE_BYTES, pageBytes: PAGE_BYTES };
+  const description = { kind: 'qemu', name: 'db', ...memory, machine: {}, launch: {} } as const;
+  const describe: Guest['describe'] = ({ mayPostcopy }, done) =>
+    done(succeeded({ ...description, disks, launch: { path: mayPostcopy ? 'stream' : 'direct' } }));
+  const check: StorageHandover['check'] = ({ allowPostcopy }, done) =>
+    done(
+      allowPostcopy && cache === 'unsafe'
+        ? failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'cache=unsafe'))
+        : succeeded(undefined),
+    );
+  return { description, describe, handover: { check } } as unknown as Guest;
+}
+
+/** The data path and whether post-copy is allowed, or else why the migration is refused. */
+function planOf(guest: Guest, options: MigrateOptions = { to: 'b' }): string {
+  let plan = 'no answer';
+  describeForMigration(guest, options, HOST, (described) => {
+    assert.ok(described.ok);
+    const name = { migrationId: 'm1', transferId: 1, epoch: 1 };
+    const built = buildMigrationParameters(name, described.value, options, HOST);
+    if (!built.ok) plan = built.error.message;
+    else {
+      const { launchJson, allowPostcopy } = built.value;
+      guest.handover?.check(built.value, (checked) => {
+        const accepted = `${JSON.parse(launchJson).path}${allowPostcopy ? ', post-copy' : ''}`;
+        plan = checked.ok ? accepted : checked.error.message;
+      });
+    }
+  });
+  return plan;
+}
+
+test("the host's default allows post-copy for a VM whose disks do not rule it out", () => {
+  assert.equal(planOf(guestWith([], 'none')), 'stream, post-copy');
+  assert.equal(planOf(guestWith([], 'none'), { to: 'b', allowPostcopy: false }), 'direct');
+});
+
+test("a VM with a copied disk or with cache=unsafe migrates as if the host's default were off", () => {
+  assert.equal(planOf(guestWith([COPIED_DISK], 'none')), 'direct');
+  assert.equal(planOf(guestWith([], 'unsafe')), 'direct');
+});
+
+test('an operator who asks for post-copy of such a VM is refused', () => {
+  const options = { to: 'b', allowPostcopy: true };
+  assert.match(planOf(guestWith([COPIED_DISK], 'none'), options), /disks are copied/);
+  assert.match(planOf(guestWith([], 'unsafe'), options), /cache=unsafe/);
+});
