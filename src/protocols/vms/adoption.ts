@@ -330,6 +330,13 @@ export function releasedVmRunsError(vm: string, host: string, pid: number): Dwcp
   });
 }
 
+export function releasedVmUnmanagedError(vm: string, host: string, pid: number): DwcpError {
+  const what = `"${vm}" was released, so dwcp no longer manages its process ${pid} on "${host}"`;
+  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', what, {
+    hint: `To stop it, shut its guest down. To manage it again, run on ${host}: dwcp vm adopt ${shellQuote(vm)} --qmp SOCKET`,
+  });
+}
+
 function processLeftRunningError(
   reference: GuestReference,
   cause: DwcpError,

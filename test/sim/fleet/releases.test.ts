@@ -96,6 +96,18 @@ describe('a defined VM that was released', () => {
     assert.ok(isStopping(VM, site.node('b').vms.knowledge), 'it does not fail over');
   });
 
+  it('is named as released by a stop and by a second release, which leave it running', () => {
+    const site = siteWithVm();
+    release(site);
+    const refusals = [
+      site.answer((done) => site.node('b').commands.stop(VM, { force: true }, done)),
+      site.answer<void>((done) => site.node('a').commands.release(VM, done)),
+    ];
+    for (const refused of refusals)
+      assert.match(errorTextOf(refused), /"db" was released.* process \d+ on "a".*vm adopt db/);
+    assertNoHostStarts(site);
+  });
+
   it('does not start while its host is unreachable', () => {
     const site = siteWithVm();
     release(site);

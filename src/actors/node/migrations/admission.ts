@@ -1,6 +1,7 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
 import { countTransfers } from '../../../protocols/migration/transfers.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
+import { releasedVmUnmanagedError } from '../../../protocols/vms/adoption.ts';
 import { hostDrainedError, hostShuttingDownError } from '../../../protocols/vms/errors.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { GuestTable } from '../guests.ts';
@@ -70,6 +71,9 @@ export class MigrationAdmission {
    * an agent that restarts just after a switchover must first hear from the log that it is the owner.
    */
   notManagedError(guestName: string): DwcpError {
+    const released = this.#options.offRecords.releasedProcessOf(guestName);
+    if (released !== null)
+      return releasedVmUnmanagedError(guestName, this.#options.id, released.pid);
     const isArriving = this.#sessions.isReceiving(guestName);
     const what = isArriving
       ? `"${guestName}" is still arriving on this host`
