@@ -11,6 +11,7 @@ import type { SimHost } from '../../world/host.ts';
 import { canCommit } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
+import { declareSnapshots } from '../tasks/disks.ts';
 import { endBrokenPostcopies, pauseAWhile, resume } from '../tasks/monitor.ts';
 import { reconnect } from '../tasks/outages.ts';
 import { defineAgain } from '../tasks/records.ts';
@@ -51,21 +52,26 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
     return custody.findUnresolvedMismatch();
   });
   yield* awaitRestarts(op);
-  yield* demand(op, 'way-out', 90, () => startAll(op, custody));
+  // A command from the time of the faults may remove a host even after the repair.
+  const isHostMissing = (): boolean =>
+    op.agents.some((at) => op.members(at).length < site.world.hosts.length);
+  yield* demand(op, 'way-out', 90, function* () {
+    const obstacle = isHostMissing() ? yield* repairCluster(op) : null;
+    return obstacle ?? (yield* startAll(op, custody));
+  });
   yield* demand(
     op,
     'answers',
     90,
     holds(op, () => unanswered.find()),
   );
-  // A command from the time of the faults may have removed a host only now.
-  if (op.agents.some((at) => op.members(at).length < site.world.hosts.length))
-    yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
+  if (isHostMissing()) yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
   yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   for (const vm of site.unrecordedDisks) {
     yield* defineAgain(op, vm);
     yield* demand(op, 'way-out', 60, () => startAll(op, custody));
   }
+  yield* demand(op, 'way-out', 60, () => declareSnapshots(op));
   if (site.libvirt !== null)
     yield* demand(
       op,

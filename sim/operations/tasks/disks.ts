@@ -86,3 +86,25 @@ export function* nameCurrentDisk(op: Operator, vm: string): Script<SimHost | und
   site.redefinedVms.add(vm);
   return (yield* withConsent(op, at, command)).ok ? host : undefined;
 }
+
+/**
+ * Under PBFT a VM restarts from a shared overlay only if its definition names it, so the manual has
+ * the operator define the VM again after a snapshot. Returns the obstacle, if any.
+ */
+export function* declareSnapshots(op: Operator): Script<string | null> {
+  for (const { name: vm, spec, domain } of op.site.vms) {
+    const process = op.site.copies.of(vm)[0]?.process;
+    const top = process?.block.images[0];
+    if (spec.kind !== 'qemu' || domain !== undefined || !process || !top) continue;
+    if (!top.path.startsWith(SHARED_VOLUME) || spec.sharedDisks.includes(top.path)) continue;
+    if (op.status(process.simHost)?.consensus?.engine !== 'pbft') continue;
+    const [at = process.simHost] = otherVoters(op, process.simHost);
+    const defined = yield* withConsent(op, at, {
+      type: 'define',
+      vm,
+      spec: withDisk(spec, top, true),
+    });
+    if (!defined.ok) return `${vm} cannot be defined with ${top.path}: ${errorTextOf(defined)}`;
+  }
+  return null;
+}
