@@ -125,6 +125,8 @@ class ReceiveCore {
   // AdmitPage for all pages of the block that starts at `first`, or else for none. It needs no
   // memory for each page, so the unused RAM of a large VM costs none.
   bool AdmitBlock(uint64_t first, uint64_t seq);
+  // See PageTable::ExpectWrites.
+  void ExpectWrites(uint64_t first, uint64_t end) { versions_.ExpectWrites(first, end); }
   // Call once the chunk is written. It is then acknowledged, and its credit is returned.
   void MarkWritten(uint64_t seq);
   // Whether chunk `seq` has already been received: it is written, or is being written.

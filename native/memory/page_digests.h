@@ -37,6 +37,11 @@ class PageDigests {
       table_->inverted[page] = ~digest;
     }
   }
+  // See PageTable::ExpectWrites.
+  void ExpectWrites(uint64_t first, uint64_t end) {
+    if (table_->is_final.load(std::memory_order_relaxed)) return;
+    table_->inverted.ExpectWrites(first, end);
+  }
   uint64_t size() const { return table_->inverted.size(); }
 
  private:

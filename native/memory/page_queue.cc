@@ -40,7 +40,7 @@ void PageQueue::Push(const std::vector<Page>& pages, Buffer* buffer) {
   std::lock_guard<std::mutex> lock(mutex_);
   for (const Page& page : pages) {
     // Even storing null would allocate the entries of all unused RAM.
-    if (bytes_of_[page.number] != page.bytes) {
+    if (page.bytes != nullptr || bytes_of_[page.number] != nullptr) {
       __atomic_store_n(&bytes_of_[page.number], page.bytes, __ATOMIC_RELEASE);
     }
     waiting_.push_back(page.number);

@@ -3,6 +3,7 @@
 #pragma once
 #include <sys/mman.h>
 
+#include <algorithm>
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>
@@ -25,6 +26,17 @@ class PageTable {
   // Unlike assigning zero, this allocates nothing.
   void Reset(uint64_t page) {
     if (values_[page] != T{}) values_[page] = T{};
+  }
+  // Call before reading entries that will then be written. A first read would map the kernel's page
+  // of zeros, and replacing that interrupts every core on which this process runs.
+  void ExpectWrites(uint64_t first, uint64_t end) {
+    constexpr uint64_t kPerMemoryPage = std::max<size_t>(1, 4096 / sizeof(T));
+    for (uint64_t page = first; page < end; page += kPerMemoryPage - page % kPerMemoryPage) {
+      // This changes nothing, but faults as a write.
+      unsigned char zero = 0;
+      __atomic_compare_exchange_n(reinterpret_cast<unsigned char*>(&values_[page]), &zero, 0, false,
+                                  __ATOMIC_RELAXED, __ATOMIC_RELAXED);
+    }
   }
   uint64_t size() const { return size_; }
   // For a hash table. Its first uses would otherwise each wait for two page faults.

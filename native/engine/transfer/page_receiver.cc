@@ -73,6 +73,8 @@ uint32_t PageReceiver::WriteRunIfNewer(uint64_t seq, uint64_t first, uint64_t en
     ClearRun(first, end);
     return kStripePages;
   }
+  core_.ExpectWrites(first, end);
+  if (!zero) digests_.ExpectWrites(first, end);
   for (uint64_t page = first; page < end; page++) {
     const uint64_t start = page;
     while (page < end && Admit(page, seq)) page++;

@@ -251,6 +251,7 @@ ssize_t PageReceiver::ReadInPlace(int socket, const FrameHeader& header, const M
   const uint64_t stripe_end = (first / kStripePages + 1) * kStripePages;
   const uint64_t limit = std::min(stripe_end, page_at(runs.end_of(runs.count - 1)));
   std::lock_guard<std::mutex> lock(StripeOfRun(first, limit));
+  core_.ExpectWrites(first, limit);
   uint64_t end = first;
   while (end < limit && core_.IsNewer(end, header.seq)) end++;
   if (end == first) return recv(socket, nullptr, kPageBytes - offset % kPageBytes, MSG_TRUNC);
