@@ -24,7 +24,11 @@ export function addAgentCommand(
     .option('--config <file>', `YAML configuration (${CONFIG_DEFAULT_HELP})`)
     .action(async (options: Partial<AgentOptions>) => {
       const config = requireConfigFile(options.config);
-      const { runInForeground } = await import('../foreground-agent.ts');
+      await import('../agent-dependencies.ts');
+      const { importPrecompiled } = await import('../precompiled-import.ts');
+      const [{ runInForeground }] = await importPrecompiled(() =>
+        Promise.all([import('../foreground-agent.ts'), loadLibrary()]),
+      );
       await runInForeground({ ...options, config }, load);
     });
 }
