@@ -84,13 +84,23 @@ function headlineDetails({ commit, machine, results }) {
   return ['## Figures', '', head, '', ...sections].join('\n');
 }
 
-function floorTable({ floor }) {
+function floorTable({ floor, details: [downtime] }) {
+  const sentences = [
+    floorSentence('[The floor](#the-floor) takes', floor),
+    floorSentence("[The floor](#the-floor)'s downtime is", downtime.floor),
+  ].flat();
+  if (sentences.length === 0) return [];
+  const rows = (floor?.measured.steps ?? []).map((step) =>
+    row([step.name, spread(step.samples, 1)]),
+  );
+  const table = rows.length === 0 ? [] : ["| the floor's work | ms |", '|---|--:|', ...rows, ''];
+  return [...sentences, '', ...table];
+}
+
+function floorSentence(subject, floor) {
   if (!floor?.measured) return [];
-  const { samples, ratio, steps = [] } = floor.measured;
-  const sentence = `[The floor](#the-floor) takes ${spread(samples, 1)} ms, and dwcp ${precise(ratio.median)} times as long.`;
-  if (steps.length === 0) return [sentence, ''];
-  const rows = steps.map((step) => row([step.name, spread(step.samples, 1)]));
-  return [sentence, '', "| the floor's work | ms |", '|---|--:|', ...rows, ''];
+  const { samples, ratio } = floor.measured;
+  return [`${subject} ${spread(samples, 1)} ms, and dwcp ${precise(ratio.median)} times as long.`];
 }
 
 function targetTable(targets) {

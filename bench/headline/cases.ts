@@ -63,11 +63,15 @@ export interface Peer extends Setting {
   readonly tunings: readonly { readonly name: string; readonly tuning: QemuTuning }[];
 }
 
+export type FloorFigure = 'runningMs' | 'downtimeMs';
+
 /** A program that does only the unavoidable work, or a part of it. */
 export interface FloorSide extends Setting {
   readonly costs: readonly FloorCost[];
   /** What this adds to the part before. */
   readonly step: string;
+  /** The figures for which it is a lower bound. */
+  readonly bounds: readonly FloorFigure[];
 }
 
 export type Contender = Ours | Peer | FloorSide;
@@ -92,6 +96,10 @@ export const SERVER_RATIO_MAX = 0.2;
 const GIGABIT: Link = { bitsPerSec: 1e9, limitedBy: 'shaper' };
 export const SERVER = 'Debian with PostgreSQL, 1 GiB of private RAM that is mostly page cache';
 export const STORAGE = 'a shared disk that is reached over another path';
+
+export function hasSharedRam({ guest }: Contender): boolean {
+  return guest === 'shared' || guest === 'key-value';
+}
 
 export function caseOf(name: CaseName, workload: Workload): Case {
   return { name, matches: MATCHES[name](workload).map(withOwnAgents) };

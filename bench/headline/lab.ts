@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { STREAM_DOWNTIME_LIMIT_MS } from '../../src/protocols/vmm/source/prepare.ts';
 import { assert } from '../../src/util/assert.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
 import { migrateWithBaseline } from '../migration/floor-run.ts';
@@ -24,6 +25,7 @@ import {
   type Contender,
   ENCRYPTIONS,
   type Encryption,
+  hasSharedRam,
   keyOf,
   type Link,
   type Ours,
@@ -153,7 +155,11 @@ function sideOf(
   const named = { key: keyOf(side), isOnce: side.isOnce ?? false };
   if ('costs' in side) {
     const way = { costs: side.costs, ramDirectory: hasSharedRam(side) ? ramDirectory(plan) : null };
-    const migrate = async () => migrateWithBaseline(await next(), way);
+    // A floor for downtime needs a low limit, because it uses all that it is allowed.
+    const maxDowntimeMs = side.bounds.includes('downtimeMs')
+      ? STREAM_DOWNTIME_LIMIT_MS
+      : DOWNTIME_LIMIT_MS;
+    const migrate = async () => migrateWithBaseline({ ...(await next()), maxDowntimeMs }, way);
     return { ...named, candidates: [{ name: side.name, migrate }] };
   }
   if ('isHeld' in side) {
@@ -166,10 +172,6 @@ function sideOf(
     migrate: async () => migrateWithQemu(await next(), { ...tuning, ...tls }),
   }));
   return { ...named, candidates };
-}
-
-function hasSharedRam({ guest }: Contender): boolean {
-  return guest === 'shared' || guest === 'key-value';
 }
 
 function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHosts {

@@ -62,7 +62,10 @@ function matchResult(
     return sideResult(`${name}: ${what}`, unit, false, samples, peerResults);
   };
   const total = figure(match.work, 'ms', (migration) => migration.runningMs);
-  const downtime = figure('downtime', 'ms', (migration) => migration.downtimeMs);
+  const downtime = {
+    ...figure('downtime', 'ms', (migration) => migration.downtimeMs),
+    floor: floorOf('downtimeMs', match.ours, ours, sides),
+  };
   const growth = growthOf(ours, small, furtherBytes);
   const targets: Target[] = [
     ...peers.flatMap(({ name: peer, ratioMax }, index) => {
@@ -130,7 +133,7 @@ function matchResult(
       .filter(({ failures }) => failures > 0)
       .map((peer) => alone(`failed migrations of ${peer.name}`, 'migrations', [peer.failures])),
   ];
-  return { ...total, targets, floor: floorOf(match.ours, ours, sides), details };
+  return { ...total, targets, floor: floorOf('runningMs', match.ours, ours, sides), details };
 }
 
 /** Uses the first round, which follows the small VM on the same agents. Empty without that VM. */

@@ -3,14 +3,24 @@
  * migration with dwcp's guarantees can avoid.
  */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { closeSync, ftruncateSync, openSync, readFileSync, rmSync } from 'node:fs';
+import {
+  closeSync,
+  constants,
+  ftruncateSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeSync,
+} from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
+import { ANNOUNCE_SELF_ARGUMENTS } from '../../src/protocols/vmm/settings.ts';
 import { assert } from '../../src/util/assert.ts';
 import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { ProcessMeter } from './process-meter.ts';
 import { type VmMigration, type VmRun, withSource } from './qemu-run.ts';
 import { type BenchVm, killVm, launchVm, type VmHandle } from './qemu-vm.ts';
@@ -18,9 +28,10 @@ import { FirstPageWatch } from './timeline.ts';
 
 /**
  * Without `guest`, the VM is paused before the clock starts. Without `start`, the destination QEMU
- * is started before then.
+ * is started before then. Without `switchover`, the clock stops when the destination has loaded the
+ * VM, which resumes only after every byte has been compared.
  */
-export type FloorCost = 'compression' | 'hash' | 'encryption' | 'guest' | 'start';
+export type FloorCost = 'compression' | 'hash' | 'encryption' | 'guest' | 'start' | 'switchover';
 
 export interface FloorWay {
   readonly costs: readonly FloorCost[];
@@ -29,6 +40,8 @@ export interface FloorWay {
 }
 
 const MIGRATION_TIMEOUT_MS = 300_000;
+/** Each must be on disk before the next is written: the source's, the destination's and the log's. */
+const SWITCHOVER_RECORDS = ['frozen', 'arrived', 'commit'];
 
 /** One of the floor's two processes. They take numbers, and answer in lines. */
 class FloorProcess {
@@ -79,10 +92,6 @@ interface FloorParticipants {
   readonly uri: string;
 }
 
-/**
- * The clock stops when the destination has loaded the VM. Its memory is then compared with the
- * source's, and only then does it resume.
- */
 export async function migrateWithBaseline(run: VmRun, way: FloorWay): Promise<VmMigration> {
   const { vm, hosts, directory, name } = run;
   const isShared = way.ramDirectory !== null;
@@ -114,6 +123,8 @@ export async function migrateWithBaseline(run: VmRun, way: FloorWay): Promise<Vm
       const limits = { 'max-bandwidth': 0, 'downtime-limit': run.maxDowntimeMs };
       await source.qmp.ask('migrate-set-parameters', limits);
       const sourceRam = ramOf(source, vm);
+      const resumesFirst = way.costs.includes('switchover');
+      const log = openLog(join(directory, `${name}.log`), cleanUps);
       const launch = destinationOf(participants, way, cleanUps);
       const early = way.costs.includes('start') ? null : await launch();
       await observer.before();
@@ -131,22 +142,28 @@ export async function migrateWithBaseline(run: VmRun, way: FloorWay): Promise<Vm
       );
       const startedAt = performance.now();
       firstPage.expect();
+      if (resumesFirst) writeSync(log, 'prepare', 0);
       if (isShared) sender.tell(...sourceRam);
       const begun = isShared ? null : source.qmp.ask('migrate', { uri: `unix:${streamPath}` });
       const [target] = await Promise.all([early ?? launch(), begun]);
       meter.join('destinationQemu', target.running.process.pid);
-      const wireBytes = await (isShared ? switchOver(participants) : sender.answer().then(Number));
+      const wireBytes = await (isShared
+        ? sendLastRound(participants)
+        : sender.answer().then(Number));
       await Promise.race([target.migrationEnded, sender.ended]);
-      const loadedAt = performance.now();
+      // If the load failed, the VM never resumes, and `check` reports that.
+      if (resumesFirst) await Promise.race([commitAndResume(log, target), sender.ended]);
+      const arrivedAt = performance.now();
       const [cpuMs, loads] = [meter.cpuMs(), meter.hostLoads()];
-      await check(receiver, sourceRam, target, vm);
+      await check(participants, sourceRam, target, resumesFirst);
       await killVm(source.running);
-      await target.qmp.ask('cont');
-      const { fault } = await observer.after();
-      assert(fault === null, `the floor leaves the guest as it was: ${fault}`);
-      const runningMs = loadedAt - startedAt;
-      const downtimeMs = loadedAt - Math.max(startedAt, source.pausedAtMs());
-      const timeline = firstPage.timeline(runningMs, downtimeMs, runningMs);
+      if (!resumesFirst) await target.qmp.ask('cont');
+      const seen = await observer.after();
+      assert(seen.fault === null, `the floor leaves the guest as it was: ${seen.fault}`);
+      const runningMs = arrivedAt - startedAt;
+      const pauseMs = arrivedAt - Math.max(startedAt, source.pausedAtMs());
+      const downtimeMs = resumesFirst ? seen.downtimeMs : pauseMs;
+      const timeline = firstPage.timeline(runningMs, pauseMs, runningMs);
       const times = { runningMs, wholeMs: runningMs, totalMs: runningMs, downtimeMs, timeline };
       const bytes = { wireBytes, memoryBytes: vm.memoryBytes, indexedBytes: 0, referencedBytes: 0 };
       return { ...times, ...bytes, cpuMs, wholeCpuMs: cpuMs, loads, agentBytes: 0 };
@@ -195,7 +212,7 @@ function destinationOf(
 }
 
 /** For shared RAM: QEMU pauses the VM, and sends its devices after the last page. Returns the bytes sent. */
-async function switchOver({ source, sender, uri }: FloorParticipants): Promise<number> {
+async function sendLastRound({ source, sender, uri }: FloorParticipants): Promise<number> {
   await sender.answer();
   await source.qmp.ask('migrate', { uri });
   await Promise.race([source.awaitsSwitchover, sender.ended]);
@@ -205,18 +222,35 @@ async function switchOver({ source, sender, uri }: FloorParticipants): Promise<n
   return wireBytes;
 }
 
+/** Each write overwrites a block that is already on disk, which is the cheapest way to be durable. */
+function openLog(path: string, cleanUps: (() => unknown)[]): number {
+  const log = openSync(path, constants.O_WRONLY | constants.O_CREAT | constants.O_DSYNC);
+  cleanUps.push(() => closeSync(log));
+  writeSync(log, Buffer.alloc(PAGE_BYTES));
+  return log;
+}
+
+async function commitAndResume(log: number, { qmp, resumed }: VmHandle): Promise<void> {
+  for (const record of SWITCHOVER_RECORDS) writeSync(log, record, 0);
+  const commands = [qmp.ask('cont'), qmp.ask('announce-self', ANNOUNCE_SELF_ARGUMENTS)];
+  // The race ends at the resume, unless QEMU refuses a command before that.
+  await Promise.race([resumed, Promise.all(commands).then(() => resumed)]);
+}
+
 async function check(
-  receiver: FloorProcess,
+  { run: { vm }, sender, receiver }: FloorParticipants,
   sourceRam: Ram,
   target: VmHandle,
-  vm: BenchVm,
+  hasResumed: boolean,
 ): Promise<void> {
   const { status } = await target.qmp.ask<{ readonly status: string }>('query-migrate');
   if (status !== 'completed')
     throw new DwcpError('ERR_DWCP_GUEST_FAILED', `the floor's destination is ${status}`);
   receiver.tell(...sourceRam, ...ramOf(target, vm));
-  const different = await receiver.answer();
-  assert(different === '0', `the floor's memory arrived: ${different} pages differ`);
+  if (hasResumed) sender.tell(...sourceRam);
+  const answer = await receiver.answer();
+  if (hasResumed) assert(answer === (await sender.answer()), "the floor's digests are equal");
+  else assert(answer === '0', `the floor's memory arrived: ${answer} pages differ`);
 }
 
 type Ram = readonly [pid: number, address: bigint];

@@ -16,7 +16,7 @@ test('every step of the baseline (floor) benchmark migrates a VM intact', {
   const { results } = await headlineBench.run({ quick: true, settings, onProgress });
   assert.deepEqual(
     results.map(({ floor }) => floor?.measured?.steps?.length),
-    [5, 5, 4],
+    [6, 6, 5],
   );
   assert.deepEqual(
     lines.filter((line) => /floor.*: failed/.test(line)),

@@ -143,7 +143,12 @@ test("a benchmark reports dwcp's ratio to the best-case baseline per run, withou
     max: 2000,
     ratio: { samples: [1.2, 1.2, 3], median: 1.2 },
   });
-  assert.deepEqual({ ...result, floor: null }, caseResult(of, { sides: others, small: [] }, 0));
+  const withoutFloors = {
+    ...result,
+    floor: null,
+    details: result.details?.map((detail) => ({ ...detail, floor: null })),
+  };
+  assert.deepEqual(withoutFloors, caseResult(of, { sides: others, small: [] }, 0));
   const [time = '', downtime = ''] = verdictsWithFloor(result);
   assert.match(time, /^MISSED .*; dwcp is 20 % above the floor of 1000 ms$/);
   assert.doesNotMatch(downtime, /floor/);
@@ -156,10 +161,34 @@ test("a benchmark's best-case baseline includes compression and encryption only 
       .map((floor) => `${name}: ${floor.costs.join(' ')}`),
   );
   assert.deepEqual(costs, [
-    'real-guest: compression hash encryption guest start',
-    'private-ram: hash encryption guest start',
-    'encrypted: hash encryption guest start',
-    'unencrypted: hash guest start',
+    'real-guest: compression hash encryption guest start switchover',
+    'private-ram: hash encryption guest start switchover',
+    'encrypted: hash encryption guest start switchover',
+    'unencrypted: hash guest start switchover',
+    'server-max-bandwidth: hash encryption guest start switchover',
+  ]);
+});
+
+test('a floor counts only for the figures that it bounds, and a missed downtime names its own floor', () => {
+  const summary = (['private-ram', 'encrypted', 'server-max-bandwidth'] as const).map((name) => {
+    const of = caseOf(name, { ...WORKLOAD, encryptions: ['on'] });
+    const [{ ours, peers } = assert.fail()] = of.matches;
+    const runsOf = (side: Contender, runningMs: number, downtimeMs: number): SideRuns => {
+      const moves = [fakeMigration(runningMs, downtimeMs)];
+      return { key: keyOf(side), name: side.name, moves, failures: 0 };
+    };
+    const sides = [
+      runsOf(ours, 1500, 120),
+      ...peers.map(({ peer }) => runsOf(peer, 1000, 50)),
+      ...floorsOf(ours, 'on').map((floor) => runsOf(floor, 1000, 60)),
+    ];
+    const lines = verdictsWithFloor(caseResult(of, { sides, small: [] }, 0));
+    return lines.map((line) => /\d+ % above the floor of \d+/.exec(line)?.[0] ?? null);
+  });
+  assert.deepEqual(summary, [
+    ['50 % above the floor of 1000', null],
+    ['50 % above the floor of 1000', '100 % above the floor of 60'],
+    [null, '100 % above the floor of 60'],
   ]);
 });
 

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "crypto/gcm.h"
+#include "memory/page_digester.h"
 #include "memory/region.h"
 
 namespace dwcp::floor {
@@ -26,6 +27,11 @@ struct Plan {
   // Where the destination QEMU listens for what is left of that stream.
   sockaddr_in destination_qemu;
   bool compresses, hashes, encrypts, tracks;
+  // The VM resumes before its memory is compared, which then has to go by the digests.
+  bool resumes_first;
+
+  // Without encryption, only a digest from the source shows that a page was damaged on its way.
+  bool sends_digests() const { return hashes && !encrypts; }
 };
 
 // A frame stays in the processor's cache between the passes over it.
@@ -69,6 +75,18 @@ uint8_t* Buffer(size_t bytes);
 uint8_t* MapFile(const std::string& path, size_t bytes);
 // The keys are fixed, because agreeing on them costs a migration nothing.
 CipherKey FixedKey();
+PageDigester FixedDigester();
+
+// RAM that begins at `address` in a process. With pid 0 it is mapped here.
+struct Ram {
+  pid_t pid;
+  uint8_t* address;
+};
+Ram ReadRamLocation();
+// Returns a frame's worth of `ram`, which is copied to `buffer` unless it is mapped here.
+const uint8_t* ReadFrame(const Ram& ram, uint64_t offset, uint8_t* buffer);
+// One line that stands for the digests of all pages, so that the driver can compare the hosts'.
+std::string Summary(const std::vector<PageDigest>& digests);
 
 // Socket buffers of this size, which the kernel doubles, keep a link of this machine busy.
 constexpr int kSocketBytes = 1 << 20;

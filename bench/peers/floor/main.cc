@@ -11,6 +11,7 @@
 #include <cstring>
 #include <future>
 #include <iostream>
+#include <string_view>
 #include <thread>
 
 #include "floor.h"
@@ -110,6 +111,24 @@ CipherKey FixedKey() {
   return key;
 }
 
+PageDigester FixedDigester() { return PageDigester::Keyed(FixedKey().bytes.data()); }
+
+Ram ReadRamLocation() {
+  return {static_cast<pid_t>(ReadNumber()), reinterpret_cast<uint8_t*>(ReadNumber())};
+}
+
+const uint8_t* ReadFrame(const Ram& ram, uint64_t offset, uint8_t* buffer) {
+  if (ram.pid == 0) return ram.address + offset;
+  const iovec to{buffer, kFrameBytes}, from{ram.address + offset, kFrameBytes};
+  Check(process_vm_readv(ram.pid, &to, 1, &from, 1, 0) == kFrameBytes, "process_vm_readv");
+  return buffer;
+}
+
+std::string Summary(const std::vector<PageDigest>& digests) {
+  const auto* bytes = reinterpret_cast<const char*>(digests.data());
+  return std::to_string(std::hash<std::string_view>{}({bytes, digests.size() * sizeof digests[0]}));
+}
+
 }  // namespace dwcp::floor
 
 int main(int argc, char** argv) {
@@ -134,5 +153,6 @@ int main(int argc, char** argv) {
   plan.hashes = has("hash");
   plan.encrypts = has("encryption");
   plan.tracks = has("guest");
+  plan.resumes_first = has("switchover");
   args[0] == "send" ? Send(plan) : Receive(plan);
 }

@@ -8,26 +8,15 @@
 
 #include "codec/payload_codec.h"
 #include "floor.h"
-#include "memory/page_digester.h"
 #include "memory/page_kernels.h"
 
 namespace dwcp::floor {
 namespace {
 
-// RAM that begins at `address` in a process. With pid 0 it is mapped here.
-struct Ram {
-  pid_t pid;
-  uint8_t* address;
-};
-
-Ram ReadRamLocation() {
-  return {static_cast<pid_t>(ReadNumber()), reinterpret_cast<uint8_t*>(ReadNumber())};
-}
-
 // What the threads share.
 struct Target {
   Ram ram;
-  const PageDigester digester = PageDigester::Random();
+  const PageDigester digester = FixedDigester();
   std::vector<PageDigest> digests;
   std::mutex mutex;
   std::condition_variable has_written;
@@ -46,10 +35,17 @@ class Connection {
       std::unique_lock<std::mutex> lock(target_.mutex);
       target_.has_written.wait(lock, [&] { return target_.batches_written >= header_.after; });
       lock.unlock();
+      const size_t sent_digests = plan_.sends_digests() ? header_.count : 0;
+      ReadAll(fd_, digests_, sent_digests * sizeof digests_[0]);
       if (plan_.encrypts || plan_.compresses || target_.ram.pid != 0) {
         Write(Decode());
       } else {
         ReadInPlace();
+      }
+      // A page that the guest changed on its way comes again. Any other fails the comparison.
+      for (size_t i = 0; i < sent_digests; i++) {
+        PageDigest& digest = target_.digests[header_.pages[i]];
+        if (digest != digests_[i]) digest = kNeverWritten;
       }
       if (!header_.ends_batch) continue;
       lock.lock();
@@ -109,6 +105,7 @@ class Connection {
   GcmContext cipher_;
   Decompressor decompressor_;
   FrameHeader header_{};
+  PageDigest digests_[kFramePages];
   uint8_t* const payload_ = Buffer(2 * kFrameBytes);
   uint8_t* const expanded_ = Buffer(kFrameBytes);
 };
@@ -118,10 +115,8 @@ uint64_t Compare(const Plan& plan, const Target& target, const Ram& source, cons
   uint8_t *const wanted = Buffer(kFrameBytes), *const found = Buffer(kFrameBytes);
   uint64_t different = 0;
   for (uint64_t offset = 0; offset < plan.ram_bytes; offset += kFrameBytes) {
-    for (const auto& [ram, buffer] : {std::pair{source, wanted}, {copy, found}}) {
-      const iovec to{buffer, kFrameBytes}, from{ram.address + offset, kFrameBytes};
-      Check(process_vm_readv(ram.pid, &to, 1, &from, 1, 0) == kFrameBytes, "process_vm_readv");
-    }
+    ReadFrame(source, offset, wanted);
+    ReadFrame(copy, offset, found);
     for (size_t at = 0; at < kFrameBytes; at += kPageBytes) {
       const PageDigest digest = target.digests[(offset + at) / kPageBytes];
       different += std::memcmp(wanted + at, found + at, kPageBytes) != 0 ||
@@ -154,7 +149,8 @@ void Receive(const Plan& plan) {
   }
   RunAll(plan.threads, [&](unsigned i) { connections[i].Run(); });
   const Ram source = ReadRamLocation(), copy = ReadRamLocation();
-  WriteLine(std::to_string(Compare(plan, target, source, copy)));
+  WriteLine(plan.resumes_first ? Summary(target.digests)
+                               : std::to_string(Compare(plan, target, source, copy)));
 }
 
 }  // namespace dwcp::floor

@@ -2,6 +2,7 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include <atomic>
 #include <cstring>
 #include <deque>
 #include <mutex>
@@ -41,6 +42,7 @@ class Connection {
         if (batch_.skips_zeros && IsZeroPage(page.bytes)) continue;
         if (header_.count == kFramePages) SendFrame(false);
         pages_[header_.count] = page.bytes;
+        if (plan_.sends_digests()) digests_[header_.count] = digester_.Digest(page.bytes);
         header_.pages[header_.count++] = page.number;
       }
       SendFrame(true);
@@ -60,8 +62,10 @@ class Connection {
     std::memcpy(header_.nonce, &sent_bytes_, sizeof sent_bytes_);
     const std::vector<iovec> payload = plan_.compresses || plan_.encrypts ? Encode() : InPlace();
     WriteAll(fd_, &header_, sizeof header_, header_.payload_bytes > 0 ? MSG_MORE : 0);
+    const size_t digest_bytes = plan_.sends_digests() ? header_.count * sizeof digests_[0] : 0;
+    WriteAll(fd_, digests_, digest_bytes, MSG_MORE);
     if (header_.payload_bytes > 0) Splice(payload);
-    sent_bytes_ += sizeof header_ + header_.payload_bytes;
+    sent_bytes_ += sizeof header_ + digest_bytes + header_.payload_bytes;
     header_.count = 0;
   }
 
@@ -123,15 +127,32 @@ class Connection {
   const int fd_ = TunedSocket();
   int pipe_[2];
   GcmContext cipher_;
+  const PageDigester digester_ = FixedDigester();
   Compressor compressor_;
   Batch batch_;
   FrameHeader header_{};
   const uint8_t* pages_[kFramePages];
+  PageDigest digests_[kFramePages];
   uint8_t* const copy_ = Buffer(kFrameBytes);
   uint8_t* const ring_ = Buffer(kRingBytes);
   size_t ring_at_ = 0;
   uint64_t sent_bytes_ = 0;
 };
+
+std::vector<PageDigest> DigestAll(const Plan& plan, const Ram& ram) {
+  const PageDigester digester = FixedDigester();
+  std::vector<PageDigest> digests(plan.ram_bytes / kPageBytes);
+  std::atomic<uint64_t> next_page{0};
+  RunAll(plan.threads, [&](unsigned) {
+    uint8_t* const buffer = Buffer(kFrameBytes);
+    for (uint64_t first; (first = next_page.fetch_add(kFramePages)) < digests.size();) {
+      const uint8_t* bytes = ReadFrame(ram, first * kPageBytes, buffer);
+      for (size_t i = 0; i < kFramePages; i++)
+        digests[first + i] = digester.Digest(bytes + i * kPageBytes);
+    }
+  });
+  return digests;
+}
 
 }  // namespace
 
@@ -147,6 +168,7 @@ void Send(const Plan& plan) {
   uint64_t sent_bytes = 0;
   for (const Connection& each : connections) sent_bytes += each.sent_bytes();
   WriteLine(std::to_string(sent_bytes));
+  if (plan.resumes_first) WriteLine(Summary(DigestAll(plan, pages->Nearest(ReadRamLocation()))));
   // Unmapping the RAM and ending the tracking take time that is not the migration's.
   ReadNumber();
 }

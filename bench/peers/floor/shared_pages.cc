@@ -8,6 +8,9 @@
 namespace dwcp::floor {
 namespace {
 
+// A guest that keeps rewriting the same pages may never get below the limit.
+constexpr uint32_t kRoundsMax = 6;
+
 class Shared final : public Pages {
  public:
   explicit Shared(const Plan& plan) : plan_(plan), pending_(plan.ram_bytes / kPageBytes) {}
@@ -44,6 +47,8 @@ class Shared final : public Pages {
     return true;
   }
 
+  Ram Nearest(const Ram&) const override { return {0, ram_}; }
+
  private:
   using Clock = std::chrono::steady_clock;
   enum class Phase { kFirstRound, kResending, kPausing, kPaused };
@@ -59,7 +64,8 @@ class Shared final : public Pages {
     const std::chrono::duration<double> spent = Clock::now() - begun_;
     if (phase_ == Phase::kPausing) {
       phase_ = Phase::kPaused;
-    } else if (spent.count() * written / pages_taken_ > plan_.downtime_seconds) {
+    } else if (spent.count() * written / pages_taken_ > plan_.downtime_seconds &&
+               ++rounds_ < kRoundsMax) {
       phase_ = Phase::kResending;
     } else {
       // This round is sent while QEMU pauses the VM.
@@ -70,12 +76,12 @@ class Shared final : public Pages {
 
   const Plan& plan_;
   PageSet pending_;
-  const uint8_t* ram_ = nullptr;
+  uint8_t* ram_ = nullptr;
   std::unique_ptr<DirtyTracker> tracker_;
   Phase phase_ = Phase::kFirstRound;
   Clock::time_point begun_;
   uint64_t next_ = 0, pages_taken_ = 0;
-  uint32_t batches_ = 0, after_ = 0;
+  uint32_t batches_ = 0, after_ = 0, rounds_ = 0;
 };
 
 }  // namespace
