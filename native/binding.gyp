@@ -43,6 +43,7 @@
         'cache/segment_index.cc',
         # disk
         'binding/disk_binding.cc',
+        'binding/file_binding.cc',
         'binding/storage_binding.cc',
         'disk/disk_contents.cc',
         'disk/disk_reader.cc',

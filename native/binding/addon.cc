@@ -5,6 +5,7 @@
 #include "binding/codec_binding.h"
 #include "binding/disk_binding.h"
 #include "binding/engine/engine_binding.h"
+#include "binding/file_binding.h"
 #include "binding/memory/memory_binding.h"
 #include "binding/process_binding.h"
 #include "binding/qemu_binding.h"
@@ -22,6 +23,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterRdma(env, exports);
   dwcp::RegisterRelay(env, exports);
   dwcp::RegisterDisk(env, exports);
+  dwcp::RegisterFiles(env, exports);
   dwcp::RegisterStorage(env, exports);
   dwcp::RegisterSockets(env, exports);
   dwcp::RegisterProcesses(env, exports);

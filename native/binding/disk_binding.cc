@@ -9,7 +9,6 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
-#include <deque>
 #include <memory>
 #include <mutex>
 #include <string>
@@ -26,7 +25,6 @@
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"
 #include "disk/served_image.h"
-#include "memory/tracking/descriptor.h"
 
 namespace dwcp {
 namespace {
@@ -284,85 +282,6 @@ void DropPages(const Napi::CallbackInfo& info) {
                  [held = Hold(info[1])](Napi::Env env) { return env.Undefined(); });
 }
 
-// JavaScript function inspectFile(fd): returns the file's size and whether it is locked.
-Napi::Value InspectFile(const Napi::CallbackInfo& info) {
-  const int fd = info[0].As<Napi::Number>();
-  struct flock lock = {};
-  lock.l_type = F_WRLCK;
-  Napi::Object facts = Napi::Object::New(info.Env());
-  facts.Set("isLocked", fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK);
-  facts.Set("sizeBytes", static_cast<double>(lseek(fd, 0, SEEK_END)));
-  return facts;
-}
-
-// Appends up to `count` bytes of the file. A read of a file in /proc returns only about a page.
-void Append(int fd, uint64_t offset, uint64_t count, std::vector<uint8_t>* to) {
-  uint8_t piece[64 << 10];
-  while (count > 0) {
-    const ssize_t got =
-        pread(fd, piece, std::min<uint64_t>(count, sizeof piece), static_cast<off_t>(offset));
-    if (got == 0) return;
-    if (got < 0 && errno == EINTR) continue;
-    if (got < 0) throw std::system_error(errno, std::generic_category(), "read");
-    to->insert(to->end(), piece, piece + got);
-    offset += static_cast<uint64_t>(got);
-    count -= static_cast<uint64_t>(got);
-  }
-}
-
-// JavaScript function readPieces(fd, offsets, bytes, done): answers with the pieces in one Buffer.
-void ReadPieces(const Napi::CallbackInfo& info) {
-  const int fd = info[0].As<Napi::Number>();
-  const auto given = info[1].As<Napi::Array>();
-  std::vector<uint64_t> offsets;
-  for (uint32_t i = 0; i < given.Length(); i++) offsets.push_back(ToUint64(given.Get(i)));
-  const uint64_t bytes = ToUint64(info[2]);
-  const auto read = std::make_shared<std::vector<uint8_t>>();
-  const auto run = [fd, offsets, bytes, read] {
-    read->reserve(offsets.size() * std::min<uint64_t>(bytes, 1 << 20));
-    for (const uint64_t offset : offsets) Append(fd, offset, bytes, read.get());
-  };
-  const auto answer = [read](Napi::Env env) -> Napi::Value {
-    return Napi::Buffer<uint8_t>::Copy(env, read->data(), read->size());
-  };
-  RunOnOwnThread(kThreadName, info[3], run, answer);
-}
-
-// JavaScript function skipHole(fd, offset, done).
-void SkipHole(const Napi::CallbackInfo& info) {
-  const int fd = info[0].As<Napi::Number>();
-  const auto offset = std::make_shared<off_t>(static_cast<off_t>(ToUint64(info[1])));
-  const auto run = [fd, offset] {
-    // The size comes first, so that data which is appended meanwhile does not count as a hole.
-    const off_t size = lseek(fd, 0, SEEK_END);
-    off_t end = lseek(fd, *offset, SEEK_DATA);
-    if (end < 0 && errno == ENXIO) end = size;
-    // After any other error the storage cannot tell, and everything counts as data.
-    *offset = std::max(*offset, end);
-  };
-  RunOnOwnThread(kThreadName, info[2], run, [offset](Napi::Env env) -> Napi::Value {
-    return Napi::Number::New(env, static_cast<double>(*offset));
-  });
-}
-
-// JavaScript function syncPaths(paths, done): makes files or directories durable.
-void SyncPaths(const Napi::CallbackInfo& info) {
-  const auto given = info[0].As<Napi::Array>();
-  std::vector<std::string> paths;
-  for (uint32_t i = 0; i < given.Length(); i++) paths.push_back(given.Get(i).As<Napi::String>());
-  RunOnOwnThread(kThreadName, info[1], [paths] {
-    std::deque<Descriptor> files;
-    for (const std::string& path : paths) {
-      files.emplace_back(open(path.c_str(), O_RDONLY | O_CLOEXEC), path.c_str());
-      // With the data of all files under way, the first fsync commits the journal for all.
-      (void)sync_file_range(files.back().fd(), 0, 0, SYNC_FILE_RANGE_WRITE);
-    }
-    for (size_t i = 0; i < files.size(); i++) {
-      if (fsync(files[i].fd()) != 0) Require(errno, paths[i].c_str());
-    }
-  });
-}
-
 }  // namespace
 
 disk::DiskSecret DiskSecretFrom(const Napi::Value& value) {
@@ -384,10 +303,6 @@ void RegisterDisk(Napi::Env env, Napi::Object exports) {
   exports.Set("DiskReader", DiskReaderWrap::Define(env));
   exports.Set("createSparseRegion", Napi::Function::New<CreateSparseRegion>(env));
   exports.Set("dropPages", Napi::Function::New<DropPages>(env));
-  exports.Set("inspectFile", Napi::Function::New<InspectFile>(env));
-  exports.Set("readPieces", Napi::Function::New<ReadPieces>(env));
-  exports.Set("skipHole", Napi::Function::New<SkipHole>(env));
-  exports.Set("syncPaths", Napi::Function::New<SyncPaths>(env));
 }
 
 }  // namespace dwcp

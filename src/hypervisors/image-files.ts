@@ -14,10 +14,9 @@ import {
   statSync,
 } from 'node:fs';
 import { type FileHandle, open, readFile } from 'node:fs/promises';
-import { readAtOffsets, readSizeAndLockState } from '../native.ts';
+import { hashSamples, readSizeAndLockState } from '../native.ts';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
-import { sha256 } from './sha256.ts';
 
 const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
@@ -131,8 +130,8 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
       { length: Math.ceil(sizeBytes / sampleStrideBytes) },
       (_, at) => at * sampleStrideBytes,
     );
-    const samples = await readAtOffsets(handle.fd, offsets, FINGERPRINT_SAMPLE_BYTES);
-    return (await sha256(Buffer.concat([Buffer.from(String(sizeBytes)), samples]))).toString('hex');
+    const hash = await hashSamples(handle.fd, String(sizeBytes), offsets, FINGERPRINT_SAMPLE_BYTES);
+    return hash.toString('hex');
   } finally {
     await handle.close();
   }

@@ -50,10 +50,12 @@ export interface DiskAddon {
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet, done: NativeCallback<void>): void;
   inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
-  readPieces(
+  readWholeFile(fd: number, done: NativeCallback<Buffer>): void;
+  hashSamples(
     fd: number,
+    prefix: string,
     offsets: readonly number[],
-    bytes: number,
+    sampleBytes: number,
     done: NativeCallback<Buffer>,
   ): void;
   skipHole(fd: number, offset: number, done: NativeCallback<number>): void;
@@ -236,16 +238,19 @@ export function readSizeAndLockState(fd: number): ReturnType<DiskAddon['inspectF
   return addon.inspectFile(fd);
 }
 
-/**
- * Reads `bytes` at each offset, or up to the end of the file, and joins the pieces. All reads are one
- * job of one thread, whereas `node:fs` would return to the event loop after each.
- */
-export function readAtOffsets(
+/** All reads are one job of one thread, whereas `node:fs` would return to the event loop after each. */
+export function readWholeFile(fd: number): Promise<Buffer> {
+  return callStorageAsync((done) => addon.readWholeFile(fd, done));
+}
+
+/** The SHA-256 of `prefix` and of `sampleBytes` at each offset, or up to the end of the file. */
+export function hashSamples(
   fd: number,
+  prefix: string,
   offsets: readonly number[],
-  bytes: number,
+  sampleBytes: number,
 ): Promise<Buffer> {
-  return callStorageAsync((done) => addon.readPieces(fd, offsets, bytes, done));
+  return callStorageAsync((done) => addon.hashSamples(fd, prefix, offsets, sampleBytes, done));
 }
 
 /** The end of the hole at `offset`, or `offset` if there is none. Moves the file's position. */

@@ -1,7 +1,7 @@
 /** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
 import { readdirSync, readFileSync, type Stats, statSync } from 'node:fs';
 import { join } from 'node:path';
-import { readAtOffsets } from '../../native.ts';
+import { readWholeFile } from '../../native.ts';
 import { withFile } from '../image-files.ts';
 
 /** The unit of `st_blocks`. */
@@ -40,9 +40,7 @@ export function allocatedBytes(files: readonly MappedFile[]): number | null {
 
 /** The kernel walks all page tables to write this file, which is too slow for the event loop. */
 export async function readSmaps(pid: number): Promise<string> {
-  const text = await withFile(`/proc/${pid}/smaps`, 'r', ({ fd }) =>
-    readAtOffsets(fd, [0], Number.MAX_SAFE_INTEGER),
-  );
+  const text = await withFile(`/proc/${pid}/smaps`, 'r', ({ fd }) => readWholeFile(fd));
   return text.toString('latin1');
 }
 
