@@ -97,6 +97,15 @@ bool SendCore::HasHeldChunks(int stream) const {
   return false;
 }
 
+uint64_t SendCore::OutstandingBytesOn(int stream) const {
+  uint64_t bytes = 0;
+  for (uint64_t seq = cumulative_ + 1; seq < next_; seq++) {
+    const Slot& slot = slots_[seq % kOutstandingMax];
+    if (slot.stream == stream) bytes += slot.bytes;
+  }
+  return bytes;
+}
+
 bool SendCore::Release(uint64_t seq) {
   Slot& slot = at(seq);
   if (slot.state == State::kFree) return false;

@@ -66,6 +66,8 @@ class SendCore {
   uint64_t cumulative() const { return cumulative_; }
   uint64_t next() const { return next_; }
   uint64_t outstanding_bytes() const { return staged_bytes_ - released_bytes_; }
+  // The part of those that `stream` is building or has taken.
+  uint64_t OutstandingBytesOn(int stream) const;
 
  private:
   enum class State : uint8_t { kFree, kBuilding, kReady, kCarried, kHeldBack, kReinject };

@@ -15,10 +15,13 @@ class StagingTarget {
   void SetChunkBytes(uint64_t chunk_bytes) { chunk_bytes_ = chunk_bytes; }
 
   uint64_t bytes() const {
-    const uint64_t threads = peak_rate_ < kFastRate ? 2 : std::max<uint64_t>(2, threads_);
-    const uint64_t least = threads * std::max(kThreadBytes, kThreadChunks * chunk_bytes_);
     const auto stall_bytes = static_cast<uint64_t>(peak_rate_ * kStallUs);
-    return std::max(least, std::min(stall_bytes, kStallBytesMax)) + path_bytes_;
+    return std::max(BusyBytes(), std::min(stall_bytes, kStallBytesMax)) + path_bytes_;
+  }
+  // The limit for each of `streams`. Without one, a stream whose receiver waits for a core would
+  // collect most of bytes(), and its chunks would leave the cache before they are read.
+  uint64_t BytesPerStream(uint64_t streams) const {
+    return std::max(kThreadChunks * chunk_bytes_, BusyBytes() / streams) + path_bytes_;
   }
   // How many I/O threads serve the link's streams.
   void SetThreads(uint64_t threads) { threads_ = threads; }
@@ -39,6 +42,11 @@ class StagingTarget {
   }
 
  private:
+  uint64_t BusyBytes() const {
+    const uint64_t threads = peak_rate_ < kFastRate ? 2 : std::max<uint64_t>(2, threads_);
+    return threads * std::max(kThreadBytes, kThreadChunks * chunk_bytes_);
+  }
+
   // What keeps one thread at each end busy. Below 1 GB/s, two threads suffice.
   static constexpr uint64_t kThreadBytes = 3 << 20, kThreadChunks = 2;
   static constexpr double kFastRate = 1000;

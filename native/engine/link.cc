@@ -302,7 +302,8 @@ void Link::KickOne() {
   if (HasSingleStreamSender()) streams_.front()->Arm();
   for (size_t tried = 0; tried < streams_.size(); tried++) {
     Stream* stream = streams_[kick_turn_++ % streams_.size()];
-    if (stream->armed()) continue;
+    const auto may_pull = [stream](const auto& sender) { return sender->MayPull(stream); };
+    if (stream->armed() || std::none_of(senders_.begin(), senders_.end(), may_pull)) continue;
     stream->Arm();
     return;
   }

@@ -63,6 +63,7 @@ class Link {
   uint64_t window_bytes() const { return window_bytes_; }
   uint32_t chunk_bytes() const { return chunk_bytes_; }
   const StreamShare& stream_share() const { return stream_share_; }
+  uint64_t bytes_per_stream() const { return staging_target_.BytesPerStream(streams_.size()); }
   BufferPool& pool() { return pool_; }
   std::vector<Stream*>& streams() { return streams_; }
   LinkCounters& counters() { return counters_; }

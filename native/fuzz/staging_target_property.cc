@@ -8,12 +8,16 @@ namespace {
 
 constexpr uint64_t kMiB = 1 << 20;
 
-// The bytes in flight after one tick at `rate` bytes per microsecond.
-uint64_t InFlight(uint64_t threads, uint64_t rate, uint64_t rtt_us = 0) {
+// The target after one tick at `rate` bytes per microsecond.
+dwcp::StagingTarget Measured(uint64_t threads, uint64_t rate, uint64_t rtt_us = 0) {
   dwcp::StagingTarget target(kMiB);
   target.SetThreads(threads);
   target.Measure(20000, rate * 20000, rtt_us);
-  return target.bytes();
+  return target;
+}
+
+uint64_t InFlight(uint64_t threads, uint64_t rate, uint64_t rtt_us = 0) {
+  return Measured(threads, rate, rtt_us).bytes();
 }
 
 }  // namespace
@@ -25,6 +29,10 @@ int main() {
     DWCP_CHECK(InFlight(threads, 1500) >= 1500 * 8000, "a fast link outlasts two time slices");
     DWCP_CHECK(InFlight(threads, 5000) >= 2 * threads * kMiB, "each thread has two chunks");
     DWCP_CHECK(InFlight(threads, 125, 100000) >= 2 * 125 * 100000, "a long path is kept full");
+    DWCP_CHECK(Measured(threads, 5000).BytesPerStream(2 * threads + 2) == 2 * kMiB,
+               "a stream on a short path holds two chunks");
+    DWCP_CHECK(Measured(threads, 125, 100000).BytesPerStream(128) >= 2 * 125 * 100000,
+               "any one stream may fill a long path");
   }
   DWCP_CHECK(InFlight(2, 12500) <= 24 * kMiB, "a small host's buffers fit in a processor's cache");
   std::printf("staging_target_property: hosts=%d\n", hosts);

@@ -12,6 +12,15 @@ bool Sender::MayPull() {
   return !EncodesAhead() && HasWork() && HasCapacity();
 }
 
+bool Sender::MayPull(const Stream* stream) {
+  if (!MayPull() || (one_stream_ && stream != link_->streams().front())) return false;
+  if (core_.has_reinjection() || !ready_.empty()) return true;
+  // Only a socket makes pages queue in memory that the receiver has yet to read.
+  if (!sends_pages() || one_stream_ || stream->by_rdma()) return true;
+  const uint64_t bytes = kChunkFrameOverhead + link_->chunk_bytes();
+  return core_.OutstandingBytesOn(stream->id()) + bytes <= link_->bytes_per_stream();
+}
+
 bool Sender::IsBlockedByWindow() {
   if (failed_) return false;
   if (core_.has_reinjection()) return true;
@@ -24,8 +33,7 @@ bool Sender::HasCapacity() const {
 }
 
 Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
-  if (!MayPull()) return nullptr;
-  if (one_stream_ && stream != link_->streams().front()) return nullptr;
+  if (!MayPull(stream)) return nullptr;
   if (const uint64_t seq = core_.PullReinjection(stream->id())) {
     *reinjected = true;
     Buffer* again = staged_[seq % kOutstandingMax];

@@ -65,6 +65,8 @@ class Sender {
   Buffer* Pull(Stream* stream, bool* reinjected);
   // Whether Pull has a chunk to return.
   bool MayPull();
+  // Whether it has one for this stream of the link.
+  bool MayPull(const Stream* stream);
   void LimitOutstanding(uint64_t bytes) { core_.LimitOutstanding(bytes); }
   virtual void Tick(uint64_t) {}
   // Unacknowledged bytes that may be waiting for the peer's storage, and so leave the link idle.
