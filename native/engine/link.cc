@@ -181,6 +181,7 @@ bool Link::WakeUntunedStreams() {
   bool found = false;
   for (Stream* stream : streams_) {
     if (stream->tuning.last_chunk_change == tuning_progress_.number() || stream->writes()) continue;
+    if (!MayPull(stream)) continue;
     if (!stream->armed()) stream->Arm();
     found = true;
   }
@@ -284,6 +285,11 @@ bool Link::MayPull() {
                      [](const auto& sender) { return sender->MayPull(); });
 }
 
+bool Link::MayPull(const Stream* stream) {
+  return std::any_of(senders_.begin(), senders_.end(),
+                     [stream](const auto& sender) { return sender->MayPull(stream); });
+}
+
 // A worker that is woken in vain takes the engine's lock from the I/O threads.
 void Link::KickEncoders() {
   const auto encodes_ahead = [](const auto& sender) { return sender->EncodesAhead(); };
@@ -302,8 +308,7 @@ void Link::KickOne() {
   if (HasSingleStreamSender()) streams_.front()->Arm();
   for (size_t tried = 0; tried < streams_.size(); tried++) {
     Stream* stream = streams_[kick_turn_++ % streams_.size()];
-    const auto may_pull = [stream](const auto& sender) { return sender->MayPull(stream); };
-    if (stream->armed() || std::none_of(senders_.begin(), senders_.end(), may_pull)) continue;
+    if (stream->armed() || !MayPull(stream)) continue;
     stream->Arm();
     return;
   }

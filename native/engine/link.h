@@ -229,6 +229,7 @@ class Link {
   } interval_;
   uint64_t starved_pulls_ = 0;  // pulls that found no chunk although the window was open
   bool MayPull();
+  bool MayPull(const Stream* stream);
   bool WakeUntunedStreams();
   // Whether some transfer is restricted to the oldest stream (Sender::UseOneStream).
   bool HasSingleStreamSender() const;

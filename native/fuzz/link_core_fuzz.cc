@@ -94,6 +94,10 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
         break;
       }
     }
+    uint64_t bytes_on_streams = 0;
+    for (int stream = 0; stream < 4; stream++)
+      bytes_on_streams += sender.OutstandingBytesOn(stream);
+    Require(bytes_on_streams == sender.outstanding_bytes());
     Require(sender.cumulative() < sender.next());
     Require(sender.next() - 1 - sender.cumulative() <= dwcp::kOutstandingMax);
   }
