@@ -58,7 +58,7 @@ const TRANSITIONS: Transitions<SwitchoverPhase> = {
   checking: ['recordingPause', 'recordingOwnPause', 'liftingLimit', 'failed'],
   recordingPause: ['pausing', 'failed'],
   pausing: ['attributing', 'failed'],
-  attributing: ['recordingOwnPause', ...PHASES_AFTER_PAUSE, 'failed'],
+  attributing: ['recordingOwnPause', ...PHASES_AFTER_PAUSE, 'paused', 'failed'],
   recordingOwnPause: [...PHASES_AFTER_PAUSE, 'failed'],
   liftingLimit: ['confirming', 'failed'],
   confirming: ['paused', 'failed'],
@@ -175,6 +175,9 @@ export class StreamSwitchover {
       case 'pausing':
         return this.#sendCommand('attributing', 'query-status');
       case 'attributing':
+        // QEMU usually begins its switchover right after `stop`, and then no limit holds it back.
+        if (isPausedByMigration(status) && this.#pendingRequest === 'stopAndCopy')
+          return this.#enterPaused(outcome.value);
         if (isPausedByMigration(status)) return this.#continueAfterPauseByQemu();
         return isPausedByDwcp(status, 'stopped')
           ? this.#continueAfterPause()
@@ -184,9 +187,7 @@ export class StreamSwitchover {
       case 'liftingLimit':
         return this.#sendCommand('confirming', 'query-status');
       case 'confirming':
-        if (mayBeRunning(outcome.value)) return this.#fail(vmStillRunningError(this.#vm));
-        this.#phases.enter('paused');
-        return [execute('lastCounts', 'query-migrate')];
+        return this.#enterPaused(outcome.value);
       case 'reconfirming':
         if (mayBeRunning(outcome.value)) return this.#fail(vmStillRunningError(this.#vm));
         this.#phases.enter('comparing');
@@ -225,6 +226,12 @@ export class StreamSwitchover {
       return this.#sendCommand('reconfirming', 'query-status');
     const limit = { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
     return this.#sendCommand('liftingLimit', 'migrate-set-parameters', limit);
+  }
+
+  #enterPaused(statusReply: unknown): Effects {
+    if (mayBeRunning(statusReply)) return this.#fail(vmStillRunningError(this.#vm));
+    this.#phases.enter('paused');
+    return [execute('lastCounts', 'query-migrate')];
   }
 
   #freeze(): Effects {

@@ -51,6 +51,13 @@ test('the switchover records the pause cause, pauses the VM, checks that it is p
   );
 });
 
+test('the downtime limit is not lifted for a QEMU that has begun its switchover on the pause', () => {
+  const bench = opened().send(STOP_AND_COPY).status('running').answer('recordPauseCause stopped');
+  bench.answer('stop').status('finish-migrate');
+  assert.deepEqual(bench.pending, ['query-migrate']);
+  assert.deepEqual(measure(bench).results, ['stopAndCopy ok']);
+});
+
 test('a VM is not paused if the pause cause cannot be recorded, or after an abort', () => {
   const full = new DwcpError('ERR_DWCP_GUEST_FAILED', 'ENOSPC');
   const bench = opened()
