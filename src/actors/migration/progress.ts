@@ -130,6 +130,8 @@ export function publicPhase(phase: SourcePhase, failure: DwcpError | null): Migr
 const BRIEF_SWITCHOVER_PHASES: ReadonlySet<SourcePhase> = new Set([
   'awaitLoaded',
   'persistingFreeze',
+  'frozen',
+  'committed',
 ]);
 
 /** False if a step of the source can wait for the next periodic status, as a brief one can. */
