@@ -43,6 +43,10 @@ export class FileStorage implements Storage {
     this.#records.remove(key, done);
   }
 
+  draft(key: string, value: Uint8Array | null): void {
+    this.#records.draft(key, value);
+  }
+
   list(prefix: string, done: Completion<readonly StoredRecord[]>): void {
     this.#records.list(prefix, done);
   }

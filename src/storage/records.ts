@@ -1,7 +1,7 @@
 /**
  * Durable records on a disk: `<kind>/<id>`. A record goes to a temporary file, which is synced and
  * renamed; then the directory is synced. A crash leaves the old or the new record, never half.
- * Operations become durable in call order.
+ * Operations become durable in call order. A draft is a temporary file that waits for its rename.
  */
 
 import type { Disk, DiskFile } from '../ports/disk.ts';
@@ -17,6 +17,8 @@ const TEMPORARY_SUFFIX = '.tmp~';
 export class DiskStorage implements Storage {
   readonly #disk: Disk;
   readonly #queue: ((next: () => void) => void)[] = [];
+  /** What each draft holds, by the record's file name. Null if writing it failed. */
+  readonly #drafts = new Map<string, Uint8Array | null>();
   #isBusy = false;
   #isClosed = false;
 
@@ -24,7 +26,7 @@ export class DiskStorage implements Storage {
     this.#disk = disk;
   }
 
-  /** Removes the temporary files of `put` calls that a crash interrupted. */
+  /** Removes the temporary files that a crash left behind. */
   removeTemporaryFiles(done: Completion<void>): void {
     this.#run(this.#removeTemporaryFiles(), done);
   }
@@ -35,6 +37,13 @@ export class DiskStorage implements Storage {
 
   remove(key: string, done: Completion<void>): void {
     this.#run(this.#remove(fileNameOfKey(checkedKey(key))), done);
+  }
+
+  /** A failure is not reported, because `put` then writes the file again. */
+  draft(key: string, value: Uint8Array | null): void {
+    const name = fileNameOfKey(checkedKey(key));
+    const steps = value ? this.#writeDraft(name, encodeRecord(key, value)) : this.#dropDraft(name);
+    this.#run(steps, () => {});
   }
 
   list(prefix: string, done: Completion<readonly StoredRecord[]>): void {
@@ -51,19 +60,36 @@ export class DiskStorage implements Storage {
   }
 
   *#removeTemporaryFiles(): Steps<void> {
+    this.#drafts.clear();
     const files = yield* call<readonly DiskFile[]>((done) => this.#disk.list('', done));
     const names = files.map(({ name }) => name).filter(isTemporaryRecord);
     yield* callEach(names, (name, done) => this.#disk.remove(name, done));
   }
 
   *#put(name: string, record: Uint8Array): Steps<void> {
-    const disk = this.#disk;
-    const temporary = `${name}${TEMPORARY_SUFFIX}`;
-    yield* call((done) => disk.truncate(temporary, 0, done));
-    yield* call((done) => disk.writeAt(temporary, 0, record, done));
-    yield* call((done) => disk.fdatasync(temporary, done));
-    yield* call((done) => disk.rename(temporary, name, done));
-    yield* call((done) => disk.syncDir(done));
+    const draft = this.#drafts.get(name);
+    this.#drafts.delete(name);
+    if (!draft || Buffer.compare(draft, record) !== 0) yield* this.#writeTemporary(name, record);
+    yield* call((done) => this.#disk.rename(temporaryNameOf(name), name, done));
+    yield* call((done) => this.#disk.syncDir(done));
+  }
+
+  *#writeTemporary(name: string, record: Uint8Array): Steps<void> {
+    const temporary = temporaryNameOf(name);
+    yield* call((done) => this.#disk.truncate(temporary, 0, done));
+    yield* call((done) => this.#disk.writeAt(temporary, 0, record, done));
+    yield* call((done) => this.#disk.fdatasync(temporary, done));
+  }
+
+  *#writeDraft(name: string, record: Uint8Array): Steps<void> {
+    this.#drafts.set(name, null);
+    yield* this.#writeTemporary(name, record);
+    this.#drafts.set(name, record);
+  }
+
+  *#dropDraft(name: string): Steps<void> {
+    if (this.#drafts.delete(name))
+      yield* call((done) => this.#disk.remove(temporaryNameOf(name), done));
   }
 
   *#remove(name: string): Steps<void> {
@@ -121,6 +147,10 @@ export class DiskStorage implements Storage {
     if (work === undefined) this.#isBusy = false;
     else work(() => this.#runNextOperation());
   }
+}
+
+function temporaryNameOf(name: string): string {
+  return `${name}${TEMPORARY_SUFFIX}`;
 }
 
 function isTemporaryRecord(name: string): boolean {

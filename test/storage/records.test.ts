@@ -7,18 +7,20 @@ import { test } from 'node:test';
 import { calmPlan, World } from '../../sim/index.ts';
 import type { StoredRecord } from '../../src/ports/storage.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
-import { succeeded } from '../../src/util/errors.ts';
+import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 
-test('power lost during a put leaves the old record or the new one', () => {
+const value = (letter: string): Uint8Array => new Uint8Array(1500).fill(letter.charCodeAt(0));
+
+function losePowerDuringPuts(draft: string | null): void {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 80; seed += 1) {
     const world = new World({ seed, plan: calmPlan, hosts: ['h'], clients: [] });
     const [host] = world.hosts;
     assert.ok(host);
     const first = new DiskStorage(host.disk);
-    const value = (letter: string): Uint8Array => new Uint8Array(1500).fill(letter.charCodeAt(0));
     let isDurable = false;
     first.put('fence/m1', value('a'), () => {});
+    if (draft !== null) first.draft('fence/m1', value(draft));
     world.run(world.nowUs + 1_000_000);
     first.put('fence/m1', value('b'), ({ ok }) => {
       isDurable = ok;
@@ -43,6 +45,45 @@ test('power lost during a put leaves the old record or the new one', () => {
     assert.ok(left.length <= 2, left.join(' '));
   }
   assert.deepEqual([...seen].sort(), ['a false', 'b false', 'b true']);
+}
+
+test('power lost during a put leaves the old record or the new one', () =>
+  losePowerDuringPuts(null));
+
+test('power lost during a put of a drafted value leaves the old record or the new one', () =>
+  losePowerDuringPuts('b'));
+
+test('a draft of another value never becomes the record', () => losePowerDuringPuts('c'));
+
+test('a put writes the value again if its draft failed, or was used or dropped', (t) => {
+  const world = new World({ seed: 1, plan: calmPlan, hosts: ['h'], clients: [] });
+  const [host] = world.hosts;
+  assert.ok(host);
+  const storage = new DiskStorage(host.disk);
+  const sync = t.mock.method(host.disk, 'fdatasync');
+  const settle = (): unknown => world.run(world.nowUs + 1_000_000);
+  const syncsOfPut = (): number => {
+    settle();
+    sync.mock.resetCalls();
+    let isStored = false;
+    storage.put('fence/m1', value('a'), ({ ok }) => {
+      isStored = ok;
+    });
+    settle();
+    assert.ok(isStored);
+    return sync.mock.callCount();
+  };
+  storage.draft('fence/m1', value('a'));
+  assert.deepEqual([syncsOfPut(), syncsOfPut()], [0, 1]);
+  storage.draft('fence/m1', value('a'));
+  storage.draft('fence/m1', null);
+  assert.equal(syncsOfPut(), 1);
+  const error = new DwcpError('ERR_DWCP_STORAGE', 'no space left on device');
+  storage.draft('fence/m1', value('a'));
+  settle();
+  sync.mock.mockImplementationOnce((_name, done) => done(failed(error)));
+  storage.draft('fence/m1', value('a'));
+  assert.equal(syncsOfPut(), 1);
 });
 
 test('a record can be stored under any valid VM name', () => {
@@ -51,9 +92,8 @@ test('a record can be stored under any valid VM name', () => {
   assert.ok(host);
   const storage = new DiskStorage(host.disk);
   const ids = ['Web Server 01', 'a.tmp~', 'a.tmp~~', 'données', 'vm1'];
-  const value = Uint8Array.of(7);
   let found: readonly StoredRecord[] = [];
-  for (const id of ids) storage.put(`guest/${id}`, value, ({ ok }) => assert.ok(ok));
+  for (const id of ids) storage.put(`guest/${id}`, value('a'), ({ ok }) => assert.ok(ok));
   storage.removeTemporaryFiles(({ ok }) => assert.ok(ok));
   storage.remove('guest/vm1', ({ ok }) => assert.ok(ok));
   storage.list('guest/', (listed) => {
@@ -62,6 +102,6 @@ test('a record can be stored under any valid VM name', () => {
   world.run(world.nowUs + 10_000_000);
   assert.deepEqual(
     found,
-    ids.slice(0, -1).map((id) => ({ key: `guest/${id}`, value })),
+    ids.slice(0, -1).map((id) => ({ key: `guest/${id}`, value: value('a') })),
   );
 });

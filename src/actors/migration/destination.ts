@@ -109,6 +109,7 @@ export class DestinationSession {
   stopped(): void {
     this.#embedderPreparation.end();
     if (!this.#isFinished) this.#migrationSide.detach();
+    this.#effectRunner.dropUnusedDraft();
   }
 
   receive(message: DestinationMessage, context: Context): void {

@@ -83,6 +83,8 @@ export class MigrationEffectRunner<M> {
   readonly migrationId: string;
   readonly #dependencies: SessionDependencies;
   readonly #completedStoreTokens = new Set<string>();
+  /** Each side drafts only one record. */
+  #draftKey: string | null = null;
   link: SessionLink | null;
   /** At the destination, the incoming VM, whose warnings go along with the replies. */
   incoming: Pick<IncomingGuest, 'warnings'> | null = null;
@@ -123,6 +125,10 @@ export class MigrationEffectRunner<M> {
     if (input.type === 'stored' && input.outcome.ok) this.#completedStoreTokens.add(input.token);
   }
 
+  dropUnusedDraft(): void {
+    if (this.#draftKey !== null) this.#dependencies.storage.draft?.(this.#draftKey, null);
+  }
+
   perform(
     effect: CommonEffect,
     context: ActorContext<M>,
@@ -135,6 +141,11 @@ export class MigrationEffectRunner<M> {
           toMessage({ type: 'stored', token: effect.token, outcome }),
         );
         return context.effect(() => this.#dependencies.storage.put(effect.key, value, done));
+      }
+      case 'draft': {
+        const value = encodeRecordValue(effect.record);
+        this.#draftKey = effect.key;
+        return context.effect(() => this.#dependencies.storage.draft?.(effect.key, value));
       }
       case 'forget': {
         const done = context.completion<void>((outcome) =>

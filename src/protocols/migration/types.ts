@@ -272,21 +272,26 @@ export type MigrationRecord =
   | { readonly kind: 'outgoing'; readonly value: OutgoingMigrationRecord }
   | { readonly kind: 'guest'; readonly value: GuestRecord };
 
+export interface KeyedRecord {
+  readonly key: string;
+  readonly record: MigrationRecord;
+}
+
 /**
  * Effects that both sides share. The driver performs them in array order; a `send` whose `after`
  * names a token happens only once that token's `persist` completed, and the driver asserts it.
  */
 export type RecordPersistenceEffect =
-  | {
-      readonly type: 'persist';
-      readonly token: string;
-      readonly key: string;
-      readonly record: MigrationRecord;
-    }
+  | ({ readonly type: 'persist'; readonly token: string } & KeyedRecord)
   | { readonly type: 'forget'; readonly token: string; readonly key: string };
 
 export type CommonEffect =
   | RecordPersistenceEffect
+  /**
+   * Says what will probably be persisted during the pause, so that most of the writing can be done
+   * before. It stores nothing, and has no answer.
+   */
+  | ({ readonly type: 'draft' } & KeyedRecord)
   | { readonly type: 'send'; readonly after: string | null; readonly message: MigrationMessage }
   /**
    * Proposes a command to the replicated log; answered with the input `proposed`. With a null

@@ -311,6 +311,7 @@ export class MigrationWorld {
       case 'cancelTimer':
         this.agenda.cancelTimer(`${host} ${effect.id}`);
         return;
+      case 'draft':
       case 'decided':
         return;
     }

@@ -13,7 +13,12 @@ import type {
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { isRefusal } from '../../vmm/machine.ts';
 import { protocolViolation } from '../errors.ts';
-import { type ArrivalRecord, type MigrationMessage, recordKey } from '../types.ts';
+import {
+  type ArrivalRecord,
+  type KeyedRecord,
+  type MigrationMessage,
+  recordKey,
+} from '../types.ts';
 import { beginDiscardingIncomingVm, failBeforeCommit } from './discard.ts';
 import { canSwitchToPostcopy, resumeInPostcopy } from './postcopy.ts';
 import { tryEndAsLostWithHost } from './reboot.ts';
@@ -82,25 +87,28 @@ export function onSourceFrozen(
  */
 export function storeArrivalRecord(state: DestinationState): void {
   state.enterPhase('arriving', 'the source VM is frozen, recording the switchover on disk');
+  const { guestName, guestReference, options } = state;
+  if (guestReference === null) {
+    const what = `${options.from} announced the switchover of "${guestName}" before sending the VM`;
+    return failBeforeCommit(state, protocolViolation(what));
+  }
+  state.emit({ type: 'persist', token: 'arrival', ...arrivalRecordOf(state, guestReference) });
+}
+
+export function arrivalRecordOf(state: DestinationState, reference: GuestReference): KeyedRecord {
   const { migrationId, from, bootId } = state.options;
-  const { epoch, guestName, isPostcopy: postcopy, staysPaused, guestReference } = state;
-  if (guestReference === null)
-    return failBeforeCommit(
-      state,
-      protocolViolation(`${from} announced the switchover of "${guestName}" before sending the VM`),
-    );
+  const { epoch, guestName, isPostcopy: postcopy, staysPaused } = state;
   const value = {
     migrationId,
     guestName,
     from,
     epoch,
-    reference: guestReference,
+    reference,
     postcopy,
     ...(staysPaused ? { isHeld: true } : {}),
     ...(bootId !== undefined && { bootId }),
   };
-  const record = { kind: 'arrival', value } as const;
-  state.emit({ type: 'persist', token: 'arrival', key: arrivalRecordKey(state), record });
+  return { key: recordKey('arrival', migrationId), record: { kind: 'arrival', value } };
 }
 
 export function onArrivalRecordStored(state: DestinationState, outcome: Outcome<void>): void {
@@ -280,10 +288,6 @@ function reportResumeFailed(state: DestinationState, cause: DwcpError): void {
 export function onGuestRecordStored(state: DestinationState, outcome: Outcome<void>): void {
   if (!outcome.ok) state.logDecision('guest record', outcome.error.message);
   afterGuestRecordStored(state, outcome);
-}
-
-function arrivalRecordKey(state: DestinationState): string {
-  return recordKey('arrival', state.options.migrationId);
 }
 
 function migrationIdentityOf(state: DestinationState): {

@@ -18,6 +18,7 @@ import {
   PAGES_PER_HASH_REQUEST,
   recordKey,
 } from '../types.ts';
+import { arrivalRecordOf } from './commit.ts';
 import { failBeforeCommit } from './discard.ts';
 import { awaitSourceReconnect, onReattachRequest } from './interruption.ts';
 import { askEmbedderThenOpenIncoming } from './program.ts';
@@ -44,6 +45,7 @@ export function recordIncomingMigration(state: DestinationState, reference: Gues
   const { parameters } = state;
   const isRecorded = state.hasIncomingRecord && state.guestReference?.pid === reference.pid;
   state.guestReference = reference;
+  state.emit({ type: 'draft', ...arrivalRecordOf(state, reference) });
   if (
     parameters === null ||
     !state.keepsPagesOnInterruption ||

@@ -5,7 +5,7 @@
  */
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import { type FreezeRecord, recordKey } from '../types.ts';
+import { type FreezeRecord, type KeyedRecord, recordKey } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { type SourceState, SWITCHOVER_OUTCOME_TIMEOUT_US } from './state.ts';
 
@@ -41,23 +41,30 @@ export function onGuestFrozen(state: SourceState, outcome: Outcome<void>): void 
   storeFreezeRecord(state);
 }
 
-export function buildFreezeRecord(state: SourceState): FreezeRecord {
+export function freezeRecordOf(
+  state: SourceState,
+  mark: Pick<FreezeRecord, 'isOutdated'> = {},
+): KeyedRecord {
   const { options, isPostcopy: postcopy, mayHaveWritableDisks: hasWritableDisks } = state;
   const { parameters, to, reference } = options;
   const { migrationId, guestName, epoch } = parameters;
-  return { reference, migrationId, guestName, to, epoch, postcopy, hasWritableDisks };
+  const value = {
+    reference,
+    migrationId,
+    guestName,
+    to,
+    epoch,
+    postcopy,
+    hasWritableDisks,
+    ...mark,
+  };
+  return { key: recordKey('fence', migrationId), record: { kind: 'fence', value } };
 }
 
 function storeFreezeRecord(state: SourceState): void {
-  const { migrationId } = state.options.parameters;
   state.enterPhase('persistingFreeze', 'recording the switchover on disk');
   state.pendingOperation = 'persistFreeze';
-  state.emit({
-    type: 'persist',
-    token: 'freezeRecord',
-    key: recordKey('fence', migrationId),
-    record: { kind: 'fence', value: buildFreezeRecord(state) },
-  });
+  state.emit({ type: 'persist', token: 'freezeRecord', ...freezeRecordOf(state) });
 }
 
 export function onFreezeRecordStored(state: SourceState, outcome: Outcome<void>): void {

@@ -5,8 +5,7 @@
  * `dwcp vm claim` would resume the stale process.
  */
 import type { Outcome } from '../../../util/errors.ts';
-import { recordKey } from '../types.ts';
-import { buildFreezeRecord } from './freeze.ts';
+import { freezeRecordOf } from './freeze.ts';
 import type { SourceState } from './state.ts';
 import { onVerificationFailed, sendNextDigests } from './verification.ts';
 
@@ -16,8 +15,7 @@ export function recordFrozenCopyOutdated(state: SourceState): void {
   state.emit({
     type: 'persist',
     token: 'outdated',
-    key: recordKey('fence', state.options.parameters.migrationId),
-    record: { kind: 'fence', value: { ...buildFreezeRecord(state), isOutdated: true } },
+    ...freezeRecordOf(state, { isOutdated: true }),
   });
 }
 

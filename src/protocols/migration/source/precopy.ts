@@ -12,7 +12,7 @@ import { crcFallbackMessage, keepsPagesOnAgentRestart, type MigrationMessage } f
 import { cannotHoldMigrationError } from '../unholdable.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { awaitPeerProcessStart } from './early-start.ts';
-import { freezeForSwitchover } from './freeze.ts';
+import { freezeForSwitchover, freezeRecordOf } from './freeze.ts';
 import { onHeldMigrationRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
 import {
   onLinkInterrupted,
@@ -140,6 +140,7 @@ export function onOutgoingOpened(
     );
   }
   resetDowntimePrediction(state);
+  state.emit({ type: 'draft', ...freezeRecordOf(state) });
   if (state.isReattaching && state.peerHasPagesOfEarlierAttempt)
     return requestPeerPageHashes(state);
   state.isReattaching = false;
