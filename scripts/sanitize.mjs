@@ -70,6 +70,17 @@ const runs = [
     args: () => [],
   },
   {
+    name: 'page_batches_property',
+    sanitize: 'address,undefined',
+    files: [
+      'native/fuzz/page_batches_property.cc',
+      'native/core/page_batches.cc',
+      'native/memory/page_set.cc',
+    ],
+    seconds: 1,
+    args: () => [],
+  },
+  {
     name: 'storage_account_property',
     sanitize: 'address,undefined',
     files: ['native/fuzz/storage_account_property.cc'],

@@ -42,21 +42,34 @@ PageBatches::Batch* PageBatches::NextBeyond(size_t from) {
   return nullptr;
 }
 
-PageBatches::Slice PageBatches::Take(uint64_t pages_max) {
+// Another stream's remainder is taken only when no other page is left.
+std::optional<PageBatches::Slice> PageBatches::Batch::TakeRemainder(int stream) {
+  auto found = std::find_if(left.rbegin(), left.rend(), [stream](const Slice& each) {
+    return each.stream == stream || each.stream == kAnyStream || stream == kAnyStream;
+  });
+  if (found == left.rend() && cursor >= pages.page_count()) found = left.rbegin();
+  if (found == left.rend()) return std::nullopt;
+  Slice slice = *found;
+  left.erase(std::next(found).base());
+  slice.stream = stream;
+  return slice;
+}
+
+PageBatches::Slice PageBatches::Take(uint64_t pages_max, int stream) {
   Batch* batch = Next();
   DWCP_CHECK(batch != nullptr, "a slice is taken only when pages are queued");
   batch->building++;
-  if (!batch->left.empty()) {
-    const Slice slice = batch->left.back();
-    batch->left.pop_back();
-    return slice;
-  }
+  if (const std::optional<Slice> remainder = batch->TakeRemainder(stream)) return *remainder;
   const uint64_t first = batch->cursor;
   const uint64_t count = std::min(pages_max, batch->slice_pages);
-  for (uint64_t i = 0; i < count && batch->cursor < page_count_; i++) {
-    batch->cursor = batch->pages.Next(batch->cursor + 1);
+  uint64_t end = first;
+  for (uint64_t i = 0; i < count && end < page_count_; i++) end = batch->pages.Next(end + 1);
+  if (stream != kAnyStream && end < page_count_) {
+    const uint64_t huge_pages = std::max(end / kHugePagePages, first / kHugePagePages + 1);
+    end = batch->pages.Next(std::min(page_count_, huge_pages * kHugePagePages));
   }
-  return {batch, first, batch->cursor, batch == resend_.get()};
+  batch->cursor = end;
+  return {batch, first, end, batch == resend_.get(), stream};
 }
 
 void PageBatches::Built(const Slice& slice, uint64_t page, uint64_t refusable, uint64_t last_seq) {
@@ -65,7 +78,8 @@ void PageBatches::Built(const Slice& slice, uint64_t page, uint64_t refusable, u
   DWCP_CHECK(page >= slice.first && page <= slice.end, "a chunk ends within its slice");
   batch->building--;
   refusable_pages_ += refusable;
-  if (page < slice.end) batch->left.push_back({batch, page, slice.end, slice.is_resend});
+  if (page < slice.end)
+    batch->left.push_back({batch, page, slice.end, slice.is_resend, slice.stream});
   if (!batch->is_built()) return;
   if (!slice.is_resend) return FinishStaging(last_seq);
   resend_seq_ = last_seq;

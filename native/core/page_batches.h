@@ -6,6 +6,7 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "core/check.h"
@@ -17,6 +18,7 @@ class PageBatches {
   struct Batch;
 
  public:
+  static constexpr int kAnyStream = -1;
   // A slice of a batch: its pages in [first, end). One thread builds a chunk from it, and may
   // iterate over it without the lock.
   struct Slice {
@@ -26,6 +28,7 @@ class PageBatches {
     uint64_t first = 0;
     uint64_t end = 0;
     bool is_resend = false;
+    int stream = kAnyStream;  // gets the remainder first
   };
   static constexpr uint64_t kNoSliceLimit = ~uint64_t{0};
 
@@ -47,7 +50,9 @@ class PageBatches {
   // the highest chunk sequence number assigned so far.
   void Add(const PageSet& pages, uint64_t slice_pages, uint64_t last_seq);
   bool HasWork() { return Next() != nullptr; }
-  Slice Take(uint64_t pages_max);
+  // A slice for a particular stream ends where a huge page does, and so may exceed `pages_max`. The
+  // receiver writes a huge page under one lock, so its threads would wait if they shared one.
+  Slice Take(uint64_t pages_max, int stream = kAnyStream);
   // Records that a chunk was built from the pages of `slice` that lie before `page`. `refusable` of
   // them were sent in a form that the receiver may refuse, such as a delta.
   void Built(const Slice& slice, uint64_t page, uint64_t refusable, uint64_t last_seq);
@@ -87,11 +92,13 @@ class PageBatches {
 
  private:
   static constexpr size_t kBatchesMax = 64;
+  static constexpr uint64_t kHugePagePages = 512;
   struct Batch {
     Batch(const PageSet& set, uint64_t slice)
         : pages(set), first(set.Next(0)), end(set.End()), cursor(first), slice_pages(slice) {}
     bool handed_out() const { return cursor >= pages.page_count() && left.empty(); }
     bool is_built() const { return handed_out() && building == 0; }
+    std::optional<Slice> TakeRemainder(int stream);
 
     PageSet pages;
     uint64_t first, end;  // all pages lie between these

@@ -120,10 +120,12 @@ uint32_t PageSender::NextChunkBytes() {
 }
 
 // Takes as many pages as fit in a chunk, or many more if the last chunk had only zero pages.
-PageSender::Slice PageSender::TakeSlice(uint32_t chunk_bytes) {
+// `stream` is null if it is not known yet.
+PageSender::Slice PageSender::TakeSlice(uint32_t chunk_bytes, const Stream* stream) {
   const uint32_t raw_pages_max = chunk_bytes / kPageBytes;
   return batches_.Take(
-      std::max(raw_pages_max, all_zero_ ? kZeroPagesPerChunkMax : pages_per_chunk_));
+      std::max(raw_pages_max, all_zero_ ? kZeroPagesPerChunkMax : pages_per_chunk_),
+      stream == nullptr || stream->by_rdma() ? PageBatches::kAnyStream : stream->id());
 }
 
 uint64_t PageSender::Advance(const Slice& slice, uint64_t page) const {
@@ -161,7 +163,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
     return true;
   }
   const uint32_t chunk_bytes = NextChunkBytes();
-  const Slice slice = TakeSlice(chunk_bytes);
+  const Slice slice = TakeSlice(chunk_bytes, stream);
   const std::shared_ptr<SentPages> sent = SentPagesFor(slice);
   const bool may_skip = sent != nullptr && !slice.is_resend;
   uint32_t unchanged = 0;
@@ -288,7 +290,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   // If the link gets new keys meanwhile, the chunk is re-encrypted when a stream pulls it.
   const std::shared_ptr<LinkKeys> keys = link_->keys();
   Buffer* buffer = link_->pool().Take();
-  const Slice slice = TakeSlice(chunk_bytes);
+  const Slice slice = TakeSlice(chunk_bytes, nullptr);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
   const EncodeContext context{baselines.get(),    &filter,         seq,

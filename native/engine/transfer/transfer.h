@@ -179,7 +179,7 @@ class PageSender final : public Sender {
   bool MayBuildZeroCopy(Stream* stream);
   void BuildZeroCopy(Buffer* buffer, Stream* stream);
   void Copy(Buffer* buffer, Stream* stream) override;
-  Slice TakeSlice(uint32_t chunk_bytes);
+  Slice TakeSlice(uint32_t chunk_bytes, const Stream* stream);
   // Returns the page that follows `page` in the slice, and starts fetching it.
   uint64_t Advance(const Slice& slice, uint64_t page) const;
   // Where a chunk built from this slice must record its pages, or null.

@@ -68,7 +68,7 @@ void PageSender::BuildZeroCopy(Buffer* buffer, Stream* stream) {
   const bool by_rdma = stream->by_rdma();
   batches_.BeginZeroCopy();
   const uint32_t chunk_bytes = by_rdma ? link_->chunk_bytes() : NextChunkBytes();
-  const Slice slice = TakeSlice(chunk_bytes);
+  const Slice slice = TakeSlice(chunk_bytes, stream);
   if (by_rdma) sent_.reset();
   const std::shared_ptr<SentPages> sent = by_rdma ? nullptr : SentPagesFor(slice);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, stream->id());
