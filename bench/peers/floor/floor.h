@@ -8,6 +8,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <memory>
 #include <string>
 #include <vector>
 
@@ -72,7 +73,7 @@ size_t ReadAll(int fd, void* bytes, size_t count);
 void Advance(std::vector<iovec>* runs, size_t count);
 // Private memory in huge pages that have been touched.
 uint8_t* Buffer(size_t bytes);
-uint8_t* MapFile(const std::string& path, size_t bytes);
+std::shared_ptr<Region> MapFile(const std::string& path, size_t bytes);
 // The keys are fixed, because agreeing on them costs a migration nothing.
 CipherKey FixedKey();
 PageDigester FixedDigester();
@@ -83,8 +84,6 @@ struct Ram {
   uint8_t* address;
 };
 Ram ReadRamLocation();
-// Returns a frame's worth of `ram`, which is copied to `buffer` unless it is mapped here.
-const uint8_t* ReadFrame(const Ram& ram, uint64_t offset, uint8_t* buffer);
 // One line that stands for the digests of all pages, so that the driver can compare the hosts'.
 std::string Summary(const std::vector<PageDigest>& digests);
 

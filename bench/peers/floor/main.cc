@@ -97,12 +97,10 @@ uint8_t* Buffer(size_t bytes) {
   return static_cast<uint8_t*>(memset(buffer, 1, bytes));
 }
 
-uint8_t* MapFile(const std::string& path, size_t bytes) {
+std::shared_ptr<Region> MapFile(const std::string& path, size_t bytes) {
   const int fd = open(path.c_str(), O_RDWR);
   Check(fd >= 0, path.c_str());
-  void* map = mmap(nullptr, bytes, PROT_READ | PROT_WRITE, MAP_SHARED, fd, 0);
-  Check(map != MAP_FAILED, "mmap");
-  return static_cast<uint8_t*>(map);
+  return Region::Map(fd, bytes, 0);
 }
 
 CipherKey FixedKey() {
@@ -115,13 +113,6 @@ PageDigester FixedDigester() { return PageDigester::Keyed(FixedKey().bytes.data(
 
 Ram ReadRamLocation() {
   return {static_cast<pid_t>(ReadNumber()), reinterpret_cast<uint8_t*>(ReadNumber())};
-}
-
-const uint8_t* ReadFrame(const Ram& ram, uint64_t offset, uint8_t* buffer) {
-  if (ram.pid == 0) return ram.address + offset;
-  const iovec to{buffer, kFrameBytes}, from{ram.address + offset, kFrameBytes};
-  Check(process_vm_readv(ram.pid, &to, 1, &from, 1, 0) == kFrameBytes, "process_vm_readv");
-  return buffer;
 }
 
 std::string Summary(const std::vector<PageDigest>& digests) {

@@ -31,8 +31,8 @@ class Pages {
   virtual bool Take(Batch* batch) = 0;
   // Called when every page is in the destination's RAM.
   virtual void End() {}
-  // The quickest way to read `ram`, which is the source QEMU's.
-  virtual Ram Nearest(const Ram& ram) const { return ram; }
+  // The source QEMU's RAM, if it is mapped here.
+  virtual std::shared_ptr<Region> mapped() const { return nullptr; }
 };
 
 std::unique_ptr<Pages> SharedPages(const Plan& plan);

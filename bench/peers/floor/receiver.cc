@@ -8,6 +8,7 @@
 
 #include "codec/payload_codec.h"
 #include "floor.h"
+#include "memory/digest_scan.h"
 #include "memory/page_kernels.h"
 
 namespace dwcp::floor {
@@ -16,6 +17,7 @@ namespace {
 // What the threads share.
 struct Target {
   Ram ram;
+  std::shared_ptr<Region> mapped;
   const PageDigester digester = FixedDigester();
   std::vector<PageDigest> digests;
   std::mutex mutex;
@@ -115,8 +117,9 @@ uint64_t Compare(const Plan& plan, const Target& target, const Ram& source, cons
   uint8_t *const wanted = Buffer(kFrameBytes), *const found = Buffer(kFrameBytes);
   uint64_t different = 0;
   for (uint64_t offset = 0; offset < plan.ram_bytes; offset += kFrameBytes) {
-    ReadFrame(source, offset, wanted);
-    ReadFrame(copy, offset, found);
+    ReadProcess(source.pid, reinterpret_cast<uint64_t>(source.address) + offset, wanted,
+                kFrameBytes);
+    ReadProcess(copy.pid, reinterpret_cast<uint64_t>(copy.address) + offset, found, kFrameBytes);
     for (size_t at = 0; at < kFrameBytes; at += kPageBytes) {
       const PageDigest digest = target.digests[(offset + at) / kPageBytes];
       different += std::memcmp(wanted + at, found + at, kPageBytes) != 0 ||
@@ -143,7 +146,8 @@ void Receive(const Plan& plan) {
   // Shared RAM is a file that the driver holds open, and is filled while QEMU starts.
   if (plan.stream_path.empty()) {
     const std::string pid = std::to_string(ReadNumber()), fd = std::to_string(ReadNumber());
-    target.ram = {0, MapFile("/proc/" + pid + "/fd/" + fd, plan.ram_bytes)};
+    target.mapped = MapFile("/proc/" + pid + "/fd/" + fd, plan.ram_bytes);
+    target.ram = {0, target.mapped->data()};
   } else {
     target.ram = ReadRamLocation();
   }

@@ -2,12 +2,12 @@
 #include <fcntl.h>
 #include <unistd.h>
 
-#include <atomic>
 #include <cstring>
 #include <deque>
 #include <mutex>
 
 #include "codec/payload_codec.h"
+#include "memory/digest_scan.h"
 #include "memory/page_kernels.h"
 #include "pages.h"
 
@@ -139,18 +139,17 @@ class Connection {
   uint64_t sent_bytes_ = 0;
 };
 
-std::vector<PageDigest> DigestAll(const Plan& plan, const Ram& ram) {
-  const PageDigester digester = FixedDigester();
-  std::vector<PageDigest> digests(plan.ram_bytes / kPageBytes);
-  std::atomic<uint64_t> next_page{0};
-  RunAll(plan.threads, [&](unsigned) {
-    uint8_t* const buffer = Buffer(kFrameBytes);
-    for (uint64_t first; (first = next_page.fetch_add(kFramePages)) < digests.size();) {
-      const uint8_t* bytes = ReadFrame(ram, first * kPageBytes, buffer);
-      for (size_t i = 0; i < kFramePages; i++)
-        digests[first + i] = digester.Digest(bytes + i * kPageBytes);
-    }
-  });
+std::vector<PageDigest> DigestAll(const Plan& plan, const Pages& pages, const Ram& ram) {
+  DigestScan scan{FixedDigester(), pages.mapped(), ram.pid};
+  scan.address = reinterpret_cast<uint64_t>(ram.address);
+  scan.page_count = static_cast<uint32_t>(plan.ram_bytes / kPageBytes);
+  const DigestRuns scanned = ScanDigests(scan);
+  std::vector<PageDigest> digests;
+  auto next = scanned.digests.begin();
+  for (const DigestRuns::Run& run : scanned.runs) {
+    for (uint32_t i = 0; i < run.page_count; i++) digests.push_back(next[i % run.digest_count]);
+    next += run.digest_count;
+  }
   return digests;
 }
 
@@ -168,7 +167,7 @@ void Send(const Plan& plan) {
   uint64_t sent_bytes = 0;
   for (const Connection& each : connections) sent_bytes += each.sent_bytes();
   WriteLine(std::to_string(sent_bytes));
-  if (plan.resumes_first) WriteLine(Summary(DigestAll(plan, pages->Nearest(ReadRamLocation()))));
+  if (plan.resumes_first) WriteLine(Summary(DigestAll(plan, *pages, ReadRamLocation())));
   // Unmapping the RAM and ending the tracking take time that is not the migration's.
   ReadNumber();
 }

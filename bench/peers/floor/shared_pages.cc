@@ -37,7 +37,7 @@ class Shared final : public Pages {
     }
     for (; next_ < pending_.page_count() && batch->pages.size() < kBatchPages;
          next_ = pending_.Next(next_)) {
-      batch->pages.push_back({static_cast<uint32_t>(next_), ram_ + next_ * kPageBytes});
+      batch->pages.push_back({static_cast<uint32_t>(next_), ram_->page(next_)});
       pending_.Remove(next_);
     }
     batch->after = after_;
@@ -47,7 +47,7 @@ class Shared final : public Pages {
     return true;
   }
 
-  Ram Nearest(const Ram&) const override { return {0, ram_}; }
+  std::shared_ptr<Region> mapped() const override { return ram_; }
 
  private:
   using Clock = std::chrono::steady_clock;
@@ -76,7 +76,7 @@ class Shared final : public Pages {
 
   const Plan& plan_;
   PageSet pending_;
-  uint8_t* ram_ = nullptr;
+  std::shared_ptr<Region> ram_;
   std::unique_ptr<DirtyTracker> tracker_;
   Phase phase_ = Phase::kFirstRound;
   Clock::time_point begun_;
