@@ -47,8 +47,6 @@ interface Setting {
   readonly encryption: Encryption;
   /** Absent on loopback. */
   readonly link?: Link;
-  /** Runs in the first round only. */
-  readonly isOnce?: true;
   /** The side belongs to a case with encryption off, and runs beside that case's agents. */
   readonly isInPlainCase?: true;
 }
@@ -162,12 +160,12 @@ const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[
   encrypted: (workload) => [onSharedRam(workload, 'on', 0.33)],
   unencrypted: (workload) => [onSharedRam(workload, 'off', 1.1)],
   'server-max-bandwidth': (workload) => {
-    const once = { link: { ...SLOW_LINK, limitedBy: 'max-bandwidth' }, isOnce: true } as const;
+    const link: Link = { ...SLOW_LINK, limitedBy: 'max-bandwidth' };
     return [
       {
         work: `${SERVER}, ${STORAGE}, a fast link with --max-bandwidth of 250 Mbit/s, ${settings(workload, 'on')}, first migration`,
-        ours: { ...ours('server', 'on'), ...once },
-        peers: [{ peer: { ...oneStream('server', 'off'), ...once }, ratioMax: SERVER_RATIO_MAX }],
+        ours: { ...ours('server', 'on'), link },
+        peers: [{ peer: { ...oneStream('server', 'off'), link }, ratioMax: SERVER_RATIO_MAX }],
       },
     ];
   },

@@ -152,7 +152,7 @@ function sideOf(
     const { createObserver, ...guest } = await prepare(name);
     return { ...run, ...guest, createObserver: () => withPoolGrowthPaused(createObserver()) };
   };
-  const named = { key: keyOf(side), isOnce: side.isOnce ?? false };
+  const key = keyOf(side);
   if ('costs' in side) {
     const way = { costs: side.costs, ramDirectory: hasSharedRam(side) ? ramDirectory(plan) : null };
     // A floor for downtime needs a low limit, because it uses all that it is allowed.
@@ -160,18 +160,18 @@ function sideOf(
       ? STREAM_DOWNTIME_LIMIT_MS
       : DOWNTIME_LIMIT_MS;
     const migrate = async () => migrateWithBaseline({ ...(await next()), maxDowntimeMs }, way);
-    return { ...named, candidates: [{ name: side.name, migrate }] };
+    return { key, candidates: [{ name: side.name, migrate }] };
   }
   if ('isHeld' in side) {
     const migrate = async () => migrateWithDwcp(side, await next(), plan, cluster);
-    return { ...named, candidates: [{ name: side.name, migrate }] };
+    return { key, candidates: [{ name: side.name, migrate }] };
   }
   const tls = side.encryption === 'on' ? { tlsDirectory: plan.directory } : {};
   const candidates = side.tunings.map(({ name, tuning }) => ({
     name,
     migrate: async () => migrateWithQemu(await next(), { ...tuning, ...tls }),
   }));
-  return { ...named, candidates };
+  return { key, candidates };
 }
 
 function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHosts {

@@ -12,8 +12,6 @@ export interface Candidate {
 export interface Side {
   readonly key: string;
   readonly candidates: readonly Candidate[];
-  /** Runs in the first round only. */
-  readonly isOnce?: boolean;
 }
 
 export interface SideRuns {
@@ -33,7 +31,6 @@ export type RoundEvent = { readonly round: number; readonly key: string; readonl
 
 interface Race {
   readonly key: string;
-  readonly isOnce: boolean;
   runners: (Candidate & { readonly migrations: VmMigration[] })[];
   failures: number;
 }
@@ -50,16 +47,14 @@ export async function runInTurns(
   onEvent: (event: RoundEvent) => void,
 ): Promise<SideRuns[]> {
   const races = sides.map(
-    ({ key, candidates, isOnce = false }): Race => ({
+    ({ key, candidates }): Race => ({
       key,
-      isOnce,
       runners: candidates.map((candidate) => ({ ...candidate, migrations: [] })),
       failures: 0,
     }),
   );
   for (let round = 1; round <= rounds; round += 1) {
     for (const race of round % 2 === 1 ? races : races.toReversed()) {
-      if (race.isOnce && round > 1) continue;
       for (const runner of race.runners) {
         runner.migrations.push(await attempt(race, runner, round, onEvent));
       }

@@ -48,11 +48,10 @@ test("benchmark contenders run in turns, a competitor's fastest tuning is used, 
   });
   const sides = [
     { key: 'ours', candidates: [candidate('o', 5)] },
-    { key: 'once', candidates: [candidate('x', 5)], isOnce: true },
     { key: 'peer', candidates: [candidate('a', 9), candidate('b', 3), candidate('c', 4)] },
   ];
   const runs = await runInTurns(sides, 3, () => {});
-  assert.equal(order.join(''), 'ooxabc' + 'bco' + 'ob');
+  assert.equal(order.join(''), 'ooabc' + 'bco' + 'ob');
   const summary = runs.map(({ name, moves: migrations, failures }) => [
     name,
     migrations.length,
@@ -60,7 +59,6 @@ test("benchmark contenders run in turns, a competitor's fastest tuning is used, 
   ]);
   assert.deepEqual(summary, [
     ['o', 3, 1],
-    ['x', 1, 0],
     ['b', 3, 0],
   ]);
 });
