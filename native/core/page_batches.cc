@@ -42,7 +42,7 @@ PageBatches::Batch* PageBatches::NextBeyond(size_t from) {
   return nullptr;
 }
 
-// Another stream's remainder is taken only when no other page is left.
+// Another stream's remainder is taken only when the batch has no other page left.
 std::optional<PageBatches::Slice> PageBatches::Batch::TakeRemainder(int stream) {
   auto found = std::find_if(left.rbegin(), left.rend(), [stream](const Slice& each) {
     return each.stream == stream || each.stream == kAnyStream || stream == kAnyStream;
@@ -65,8 +65,9 @@ PageBatches::Slice PageBatches::Take(uint64_t pages_max, int stream) {
   uint64_t end = first;
   for (uint64_t i = 0; i < count && end < page_count_; i++) end = batch->pages.Next(end + 1);
   if (stream != kAnyStream && end < page_count_) {
-    const uint64_t huge_pages = std::max(end / kHugePagePages, first / kHugePagePages + 1);
-    end = batch->pages.Next(std::min(page_count_, huge_pages * kHugePagePages));
+    const uint64_t boundary =
+        std::max(end / kHugePagePages, first / kHugePagePages + 1) * kHugePagePages;
+    end = batch->pages.Next(std::min(page_count_, boundary));
   }
   batch->cursor = end;
   return {batch, first, end, batch == resend_.get(), stream};

@@ -18,6 +18,7 @@ class PageBatches {
   struct Batch;
 
  public:
+  static constexpr uint64_t kHugePagePages = 512;
   static constexpr int kAnyStream = -1;
   // A slice of a batch: its pages in [first, end). One thread builds a chunk from it, and may
   // iterate over it without the lock.
@@ -92,7 +93,6 @@ class PageBatches {
 
  private:
   static constexpr size_t kBatchesMax = 64;
-  static constexpr uint64_t kHugePagePages = 512;
   struct Batch {
     Batch(const PageSet& set, uint64_t slice)
         : pages(set), first(set.Next(0)), end(set.End()), cursor(first), slice_pages(slice) {}

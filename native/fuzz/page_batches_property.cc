@@ -11,7 +11,7 @@ namespace {
 using dwcp::PageBatches;
 using dwcp::PageSet;
 
-constexpr uint64_t kHugePagePages = 512;
+constexpr uint64_t kHugePagePages = PageBatches::kHugePagePages;
 constexpr int kStreams = 4;
 
 PageSet RandomPages(std::mt19937* random) {

@@ -62,6 +62,8 @@ Buffer* Sender::Pull(Stream* stream, bool* reinjected) {
     link_->pool().Give(buffer);
     return nullptr;
   }
+  // The rest of the chunk's slice has only now become available.
+  if (!MayPull(stream)) link_->KickOne();
   buffer->stream = stream->id();
   wire_bytes_ += buffer->wire_bytes();
   return buffer;

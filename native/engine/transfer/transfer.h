@@ -314,7 +314,7 @@ class PageReceiver final : public Receiver {
   // Several threads write chunks at once. A thread holds a page's striped lock from the version
   // check until the last byte is written, so that an older chunk cannot overwrite a newer one.
   // A lock covers a huge page, because two threads that touch a new one at once both clear one.
-  static constexpr uint64_t kStripePages = 512;
+  static constexpr uint64_t kStripePages = PageBatches::kHugePagePages;
   static constexpr size_t kStripes = 64;
   std::mutex& StripeOf(uint64_t page) { return stripes_[page / kStripePages % kStripes]; }
   std::mutex& StripeOfRun(uint64_t first, uint64_t end);
