@@ -24,14 +24,15 @@ export function addAgentCommand(
     .option('--config <file>', `YAML configuration (${CONFIG_DEFAULT_HELP})`)
     .action(async (options: Partial<AgentOptions>) => {
       const config = requireConfigFile(options.config);
-      // By default, V8 collects a mostly idle heap in full after 8 MiB of growth. That is less than
-      // one migration allocates, and a collection can add 15 ms to the downtime.
-      (await import('node:v8')).setFlagsFromString('--heap-growing-percent=100');
       await import('../agent-dependencies.ts');
       const { importPrecompiled } = await import('../precompiled-import.ts');
       const [{ runInForeground }] = await importPrecompiled(() =>
         Promise.all([import('../foreground-agent.ts'), loadLibrary()]),
       );
+      // By default, V8 collects a mostly idle heap in full after 8 MiB of growth. That is less than
+      // one migration allocates, and a collection can add 15 ms to the downtime. This comes after
+      // the imports, because a changed flag makes Node compile its own modules without their cache.
+      (await import('node:v8')).setFlagsFromString('--heap-growing-percent=100');
       await runInForeground({ ...options, config }, load);
     });
 }
