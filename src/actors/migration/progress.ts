@@ -131,7 +131,6 @@ const BRIEF_SWITCHOVER_PHASES: ReadonlySet<SourcePhase> = new Set([
   'awaitLoaded',
   'persistingFreeze',
   'frozen',
-  'committed',
 ]);
 
 /** False if a step of the source can wait for the next periodic status, as a brief one can. */
