@@ -186,7 +186,10 @@ export class MigrationRun {
     world.schedule(world.nowUs + CLAIM_EVERY_US, 'claim', 'operator', null, () => {
       for (const [vm, history] of this.agents.log.vms) {
         this.#slow.liftAgain(vm);
-        repairQemusAtMonitor(history, this.agents.processesOf(vm));
+        repairQemusAtMonitor(history, this.agents.processesOf(vm), (host) => {
+          const owner = this.agents.node(world.hostNamed(host))?.ownership.get(vm)?.owner;
+          return owner !== undefined && owner !== host;
+        });
         const { lostBecause, last } = history;
         const [copy, ...others] = this.agents.processesOf(vm);
         if (lostBecause === null || copy === undefined || others.length > 0) continue;
