@@ -2,6 +2,7 @@ import { type SpawnedNode, spawnNode } from '../../src/actors/assembly/spawn.ts'
 import type { PeerAddress } from '../../src/api.ts';
 import type { Guest, GuestKind, Hypervisor } from '../../src/ports/hypervisor.ts';
 import { DEFAULT_MODE_CHANGE_LIMITS } from '../../src/protocols/link/mode-governor.ts';
+import { isTemporaryRecord } from '../../src/storage/records.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { Ledger } from '../checkers/ledger.ts';
 import { ModeChanges } from '../checkers/mode-changes.ts';
@@ -153,6 +154,7 @@ export class SimAgents {
     const driver = libvirt && startLibvirtDriver(libvirt);
     if (driver !== null) hypervisors.set('libvirt', driver.hypervisor);
     for (const name of Object.keys(host.disk.durableState())) {
+      if (isTemporaryRecord(name)) continue;
       world.sometimes('an agent restarted with a fence', name.startsWith('fence/'));
       world.sometimes('an agent restarted with an arrival', name.startsWith('arrival/'));
     }

@@ -58,7 +58,7 @@ export function observedStorage(host: SimHost, { fails, onError, onStep }: Stora
   return {
     put: (key, value, done) => apply(key, 'put', (next) => storage.put(key, value, next), done),
     remove: (key, done) => apply(key, 'remove', (next) => storage.remove(key, next), done),
-    draft: (key, value) => storage.draft(key, value),
+    prewrite: (key, value) => storage.prewrite(key, value),
     list: (prefix, done) => storage.list(prefix, reportingErrors(done)),
   };
 }

@@ -8,10 +8,10 @@ export interface Storage {
   put(key: string, value: Uint8Array, done: Completion<void>): void;
   remove(key: string, done: Completion<void>): void;
   /**
-   * Makes a later `put` of this very value faster, and changes no record. Null drops the draft, which
-   * a `put` of any value does too.
+   * Makes a later `put` of this very value faster, and changes no record. A null value drops the
+   * prewrite, and so does a `put` of any value.
    */
-  draft?(key: string, value: Uint8Array | null): void;
+  prewrite?(key: string, value: Uint8Array | null): void;
   /** All records whose key starts with `prefix`, in key order. */
   list(prefix: string, done: Completion<readonly StoredRecord[]>): void;
 }

@@ -43,8 +43,8 @@ export class FileStorage implements Storage {
     this.#records.remove(key, done);
   }
 
-  draft(key: string, value: Uint8Array | null): void {
-    this.#records.draft(key, value);
+  prewrite(key: string, value: Uint8Array | null): void {
+    this.#records.prewrite(key, value);
   }
 
   list(prefix: string, done: Completion<readonly StoredRecord[]>): void {

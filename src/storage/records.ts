@@ -1,14 +1,14 @@
 /**
  * Durable records on a disk: `<kind>/<id>`. A record goes to a temporary file, which is synced and
  * renamed; then the directory is synced. A crash leaves the old or the new record, never half.
- * Operations become durable in call order. A draft is a temporary file that waits for its rename.
+ * Operations become durable in call order. A prewrite is a temporary file that waits for its rename.
  */
 
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import type { Storage, StoredRecord } from '../ports/storage.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { call, callEach, runStepsWithoutClock, type Steps } from '../util/steps.ts';
+import { call, callEach, runStepsWithoutClock, type Steps, tryCall } from '../util/steps.ts';
 import { decodeRecord, encodeRecord } from './record-format.ts';
 
 const RECORD_KEY_PATTERN = /^[a-z0-9-]+\/(?!\.{1,2}$)[^/\p{Cc}\p{Cs}]+$/u;
@@ -17,8 +17,8 @@ const TEMPORARY_SUFFIX = '.tmp~';
 export class DiskStorage implements Storage {
   readonly #disk: Disk;
   readonly #queue: ((next: () => void) => void)[] = [];
-  /** What each draft holds, by the record's file name. Null if writing it failed. */
-  readonly #drafts = new Map<string, Uint8Array | null>();
+  /** What each prewrite holds, by the record's file name. Null if writing it failed. */
+  readonly #prewrites = new Map<string, Uint8Array | null>();
   #isBusy = false;
   #isClosed = false;
 
@@ -40,9 +40,9 @@ export class DiskStorage implements Storage {
   }
 
   /** A failure is not reported, because `put` then writes the file again. */
-  draft(key: string, value: Uint8Array | null): void {
+  prewrite(key: string, value: Uint8Array | null): void {
     const name = fileNameOfKey(checkedKey(key));
-    const steps = value ? this.#writeDraft(name, encodeRecord(key, value)) : this.#dropDraft(name);
+    const steps = value ? this.#prewrite(name, encodeRecord(key, value)) : this.#dropPrewrite(name);
     this.#run(steps, () => {});
   }
 
@@ -60,17 +60,23 @@ export class DiskStorage implements Storage {
   }
 
   *#removeTemporaryFiles(): Steps<void> {
-    this.#drafts.clear();
+    this.#prewrites.clear();
     const files = yield* call<readonly DiskFile[]>((done) => this.#disk.list('', done));
     const names = files.map(({ name }) => name).filter(isTemporaryRecord);
     yield* callEach(names, (name, done) => this.#disk.remove(name, done));
   }
 
   *#put(name: string, record: Uint8Array): Steps<void> {
-    const draft = this.#drafts.get(name);
-    this.#drafts.delete(name);
-    if (!draft || Buffer.compare(draft, record) !== 0) yield* this.#writeTemporary(name, record);
-    yield* call((done) => this.#disk.rename(temporaryNameOf(name), name, done));
+    const prewrite = this.#prewrites.get(name);
+    this.#prewrites.delete(name);
+    const rename = (done: Completion<void>): void =>
+      this.#disk.rename(temporaryNameOf(name), name, done);
+    const isPrewritten = prewrite != null && Buffer.compare(prewrite, record) === 0;
+    // A prewrite may be days old, and somebody may have deleted its file as litter.
+    if (!isPrewritten || !(yield* tryCall(rename)).ok) {
+      yield* this.#writeTemporary(name, record);
+      yield* call(rename);
+    }
     yield* call((done) => this.#disk.syncDir(done));
   }
 
@@ -81,14 +87,14 @@ export class DiskStorage implements Storage {
     yield* call((done) => this.#disk.fdatasync(temporary, done));
   }
 
-  *#writeDraft(name: string, record: Uint8Array): Steps<void> {
-    this.#drafts.set(name, null);
+  *#prewrite(name: string, record: Uint8Array): Steps<void> {
+    this.#prewrites.set(name, null);
     yield* this.#writeTemporary(name, record);
-    this.#drafts.set(name, record);
+    this.#prewrites.set(name, record);
   }
 
-  *#dropDraft(name: string): Steps<void> {
-    if (this.#drafts.delete(name))
+  *#dropPrewrite(name: string): Steps<void> {
+    if (this.#prewrites.delete(name))
       yield* call((done) => this.#disk.remove(temporaryNameOf(name), done));
   }
 
@@ -153,7 +159,7 @@ function temporaryNameOf(name: string): string {
   return `${name}${TEMPORARY_SUFFIX}`;
 }
 
-function isTemporaryRecord(name: string): boolean {
+export function isTemporaryRecord(name: string): boolean {
   return name.endsWith(TEMPORARY_SUFFIX) && name.includes('/');
 }
 

@@ -144,10 +144,10 @@ describe('a QEMU VM whose agent crashes during pre-copy', () => {
     ]);
     step({ type: 'linkDown', error: LOST });
     step({ type: 'linkUp', peerRestarted: false });
-    assert.deepEqual(step(READY), ['draft'], 'the source did not ask again yet');
+    assert.deepEqual(step(READY), ['prewrite'], 'the source did not ask again yet');
     assert.ok(step(asks).includes('discard'));
     step({ type: 'discarded', outcome: succeeded(undefined) });
-    assert.deepEqual(step(READY), ['draft', 'prepareReply']);
+    assert.deepEqual(step(READY), ['prewrite', 'prepareReply']);
   });
 
   it('stays on the source if it was already paused, or if the destination agent does not return in time', () => {

@@ -11,7 +11,7 @@ import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 
 const value = (letter: string): Uint8Array => new Uint8Array(1500).fill(letter.charCodeAt(0));
 
-function losePowerDuringPuts(draft: string | null): void {
+function losePowerDuringPuts(prewrite: string | null): void {
   const seen = new Set<string>();
   for (let seed = 1; seed <= 80; seed += 1) {
     const world = new World({ seed, plan: calmPlan, hosts: ['h'], clients: [] });
@@ -20,7 +20,7 @@ function losePowerDuringPuts(draft: string | null): void {
     const first = new DiskStorage(host.disk);
     let isDurable = false;
     first.put('fence/m1', value('a'), () => {});
-    if (draft !== null) first.draft('fence/m1', value(draft));
+    if (prewrite !== null) first.prewrite('fence/m1', value(prewrite));
     world.run(world.nowUs + 1_000_000);
     first.put('fence/m1', value('b'), ({ ok }) => {
       isDurable = ok;
@@ -50,12 +50,12 @@ function losePowerDuringPuts(draft: string | null): void {
 test('power lost during a put leaves the old record or the new one', () =>
   losePowerDuringPuts(null));
 
-test('power lost during a put of a drafted value leaves the old record or the new one', () =>
+test('power lost during a put of a prewritten value leaves the old record or the new one', () =>
   losePowerDuringPuts('b'));
 
-test('a draft of another value never becomes the record', () => losePowerDuringPuts('c'));
+test('a prewrite of another value never becomes the record', () => losePowerDuringPuts('c'));
 
-test('a put writes the value again if its draft failed, or was used or dropped', (t) => {
+test('a put writes the value again if its prewrite failed, or was used, dropped or deleted', (t) => {
   const world = new World({ seed: 1, plan: calmPlan, hosts: ['h'], clients: [] });
   const [host] = world.hosts;
   assert.ok(host);
@@ -73,16 +73,20 @@ test('a put writes the value again if its draft failed, or was used or dropped',
     assert.ok(isStored);
     return sync.mock.callCount();
   };
-  storage.draft('fence/m1', value('a'));
+  storage.prewrite('fence/m1', value('a'));
   assert.deepEqual([syncsOfPut(), syncsOfPut()], [0, 1]);
-  storage.draft('fence/m1', value('a'));
-  storage.draft('fence/m1', null);
+  storage.prewrite('fence/m1', value('a'));
+  storage.prewrite('fence/m1', null);
+  assert.equal(syncsOfPut(), 1);
+  storage.prewrite('fence/m1', value('a'));
+  settle();
+  host.disk.remove('fence/m1.tmp~', () => {});
   assert.equal(syncsOfPut(), 1);
   const error = new DwcpError('ERR_DWCP_STORAGE', 'no space left on device');
-  storage.draft('fence/m1', value('a'));
+  storage.prewrite('fence/m1', value('a'));
   settle();
   sync.mock.mockImplementationOnce((_name, done) => done(failed(error)));
-  storage.draft('fence/m1', value('a'));
+  storage.prewrite('fence/m1', value('a'));
   assert.equal(syncsOfPut(), 1);
 });
 

@@ -109,7 +109,7 @@ export class DestinationSession {
   stopped(): void {
     this.#embedderPreparation.end();
     if (!this.#isFinished) this.#migrationSide.detach();
-    this.#effectRunner.dropUnusedDraft();
+    this.#effectRunner.dropUnusedPrewrite();
   }
 
   receive(message: DestinationMessage, context: Context): void {

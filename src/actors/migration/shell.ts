@@ -83,8 +83,8 @@ export class MigrationEffectRunner<M> {
   readonly migrationId: string;
   readonly #dependencies: SessionDependencies;
   readonly #completedStoreTokens = new Set<string>();
-  /** Each side drafts only one record. */
-  #draftKey: string | null = null;
+  /** Each side prewrites only one record. */
+  #prewriteKey: string | null = null;
   link: SessionLink | null;
   /** At the destination, the incoming VM, whose warnings go along with the replies. */
   incoming: Pick<IncomingGuest, 'warnings'> | null = null;
@@ -125,8 +125,8 @@ export class MigrationEffectRunner<M> {
     if (input.type === 'stored' && input.outcome.ok) this.#completedStoreTokens.add(input.token);
   }
 
-  dropUnusedDraft(): void {
-    if (this.#draftKey !== null) this.#dependencies.storage.draft?.(this.#draftKey, null);
+  dropUnusedPrewrite(): void {
+    if (this.#prewriteKey !== null) this.#dependencies.storage.prewrite?.(this.#prewriteKey, null);
   }
 
   perform(
@@ -142,10 +142,10 @@ export class MigrationEffectRunner<M> {
         );
         return context.effect(() => this.#dependencies.storage.put(effect.key, value, done));
       }
-      case 'draft': {
+      case 'prewrite': {
         const value = encodeRecordValue(effect.record);
-        this.#draftKey = effect.key;
-        return context.effect(() => this.#dependencies.storage.draft?.(effect.key, value));
+        this.#prewriteKey = effect.key;
+        return context.effect(() => this.#dependencies.storage.prewrite?.(effect.key, value));
       }
       case 'forget': {
         const done = context.completion<void>((outcome) =>

@@ -114,7 +114,7 @@ export class SourceSession {
   stopped(): void {
     if (!this.#isFinished) this.#migrationSide.detach();
     this.#recordWrites.completeAllWaiters();
-    this.#effectRunner.dropUnusedDraft();
+    this.#effectRunner.dropUnusedPrewrite();
   }
 
   receive(message: SourceMessage, context: Context): void {

@@ -291,7 +291,7 @@ export type CommonEffect =
    * Says what will probably be persisted during the pause, so that most of the writing can be done
    * before. It stores nothing, and has no answer.
    */
-  | ({ readonly type: 'draft' } & KeyedRecord)
+  | ({ readonly type: 'prewrite' } & KeyedRecord)
   | { readonly type: 'send'; readonly after: string | null; readonly message: MigrationMessage }
   /**
    * Proposes a command to the replicated log; answered with the input `proposed`. With a null

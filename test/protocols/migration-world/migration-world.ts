@@ -311,7 +311,7 @@ export class MigrationWorld {
       case 'cancelTimer':
         this.agenda.cancelTimer(`${host} ${effect.id}`);
         return;
-      case 'draft':
+      case 'prewrite':
       case 'decided':
         return;
     }

@@ -45,7 +45,7 @@ export function recordIncomingMigration(state: DestinationState, reference: Gues
   const { parameters } = state;
   const isRecorded = state.hasIncomingRecord && state.guestReference?.pid === reference.pid;
   state.guestReference = reference;
-  state.emit({ type: 'draft', ...arrivalRecordOf(state, reference) });
+  state.emit({ type: 'prewrite', ...arrivalRecordOf(state, reference) });
   if (
     parameters === null ||
     !state.keepsPagesOnInterruption ||

@@ -140,7 +140,7 @@ export function onOutgoingOpened(
     );
   }
   resetDowntimePrediction(state);
-  state.emit({ type: 'draft', ...freezeRecordOf(state) });
+  state.emit({ type: 'prewrite', ...freezeRecordOf(state) });
   if (state.isReattaching && state.peerHasPagesOfEarlierAttempt)
     return requestPeerPageHashes(state);
   state.isReattaching = false;
