@@ -84,6 +84,8 @@ export class SimAgents {
   readonly #roundTripsByPair = new Map<string, { rttUs: number; untilUs: number }>();
   /** By VM, the host and agent incarnation that is starting it. */
   readonly #launching = new Map<string, { readonly host: SimHost; readonly incarnation: number }>();
+  /** The memory that each VM's destination last hashed. Its RAM can outlive its QEMU. */
+  readonly #hashedMemoryByVm = new Map<string, GuestProcess['memory']>();
 
   constructor(world: World, options: Partial<AgentOptions> = {}) {
     this.world = world;
@@ -98,7 +100,10 @@ export class SimAgents {
       nextInstance: 1,
       allowsQemuFault: this.#options.allowsQemuFault,
       fillsEarly: this.#options.fillsEarly,
-      hashes,
+      hashes: (process, firstPage, pageCount) => {
+        this.#hashedMemoryByVm.set(process.vm, process.memory);
+        return hashes(process, firstPage, pageCount);
+      },
       held: (process, page) => this.#onPageRetained(process, page),
       missing: (process, page) => this.#onPageMissing(process, page),
       operationUs: (vm) => {
@@ -334,7 +339,7 @@ export class SimAgents {
   #onPageRetained(process: GuestProcess, page: number): void {
     this.world.sometimes('a page was held after a crash');
     const { vm, memory } = process;
-    this.ledger.held(vm, page, memory.page(page), this.#copies(process, page));
+    this.ledger.held(vm, page, memory.page(page), this.#hashedMemoryByVm.get(vm)?.page(page));
   }
 
   #onPageMissing(process: GuestProcess, page: number): void {

@@ -32,13 +32,10 @@ export class Ledger implements TransferObserver {
 
   /**
    * After an agent crash, a page that the source does not resend must already be identical at the
-   * destination. `copies` holds that page from the VM's other copies.
+   * destination, where it is `copy`.
    */
-  held(vm: string, page: number, bytes: Uint8Array, copies: readonly Uint8Array[]): void {
-    const matchesSomeCopy = copies.some((copy) =>
-      copy.every((byte, index) => byte === bytes[index]),
-    );
-    if (matchesSomeCopy || copies.length === 0) return;
+  held(vm: string, page: number, bytes: Uint8Array, copy: Uint8Array | undefined): void {
+    if (copy?.every((byte, index) => byte === bytes[index])) return;
     this.finding ??= `page ${page} of ${vm} counts as held, and is not there as it is at the source`;
   }
 

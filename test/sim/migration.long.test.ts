@@ -45,10 +45,12 @@ test('running a seed twice gives identical runs', () => {
  * - an old, unresponsive copy was mistaken for the one that arrived later;
  * - a guest that an agent found paused was migrated before it was resumed;
  * - a source waited for a destination that had mistaken a stale notification for an abort;
- * - an operator declared a VM gone while a host was starting it.
+ * - an operator declared a VM gone while a host was starting it;
+ * - an operator did not claim a VM whose source's agent had died just before post-copy;
+ * - a checker compared retained pages with an old copy while the destination's QEMU was replaced.
  */
 test('seeds that failed in earlier campaigns now pass', () => {
-  for (const seed of [703, 1672, 3954, 4052]) {
+  for (const seed of [201, 597, 703, 1672, 3954, 4052]) {
     assert.equal(simulate(migrationScenario(), { seed }).violation, null, `seed ${seed}`);
   }
 });
