@@ -75,9 +75,11 @@ test('the first chunk on each stream after a tuning change is small', async () =
   await withPair(4, async (pair) => {
     assert.equal(pair.source.tune({ ...TUNINGS[0], chunkBytes: MIB }), null);
     const before = pair.source.counters().chunksSent;
-    await transferPages(pair, 4 * 32 * 1024);
+    // A quarter of the pages are zero, which leaves 120 KiB for chunks of 32 KiB.
+    const sizeBytes = 160 * 1024;
+    await transferPages(pair, sizeBytes);
     assert.equal(pair.source.counters().chunksSent - before, 4);
-    await transferPages(pair, 4 * 32 * 1024, () => {}, 43);
+    await transferPages(pair, sizeBytes, () => {}, 43);
     assert.equal(pair.source.counters().chunksSent - before, 5);
   });
 });
