@@ -15,7 +15,7 @@ constexpr size_t kTrialBytes = 48 * 1024;
 // The libraries take turns, and most of the turns decide. A core's speed changes by a third with
 // the load on its sibling, so one library's best run may be luck.
 constexpr int kTrialRuns = 25;
-// A second library is used only if it is clearly faster.
+// A further library is used only if it is clearly faster.
 constexpr double kGainMin = 1.05;
 
 struct Trial {
@@ -52,19 +52,28 @@ bool IsOpenSslRequired() {
   return requested_library != nullptr && std::strcmp(requested_library, "openssl") == 0;
 }
 
-std::vector<GcmLibrary> Rank() {
-  GcmLibrary openssl = OpenSslGcm();
-  std::optional<GcmLibrary> vaes = IsOpenSslRequired() ? std::nullopt : VaesGcm();
+// Puts `rival` first if it is clearly faster than the first, and leaves it out if their bytes
+// differ.
+void Challenge(std::vector<GcmLibrary>* ranked, GcmLibrary rival) {
   int wins = 0;
   for (int run = 0; run < kTrialRuns; run++) {
-    const Trial expected = Try(&openssl);
-    const Trial other = vaes ? Try(&*vaes) : Trial{};
-    if (expected.text.empty() || other.text != expected.text) vaes.reset();
+    const Trial expected = Try(&ranked->front());
+    const Trial other = Try(&rival);
+    if (expected.text.empty() || other.text != expected.text) return;
     if (other.seconds * kGainMin < expected.seconds) wins++;
   }
-  if (!vaes) return {openssl};
-  if (2 * wins > kTrialRuns) return {*vaes, openssl};
-  return {openssl, *vaes};
+  ranked->insert(2 * wins > kTrialRuns ? ranked->begin() : ranked->end(), rival);
+}
+
+std::vector<GcmLibrary> Rank() {
+  std::vector<GcmLibrary> ranked{OpenSslGcm()};
+  // Its rate is reported even if it has no rival.
+  for (int run = 0; run < kTrialRuns; run++) Try(&ranked.front());
+  if (IsOpenSslRequired()) return ranked;
+  for (const std::optional<GcmLibrary>& rival : {Vaes256Gcm(), Vaes512Gcm()}) {
+    if (rival) Challenge(&ranked, *rival);
+  }
+  return ranked;
 }
 
 }  // namespace

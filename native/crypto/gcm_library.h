@@ -1,4 +1,4 @@
-// The libraries that can do AES-GCM, and the choice between them. Both produce the same bytes, so
+// The libraries that can do AES-GCM, and the choice between them. All produce the same bytes, so
 // each host chooses for itself.
 #pragma once
 #include <memory>
@@ -34,7 +34,8 @@ struct GcmLibrary {
 
 GcmLibrary OpenSslGcm();
 // Empty if the CPU lacks the instructions.
-std::optional<GcmLibrary> VaesGcm();
+std::optional<GcmLibrary> Vaes256Gcm();
+std::optional<GcmLibrary> Vaes512Gcm();
 
 // The usable libraries, of which links use the first. The first call measures them, for about a
 // millisecond: which is faster depends on the CPU and on OpenSSL's version. Thread-safe.

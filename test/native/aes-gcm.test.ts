@@ -33,11 +33,16 @@ const FRAMES = fc.array(
 
 // The CPU decides what is skipped, because a library that gives wrong bytes is not listed.
 const cpuFlags = readFileSync('/proc/cpuinfo', 'utf8').split(/\s+/);
-const hasVaes = ['avx2', 'vaes', 'vpclmulqdq'].every((flag) => cpuFlags.includes(flag));
+const hasFlags = (...flags: string[]) => flags.every((flag) => cpuFlags.includes(flag));
+const hasVaes = hasFlags('avx2', 'vaes', 'vpclmulqdq');
+const SKIPS = {
+  OpenSSL: false,
+  dwcp: !hasVaes && 'this CPU has no VAES',
+  'dwcp-avx512':
+    !(hasVaes && hasFlags('avx512bw', 'avx512vl')) && 'this CPU has no VAES with AVX-512',
+};
 
-for (const name of ['OpenSSL', 'dwcp']) {
-  const skip = name === 'dwcp' && !hasVaes && 'this CPU has no VAES';
-
+for (const [name, skip] of Object.entries(SKIPS)) {
   test(`${name} matches the published AES-GCM test vectors`, { skip }, () => {
     for (const { key, tag } of VECTORS) {
       const parts = [hex(TEXT)];
@@ -74,8 +79,8 @@ for (const name of ['OpenSSL', 'dwcp']) {
     fc.assert(property);
   });
 
-  test(`${name} agrees with Node's crypto at every length to 1 KiB, and at 2 MiB`, { skip }, () => {
-    for (const length of [...Array(1025).keys(), 2 ** 21]) {
+  test(`${name} agrees with Node's crypto at every length to 2 KiB, and at 2 MiB`, { skip }, () => {
+    for (const length of [...Array(2049).keys(), 2 ** 21]) {
       const [key, nonce, text] = [randomBytes(16), randomBytes(12), randomBytes(length)];
       const node = createCipheriv('aes-128-gcm', key, nonce).setAAD(HEADER);
       const expected = Buffer.concat([node.update(text), node.final(), node.getAuthTag()]);

@@ -1,49 +1,48 @@
-// AES-GCM (NIST SP 800-38D) on the 256-bit AES and carry-less multiply instructions, which Node's
-// OpenSSL uses only together with AVX-512, if at all. No branch or address depends on a secret.
+// AES-GCM (NIST SP 800-38D) on the vector forms of the AES and carry-less multiply instructions,
+// which Node's OpenSSL may lack. No branch or address depends on a secret.
 //
 // GHASH is computed on byte-reversed blocks, as POLYVAL (RFC 8452, appendix A).
-#include "crypto/gcm_library.h"
-
-#if defined(__x86_64__)
+//
+// A template cannot choose its instruction set, so gcm_vaes256.cc and gcm_vaes512.cc each include
+// this file, after defining DWCP_VAES, `Block`, `Vector` and the operations on a vector.
+#pragma once
 #include <cpuid.h>
 #include <immintrin.h>
 #include <openssl/crypto.h>
 
 #include <algorithm>
 #include <cstring>
+#include <iterator>
 
-#define DWCP_VAES __attribute__((target("avx2,aes,pclmul,vaes,vpclmulqdq")))
+#include "crypto/gcm_library.h"
 
 namespace dwcp {
 namespace {
 
-using Block = __m128i;
-using Pair = __m256i;  // two blocks
-
 // A stripe is what the main loop encrypts at once, and hashes with one reduction.
-constexpr size_t kStripePairs = 8;
-constexpr size_t kStripeBytes = kStripePairs * sizeof(Pair);
+constexpr size_t kStripeVectors = 8;
+constexpr size_t kStripeBytes = kStripeVectors * sizeof(Vector);
 constexpr size_t kBlockBytes = sizeof(Block);
+constexpr size_t kVectorBlocks = sizeof(Vector) / kBlockBytes;
+constexpr size_t kCacheLineBytes = 64;
 constexpr size_t kRoundsMax = 14;
 // The standard's limit, beyond which the 32-bit counter would repeat.
 constexpr uint64_t kTextBytesMax = ((uint64_t{1} << 32) - 2) * kBlockBytes;
 
-DWCP_VAES Pair Twice(Block block) { return _mm256_broadcastsi128_si256(block); }
-DWCP_VAES Pair WithZero(Block block) { return _mm256_set_m128i(_mm_setzero_si128(), block); }
-DWCP_VAES Block First(Pair pair) { return _mm256_castsi256_si128(pair); }
-DWCP_VAES Pair SwapHalves(Pair pair) { return _mm256_shuffle_epi32(pair, 0x4e); }
 DWCP_VAES Block LoadBlock(const void* at) { return _mm_loadu_si128(static_cast<const Block*>(at)); }
 DWCP_VAES void StoreBlock(void* at, Block block) { std::memcpy(at, &block, sizeof block); }
 
-DWCP_VAES Pair LoadPair(const void* stripe, size_t index) {
-  return _mm256_loadu_si256(static_cast<const Pair*>(stripe) + index);
+DWCP_VAES Vector LoadVector(const void* stripe, size_t index) {
+  Vector vector;
+  std::memcpy(&vector, static_cast<const uint8_t*>(stripe) + index * sizeof vector, sizeof vector);
+  return vector;
 }
 
-DWCP_VAES Pair Reversed(Pair pair) {
-  return _mm256_shuffle_epi8(pair, Twice(_mm_set_epi64x(0x0001020304050607, 0x08090a0b0c0d0e0f)));
+DWCP_VAES Vector Reversed(Vector vector) {
+  return ShuffleBytes(vector, Repeated(_mm_set_epi64x(0x0001020304050607, 0x08090a0b0c0d0e0f)));
 }
 
-DWCP_VAES Block Reversed(Block block) { return First(Reversed(Twice(block))); }
+DWCP_VAES Block Reversed(Block block) { return First(Reversed(Repeated(block))); }
 
 // The field's polynomial without its highest term.
 DWCP_VAES Block Polynomial() { return _mm_set_epi32(static_cast<int>(0xc2000000), 0, 0, 1); }
@@ -54,39 +53,38 @@ DWCP_VAES Block TimesX(Block block) {
   return (_mm_slli_epi64(block, 1) | carries) ^ (overflow & Polynomial());
 }
 
-// Two powers of the hash key, with the sum of each one's halves for Karatsuba's method.
+// Powers of the hash key, with the sum of each one's halves for Karatsuba's method.
 struct Factors {
-  Pair powers, folded;
+  Vector powers, folded;
 };
 
-DWCP_VAES Factors FactorsOf(Pair powers) { return {powers, powers ^ SwapHalves(powers)}; }
+DWCP_VAES Factors FactorsOf(Vector powers) { return {powers, powers ^ SwapHalves(powers)}; }
 
 // A sum of products in the field, not yet reduced.
 struct Products {
-  Pair low, middle, high;
+  Vector low, middle, high;
 
-  DWCP_VAES void Add(Pair blocks, const Factors& factors) {
-    low ^= _mm256_clmulepi64_epi128(blocks, factors.powers, 0x00);
-    high ^= _mm256_clmulepi64_epi128(blocks, factors.powers, 0x11);
-    middle ^= _mm256_clmulepi64_epi128(blocks ^ SwapHalves(blocks), factors.folded, 0x00);
+  DWCP_VAES void Add(Vector blocks, const Factors& factors) {
+    low ^= MultiplyHalves<0x00>(blocks, factors.powers);
+    high ^= MultiplyHalves<0x11>(blocks, factors.powers);
+    middle ^= MultiplyHalves<0x00>(blocks ^ SwapHalves(blocks), factors.folded);
     // Keeps the compiler from postponing the sums, for which it has too few registers.
-    asm volatile("" : "+x"(low), "+x"(middle), "+x"(high));
+    asm volatile("" : "+v"(low), "+v"(middle), "+v"(high));
   }
 
   DWCP_VAES Block Reduce() const {
-    const Pair sums = high ^ Fold(middle ^ low ^ high ^ Fold(low));
-    return First(sums) ^ _mm256_extracti128_si256(sums, 1);
+    return SumOfBlocks(high ^ Fold(middle ^ low ^ high ^ Fold(low)));
   }
 
   // One step of Montgomery's reduction: divides by x^64.
-  DWCP_VAES static Pair Fold(Pair pair) {
-    return SwapHalves(pair) ^ _mm256_clmulepi64_epi128(pair, Twice(Polynomial()), 0x10);
+  DWCP_VAES static Vector Fold(Vector vector) {
+    return SwapHalves(vector) ^ MultiplyHalves<0x10>(vector, Repeated(Polynomial()));
   }
 };
 
 DWCP_VAES Block Multiply(Block a, Block b) {
   Products product{};
-  product.Add(WithZero(a), FactorsOf(Twice(b)));
+  product.Add(WithZero(a), FactorsOf(Repeated(b)));
   return product.Reduce();
 }
 
@@ -119,12 +117,12 @@ class VaesCipher final : public GcmCipher {
     ExpandKey(key);
     key_.hash_key = TimesX(Reversed(EncryptBlock(_mm_setzero_si128())));
     // A stripe's last block is multiplied by the first power, and its first block by the highest.
-    Block power = key_.hash_key;
-    for (size_t i = kStripePairs; i-- > 0;) {
-      const Block next = Multiply(power, key_.hash_key);
-      key_.factors[i] = FactorsOf(_mm256_set_m128i(power, next));
-      power = Multiply(next, key_.hash_key);
-    }
+    Block powers[kStripeBytes / kBlockBytes];
+    powers[std::size(powers) - 1] = key_.hash_key;
+    for (size_t i = std::size(powers) - 1; i > 0; i--)
+      powers[i - 1] = Multiply(powers[i], key_.hash_key);
+    for (size_t i = 0; i < kStripeVectors; i++) key_.factors[i] = FactorsOf(LoadVector(powers, i));
+    OPENSSL_cleanse(powers, sizeof powers);
     return true;
   }
 
@@ -180,7 +178,8 @@ class VaesCipher final : public GcmCipher {
       if (i % key_words == 0) word = (word >> 8 | word << 24) ^ kRoundConstants[i / key_words - 1];
       words[i] = words[i - key_words] ^ word;
     }
-    for (size_t i = 0; i <= key_.rounds; i++) key_.round_keys[i] = Twice(LoadBlock(words + 4 * i));
+    for (size_t i = 0; i <= key_.rounds; i++)
+      key_.round_keys[i] = Repeated(LoadBlock(words + 4 * i));
     OPENSSL_cleanse(words, sizeof words);
   }
 
@@ -230,21 +229,21 @@ class VaesCipher final : public GcmCipher {
       Stripe<true>(from + at, to + at, to + at - kStripeBytes);
     Products products{};
 #pragma GCC unroll 8
-    for (size_t i = kStripePairs; i-- > 0;) HashPair(to + end - kStripeBytes, i, &products);
+    for (size_t i = kStripeVectors; i-- > 0;) HashVector(to + end - kStripeBytes, i, &products);
     frame_.hash = products.Reduce();
     return end;
   }
 
-  DWCP_VAES void HashPair(const uint8_t* stripe, size_t index, Products* products) const {
-    const Pair blocks = Reversed(LoadPair(stripe, index));
+  DWCP_VAES void HashVector(const uint8_t* stripe, size_t index, Products* products) const {
+    const Vector blocks = Reversed(LoadVector(stripe, index));
     products->Add(index == 0 ? blocks ^ WithZero(frame_.hash) : blocks, key_.factors[index]);
   }
 
-  DWCP_VAES void Round(Pair* states, size_t round) const {
+  DWCP_VAES void Round(Vector* states, size_t round) const {
 #pragma GCC unroll 8
-    for (size_t i = 0; i < kStripePairs; i++) {
-      states[i] = _mm256_aesenc_epi128(states[i], key_.round_keys[round]);
-      asm volatile("" : "+x"(states[i]));  // keeps the rounds in this order
+    for (size_t i = 0; i < kStripeVectors; i++) {
+      states[i] = AesRound(states[i], key_.round_keys[round]);
+      asm volatile("" : "+v"(states[i]));  // keeps the rounds in this order
     }
   }
 
@@ -252,34 +251,35 @@ class VaesCipher final : public GcmCipher {
   // two use different units of the processor.
   template <bool kHashes>
   DWCP_VAES void Stripe(const uint8_t* from, uint8_t* to, const uint8_t* ciphertext) {
-    Pair states[kStripePairs];
-    Pair counters = _mm256_add_epi32(Twice(frame_.counter), _mm256_set_epi64x(0, 2, 0, 1));
-    frame_.counter = _mm_add_epi32(frame_.counter, _mm_cvtsi32_si128(2 * kStripePairs));
+    Vector states[kStripeVectors];
+    constexpr uint32_t kBlockNumbers[][4] = {{1}, {2}, {3}, {4}};
+    Vector counters = AddWords(Repeated(frame_.counter), LoadVector(kBlockNumbers, 0));
+    frame_.counter = _mm_add_epi32(frame_.counter, _mm_cvtsi32_si128(kStripeBytes / kBlockBytes));
 #pragma GCC unroll 8
-    for (Pair& state : states) {
+    for (Vector& state : states) {
       state = Reversed(counters) ^ key_.round_keys[0];
-      counters = _mm256_add_epi32(counters, _mm256_set_epi64x(0, 2, 0, 2));
+      counters = AddWords(counters, Repeated(_mm_cvtsi32_si128(kVectorBlocks)));
     }
     Products products{};
 #pragma GCC unroll 8
-    for (size_t round = 1; round <= kStripePairs; round++) {
+    for (size_t round = 1; round <= kStripeVectors; round++) {
       Round(states, round);
-      if (kHashes) HashPair(ciphertext, kStripePairs - round, &products);
-      if (round % 2 == 0) Prefetch(from, to, round * sizeof(Pair));
+      if (kHashes) HashVector(ciphertext, kStripeVectors - round, &products);
+      if (round * sizeof(Vector) % kCacheLineBytes == 0) Prefetch(from, to, round * sizeof(Vector));
     }
     if (kHashes) frame_.hash = products.Reduce();
-    for (size_t round = kStripePairs + 1; round < key_.rounds; round++) Round(states, round);
-    const Pair last_key = key_.round_keys[key_.rounds];
+    for (size_t round = kStripeVectors + 1; round < key_.rounds; round++) Round(states, round);
+    const Vector last_key = key_.round_keys[key_.rounds];
 #pragma GCC unroll 8
-    for (size_t i = 0; i < kStripePairs; i++) {
-      const Pair output = _mm256_aesenclast_epi128(states[i], last_key) ^ LoadPair(from, i);
-      _mm256_storeu_si256(reinterpret_cast<Pair*>(to) + i, output);
+    for (size_t i = 0; i < kStripeVectors; i++) {
+      const Vector output = AesLastRound(states[i], last_key) ^ LoadVector(from, i);
+      std::memcpy(to + i * sizeof output, &output, sizeof output);
     }
   }
 
   struct Key {
-    Pair round_keys[kRoundsMax + 1];
-    Factors factors[kStripePairs];
+    Vector round_keys[kRoundsMax + 1];
+    Factors factors[kStripeVectors];
     Block hash_key;
     size_t rounds;
   } key_{};
@@ -292,7 +292,7 @@ class VaesCipher final : public GcmCipher {
   bool for_encryption_ = false;
 };
 
-bool HasInstructions() {
+bool HasVaes() {
   unsigned a = 0, b = 0, features = 0, d = 0;
   __get_cpuid_count(7, 0, &a, &b, &features, &d);
   return __builtin_cpu_supports("avx2") && __builtin_cpu_supports("aes") &&
@@ -303,12 +303,4 @@ std::unique_ptr<GcmCipher> Create() { return std::make_unique<VaesCipher>(); }
 
 }  // namespace
 
-std::optional<GcmLibrary> VaesGcm() {
-  if (!HasInstructions()) return std::nullopt;
-  return GcmLibrary{"dwcp", "VAES", Create};
-}
-
 }  // namespace dwcp
-#else
-std::optional<dwcp::GcmLibrary> dwcp::VaesGcm() { return std::nullopt; }
-#endif
