@@ -29,10 +29,7 @@ export function addAgentCommand(
       const [{ runInForeground }] = await importPrecompiled(() =>
         Promise.all([import('../foreground-agent.ts'), loadLibrary()]),
       );
-      // By default, V8 collects a mostly idle heap in full after 8 MiB of growth. That is less than
-      // one migration allocates, and a collection can add 15 ms to the downtime. This comes after
-      // the imports, because a changed flag makes Node compile its own modules without their cache.
-      (await import('node:v8')).setFlagsFromString('--heap-growing-percent=100');
+      (await import('../agent-heap.ts')).prepareAgentHeap();
       await runInForeground({ ...options, config }, load);
     });
 }
