@@ -7,7 +7,7 @@ import { connect, type Socket } from 'node:net';
 import { sockets } from '../../native.ts';
 import type { DedicatedConnection } from '../../ports/transport.ts';
 import type { QmpEvent } from '../../ports/vmm/process.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { readToEndAfterBrokenPipe } from '../../util/read-to-end.ts';
 import { descriptorOf } from '../../util/socket-descriptor.ts';
@@ -32,6 +32,12 @@ const CONCURRENT_QUERIES_MAX = 32;
 const QUEUED_COMMANDS_MAX = 4_096;
 const REPLY_TIMEOUT_MS = 10_000;
 const SPACE_BYTE = 0x20;
+/** Their answers never change while a QEMU runs, and the checks of one migration need them many times. */
+const CONSTANT_QUERIES: ReadonlySet<string> = new Set([
+  'query-accelerators',
+  'query-kvm',
+  'query-version',
+]);
 
 interface PendingCommand {
   readonly command: string;
@@ -49,6 +55,7 @@ export class Qmp {
   private listener: QmpListener;
   private readonly pendingCommands = new Map<number, PendingCommand>();
   private readonly queuedCommands: QueuedCommand[] = [];
+  private readonly constantAnswers = new Map<string, Outcome<unknown>>();
   private queriesInFlight = 0;
   private nextId = 1;
   private unparsedText = '';
@@ -97,6 +104,11 @@ export class Qmp {
         : null);
     if (refusalError !== null) {
       setImmediate(done, failed(refusalError));
+      return;
+    }
+    const knownAnswer = this.constantAnswers.get(command);
+    if (knownAnswer !== undefined) {
+      setImmediate(done, knownAnswer);
       return;
     }
     const id = this.nextId;
@@ -197,8 +209,15 @@ export class Qmp {
     if (pending === undefined || typeof id !== 'number') return;
     this.pendingCommands.delete(id);
     clearTimeout(pending.timer);
-    if ('return' in message) pending.done(succeeded(message['return']));
-    else pending.done(failed(commandFailedError(pending.command, message['error'])));
+    const { command } = pending;
+    const { error } = message;
+    const outcome =
+      'return' in message
+        ? succeeded(message['return'])
+        : failed(commandFailedError(command, error));
+    const isFinal = outcome.ok || (isObject(error) && error['class'] === 'CommandNotFound');
+    if (isFinal && CONSTANT_QUERIES.has(command)) this.constantAnswers.set(command, outcome);
+    pending.done(outcome);
   }
 
   private negotiateCapabilities(): void {

@@ -76,15 +76,16 @@ export async function withCurrentChardevs(
 }
 
 async function readChardevs(qmp: QmpClient): Promise<readonly Chardev[]> {
-  const chardevs: Chardev[] = [];
-  for (const { path, type } of await qomChildrenOf(qmp, '/chardevs')) {
-    const kind = type.replace(/^chardev-/, '');
-    const addressQuery =
-      kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
-    const address = await addressQuery?.catch(nullIfQemuRefused);
-    chardevs.push({ ...address, id: path.slice('/chardevs/'.length), kind });
-  }
-  return chardevs;
+  const children = await qomChildrenOf(qmp, '/chardevs');
+  return Promise.all(
+    children.map(async ({ path, type }) => {
+      const kind = type.replace(/^chardev-/, '');
+      const addressQuery =
+        kind === 'socket' ? qmp.ask<object>('qom-get', { path, property: 'addr' }) : null;
+      const address = await addressQuery?.catch(nullIfQemuRefused);
+      return { ...address, id: path.slice('/chardevs/'.length), kind };
+    }),
+  );
 }
 
 /** The option that creates each chardev. */
