@@ -128,6 +128,14 @@ for (const hasOwnTables of [false, true]) {
     },
   );
 
+  test(`a single hole in otherwise full RAM is neither sent nor filled, ${under}`, async (t) => {
+    const { holder, trackData, punch, allocatedPages } = await start(t, hasOwnTables);
+    await holder.do('write', 0, PAGES);
+    punch(511, 1);
+    assert.deepEqual(await trackData(), [...span(0, 511), ...span(512, PAGES - 512)]);
+    assert.equal(allocatedPages(), PAGES - 1);
+  });
+
   test(`a hole that the first round skipped is tracked for writes and punches once it is filled, ${under}`, async (t) => {
     const { holder, trackData, scan, punch, send, allocatedPages } = await start(t, hasOwnTables);
     await holder.do('write', 3, 1);

@@ -5,6 +5,7 @@
 #include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/vfs.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -19,6 +20,8 @@ namespace {
 
 // MADV_POPULATE_READ, since Linux 5.14.
 constexpr int kPopulateRead = 22;
+// The system call cachestat, since Linux 6.5.
+constexpr long kCacheStat = 451;
 constexpr uint64_t kPagesPerCheck = 512;
 // No two threads may share a block of a PageSet.
 constexpr uint64_t kPagesPerSlice = PageSet::kBlockPages;
@@ -33,6 +36,16 @@ uint64_t PagesPerHugePage(int fd) {
   if (fstatfs(fd, &system) != 0) Refused("fstatfs of a RAM file");
   const bool is_huge = static_cast<uint32_t>(system.f_type) == HUGETLBFS_MAGIC;
   return is_huge ? static_cast<uint64_t>(system.f_bsize) / kPageBytes : 0;
+}
+
+// Whether all of these pages are in memory; false if the kernel does not say. This is much faster
+// than mincore, which looks each unmapped page up by itself.
+bool IsAllResident(int fd, uint64_t first_page, uint64_t page_count) {
+  const uint64_t range[] = {first_page * kPageBytes, page_count * kPageBytes};
+  struct {
+    uint64_t cached, dirty, writeback, evicted, recently_evicted;
+  } pages{};
+  return syscall(kCacheStat, fd, range, &pages, 0) == 0 && pages.cached == page_count;
 }
 
 uint8_t* MapFile(int fd, uint64_t size_bytes) {
@@ -103,9 +116,11 @@ void PunchedPages::WatchSmallPages(uint64_t page, uint64_t end) {
   std::array<unsigned char, kPagesPerCheck> residency;
   while (page < end && (page = NextData(page)) < end) {
     const uint64_t first = page;
-    const uint64_t stop = std::min(end, first + kPagesPerCheck);
-    if (mincore(mapping_.get() + first * kPageBytes, (stop - first) * kPageBytes,
-                residency.data()) != 0) {
+    const uint64_t stop = std::min(end, (first / kPagesPerCheck + 1) * kPagesPerCheck);
+    if (IsAllResident(file_.fd(), first, stop - first)) {
+      residency.fill(1);
+    } else if (mincore(mapping_.get() + first * kPageBytes, (stop - first) * kPageBytes,
+                       residency.data()) != 0) {
       Refused("mincore of a RAM file");
     }
     while (page < stop) {
