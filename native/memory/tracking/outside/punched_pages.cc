@@ -116,6 +116,8 @@ void PunchedPages::WatchSmallPages(uint64_t page, uint64_t end) {
   std::array<unsigned char, kPagesPerCheck> residency;
   while (page < end && (page = NextData(page)) < end) {
     const uint64_t first = page;
+    // cachestat also counts preallocated pages that were never written, and mapping turns those
+    // into data. So a check ends where a huge page does, or it would spread to each next one.
     const uint64_t stop = std::min(end, (first / kPagesPerCheck + 1) * kPagesPerCheck);
     if (IsAllResident(file_.fd(), first, stop - first)) {
       residency.fill(1);
