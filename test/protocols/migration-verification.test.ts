@@ -6,6 +6,7 @@ import { perPageDigestRun, totalPageCount } from '../../src/protocols/migration/
 import {
   DIGEST_BLOCK_PAGES,
   DIGEST_BLOCKS_IN_FLIGHT_MAX,
+  HEAD_START_US,
 } from '../../src/protocols/migration/types.ts';
 import { succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMigrated } from './migration-scenes.ts';
@@ -24,6 +25,35 @@ test('the source starts hashing memory only after it has durably recorded its fr
   while (world.advance(0));
   assertMigrated(world);
   assert.deepEqual(waiting, [false]);
+});
+
+test("the source starts hashing memory only after the resumed VM's head start", () => {
+  const delaysUs: number[] = [];
+  const tamper: WorldOptions['tamper'] = (effect, { nowUs }) => {
+    if (effect.type !== 'setTimer' || effect.id !== 'headStart') return [effect];
+    delaysUs.push(effect.atUs - nowUs);
+    return [];
+  };
+  const world = new MigrationWorld({ verify: 'after', pageCount: 64, tamper });
+  while (world.advance(0));
+  assert.deepEqual(delaysUs, [HEAD_START_US.verification]);
+  assert.deepEqual([world.source.phase, world.source.comparedPages], ['verifying', 0]);
+  assert.ok(!world.source.isMarkingFrozenCopyOutdated, 'the record does not wait');
+  world.stepSource({ type: 'timer', id: 'headStart' });
+  while (world.advance(0));
+  assertMigrated(world);
+  assert.equal(world.verification?.comparedPages, 64);
+});
+
+test('the destination gives a head start only if a comparison follows', () => {
+  const headStartUs = (options: Pick<WorldOptions, 'verify'>): number | undefined => {
+    const world = new MigrationWorld({ ...options, pageCount: 64 });
+    while (world.destination?.phase !== 'resuming') assert.ok(world.advance(0));
+    return world.destination.headStartUs;
+  };
+  assert.equal(headStartUs({ verify: 'after' }), HEAD_START_US.poll);
+  assert.equal(headStartUs({ verify: 'strict' }), 0);
+  assert.equal(headStartUs({ verify: 'off' }), 0);
 });
 
 const PAGES = 1_000_000;

@@ -31,6 +31,14 @@ export interface DestinationSessionOptions
   readonly link: SessionLink | null;
   readonly publishStatus: (status: SessionStatus) => void;
   /** Called when this host has become the VM's owner, so that the node starts managing the VM. */
-  readonly onGuestReceived: (guest: Guest, epoch: number, state: GuestState) => void;
+  readonly onGuestReceived: (received: ReceivedGuest) => void;
   readonly onFinished: Completion<DestinationResult>;
+}
+
+export interface ReceivedGuest {
+  readonly guest: Guest;
+  readonly epoch: number;
+  readonly state: GuestState;
+  /** How long the node waits before it first polls the VM's state. */
+  readonly headStartUs: number;
 }

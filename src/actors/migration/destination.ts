@@ -217,15 +217,16 @@ export class DestinationSession {
   }
 
   #onGuestArrived({ outcome, state }: GuestArrivedMessage, context: Context): void {
-    const { epoch } = this.#machine;
+    const { epoch, headStartUs } = this.#machine;
     if (outcome.ok) this.#receivedGuest = outcome.value;
     const reference: Outcome<GuestReference> = outcome.ok
       ? succeeded(outcome.value.reference)
       : failed(outcome.error);
     this.#step({ type: 'resumed', outcome: reference }, context);
+    if (!outcome.ok) return;
+    const received = { guest: outcome.value, epoch, state, headStartUs };
     // Only now, so that the news for the source does not wait for the node's work.
-    if (outcome.ok)
-      context.effect(() => this.#options.onGuestReceived(outcome.value, epoch, state));
+    context.effect(() => this.#options.onGuestReceived(received));
   }
 
   #step(input: DestinationInput, context: Context): void {

@@ -1,22 +1,15 @@
-/**
- * The VMs that this host manages. Each is watched for its exit, and polled several times a second
- * while its state may have changed.
- */
+/** The VMs that this host manages, with their records. Each is watched for its exit, and polled. */
 
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
-import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import type { ReceivedGuest } from '../migration/destination-options.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
 import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
-import {
-  firstFreePollOffsetUs,
-  isStatusCurrent,
-  type ManagedGuest,
-  statusOf,
-} from './managed-guest.ts';
+import { GuestPoller, POLL_INTERVAL_US } from './guest-poller.ts';
+import { firstFreePollOffsetUs, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   GuestMessage,
   GuestRecorded,
@@ -26,15 +19,6 @@ import type {
   RecordRemoved,
 } from './messages.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
-
-const POLL_INTERVAL_US = 200_000;
-/** For the changes that no event reports, such as a hot-plugged device that blocks migration. */
-const FULL_VM_POLL_INTERVAL_US = 3_000_000;
-/**
- * The maximum number of unanswered state polls per VM. More would fill a hung QEMU's command queue
- * and block the command that resumes the VM.
- */
-const PENDING_POLLS_MAX = 4;
 
 export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
@@ -47,10 +31,9 @@ export class GuestTable {
    */
   readonly #unrecordedGuests = new WeakSet<Guest>();
   readonly #vmRunReporter: VmRunReporter;
+  readonly #poller: GuestPoller;
   readonly #releasedVms: ReleasedVms<NodeContext>;
   readonly #guests = new Map<string, ManagedGuest>();
-  readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
-  #lastPollAtUs = -FULL_VM_POLL_INTERVAL_US;
 
   constructor(options: NodeActorOptions, proposeUntilApplied: ProposeUntilApplied) {
     this.#options = options;
@@ -61,6 +44,9 @@ export class GuestTable {
       options.ownership,
       options.volumes?.registry,
     );
+    this.#poller = new GuestPoller(this.#guests, options.view, (managed, context) => {
+      if (!this.#unrecordedGuests.has(managed.guest)) this.#vmRunReporter.poll(managed, context);
+    });
   }
 
   get(name: string): ManagedGuest | undefined {
@@ -71,6 +57,8 @@ export class GuestTable {
     switch (message.type) {
       case 'guestExited':
         return this.#onExited(message.guest, context);
+      case 'headStartOver':
+        return this.#poller.endHeadStart(message.name, context);
       case 'guestRecorded':
         return this.#onRecorded(message, context);
       case 'released':
@@ -86,7 +74,7 @@ export class GuestTable {
       case 'confirmedState':
         return message.isRunning ? undefined : this.#resumeUnlessMigrating(message.guest, context);
       case 'poll':
-        return this.#poll(context);
+        return this.#poller.pollAll(context);
       default:
         return this.#vmRunReporter.receive(message, context);
     }
@@ -129,6 +117,7 @@ export class GuestTable {
     context.effect(() => this.#store(guest, epoch, onRecorded));
     this.#unrecordedGuests.add(guest);
     this.#track(guest, epoch, 'running', context);
+    this.#poller.pollState(guest, context);
   }
 
   /**
@@ -228,12 +217,13 @@ export class GuestTable {
   }
 
   /**
-   * Starts managing a VM that already has a durable record. `state` is shown until the first poll
-   * is answered.
+   * Starts managing a VM that already has a durable record. It is shown as running until the first
+   * poll is answered.
    */
-  manage(guest: Guest, epoch: number, context: NodeContext, state: GuestState = 'running'): void {
+  manage(guest: Guest, epoch: number, context: NodeContext): void {
     this.#protectFromOrphanCleanup(guest, context);
-    this.#track(guest, epoch, state, context);
+    this.#track(guest, epoch, 'running', context);
+    this.#poller.pollState(guest, context);
   }
 
   /**
@@ -248,7 +238,7 @@ export class GuestTable {
     const { name } = guest.reference;
     this.#options.view.machineFactsByVm.set(name, guest.description.machine);
     const initialFields = { migrationId: null, hasExited: false, needsResume: false };
-    if (this.#guests.size === 0) this.#pollLater(context);
+    if (this.#guests.size === 0) this.#poller.pollLater(context);
     const offsetUs = firstFreePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
     this.#guests.set(name, {
       guest,
@@ -262,15 +252,16 @@ export class GuestTable {
     const notifyExited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void notifyExited(null)));
     this.#onStateObserved(guest, state, null);
-    this.#pollState(guest, context);
   }
 
   /**
    * Starts managing a VM that was migrated here. The replicated log is told at once that the VM
-   * runs, because the source host keeps its old, frozen VM process until it learns that.
+   * runs, because that entry keeps a claim from resuming the source's frozen copy.
    */
-  received(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
-    this.manage(guest, epoch, context, state);
+  received({ guest, epoch, state, headStartUs }: ReceivedGuest, context: NodeContext): void {
+    this.#protectFromOrphanCleanup(guest, context);
+    this.#track(guest, epoch, state, context);
+    this.#poller.pollAfterHeadStart(guest, headStartUs, context);
     this.#vmRunReporter.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
   }
 
@@ -312,7 +303,7 @@ export class GuestTable {
     });
     context.effect(() => guest.state(read));
     // That reading may take in a change, for which the next poll would then not look.
-    this.#pollState(guest, context);
+    this.#poller.pollState(guest, context);
   }
 
   /**
@@ -344,35 +335,6 @@ export class GuestTable {
         reportFault(this.#options, outcome.error);
         done();
       });
-    });
-  }
-
-  #poll(context: NodeContext): void {
-    const [lastPollAtUs, nowUs] = [this.#lastPollAtUs, context.nowUs()];
-    this.#lastPollAtUs = nowUs;
-    for (const managed of this.#guests.values()) {
-      const isFullPollDue =
-        nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollStaggerUs);
-      if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
-        this.#pollState(managed.guest, context);
-      if (
-        !this.#unrecordedGuests.has(managed.guest) &&
-        shouldReportImages(managed, this.#options.view)
-      )
-        this.#vmRunReporter.poll(managed, context);
-    }
-    if (this.#guests.size > 0) this.#pollLater(context);
-  }
-
-  #isGuestStatusUnchanged(managed: ManagedGuest): boolean {
-    const { guest } = managed;
-    if (!guest.isUnchanged || this.#pendingPollCountByGuest.get(guest)) return false;
-    return isStatusCurrent(managed, this.#options.view);
-  }
-
-  #pollLater(context: NodeContext): void {
-    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), POLL_INTERVAL_US), {
-      type: 'poll',
     });
   }
 
@@ -428,32 +390,6 @@ export class GuestTable {
   #store({ reference }: Guest, epoch: number, done: Completion<void>): void {
     const value = encodeRecordValue({ kind: 'guest', value: { reference, epoch } });
     this.#options.storage.put(`guest/${reference.name}`, value, done);
-  }
-
-  #pollState(guest: Guest, context: NodeContext): void {
-    const addPendingPolls = (delta: number): void =>
-      void this.#pendingPollCountByGuest.set(
-        guest,
-        (this.#pendingPollCountByGuest.get(guest) ?? 0) + delta,
-      );
-    if (this.#pendingPollCountByGuest.get(guest) === PENDING_POLLS_MAX) return;
-    addPendingPolls(1);
-    const notifyStateObserved = context.listener<{
-      readonly state: GuestState;
-      readonly workload: WorkloadReport | null;
-    }>((observation) => ({ type: 'observed', guest, ...observation }));
-    context.effect(() =>
-      guest.state((state) => {
-        addPendingPolls(-1);
-        if (!state.ok) return;
-        guest.workload((workload) => {
-          notifyStateObserved({
-            state: state.value,
-            workload: workload.ok ? workload.value : null,
-          });
-        });
-      }),
-    );
   }
 
   #onStateObserved(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {

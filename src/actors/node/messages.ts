@@ -20,6 +20,7 @@ import type { DestinationResult } from '../../protocols/migration/destination.ts
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
+import type { ReceivedGuest } from '../migration/destination-options.ts';
 import type { DescriptionForMigration } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { ClaimEvent } from './custody/claims.ts';
@@ -161,6 +162,7 @@ export type GuestMessage =
   | GuestReleased
   | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
+  | { readonly type: 'headStartOver'; readonly name: string }
   /** Whether a guest runs, asked after the log confirmed this host as its owner. */
   | { readonly type: 'confirmedState'; readonly guest: Guest; readonly isRunning: boolean }
   | {
@@ -228,13 +230,7 @@ export type MigrationSessionReport =
   | GuestDescribed
   | DryRunMessage
   | IncomingDryRunResult
-  | {
-      readonly type: 'received';
-      readonly state: GuestState;
-      readonly guest: Guest;
-      readonly epoch: number;
-      readonly migrationId: string;
-    }
+  | ({ readonly type: 'received'; readonly migrationId: string } & ReceivedGuest)
   | {
       readonly type: 'sourceFinished';
       readonly migrationId: string;

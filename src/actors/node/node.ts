@@ -189,7 +189,7 @@ export class NodeState {
       case 'govern':
         return this.#cpuBandwidthGovernor?.updateBandwidthCaps(context);
       case 'received':
-        return this.#guests.received(message.guest, message.epoch, message.state, context);
+        return this.#guests.received(message, context);
       case 'removed':
         return this.#ownership.removed(message.vmsToKeep ?? [], message.done, context);
       case 'stopGuest':
@@ -224,6 +224,7 @@ export class NodeState {
       case 'pollReleased':
       case 'releasedQueried':
       case 'recordRemoved':
+      case 'headStartOver':
       case 'observed':
       case 'confirmedState':
       case 'imagesRead':
@@ -301,10 +302,12 @@ export class NodeState {
     { migrationId, outcome }: NodeMessage & { type: 'destinationFinished' },
     context: NodeContext,
   ): void {
+    const name = this.#sessions.get(migrationId)?.guestName;
+    // A source of an older release does not wait, and its user may need the VM's own settings next.
+    if (name !== undefined) this.#guests.receive({ type: 'headStartOver', name }, context);
     if (!outcome.ok || outcome.value.type !== 'refused') return;
     const { error, lostEpoch } = outcome.value;
     if (error.code === 'ERR_DWCP_GUEST_FAILED') reportFault(this.#options, error);
-    const name = this.#sessions.get(migrationId)?.guestName;
     if (lostEpoch === undefined || name === undefined) return;
     this.#options.endReports?.add(name, lostEpoch, 'hostDown');
     this.#guests.ended(name, lostEpoch, context);

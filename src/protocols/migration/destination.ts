@@ -64,7 +64,7 @@ import type {
   DestinationPhase,
 } from './destination/types.ts';
 import { protocolViolation } from './errors.ts';
-import type { MigrationMessage, Timed } from './types.ts';
+import { HEAD_START_US, type MigrationMessage, type Timed } from './types.ts';
 
 export { initialParameters, vmNameAndEpoch } from './destination/state.ts';
 export type {
@@ -106,6 +106,10 @@ export class DestinationStateMachine {
    */
   get canAbortLocally(): boolean {
     return this.#state.canAbortUnilaterally;
+  }
+  /** How long the first poll of the resumed VM waits. Without a comparison, the migration ends at once. */
+  get headStartUs(): number {
+    return this.#state.isComparisonOver ? 0 : HEAD_START_US.poll;
   }
   get isCommitted(): boolean {
     return this.phase === 'resuming' || this.phase === 'committed';

@@ -94,6 +94,7 @@ import type {
 import {
   isVerifying,
   onDigestsComputed,
+  onHeadStartOver,
   onVerificationFailed,
   onVerifyResult,
 } from './source/verification.ts';
@@ -417,6 +418,7 @@ function onTimer(state: SourceState, id: string): void {
   if (id === 'propose') return proposePrepare(state);
   if (id === 'outcome') return onSwitchoverOutcomeTimeout(state);
   if (id === 'ask') return proposeAbortToLearnOwner(state);
+  if (id === 'headStart') return onHeadStartOver(state);
   if (id === 'verify' && isVerifying(state)) {
     onVerificationFailed(state, timeoutError(`${to} did not finish the verification in time`));
   }

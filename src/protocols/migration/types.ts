@@ -42,6 +42,13 @@ export const DIGEST_PIECE_PAGES_MAX = 131_072;
 export const DIGEST_BLOCKS_IN_FLIGHT_MAX = 4;
 
 /**
+ * A VM that has just resumed has cold caches and waiting clients, so on a busy host any other work
+ * adds to its downtime. It gets this head start over the destination's first poll, and over the
+ * verification. The poll restores QEMU's settings, so it must come before the migration ends.
+ */
+export const HEAD_START_US = { poll: 50_000, verification: 150_000 } as const;
+
+/**
  * The longest that a migration may wait for a broken link to recover. It is bounded because a
  * half-migrated VM occupies memory on both hosts.
  */

@@ -10,8 +10,10 @@ import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
 type Question = 'state' | 'images';
 
+type TakeOver = (table: GuestTable, guest: Guest, context: NodeContext) => void;
+
 /** Runs a table of idle VMs for ten seconds. Returns when each VM was asked what, in ms. */
-function questionsTo(count: number): readonly Record<Question, number[]>[] {
+function questionsTo(count: number, takeOver: TakeOver): readonly Record<Question, number[]>[] {
   const later: (() => void)[] = [];
   const defer = (run: () => void): void => void later.push(run);
   const table = new GuestTable(
@@ -26,7 +28,8 @@ function questionsTo(count: number): readonly Record<Question, number[]>[] {
     } as unknown as NodeActorOptions,
     () => {},
   );
-  let [nowUs, pollUs] = [0, 0];
+  let nowUs = 0;
+  const timers = new Map<string, { atUs: number; message: GuestMessage }>();
   const tell = (toMessage: (value: unknown) => GuestMessage) => (value: unknown) =>
     defer(() => table.receive(toMessage(value), context));
   const context = {
@@ -34,9 +37,8 @@ function questionsTo(count: number): readonly Record<Question, number[]>[] {
     effect: defer,
     completion: tell,
     listener: tell,
-    setTimer: (_: string, atUs: number) => {
-      pollUs = atUs;
-    },
+    setTimer: (id: string, atUs: number, message: GuestMessage) =>
+      timers.set(id, { atUs, message }),
   } as unknown as NodeContext;
   const hypervisor = new SimulatedHypervisor({ defer });
   const asked = Array.from({ length: count }, (_, at) => {
@@ -51,19 +53,21 @@ function questionsTo(count: number): readonly Record<Question, number[]>[] {
       state: (done) => answer('state', 'running', done),
       images: (done) => answer('images', [], done),
     };
-    table.manage(guest, 1, context);
+    takeOver(table, guest, context);
     return times;
   });
   while (nowUs < 10_000_000) {
     while (later.length > 0) later.shift()?.();
-    nowUs = pollUs;
-    table.receive({ type: 'poll' }, context);
+    const [id, next] = [...timers].sort(([, a], [, b]) => a.atUs - b.atUs)[0] ?? assert.fail();
+    timers.delete(id);
+    nowUs = next.atUs;
+    table.receive(next.message, context);
   }
   return asked;
 }
 
 test('each of 100 idle VMs is polled as often as a single VM would be, with the polls staggered', () => {
-  const asked = questionsTo(100);
+  const asked = questionsTo(100, (table, guest, context) => table.manage(guest, 1, context));
   const limits = [
     { question: 'images', everyMs: 1_000, atOnce: 21 },
     { question: 'state', everyMs: 3_000, atOnce: 7 },
@@ -78,4 +82,26 @@ test('each of 100 idle VMs is polled as often as a single VM would be, with the 
     }
     assert.equal(Math.max(...counts.values()), atOnce, question);
   }
+});
+
+function receive(headStartMs: number): TakeOver {
+  return (table, guest, context) =>
+    table.received({ guest, epoch: 2, state: 'running', headStartUs: headStartMs * 1000 }, context);
+}
+
+test('the run of a VM that was migrated here is reported at once, but its state is polled only after its head start', () => {
+  for (const headStartMs of [0, 50, 250]) {
+    const [asked] = questionsTo(1, receive(headStartMs));
+    assert.deepEqual([asked?.state[0], asked?.images[0]], [headStartMs, 0]);
+    assert.ok(asked?.state.includes(3_000), 'the regular polls follow');
+  }
+});
+
+test('a head start that ends early leads to one poll, at once', () => {
+  const [asked] = questionsTo(1, (table, guest, context) => {
+    receive(50)(table, guest, context);
+    table.receive({ type: 'headStartOver', name: guest.reference.name }, context);
+  });
+  assert.equal(asked?.state[0], 0);
+  assert.ok(!asked?.state.includes(50));
 });

@@ -303,11 +303,12 @@ export class MigrationWorld {
       }
       case 'proposeUntilApplied':
         return this.insist(host, effect.command);
-      case 'setTimer':
-        this.agenda.setTimer(`${host} ${effect.id}`, effect.atUs, () =>
-          step({ type: 'timer', id: effect.id }),
-        );
-        return;
+      case 'setTimer': {
+        const [name, fire] = [`${host} ${effect.id}`, () => step({ type: 'timer', id: effect.id })];
+        // Every migration waits for this one, whereas the others fire only when a script says so.
+        if (effect.id === 'headStart') return this.agenda.later(name, name, fire);
+        return this.agenda.setTimer(name, effect.atUs, fire);
+      }
       case 'cancelTimer':
         this.agenda.cancelTimer(`${host} ${effect.id}`);
         return;

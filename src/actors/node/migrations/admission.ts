@@ -99,11 +99,14 @@ export class MigrationAdmission {
     if (view.shutdownStage !== null) return hostShuttingDownError(id);
     const pid = view.unresponsivePidByVm.get(guestName);
     if (pid !== undefined) return mayAlreadyRunError(guestName, id, pid);
-    if (this.#guests.get(guestName) === undefined) return null;
+    const managed = this.#guests.get(guestName);
+    if (managed === undefined) return null;
     const what = `"${id}" already has a VM named "${guestName}"`;
-    return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-      hint: `Choose another destination, or check that VM on ${id} with: dwcp vm list`,
-    });
+    const hint =
+      managed.migrationId === null
+        ? `Choose another destination, or check that VM on ${id} with: dwcp vm list`
+        : `Its migration away from ${id} has not ended yet. Wait for it: dwcp migrations`;
+    return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
   }
 
   /** Whether this host is at its limit of concurrent migrations, incoming and outgoing together. */

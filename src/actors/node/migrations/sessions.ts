@@ -5,7 +5,7 @@
 
 import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../../api.ts';
-import type { Guest, GuestState, Hypervisor } from '../../../ports/hypervisor.ts';
+import type { Hypervisor } from '../../../ports/hypervisor.ts';
 import { vmNameAndEpoch } from '../../../protocols/migration/destination.ts';
 import {
   countTransfers,
@@ -29,6 +29,7 @@ import { type DestinationMessage, DestinationSession } from '../../migration/des
 import type {
   DestinationSessionOptions,
   DestinationSpec,
+  ReceivedGuest,
 } from '../../migration/destination-options.ts';
 import type { HeldMigrationStage } from '../../migration/pending-cutovers.ts';
 import {
@@ -232,11 +233,10 @@ export class SessionTable {
     const kind = begin.type === 'asked' ? begin.parameters.guestKind : begin.record.reference.kind;
     const { guestName } = vmNameAndEpoch(begin);
     const hypervisor: Hypervisor | null = hypervisors.get(kind) ?? null;
-    const received = context.completion<{ guest: Guest; epoch: number; state: GuestState }>(
-      (outcome) =>
-        outcome.ok
-          ? { type: 'received', ...outcome.value, migrationId }
-          : { type: 'sessionEnded', migrationId: '' },
+    const received = context.completion<ReceivedGuest>((outcome) =>
+      outcome.ok
+        ? { type: 'received', ...outcome.value, migrationId }
+        : { type: 'sessionEnded', migrationId: '' },
     );
     const options: DestinationSessionOptions = {
       ...spec,
@@ -248,7 +248,7 @@ export class SessionTable {
       link: this.#links.get(from),
       ...this.#sessionDependencies(migrationId, guestName, context),
       publishStatus: (status) => this.#publish(status, null),
-      onGuestReceived: (guest, epoch, state) => received(succeeded({ guest, epoch, state })),
+      onGuestReceived: (guest) => received(succeeded(guest)),
       onFinished: context.completion((outcome) => ({
         type: 'destinationFinished',
         migrationId,

@@ -59,6 +59,7 @@ export class QemuGuest implements Guest {
   #possibleVmChangeCount = 0;
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
   #vmChangeCountAtLastPoll: number | null = null;
+  #isFirstPoll = true;
   #onExit: (error: DwcpError | null) => void = () => {};
   #exitResult: { readonly error: DwcpError | null } | null = null;
 
@@ -169,11 +170,10 @@ export class QemuGuest implements Guest {
 
   /**
    * Records that no migration is in progress, so that dwcp will not undo a later pause or shutdown.
-   * Throws if the record cannot be written.
+   * The next poll restores QEMU's settings. Throws if the record cannot be written.
    */
   recordImagesAsCurrent(): void {
     this.settings.end();
-    this.#restoreSettingsIfDue();
     this.#recordOwnPauseCause(() => {
       this.#dependencies.disks.recordImagesAsCurrent();
       this.#dependencies.files.adoptTpmState?.();
@@ -233,6 +233,8 @@ export class QemuGuest implements Guest {
     const exitError = process.exitError();
     if (exitError !== null) throw exitError;
     if (process.isFrozen()) return 'fenced';
+    if (this.#isFirstPoll && process.pauseCause() === 'own') this.#restoreSettingsIfDue();
+    this.#isFirstPoll = false;
     // A VM that has just arrived needs the processors, and the probe stops it for a moment.
     if (!this.settings.isRestoring) yield* this.#describer.probeRamOnce();
     // Skip these extra QMP queries during a migration, where they could add to the downtime.
@@ -385,7 +387,8 @@ export class QemuGuest implements Guest {
         for (const done of this.#rollbackWaiters.splice(0)) done(effect.outcome);
         return;
       case 'settle':
-        return void attempt(() => this.recordImagesAsCurrent());
+        attempt(() => this.recordImagesAsCurrent());
+        return this.#restoreSettingsIfDue();
       case 'restoreSettings':
         return this.#restoreSettingsIfDue();
       case 'checkExit':

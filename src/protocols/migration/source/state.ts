@@ -223,6 +223,8 @@ export class SourceState {
   postcopyError: DwcpError | null = null;
 
   // Verification
+  /** The resumed VM has had its head start (`HEAD_START_US`). */
+  isHeadStartOver = false;
   sendsMemoryDigestRuns = false;
   sendsDiskDigestRuns = false;
   nextPageToDigest = 0;

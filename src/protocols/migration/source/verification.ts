@@ -9,7 +9,7 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { checkDigestsComplete, totalPageCount } from '../digest-runs.ts';
 import { protocolViolation } from '../errors.ts';
 import { regionIndexAt } from '../page-space.ts';
-import type { MigrationMessage } from '../types.ts';
+import { HEAD_START_US, type MigrationMessage } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { digestPiecePageCountAt, sendDigestBlocks } from './digest-blocks.ts';
 import { freezeForSwitchover } from './freeze.ts';
@@ -64,7 +64,12 @@ export function startVerification(state: SourceState): void {
   }
   state.enterPhase('verifying', 'the VM runs at the destination, verifying the transferred data');
   armVerifyTimeout(state);
-  sendNextDigests(state);
+  state.setTimer('headStart', HEAD_START_US.verification);
+}
+
+export function onHeadStartOver(state: SourceState): void {
+  state.isHeadStartOver = true;
+  if (state.phase === 'verifying') sendNextDigests(state);
 }
 
 function armVerifyTimeout(state: SourceState): void {
@@ -81,7 +86,8 @@ export function isVerifying(state: SourceState): boolean {
 /** Sends what the destination has room for, and meanwhile digests the next piece. */
 export function sendNextDigests(state: SourceState): void {
   // Hashing keeps the host busy, which would delay that record, and with it the news that the VM runs.
-  if (state.phase === 'verifying' && state.copyOutdatedMarkStatus !== 'written') return;
+  const mustWait = !state.isHeadStartOver || state.copyOutdatedMarkStatus !== 'written';
+  if (state.phase === 'verifying' && mustWait) return;
   sendDigestBlocks(state);
   const canQueueMoreDigests = state.unsentDigestPieces.length < UNSENT_DIGEST_PIECES_MAX;
   if (
