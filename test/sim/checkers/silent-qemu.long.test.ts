@@ -76,7 +76,8 @@ test('the checkers catch an agent that treats a QMP time-out as a refusal and le
       const hasFailed = input.type === 'answer' && !input.outcome.ok;
       return step.call(this, hasFailed ? { ...input, outcome: refusal } : input);
     };
-  const hunt = { checker: 'progress', pattern: /runs nowhere/, seeds: SEEDS, run };
+  // About one seed in five shows it, but those are spread unevenly.
+  const hunt = { checker: 'progress', pattern: /runs nowhere/, seeds: 2 * SEEDS, run };
   planted(RunStateTracker.prototype, 'step', impatient, () =>
     silentAt('stop', () => assertFound(hunt)),
   );
