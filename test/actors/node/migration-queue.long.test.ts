@@ -31,8 +31,12 @@ const cancel = (node: TestNode, migrationId: string): Promise<void> =>
 async function twoNodes(limits: { readonly a: number; readonly b: number }) {
   const log = newLog();
   const storage = newStorage();
-  const a = await startTestNode('a', log, storage, undefined, limits.a);
-  const b = await startTestNode('b', log, newStorage(), undefined, limits.b);
+  const a = await startTestNode('a', log, storage, undefined, {
+    maxConcurrentMigrations: limits.a,
+  });
+  const b = await startTestNode('b', log, newStorage(), undefined, {
+    maxConcurrentMigrations: limits.b,
+  });
   for (const name of NAMES) await launch(a, log, name);
   return { log, storage, a, b };
 }
@@ -103,7 +107,9 @@ describe('migrations beyond the concurrency limit', () => {
     for (const migration of migrateAll(a)) migration.catch(() => {});
     await until(() => waiting(a).length === 4, 'four wait');
     await stop(a);
-    const again = await startTestNode('a', log, storage, a.hypervisor, 1);
+    const again = await startTestNode('a', log, storage, a.hypervisor, {
+      maxConcurrentMigrations: 1,
+    });
     await until(() => waiting(again).length === 4, 'they wait again');
     assert.deepEqual(waiting(again), NAMES.slice(1));
     connect(again, b);
@@ -117,7 +123,8 @@ describe('migrations beyond the concurrency limit', () => {
 describe("migrations that together exceed a link's limit on disks", () => {
   async function crowd(diskCounts: readonly number[]) {
     const log = newLog();
-    const start = (id: string) => startTestNode(id, log, newStorage(), undefined, 8);
+    const start = (id: string) =>
+      startTestNode(id, log, newStorage(), undefined, { maxConcurrentMigrations: 8 });
     const [a, b] = [await start('a'), await start('b')];
     for (const [at, count] of diskCounts.entries()) await launch(a, log, `vm${at}`, count);
     const migration = (at: number): Promise<MigrationReceipt> =>

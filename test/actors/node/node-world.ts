@@ -9,6 +9,7 @@ import { type NodeMessage, nodeActor } from '../../../src/actors/node/node.ts';
 import { type RecoveredNodeState, recover } from '../../../src/actors/node/recovery.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import type { ClaimReceipt, MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
+import type { Clock } from '../../../src/ports/clock.ts';
 import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
@@ -25,6 +26,11 @@ export interface TestNode {
   readonly actor: ActorRef<NodeMessage>;
   readonly view: NodeView;
   readonly hypervisor: SimulatedHypervisor;
+}
+
+interface TestNodeOptions {
+  readonly maxConcurrentMigrations?: number | undefined;
+  readonly clock?: Clock;
 }
 
 export const newStorage = (): MemoryStorage => new MemoryStorage(setImmediate);
@@ -45,7 +51,7 @@ export async function startTestNode(
   log: InstantOwnership,
   storage: Storage = newStorage(),
   hypervisor: SimulatedHypervisor = new SimulatedHypervisor({ defer: setImmediate }),
-  maxConcurrentMigrations: number = 4,
+  { maxConcurrentMigrations = 4, clock = systemClock() }: TestNodeOptions = {},
 ): Promise<TestNode> {
   const view = new NodeView();
   const hypervisors = new Map([['memory', hypervisor]] as const);
@@ -53,7 +59,7 @@ export async function startTestNode(
     recover(storage, hypervisors, done),
   );
   const host = createNactHost({
-    clock: systemClock(),
+    clock,
     onFatal: (error) => {
       throw error;
     },

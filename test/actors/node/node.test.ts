@@ -79,7 +79,7 @@ describe('two nodes', () => {
     const log = newLog();
     const [a, b] = [
       await startTestNode('a', log),
-      await startTestNode('b', log, newStorage(), undefined, 0),
+      await startTestNode('b', log, newStorage(), undefined, { maxConcurrentMigrations: 0 }),
     ];
     connect(a, b);
     await assert.rejects(migrate(a, { to: 'b' }), { code: 'ERR_DWCP_GUEST_UNKNOWN' });

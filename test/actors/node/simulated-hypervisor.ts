@@ -23,6 +23,8 @@ export interface SimulatedCopy {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   state: GuestState | 'killed';
+  /** Only a poll of the VM asks for its workload. */
+  wasPolled?: true;
   exitListener?: Parameters<Guest['onExit']>[0];
 }
 
@@ -119,7 +121,10 @@ export class SimulatedHypervisor implements Hypervisor {
         copy.exitListener = listener;
       },
       state: (done) => this.#answer(done, copy.state === 'killed' ? 'paused' : copy.state),
-      workload: (done) => this.#answer(done, null),
+      workload: (done) => {
+        copy.wasPolled = true;
+        this.#answer(done, null);
+      },
       preflight: (_options, done) => this.#answer(done, undefined),
       unfreeze: (done) => become('running', done),
       openOutgoing: (_options, done) => this.#answer(done, this.#outgoing(copy, become)),

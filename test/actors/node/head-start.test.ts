@@ -1,0 +1,43 @@
+/** The head start of a VM that has just resumed. A host whose clock stands still never ends it by a timer. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { HEAD_START_US } from '../../../src/protocols/migration/types.ts';
+import { ManualClock } from '../../conformance/manual-clock.ts';
+import { until } from '../../util/until.ts';
+import { connect, launch, migrate, newLog, startTestNode, states, stop } from './node-world.ts';
+
+async function pairWithStoppedClockOn(stoppedHost: 'a' | 'b') {
+  const [log, clock] = [newLog(), new ManualClock()];
+  const start = (id: string) =>
+    startTestNode(id, log, undefined, undefined, id === stoppedHost ? { clock } : {});
+  const [a, b] = [await start('a'), await start('b')];
+  connect(a, b);
+  await launch(a, log);
+  return { a, b, clock };
+}
+
+test('a migration back during the head start is refused with the advice to wait, and succeeds afterwards', async () => {
+  const { a, b, clock } = await pairWithStoppedClockOn('a');
+  const migration = migrate(a, { to: 'b' });
+  await until(() => b.view.guests.has('vm'), 'b manages the VM');
+
+  await assert.rejects(migrate(b, { to: 'a' }, 'm2'), {
+    code: 'ERR_DWCP_GUEST_STATE',
+    hint: /migration away from a has not ended yet/,
+  });
+  assert.deepEqual([states(a), states(b)], [['fenced'], ['running']]);
+
+  clock.advance(HEAD_START_US.verification);
+  assert.equal((await migration).verified, true);
+  await migrate(b, { to: 'a' }, 'm3');
+  assert.deepEqual([states(a), states(b)], [['killed', 'running'], ['killed']]);
+  await stop(a, b);
+});
+
+test("the end of a migration ends the destination's head start, so that the VM is polled", async () => {
+  const { a, b } = await pairWithStoppedClockOn('b');
+  await migrate(a, { to: 'b' });
+  const [copy] = b.hypervisor.copies.values();
+  await until(() => copy?.wasPolled, 'b polls the VM');
+  await stop(a, b);
+});
