@@ -63,7 +63,7 @@ function sourceAfter(...inputs: SourceInput[]): SourceStateMachine {
 }
 
 /** The power failed after the commit, but before the destination stored the VM's own record. */
-function answerOfRestartedDestination(): MigrationMessage {
+function restartedDestination(): DestinationStateMachine {
   const record = { ...NAME, from: 'a', reference: REFERENCE, postcopy: false };
   const begin = { type: 'arrived', record, isAlive: false } as const;
   const destination = new DestinationStateMachine({
@@ -73,9 +73,19 @@ function answerOfRestartedDestination(): MigrationMessage {
     startCause: begin,
   });
   destination.step({ type: 'start', nowUs: 0 });
+  return destination;
+}
+
+function answerOfRestartedDestination(): MigrationMessage {
+  const destination = restartedDestination();
   const effects = destination.step({ type: 'proposed', token: 'abort', outcome, nowUs: 0 });
   return effects.find((effect) => effect.type === 'send')?.message ?? assert.fail('no word');
 }
+
+test('a restarted destination that finds the process gone warns that the VM may have run there', () => {
+  const { failure } = restartedDestination();
+  assert.match(failure?.message ?? '', /may have run there and written to its disks/);
+});
 
 test('the source may claim a VM that its destination no longer runs, but the operator decides whether it resumes', () => {
   const restarted = { type: 'message', message: answerOfRestartedDestination() } as const;

@@ -48,8 +48,8 @@ export function restoreFromArrivalRecord(
   const what = `the process of "${record.guestName}" is gone`;
   state.failure = new DwcpError(
     'ERR_DWCP_GUEST_FAILED',
-    `${what}; it exited on ${state.options.self} before the VM could resume there`,
-    { hint: 'Check the log of the agent on the destination, then migrate again.' },
+    `${what} from ${state.options.self}, whose agent was down; the VM may have run there and written to its disks`,
+    { hint: 'See who owns the VM, and whether it runs, with: dwcp status' },
   );
   state.isVmProcessGone = true;
   proposeAbort(state, what);
