@@ -96,12 +96,18 @@ function fileOf(host: Host, name: string): string {
 }
 
 /** Migrates from a to b, and restarts the agent of `host`, which dies at `step`. */
-async function migrateThroughDeath(host: Host, step: string, more: object = {}): Promise<void> {
+async function migrateThroughDeath(
+  host: Host,
+  step: string,
+  more: object = {},
+  whileDown?: () => Promise<void>,
+): Promise<void> {
   const path = failPoint(cluster.directory, host);
   armFailPoint(path, { step, action: 'kill', skip: 0, delayMs: 0 });
   const ended = migrate('a', { to: 'b', maxDowntimeMs: 5_000, ...more }).catch(() => {});
   await until(() => !isArmed(path), `${host} reaches "${step}"`);
   await cluster.waitForExit(host);
+  await whileDown?.();
   await cluster.restart(host);
   await ended;
   // Two hosts can settle the outcome, but the next migration needs the link between a and b.
@@ -215,6 +221,16 @@ test('VM snapshots work after a migration on the direct path and after one by po
   assert.equal((await migrate('b', { to: 'a', diskChoices, ...hurried })).postcopy, true);
   await comesBack('a', settings);
   await snapshotsWork('a');
+});
+
+test('a snapshot has the RAM as soon as the VM runs at the destination, even if the agent there dies', async () => {
+  await start([...GUEST, ...(await withDisk('early.qcow2'))]);
+  const options = { diskChoices: { vda: 'shared' } };
+  await migrateThroughDeath('b', 'after resume', options, async () => {
+    assert.match(await runMonitorCommand('b', 'info migrate_capabilities'), /x-ignore-shared: off/);
+    await snapshotsWork('b');
+  });
+  await settlesOn('b');
 });
 
 test('VM snapshots work after a migration with a local disk, and migrating back copies the blocks that loadvm changed', async () => {

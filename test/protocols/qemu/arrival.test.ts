@@ -57,9 +57,17 @@ test('a load completes only after QEMU sends SHUT (not forwarded) and "completed
   const all: ArrivalInput[] = [SHUT, COMPLETED, { type: 'revoked', outcome: OK }];
   for (const last of all) {
     const give = arrival('direct', { type: 'load' });
-    assert.deepEqual(give(...all.filter((input) => input !== last)), []);
-    assert.deepEqual(give(last), ['answerLoad']);
+    const before = give(...all.filter((input) => input !== last));
+    assert.ok(!before.includes('answerLoad'));
+    assert.deepEqual([...before, ...give(last)], ['migrate-set-capabilities', 'answerLoad']);
   }
+});
+
+test('on the direct path, x-ignore-shared goes off once QEMU has loaded the VM, before it resumes', () => {
+  const give = arrival('direct', { type: 'load' });
+  assert.deepEqual(give(SHUT), []);
+  assert.deepEqual(give(COMPLETED, { type: 'resume' }), ['migrate-set-capabilities', 'cont']);
+  assert.deepEqual(arrival('stream')(SHUT, COMPLETED), []);
 });
 
 test("the load fails if the source may still write to the destination's RAM", () => {

@@ -43,7 +43,13 @@ export const ARRIVAL_TRANSITIONS: Transitions<ArrivalPhase> = {
   closed: [],
 };
 
-export type ArrivalTag = 'cont' | 'lastChance' | 'kill' | 'failureReason' | 'announce';
+export type ArrivalTag =
+  | 'cont'
+  | 'lastChance'
+  | 'kill'
+  | 'failureReason'
+  | 'announce'
+  | 'includeSharedRam';
 
 /** The ways to end a migration without resuming the VM. */
 export type ArrivalEnding = 'arrivePaused' | 'suspend' | 'discard' | 'detach';

@@ -7,6 +7,7 @@ import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { execute, type Machine } from '../../vmm/machine.ts';
 import type { ReturnPathFilterResult } from '../../vmm/return-path.ts';
+import { setCapabilitiesCommand } from '../../vmm/settings.ts';
 import { ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
 import type {
   AnyArrivalEffect,
@@ -144,10 +145,21 @@ function loadFailureFromReply(answer: Outcome<unknown> | null): ArrivalFailure {
 
 function advanceIfLoaded(state: ArrivalState): void {
   if (!state.isWhole) return;
-  if (state.phase.is('receiving')) state.phase.enter('loaded');
+  if (state.phase.is('receiving')) enterLoaded(state);
   if (state.loadRequestProgress !== 'waiting') return;
   state.answerLoadRequest(null);
   if (state.phase.is('postcopy')) state.close();
+}
+
+/**
+ * With `x-ignore-shared` on, a snapshot would silently lack the RAM. The other settings are restored
+ * later, but this one goes off before the VM can run.
+ */
+function enterLoaded(state: ArrivalState): void {
+  state.phase.enter('loaded');
+  if (!state.options.isDirect) return;
+  const { command, args } = setCapabilitiesCommand({ 'x-ignore-shared': false });
+  state.emit(execute('includeSharedRam', command, args));
 }
 
 function onQemuDied(
