@@ -4,26 +4,33 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <atomic>
+#include <utility>
+
 namespace dwcp {
 namespace {
 
-// Pipes count against a limit for the whole user, 64 MiB by default, and a link may have 128
-// streams.
-constexpr int kPipeBytes = 256 << 10;
+// A large pipe takes a whole chunk, which saves system calls and wake-ups of the receiver. But pipes
+// count against a limit for the whole user, 64 MiB by default, and a link may have 128 streams.
+constexpr int kLargePipeBytes = 1 << 20, kSmallPipeBytes = 256 << 10;
+constexpr int kLargePipesMax = 16;
+
+std::atomic<int> open_pipe_count{0};
 
 }  // namespace
 
 bool PagePipe::Open() {
   if (ends_[0] >= 0) return true;
   if (pipe2(ends_, O_NONBLOCK | O_CLOEXEC) != 0) return false;
-  return fcntl(ends_[1], F_SETPIPE_SZ, kPipeBytes) >= 0;
+  const auto resize = [this](int bytes) { return fcntl(ends_[1], F_SETPIPE_SZ, bytes) >= 0; };
+  const bool may_be_large = ++open_pipe_count <= kLargePipesMax;
+  return (may_be_large && resize(kLargePipeBytes)) || resize(kSmallPipeBytes);
 }
 
 void PagePipe::Close() {
-  for (int& end : ends_) {
-    if (end >= 0) close(end);
-    end = -1;
-  }
+  if (ends_[0] < 0) return;
+  for (int& end : ends_) close(std::exchange(end, -1));
+  open_pipe_count--;
 }
 
 ssize_t PagePipe::Send(int socket, iovec* parts, int count, size_t frame_bytes) {
