@@ -10,8 +10,9 @@
 namespace dwcp {
 namespace {
 
-// A large pipe takes a whole chunk, which saves system calls and wake-ups of the receiver. But pipes
-// count against a limit for the whole user, 64 MiB by default, and a link may have 128 streams.
+// A large pipe takes a whole chunk, which saves system calls and wake-ups of the receiver. But
+// pipes count against a limit for the whole user, 64 MiB by default, and a link may have 128
+// streams.
 constexpr int kLargePipeBytes = 1 << 20, kSmallPipeBytes = 256 << 10;
 constexpr int kLargePipesMax = 16;
 
