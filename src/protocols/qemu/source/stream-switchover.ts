@@ -5,7 +5,7 @@
  */
 
 import type { QmpArguments } from '../../../ports/vmm/process.ts';
-import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
@@ -46,6 +46,7 @@ export type SwitchoverPhase =
   /** The VM is paused, and QEMU is sending the remaining pages and the device state. */
   | 'paused'
   | 'reconfirming'
+  /** Waiting for the check that the VM's devices and drives are unchanged. */
   | 'comparing'
   | 'freezing'
   | 'frozen'
@@ -75,7 +76,7 @@ const TRANSITIONS: Transitions<SwitchoverPhase> = {
  * The tags of pending requests. `lastCounts` is the query for QEMU's page counters after the VM is
  * paused, from which the final round's report is made.
  */
-export type SwitchoverTag = SwitchoverPhase | 'lastCounts' | 'cause';
+export type SwitchoverTag = SwitchoverPhase | 'lastCounts' | 'cause' | 'unchanged';
 type Effects = readonly (QemuProcessEffect<SwitchoverTag> | SourceEffect<SwitchoverTag>)[];
 
 export class StreamSwitchover {
@@ -84,6 +85,8 @@ export class StreamSwitchover {
   #pendingRequest: 'stopAndCopy' | 'stopForPostcopy' | 'freezeForSwitchover' = 'stopAndCopy';
   #isPausedByOperator: boolean;
   #switchoverAwaitsPause: boolean;
+  /** The outcome of the latest check that the VM is unchanged. Null while it is pending. */
+  #checkOutcome: Outcome<unknown> | null = succeeded(undefined);
 
   constructor(vm: string, isPausedByOperator: boolean, switchoverAwaitsPause: boolean) {
     this.#vm = vm;
@@ -140,7 +143,12 @@ export class StreamSwitchover {
 
   freeze(): Effects {
     this.#pendingRequest = 'freezeForSwitchover';
-    return this.#sendCommand('reconfirming', 'query-status');
+    return this.#reconfirm();
+  }
+
+  onCheckDone(outcome: Outcome<unknown>): Effects {
+    this.#checkOutcome = outcome;
+    return this.#phases.is('comparing') ? this.#continueIfUnchanged() : [];
   }
 
   /**
@@ -191,11 +199,7 @@ export class StreamSwitchover {
       case 'reconfirming':
         if (mayBeRunning(outcome.value)) return this.#fail(vmStillRunningError(this.#vm));
         this.#phases.enter('comparing');
-        return [{ type: 'checkUnchanged', tag: 'comparing' }];
-      case 'comparing':
-        return this.#pendingRequest === 'freezeForSwitchover'
-          ? this.#freeze()
-          : this.#enterReadyForPostcopy();
+        return this.#continueIfUnchanged();
       default:
         this.#phases.enter('frozen');
         return [requestSucceeded('freezeForSwitchover')];
@@ -222,8 +226,7 @@ export class StreamSwitchover {
   }
 
   #continueAfterPause(): Effects {
-    if (this.#pendingRequest === 'stopForPostcopy')
-      return this.#sendCommand('reconfirming', 'query-status');
+    if (this.#pendingRequest === 'stopForPostcopy') return this.#reconfirm();
     const limit = { 'downtime-limit': UNLIMITED_DOWNTIME_MS };
     return this.#sendCommand('liftingLimit', 'migrate-set-parameters', limit);
   }
@@ -231,7 +234,28 @@ export class StreamSwitchover {
   #enterPaused(statusReply: unknown): Effects {
     if (mayBeRunning(statusReply)) return this.#fail(vmStillRunningError(this.#vm));
     this.#phases.enter('paused');
-    return [execute('lastCounts', 'query-migrate')];
+    // Once QEMU has begun its switchover the freeze is near, and the check is its longest step.
+    const check = isPausedByMigration(runStateOf(statusReply)) ? this.#startCheck() : [];
+    return [execute('lastCounts', 'query-migrate'), ...check];
+  }
+
+  /** A check that has already ended is repeated, because the VM may have been changed since. */
+  #reconfirm(): Effects {
+    const check = this.#checkOutcome === null ? [] : this.#startCheck();
+    return [...this.#sendCommand('reconfirming', 'query-status'), ...check];
+  }
+
+  #startCheck(): Effects {
+    this.#checkOutcome = null;
+    return [{ type: 'checkUnchanged', tag: 'unchanged' }];
+  }
+
+  #continueIfUnchanged(): Effects {
+    if (this.#checkOutcome === null) return [];
+    if (!this.#checkOutcome.ok) return this.#fail(this.#checkOutcome.error);
+    return this.#pendingRequest === 'freezeForSwitchover'
+      ? this.#freeze()
+      : this.#enterReadyForPostcopy();
   }
 
   #freeze(): Effects {

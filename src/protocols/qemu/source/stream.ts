@@ -165,6 +165,8 @@ export class StreamSource {
       case 'lastCounts':
         if (!outcome.ok) return [requestFailed('stopAndCopy', outcome.error)];
         return this.#rounds.beginMeasurement(outcome.value);
+      case 'unchanged':
+        return this.#switchover.onCheckDone(outcome);
       case 'whyEnded':
         return this.#onMigrationFailed(
           qemuMigrationFailedError(this.#finalMigrationStatus, outcome),

@@ -12,6 +12,7 @@ import { Bench, REFUSAL, TIMEOUT } from './bench.ts';
 type Stream = Bench<StreamTag, StreamInput>;
 
 const STOP_AND_COPY = { type: 'stopAndCopy', nowUs: 0 } as const;
+const CHANGED = new DwcpError('ERR_DWCP_GUEST_STATE', 'a drive was changed');
 
 function opened(): Stream {
   const options = { socketPath: '/out', route: 'pages' as const };
@@ -36,6 +37,10 @@ function paused(): Stream {
   return finishPause(pause(opened().send(STOP_AND_COPY)), 'paused');
 }
 
+function switchingOver(): Stream {
+  return finishPause(pause(opened().send(STOP_AND_COPY)), 'finish-migrate');
+}
+
 function inPostcopy(): Stream {
   const bench = pause(opened().send({ type: 'stopForPostcopy' }));
   return bench.status('paused').answer('checkUnchanged').send({ type: 'postcopy' });
@@ -54,8 +59,31 @@ test('the switchover records the pause cause, pauses the VM, checks that it is p
 test('the downtime limit is not lifted for a QEMU that has begun its switchover on the pause', () => {
   const bench = opened().send(STOP_AND_COPY).status('running').answer('recordPauseCause stopped');
   bench.answer('stop').status('finish-migrate');
-  assert.deepEqual(bench.pending, ['query-migrate']);
+  assert.deepEqual(bench.pending, ['query-migrate', 'checkUnchanged']);
   assert.deepEqual(measure(bench).results, ['stopAndCopy ok']);
+});
+
+test('the freeze waits for a check of the VM that is under way, whichever answer comes first', () => {
+  const freezing = (): Stream => switchingOver().send({ type: 'freezeForSwitchover' });
+  assert.deepEqual(freezing().pending, ['checkUnchanged', 'query-status']);
+  assert.deepEqual(freezing().status('finish-migrate').pending, ['checkUnchanged']);
+  assert.deepEqual(freezing().answer('checkUnchanged').pending, ['query-status']);
+  for (const [outcome, pending, results] of [
+    [{}, ['freeze'], ['stopAndCopy ok']],
+    [CHANGED, [], ['stopAndCopy ok', 'freezeForSwitchover ERR_DWCP_GUEST_STATE']],
+  ] as const) {
+    for (const bench of [
+      freezing().status('finish-migrate').answer('checkUnchanged', outcome),
+      freezing().answer('checkUnchanged', outcome).status('finish-migrate'),
+    ])
+      assert.deepEqual([bench.pending, bench.results], [pending, results]);
+  }
+});
+
+test('a check of the VM that ended before the freeze was requested is repeated', () => {
+  const bench = switchingOver().answer('checkUnchanged').send({ type: 'freezeForSwitchover' });
+  bench.status('finish-migrate').answer('checkUnchanged', CHANGED);
+  assert.deepEqual(bench.results, ['stopAndCopy ok', 'freezeForSwitchover ERR_DWCP_GUEST_STATE']);
 });
 
 test('a VM is not paused if the pause cause cannot be recorded, or after an abort', () => {
