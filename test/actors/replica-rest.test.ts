@@ -23,3 +23,23 @@ test('a write on a follower commits promptly when the leader has crashed during 
   assert.equal(answer(proposed), '1 x');
   replicas.end();
 });
+
+test('a follower that is woken replaces a silent leader before the next write needs one', () => {
+  const replicas = new ReplicaWorld(3, { timing: timingFor(150) });
+  const [leader, follower] = [replicas.leader(), replicas.follower()];
+  replicas.run(3 * SECOND_US);
+  let frames = 0;
+  replicas.onFrame = (_from, _to, frame) => {
+    frames += 1;
+    return frame;
+  };
+  replicas.await('the next heartbeats are answered', () => frames === 4);
+  replicas.run(20_000);
+  replicas.crash(leader);
+  replicas.bootOf(follower).ref.tell({ type: 'wake' });
+  replicas.run(400_000);
+  const proposed = replicas.propose(follower, 'x');
+  replicas.run(100_000);
+  assert.equal(answer(proposed), '1 x');
+  replicas.end();
+});

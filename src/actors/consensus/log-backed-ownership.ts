@@ -71,6 +71,10 @@ export class LogBackedOwnership implements Ownership {
     );
   }
 
+  wake(): void {
+    this.#dependencies.owner.tell({ type: 'wake' });
+  }
+
   get(vm: string): VmOwnership | null {
     return this.#log.machine.get(vm);
   }

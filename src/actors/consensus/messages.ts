@@ -44,6 +44,8 @@ export type ReplicaCommand =
     }
   /** Leader only, and `to` must be a voter. Completes when `to` leads, or fails with the reason. */
   | { readonly type: 'transferLeadership'; readonly to: string; readonly done: Completion<void> }
+  /** Ends the rest of an idle Raft cluster. PBFT ignores it. */
+  | { readonly type: 'wake' }
   | { readonly type: 'status'; readonly done: Completion<ReplicaStatus> }
   | { readonly type: 'linkUp'; readonly peer: string }
   | { readonly type: 'linkDown'; readonly peer: string }

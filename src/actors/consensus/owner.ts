@@ -57,6 +57,7 @@ export type OwnerMessage =
       readonly timeoutMs: number | null;
       readonly done: Completion<OwnershipAnswer>;
     }
+  | { readonly type: 'wake' }
   | {
       readonly type: 'answered';
       readonly proposal: Proposal;
@@ -137,6 +138,8 @@ class OwnerActor {
     switch (message.type) {
       case 'propose':
         return this.#propose(message, context);
+      case 'wake':
+        return context.effect(() => this.#options.replica.tell(message));
       case 'answered':
         return this.#onProposalAnswer(message.proposal, message.outcome, context);
       case 'again':

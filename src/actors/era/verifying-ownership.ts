@@ -83,6 +83,10 @@ export class VerifyingOwnership implements Ownership {
     });
   }
 
+  wake(): void {
+    this.#inner.wake?.();
+  }
+
   recordFreeze(migrationId: string): void {
     this.#frozenMigrationIds = [...this.#frozenMigrationIds, migrationId].slice(
       -FROZEN_MIGRATIONS_MAX,

@@ -167,6 +167,8 @@ export class DestinationSession {
     const input = this.#effectRunner.inputForLinkEvent(event);
     if (input === null) return;
     if (input.type === 'message' && input.message.type === 'roundDone') {
+      // The switchover may follow any round. The cutover of a held migration wakes the log itself.
+      if (!this.#statusBuilder.isHeld) context.effect(() => this.#options.ownership.wake?.());
       this.#statusBuilder.recordRoundDone(input.message);
       this.#publishStatus(null, context);
     }

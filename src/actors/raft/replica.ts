@@ -201,7 +201,9 @@ class Replica {
   }
 
   #onInternalMessage(
-    message: MessageOf<'flush' | 'tick' | 'resume' | 'timer' | 'reconfigure' | 'written' | 'input'>,
+    message: MessageOf<
+      'flush' | 'tick' | 'resume' | 'timer' | 'reconfigure' | 'written' | 'input' | 'wake'
+    >,
     context: ReplicaContext,
   ): void {
     switch (message.type) {
@@ -219,6 +221,8 @@ class Replica {
         return this.#onWritten(message);
       case 'input':
         return this.#step(message.input);
+      case 'wake':
+        return this.#step(WAKE_INPUT);
     }
   }
 

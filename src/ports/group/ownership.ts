@@ -20,6 +20,11 @@ export interface Ownership {
     done: Completion<OwnershipAnswer>,
   ): void;
   /**
+   * Says that an urgent proposal may follow. An idle cluster then resumes its heartbeats, and replaces
+   * a silent leader, before anything waits for it.
+   */
+  wake?(): void;
+  /**
    * Reports that this host has frozen the source VM of a migration for switchover. A PBFT cluster
    * commits a migration only after that report is in its log.
    */

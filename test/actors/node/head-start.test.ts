@@ -4,20 +4,11 @@ import { test } from 'node:test';
 import { HEAD_START_US } from '../../../src/protocols/migration/types.ts';
 import { ManualClock } from '../../conformance/manual-clock.ts';
 import { until } from '../../util/until.ts';
-import { connect, launch, migrate, newLog, startTestNode, states, stop } from './node-world.ts';
-
-async function pairWithStoppedClockOn(stoppedHost: 'a' | 'b') {
-  const [log, clock] = [newLog(), new ManualClock()];
-  const start = (id: string) =>
-    startTestNode(id, log, undefined, undefined, id === stoppedHost ? { clock } : {});
-  const [a, b] = [await start('a'), await start('b')];
-  connect(a, b);
-  await launch(a, log);
-  return { a, b, clock };
-}
+import { migrate, pairWithGuest, states, stop } from './node-world.ts';
 
 test('a migration back during the head start is refused with the advice to wait, and succeeds afterwards', async () => {
-  const { a, b, clock } = await pairWithStoppedClockOn('a');
+  const clock = new ManualClock();
+  const { a, b } = await pairWithGuest({ a: { clock } });
   const migration = migrate(a, { to: 'b' });
   await until(() => b.view.guests.has('vm'), 'b manages the VM');
 
@@ -35,7 +26,7 @@ test('a migration back during the head start is refused with the advice to wait,
 });
 
 test("the end of a migration ends the destination's head start, so that the VM is polled", async () => {
-  const { a, b } = await pairWithStoppedClockOn('b');
+  const { a, b } = await pairWithGuest({ b: { clock: new ManualClock() } });
   await migrate(a, { to: 'b' });
   const [copy] = b.hypervisor.copies.values();
   await until(() => copy?.wasPolled, 'b polls the VM');

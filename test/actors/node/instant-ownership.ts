@@ -29,6 +29,7 @@ interface Waiting {
 }
 
 export class InstantOwnership {
+  readonly wokenBy: Set<string> = new Set();
   readonly #hosts: readonly string[];
   readonly #defer: (run: () => void) => void;
   readonly #machine: OwnershipMachine;
@@ -82,6 +83,7 @@ export class InstantOwnership {
       propose: (command, timeoutMs, done) => {
         this.#defer(() => this.#run({ command, timeoutMs, done }));
       },
+      wake: () => void this.wokenBy.add(host),
       get: (vm) => this.#machine.get(vm),
       list: () => this.#machine.list(),
       onChange: (listener) => void this.#listeners.push(listener),

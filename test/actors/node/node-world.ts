@@ -164,6 +164,26 @@ export async function launch(
   await ask<string>(node, (done) => ({ type: 'adopt', guest, epoch: 1, done }));
 }
 
+interface Pair {
+  readonly log: InstantOwnership;
+  readonly a: TestNode;
+  readonly b: TestNode;
+  readonly link: ReturnType<typeof connect>;
+}
+
+/** Two linked nodes. Node a runs the guest "vm". */
+export async function pairWithGuest(
+  options: Partial<Record<'a' | 'b', TestNodeOptions & { readonly storage?: Storage }>> = {},
+): Promise<Pair> {
+  const log = newLog();
+  const start = (id: 'a' | 'b') =>
+    startTestNode(id, log, options[id]?.storage, undefined, options[id]);
+  const [a, b] = [await start('a'), await start('b')];
+  const link = connect(a, b);
+  await launch(a, log);
+  return { log, a, b, link };
+}
+
 export const states = (node: TestNode): readonly string[] =>
   [...node.hypervisor.copies.values()].map((copy) => copy.state);
 

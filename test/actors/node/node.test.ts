@@ -15,21 +15,12 @@ import {
   migrate,
   newLog,
   newStorage,
+  pairWithGuest,
   startTestNode,
   states,
   stop,
 } from './node-world.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
-
-/** Two linked nodes. Node a runs the guest "vm". */
-async function pairWithGuest(storages: { a?: Storage; b?: Storage } = {}) {
-  const log = newLog();
-  const a = await startTestNode('a', log, storages.a);
-  const b = await startTestNode('b', log, storages.b);
-  const link = connect(a, b);
-  await launch(a, log);
-  return { log, a, b, link };
-}
 
 describe('two nodes', () => {
   for (const verify of ['after', 'strict', 'off'] as const) {
@@ -48,6 +39,17 @@ describe('two nodes', () => {
       await stop(a, b);
     });
   }
+
+  it('wake the log from the destination before the commit', async () => {
+    const { log, a, b } = await pairWithGuest();
+    let wokenBeforeCommit: readonly string[] = [];
+    log.portOf('a').onChange((_, vm) => {
+      if (vm?.owner === 'b') wokenBeforeCommit = [...log.wokenBy];
+    });
+    await migrate(a, { to: 'b' });
+    await stop(a, b);
+    assert.deepEqual(wokenBeforeCommit, ['b']);
+  });
 
   it('report a memory mismatch in the receipt, or with strict verification keep the VM on the source', async () => {
     for (const verify of ['after', 'strict'] as const) {
@@ -193,7 +195,7 @@ describe('two nodes', () => {
 
   it('keep a source VM frozen across an agent restart, and kill it once the destination confirms that it runs', async () => {
     const storage = newStorage();
-    const { log, a, b, link } = await pairWithGuest({ a: storage });
+    const { log, a, b, link } = await pairWithGuest({ a: { storage } });
     link.drop('resumed');
     void migrate(a, { to: 'b' }).catch(() => {});
     await until(() => states(b)[0] === 'running', 'b committed and runs the guest');
@@ -219,7 +221,7 @@ describe('two nodes', () => {
 
   it('resume the VM when the destination agent restarts after dying between commit and resume', async () => {
     const storage = newStorage();
-    const { log, a, b, link } = await pairWithGuest({ b: storage });
+    const { log, a, b, link } = await pairWithGuest({ b: { storage } });
     void migrate(a, { to: 'b' }).catch(() => {});
     link.drop('resumed');
     await until(() => states(b)[0] === 'running', 'b committed');
@@ -273,7 +275,7 @@ describe('two nodes', () => {
         setImmediate(() => done({ ok: false, error }));
       },
     };
-    const { log, a, b } = await pairWithGuest({ b: full });
+    const { log, a, b } = await pairWithGuest({ b: { storage: full } });
     await migrate(a, { to: 'b' });
     await until(() => b.view.migrations.get('m1')?.phase === 'completed', 'the session ended');
     await stop(a, b);

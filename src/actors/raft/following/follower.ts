@@ -122,6 +122,8 @@ class Follower {
         return message.done(
           failed(notVoterError(this.#options.self, 'lead the cluster or transfer its leadership')),
         );
+      case 'wake':
+        return this.#wakeQuiescentVoters();
       case 'status':
         return message.done(succeeded(this.#status()));
       case 'linkUp':
