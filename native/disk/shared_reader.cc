@@ -4,6 +4,7 @@
 #include <atomic>
 #include <chrono>
 #include <exception>
+#include <thread>
 #include <tuple>
 #include <utility>
 
@@ -11,6 +12,9 @@ namespace dwcp::disk {
 namespace {
 
 constexpr uint64_t kRunPagesMax = 64;
+// A thread that ends returns its heap to the kernel, which takes milliseconds. The reader closes
+// just as the VM resumes, so that waits until the VM has had its head start.
+constexpr std::chrono::milliseconds kExitDelay{100};
 
 uint64_t NowUs() {
   const auto now = std::chrono::steady_clock::now().time_since_epoch();
@@ -156,7 +160,7 @@ void SharedReader::Work(size_t thread) {
     idle_++;
     changed_.wait(lock, [this] { return is_closed_ || !tasks_.empty(); });
     idle_--;
-    if (is_closed_) return;
+    if (is_closed_) break;
     const Task task = std::move(tasks_.front());
     tasks_.pop_front();
     if (!task.job->is_cancelled && is_usable_[task.run->file]) {
@@ -169,6 +173,9 @@ void SharedReader::Work(size_t thread) {
     }
     if (--task.job->runs_left == 0) task.job->on_done();
   }
+  lock.unlock();
+  images.clear();
+  std::this_thread::sleep_for(kExitDelay);
 }
 
 }  // namespace dwcp::disk
