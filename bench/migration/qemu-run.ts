@@ -18,10 +18,10 @@ import { type CpuTimes, type HostLoads, ProcessMeter } from './process-meter.ts'
 import { listen, type QemuTuning, tuneSource } from './qemu-alone.ts';
 import {
   type BenchVm,
+  findQemu,
   killVm,
   launchDestination,
   migrated,
-  qemusOf,
   startVm,
   type VmHandle,
 } from './qemu-vm.ts';
@@ -212,8 +212,7 @@ async function timed(
   source: VmHandle,
 ): Promise<Timed> {
   const sourceQemu = source.running.process.pid;
-  const findDestination = (): number | undefined =>
-    qemusOf(run.directory, run.name).find((pid) => pid !== sourceQemu);
+  const findDestination = (): number | undefined => findQemu(run.directory, run.name, sourceQemu);
   const meter = new ProcessMeter({
     sourceAgent: cluster.pid('a'),
     destinationAgent: cluster.pid('b'),

@@ -137,10 +137,15 @@ export async function saveVm(qmp: Qmp, statePath: string): Promise<MigrationInfo
   return info;
 }
 
-/** The pids of the QEMUs of one run, known by the serial file that they share. */
-export function qemusOf(directory: string, name: string): readonly number[] {
+/**
+ * The pid of a QEMU of one run, known by its serial file. The search begins with the highest pids,
+ * because reading every command line would take milliseconds from a VM that has just resumed.
+ */
+export function findQemu(directory: string, name: string, otherThan?: number): number | undefined {
   const path = serialPath(directory, name);
-  return allPids().filter((pid) => commandLine(pid).some((arg) => arg.includes(path)));
+  return allPids().findLast(
+    (pid) => pid !== otherThan && commandLine(pid).some((arg) => arg.includes(path)),
+  );
 }
 
 function serialPath(directory: string, name: string): string {

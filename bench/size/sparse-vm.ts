@@ -20,7 +20,7 @@ import {
   type VmMigration,
   type VmRun,
 } from '../migration/qemu-run.ts';
-import { qemusOf, serialDirectoryOf, withOneSerialFile } from '../migration/qemu-vm.ts';
+import { findQemu, serialDirectoryOf, withOneSerialFile } from '../migration/qemu-vm.ts';
 import { type AgentLoad, Hosts } from './hosts.ts';
 
 export interface SizeLab {
@@ -115,7 +115,7 @@ async function runOf(
       let cool = (): void => {};
       return withPoolGrowthPaused({
         before: async () => {
-          fillRam(qemusOf(directory, name)[0] ?? 0, ram);
+          fillRam(findQemu(directory, name) ?? 0, ram);
           cool = await keepWarm(ram.usedBytes);
           await ticks.before();
           await hooks?.before();
