@@ -13,7 +13,7 @@ namespace {
 
 constexpr uint64_t kRunPagesMax = 64;
 // A thread that ends returns its heap to the kernel, which takes milliseconds. The reader closes
-// just as the VM resumes, so that waits until the VM has had its head start.
+// just as the VM resumes, when the VM needs the processors most, so its threads end later.
 constexpr std::chrono::milliseconds kExitDelay{100};
 
 uint64_t NowUs() {
