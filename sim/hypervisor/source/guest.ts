@@ -91,6 +91,7 @@ function inspectorOf(
       ask(done, (answer) => throwIfAlreadyMigrating(name, parseMigrationInfo(answer))),
     checkLaunchUnchanged: (described, done) =>
       runSteps(clock, checkDrivesUnchanged(process, described), done),
+    openFiles: () => process.qemu.block.images.map(({ path }) => path),
     commandLine: () => [],
     imagePathContext: () => {
       const files = process.qemu.block.images.map(({ path }) => path);

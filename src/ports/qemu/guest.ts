@@ -60,6 +60,8 @@ export interface QemuInspector {
     launch: GuestDescription['launch'] | undefined,
     done: Completion<void>,
   ): void;
+  /** The paths of the files that QEMU has open. It needs no answer from QEMU, which may be frozen. */
+  openFiles(): readonly string[];
   commandLine(): readonly string[];
   imagePathContext(): ImagePathContext;
 }

@@ -33,7 +33,7 @@ import {
 import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../vmm/disks/images/files.ts';
-import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
+import { commandLine, descriptorLinks, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
 import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
@@ -216,6 +216,10 @@ export class RealQemuInspector implements QemuInspector {
         hint: 'Migrate it again, and leave its devices, disks and settings unchanged meanwhile.',
       });
     }, done);
+  }
+
+  openFiles(): readonly string[] {
+    return descriptorLinks(this.#pid).filter((link) => /^\/(?!proc\/|sys\/)/.test(link));
   }
 
   commandLine(): readonly string[] {

@@ -10,7 +10,7 @@ import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
 import type { Machine, ProcessInput, QemuProcessEffect } from '../../../protocols/vmm/machine.ts';
 import type { Request, SourceEffect } from '../../../protocols/vmm/source/requests.ts';
-import type { Completion } from '../../../util/errors.ts';
+import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';
@@ -55,6 +55,11 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
   readonly #dependencies: SourceDependencies;
   readonly #runner: StateMachineRunner<Tag, Input | CloseInput, Effect | SourceEffect<Tag>>;
   readonly #pendingRequests = new PendingRequests();
+  /**
+   * The files that QEMU had open at the start or at any check of the VM. The last check alone can miss
+   * an image, because QEMU reopens its images during the switchover.
+   */
+  readonly #knownFiles: Set<string>;
   #isClosed = false;
 
   constructor(
@@ -69,6 +74,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     const perform = (effect: Effect | SourceEffect<Tag>): void =>
       isCommonEffect<Tag>(effect) ? this.#perform(effect) : performDataPathEffect(effect);
     this.#dependencies = dependencies;
+    this.#knownFiles = new Set(dependencies.vm.inspector.openFiles());
     this.#runner = new StateMachineRunner({ machine, process, clock, perform });
     this.#runner.listen();
   }
@@ -89,6 +95,22 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     this.#pendingRequests.add(input.type, done);
     if (this.#isClosed) this.#cancelPending();
     else this.#runner.send(input);
+  }
+
+  /**
+   * Fails a freeze if QEMU has opened a file since the last check of the VM. Another monitor can take
+   * a snapshot until QEMU is frozen, and the destination would then write to the backing file.
+   */
+  withFrozenCheck(done: Completion<void>): Completion<void> {
+    const { inspector, description } = this.#dependencies.vm;
+    return (outcome) => {
+      if (!outcome.ok) return done(outcome);
+      const file = inspector.openFiles().find((each) => !this.#knownFiles.has(each));
+      if (file === undefined) return done(outcome);
+      const what = `"${description.name}" changed during the migration: its QEMU opened ${file}`;
+      const hint = 'Migrate it again, and take no snapshot and change no disc meanwhile.';
+      done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
+    };
   }
 
   /** Returns a callback that passes an effect's outcome back to the state machine under `tag`. */
@@ -122,6 +144,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
       case 'recordPauseCause':
         return this.answer(effect.tag)(attempt(() => vm.process.recordPauseCause(effect.cause)));
       case 'checkUnchanged':
+        for (const file of vm.inspector.openFiles()) this.#knownFiles.add(file);
         return vm.inspector.checkLaunchUnchanged(options.launch, this.answer(effect.tag));
     }
   }

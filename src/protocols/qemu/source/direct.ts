@@ -275,8 +275,7 @@ export class DirectSource {
         this.#lastRoundReport = answer as RoundReport;
         return this.#continueIfCheckPassed();
       case 'continuing':
-        // Check once more that the VM's devices and drives are unchanged. QEMU now inactivates its
-        // disks, so they cannot change after this check.
+        // The freeze is near, and this check is its longest step.
         return [this.#startConcurrentCheck('checkUnchanged'), ...this.#onFinalCopyDone()];
       case 'confirming':
         return mayBeRunning(answer)
@@ -364,9 +363,9 @@ export class DirectSource {
     ];
   }
 
-  /** With copied disks, the freeze is the first sign here that QEMU has inactivated them. */
+  /** A check that has already passed is repeated, because the VM may have been changed since. */
   #checkUnchangedAtFreeze(): Effects {
-    return this.#options.copiesDisks ? [this.#startConcurrentCheck('checkUnchanged')] : [];
+    return this.#concurrentCheckOutcome?.ok ? [this.#startConcurrentCheck('checkUnchanged')] : [];
   }
 
   #onQmpEvent(event: QmpEvent): Effects {

@@ -111,6 +111,13 @@ test('a VM that the operator had paused is marked to stay paused at the destinat
   assert.deepEqual([staysPaused('running'), staysPaused('paused')], [false, true]);
 });
 
+test('a check of the VM that passed before the freeze was requested is repeated', () => {
+  const bench = inLastRound().answer('checkRamLeftOut').answer('lastRound');
+  bench.answer('migrate-continue').answer('checkUnchanged').send({ type: 'freezeForSwitchover' });
+  bench.status('finish-migrate').answer('checkUnchanged', CHANGED);
+  assert.deepEqual(bench.results, ['stopAndCopy ok', 'freezeForSwitchover ERR_DWCP_GUEST_STATE']);
+});
+
 test('a VM is not frozen for switchover if it was modified, is running, or was resumed after its pause', () => {
   for (const bench of [
     freezingSource().status('finish-migrate').answer('checkUnchanged', CHANGED),
