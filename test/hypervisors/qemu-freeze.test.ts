@@ -21,7 +21,7 @@ function freeze(atStart: Files, atCheck: Files, atFreeze: Files): Promise<void> 
   };
   const process = { onEvent: () => () => {}, onExit: () => () => {} };
   const vm = { process, inspector, clock: new ManualClock(), description: { name: 'vm' } };
-  const runner = new SourceRunner<'check', { type: 'freezeForSwitchover' }, never>(
+  const runner = new SourceRunner<'check', never, never>(
     { vm, options: {} } as unknown as SourceDependencies,
     {
       step: ({ type }) =>
@@ -32,9 +32,7 @@ function freeze(atStart: Files, atCheck: Files, atFreeze: Files): Promise<void> 
     () => {},
   );
   openFiles = atCheck;
-  return toPromise((done) =>
-    runner.request({ type: 'freezeForSwitchover' }, runner.withFrozenCheck(done)),
-  );
+  return toPromise((done) => runner.freezeForSwitchover(done));
 }
 
 test('the freeze fails if QEMU has opened a file since the last check', async () => {

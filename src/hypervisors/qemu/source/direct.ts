@@ -108,7 +108,7 @@ export class DirectOutgoing implements OutgoingMigration {
    * because a frozen QEMU cannot send it.
    */
   freezeForSwitchover(done: Completion<void>): void {
-    this.#runner.request({ type: 'freezeForSwitchover' }, this.#runner.withFrozenCheck(done));
+    this.#runner.freezeForSwitchover(done);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {

@@ -45,7 +45,7 @@ export interface SourceDependencies {
   readonly stopDeduplication: () => void;
 }
 
-type CloseInput = { readonly type: 'close' };
+type CommonInput = { readonly type: 'close' } | { readonly type: 'freezeForSwitchover' };
 
 const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>([
   ...(['done', 'fail', 'recordPauseCause', 'checkUnchanged'] as const),
@@ -53,7 +53,7 @@ const COMMON_EFFECTS: ReadonlySet<string> = new Set<SourceEffect<never>['type']>
 
 export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> {
   readonly #dependencies: SourceDependencies;
-  readonly #runner: StateMachineRunner<Tag, Input | CloseInput, Effect | SourceEffect<Tag>>;
+  readonly #runner: StateMachineRunner<Tag, Input | CommonInput, Effect | SourceEffect<Tag>>;
   readonly #pendingRequests = new PendingRequests();
   /**
    * The files that QEMU had open at the start or at any check of the VM. The last check alone can miss
@@ -65,7 +65,7 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
   constructor(
     dependencies: SourceDependencies,
     machine: Machine<
-      Input | CloseInput | ProcessInput<Tag>,
+      Input | CommonInput | ProcessInput<Tag>,
       Effect | SourceEffect<Tag> | QemuProcessEffect<Tag>
     >,
     performDataPathEffect: (effect: Effect) => void,
@@ -91,26 +91,26 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
    * Passes a request to the state machine, and calls `done` with its result. Only one request of
    * each type may be pending.
    */
-  request<T>(input: Input & { readonly type: Request }, done: Completion<T>): void {
+  request<T>(input: (Input | CommonInput) & { readonly type: Request }, done: Completion<T>): void {
     this.#pendingRequests.add(input.type, done);
     if (this.#isClosed) this.#cancelPending();
     else this.#runner.send(input);
   }
 
   /**
-   * Fails a freeze if QEMU has opened a file since the last check of the VM. Another monitor can take
-   * a snapshot until QEMU is frozen, and the destination would then write to the backing file.
+   * Freezes QEMU, and fails if it has opened a file since the last check of the VM. Another monitor can
+   * take a snapshot until QEMU is frozen, and the destination would then write to the backing file.
    */
-  withFrozenCheck(done: Completion<void>): Completion<void> {
+  freezeForSwitchover(done: Completion<void>): void {
     const { inspector, description } = this.#dependencies.vm;
-    return (outcome) => {
+    this.request<void>({ type: 'freezeForSwitchover' }, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const file = inspector.openFiles().find((each) => !this.#knownFiles.has(each));
       if (file === undefined) return done(outcome);
       const what = `"${description.name}" changed during the migration: its QEMU opened ${file}`;
       const hint = 'Migrate it again, and take no snapshot and change no disc meanwhile.';
       done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
-    };
+    });
   }
 
   /** Returns a callback that passes an effect's outcome back to the state machine under `tag`. */

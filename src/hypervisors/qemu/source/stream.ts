@@ -101,7 +101,7 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   freezeForSwitchover(done: Completion<void>): void {
-    this.#runner.request({ type: 'freezeForSwitchover' }, this.#runner.withFrozenCheck(done));
+    this.#runner.freezeForSwitchover(done);
   }
 
   stopForPostcopy(done: Completion<void>): void {
