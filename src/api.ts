@@ -142,7 +142,8 @@ export interface DwcpNode extends AsyncDisposable {
    * Forcibly records this host as the VM's owner. By calling this, the operator asserts that the
    * old owner is dead or powered off. Rejects with `ERR_DWCP_NOT_OWNER` if the owner is still
    * reachable. If the VM was already claimed from a host that is still absent, `from` must name the
-   * current owner.
+   * current owner. A claim that rejects with `ERR_DWCP_NO_QUORUM` may still take effect: repeat it
+   * to get its receipt.
    */
   claim(
     guestName: string,

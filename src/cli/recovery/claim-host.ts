@@ -22,12 +22,16 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     else if (!options.json) process.stdout.write(`${vm} runs on ${host}\n`);
   };
   await withAgent(options, async (client) => {
-    const { node, owners } = await client.status();
-    const vms = owners.flatMap(({ vm, owner }) => (owner === deadHost ? vm : []));
+    const { node, owners, guests } = await client.status();
+    const vmsOf = (host: string): readonly string[] =>
+      owners.flatMap(({ vm, owner }) => (owner === host ? vm : []));
+    const vms = vmsOf(deadHost);
+    const runningVms = new Set(guests.map(({ name }) => name));
+    const idleVms = node === deadHost ? [] : vmsOf(node).filter((vm) => !runningVms.has(vm));
     const members = await client.groupMembers();
     if (vms.length === 0 && !members.some(({ host }) => host === deadHost))
       throw unknownHostError(deadHost);
-    const steps = claimAndStartVms(node, vms, reportResult);
+    const steps = claimAndStartVms(node, vms, reportResult, idleVms);
     let step = steps.next();
     while (!step.done) step = steps.next(await performClaimStep(client, deadHost, step.value));
   });

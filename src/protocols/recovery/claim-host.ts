@@ -25,14 +25,22 @@ export interface VmClaimResult {
   readonly error: DwcpError | null;
 }
 
-/** Yields each command for the agent of `self`, and takes its outcome. A failure stops only that VM. */
+/**
+ * Yields each command for the agent of `self`, and takes its outcome. A failure stops only that VM.
+ *
+ * `idleVms` belong to `self` already and do not run. If an earlier claim of one timed out and took
+ * effect later, repeating it succeeds, and the VM is started. The others are refused, and skipped.
+ */
 export function* claimAndStartVms(
   self: string,
   vms: readonly string[],
   onVmResult: (result: VmClaimResult) => void,
+  idleVms: readonly string[] = [],
 ): Generator<ClaimHostStep, void, Outcome<ClaimStepResult>> {
-  for (const vm of vms) {
+  for (const vm of [...vms, ...idleVms]) {
     const claimOutcome = yield { type: 'claim', vm };
+    const isRefused = !claimOutcome.ok && !claimOutcome.error.isRetryable;
+    if (isRefused && idleVms.includes(vm)) continue;
     const baseResult = { vm, isClaimed: claimOutcome.ok, host: null, error: null };
     if (!claimOutcome.ok) onVmResult({ ...baseResult, error: claimOutcome.error });
     else if (claimOutcome.value.isCopyUndecided)

@@ -53,6 +53,15 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'isHostReachab
     readonly migrationId: string;
     readonly copy: FrozenCopyStatus | null;
   } | null;
+  /** This agent's last proposed claim of the VM, unless its success has been reported. */
+  readonly unconfirmedClaim?: () => UnconfirmedClaim | null;
+}
+
+export interface UnconfirmedClaim {
+  /** The epoch of the owner that the claim was to replace. */
+  readonly epoch: number;
+  /** The frozen copy that this host had then is still the VM's process here. */
+  readonly isCopyAlive: boolean;
 }
 
 export type ClaimInput =
@@ -81,7 +90,7 @@ export type ClaimEffect =
   /** Has the embedder's program prepare for the VM. The result comes back as `prepared`. */
   | { readonly type: 'prepare' }
   /** Proposes the command to the replicated log. The result comes back as the input `answered`. */
-  | { readonly type: 'propose'; readonly command: OwnershipCommand }
+  | { readonly type: 'propose'; readonly command: OwnershipCommand & { readonly type: 'claim' } }
   | { readonly type: 'finish'; readonly result: ClaimResult };
 
 export type FrozenCopyOutcome = 'none' | 'resumed' | 'undecided';
@@ -145,6 +154,8 @@ export class Claim {
     if (!this.#phases.is('new', 'awaitingOwner', 'prepared')) return [];
     const entry = this.#knowledge.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
+    const copy = this.#copyAfterUnconfirmedClaim(entry);
+    if (copy !== null) return this.#finish({ type: 'claimed', epoch: entry.epoch, copy });
     // The operator asserted that the earlier owner is dead, so refuse if the VM has changed owner
     // since.
     if (entry.epoch !== this.#ownershipAtRequest?.epoch)
@@ -155,6 +166,22 @@ export class Claim {
     return awaitsOperatorChoice
       ? this.#applyOperatorChoice(entry)
       : this.#checkClaim(entry, input.nowUs);
+  }
+
+  /**
+   * A claim that timed out may still take effect. Its repetition then gets the result that the
+   * operator missed. Returns null in every other case, and once the VM has been started again.
+   */
+  #copyAfterUnconfirmedClaim({ owner, epoch, by }: VmOwnership): FrozenCopyOutcome | null {
+    const { self, unconfirmedClaim, source, guest, history } = this.#knowledge;
+    const { operator, from } = this.#request;
+    const earlier = unconfirmedClaim?.();
+    if (earlier?.epoch !== epoch - 1 || owner !== self || by.type !== 'claimed') return null;
+    if (by.operator !== operator || (from !== null && from !== by.from)) return null;
+    // The migration that left a frozen copy has yet to resume or destroy it.
+    if (source() !== null) return null;
+    if (earlier.isCopyAlive) return 'resumed';
+    return guest() === undefined && history()?.ranEpoch !== epoch ? 'none' : null;
   }
 
   /**

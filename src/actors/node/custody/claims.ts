@@ -4,6 +4,7 @@
  * claim may resume a VM that a migration left frozen.
  */
 import type { ClaimReceipt } from '../../../api.ts';
+import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { frozenCopyUndecidedError } from '../../../protocols/migration/source/claimed-copy.ts';
 import {
@@ -41,6 +42,11 @@ interface OpenClaim {
   endEmbedderPreparation?: () => void;
 }
 
+interface ProposedClaim {
+  readonly epoch: number;
+  readonly frozenCopy: Guest | undefined;
+}
+
 /**
  * How long a forced takeover of a VM (`dwcp vm claim`) waits for the replicated log. It is short,
  * because an operator is waiting.
@@ -53,10 +59,12 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
 const OWNER_DOWN_TIMEOUT_US = 17_000_000;
 const OPEN_CLAIM_POLL_INTERVAL_US = 100_000;
 const WAITING_CLAIMS_MAX = 256;
+const UNCONFIRMED_CLAIMS_MAX = 4096;
 
 export class VmClaimRunner {
   readonly #dependencies: ClaimDependencies;
   readonly #openClaims = new Map<ClaimCommand, OpenClaim>();
+  readonly #unconfirmedClaimsByVm = new Map<string, ProposedClaim>();
 
   constructor(dependencies: ClaimDependencies) {
     this.#dependencies = dependencies;
@@ -118,7 +126,21 @@ export class VmClaimRunner {
         if (session === undefined) return null;
         return { migrationId: session.migrationId, copy: session.frozenCopyState?.() ?? null };
       },
+      unconfirmedClaim: () => {
+        const claim = this.#unconfirmedClaimsByVm.get(vm);
+        if (claim === undefined) return null;
+        const managed = guests.get(vm);
+        const isAlive = managed !== undefined && !managed.hasExited;
+        return { epoch: claim.epoch, isCopyAlive: isAlive && managed.guest === claim.frozenCopy };
+      },
     };
+  }
+
+  #rememberUntilConfirmed(vm: string, epoch: number): void {
+    const claims = this.#unconfirmedClaimsByVm;
+    claims.set(vm, { epoch, frozenCopy: this.#dependencies.guests.get(vm)?.guest });
+    const [oldest = vm] = claims.keys();
+    if (claims.size > UNCONFIRMED_CLAIMS_MAX) claims.delete(oldest);
   }
 
   #step(command: ClaimCommand, input: ClaimInput, context: NodeContext): void {
@@ -173,10 +195,12 @@ export class VmClaimRunner {
           message({ type: 'answered', outcome }),
         );
         const { ownership } = options;
+        this.#rememberUntilConfirmed(vm, effect.command.epoch);
         return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
       }
       case 'finish':
         this.#openClaims.delete(command);
+        if (effect.result.type === 'claimed') this.#unconfirmedClaimsByVm.delete(vm);
         if (claim.endEmbedderPreparation) context.effect(claim.endEmbedderPreparation);
         return context.effect(() => command.done(claimOutcomeOf(vm, options.id, effect.result)));
     }
