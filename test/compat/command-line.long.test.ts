@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { until } from '../util/until.ts';
+import { anyError, until } from '../util/until.ts';
 import { codeOf } from './admin.ts';
 import { Group, HOSTS, type Reply } from './group.ts';
 import { assertLike, type Example } from './shape.ts';
@@ -250,9 +250,12 @@ test('an agent survives SIGHUP, and exits with 0 on stop while its VMs keep runn
 
 test('vm claim --host-is-fenced takes over the VM of a stopped host', async () => {
   await group.stop('host-a');
-  const claimed = await until(async () => {
+  const claim = async (): Promise<unknown> => {
     const reply = await group.ask('host-b', 'vm', 'claim', 'slow', '--host-is-fenced');
-    return reply.status === 0 ? reply.documents[0] : null;
-  }, 'the claim');
+    assert.equal(reply.status, 0, reply.stderr);
+    return reply.documents[0];
+  };
+  // The election that follows the stop can outlast a claim.
+  const claimed = await until(claim, 'the claim', { retriesOn: anyError });
   assertLike(claimed, { guest: '', claimed: true, epoch: 0, resumed: false });
 });

@@ -80,7 +80,8 @@ export class Group {
         const documents = stdout.split('\n').flatMap((line) => {
           return line.startsWith('{') || line.startsWith('[') ? [JSON.parse(line) as unknown] : [];
         });
-        resolve({ status: error === null ? 0 : Number(error.code), stderr, documents });
+        // A command that was killed, for example at the timeout, has no exit code.
+        resolve({ status: error === null ? 0 : Number(error.code ?? -1), stderr, documents });
       });
     });
   }
