@@ -207,7 +207,7 @@ export function claimOfOwnVmError(guestName: string): DwcpError {
     'ERR_DWCP_GUEST_STATE',
     `cannot take the VM over from another host: this host already owns "${guestName}"`,
     {
-      hint: 'There is nothing to take over. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for.',
+      hint: 'There is nothing to take over. A paused VM resumes by itself once the cluster has a quorum; "dwcp vm list" says what it waits for. Start a VM that has no process with "dwcp vm start".',
     },
   );
 }

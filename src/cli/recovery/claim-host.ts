@@ -4,6 +4,7 @@ import {
   type ClaimHostStep,
   type ClaimStepResult,
   claimAndStartVms,
+  idleVmsOf,
   type VmClaimResult,
 } from '../../protocols/recovery/claim-host.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
@@ -22,12 +23,10 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     else if (!options.json) process.stdout.write(`${vm} runs on ${host}\n`);
   };
   await withAgent(options, async (client) => {
-    const { node, owners, guests } = await client.status();
-    const vmsOf = (host: string): readonly string[] =>
-      owners.flatMap(({ vm, owner }) => (owner === host ? vm : []));
-    const vms = vmsOf(deadHost);
-    const runningVms = new Set(guests.map(({ name }) => name));
-    const idleVms = node === deadHost ? [] : vmsOf(node).filter((vm) => !runningVms.has(vm));
+    const status = await client.status();
+    const { node, owners } = status;
+    const vms = owners.flatMap(({ vm, owner }) => (owner === deadHost ? vm : []));
+    const idleVms = node === deadHost ? [] : idleVmsOf(status);
     const members = await client.groupMembers();
     if (vms.length === 0 && !members.some(({ host }) => host === deadHost))
       throw unknownHostError(deadHost);

@@ -25,11 +25,23 @@ export interface VmClaimResult {
   readonly error: DwcpError | null;
 }
 
+/** The part of an agent's status that decides which VMs to claim. */
+interface ClaimantStatus {
+  readonly node: string;
+  readonly owners: readonly { readonly vm: string; readonly owner: string }[];
+  readonly guests: readonly { readonly name: string; readonly state: string }[];
+}
+
+/** The VMs that an agent's host owns but does not run. A claim that timed out leaves such a VM. */
+export function idleVmsOf({ node, owners, guests }: ClaimantStatus): readonly string[] {
+  const running = new Set(guests.flatMap(({ name, state }) => (state === 'running' ? name : [])));
+  return owners.flatMap(({ vm, owner }) => (owner === node && !running.has(vm) ? vm : []));
+}
+
 /**
  * Yields each command for the agent of `self`, and takes its outcome. A failure stops only that VM.
- *
- * `idleVms` belong to `self` already and do not run. If an earlier claim of one timed out and took
- * effect later, repeating it succeeds, and the VM is started. The others are refused, and skipped.
+ * The agent accepts a claim of one of its `idleVms` only if it repeats one that timed out, so a
+ * refusal of these is no failure.
  */
 export function* claimAndStartVms(
   self: string,

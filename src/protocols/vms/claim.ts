@@ -54,10 +54,10 @@ export interface ClaimKnowledge extends Pick<ClaimFacts, 'self' | 'isHostReachab
     readonly copy: FrozenCopyStatus | null;
   } | null;
   /** This agent's last proposed claim of the VM, unless its success has been reported. */
-  readonly unconfirmedClaim?: () => UnconfirmedClaim | null;
+  readonly claimWithoutReceipt?: () => ClaimWithoutReceipt | null;
 }
 
-export interface UnconfirmedClaim {
+export interface ClaimWithoutReceipt {
   /** The epoch of the owner that the claim was to replace. */
   readonly epoch: number;
   /** The frozen copy that this host had then is still the VM's process here. */
@@ -154,8 +154,8 @@ export class Claim {
     if (!this.#phases.is('new', 'awaitingOwner', 'prepared')) return [];
     const entry = this.#knowledge.entry();
     if (entry === null) return this.#finish({ type: 'unknownVm' });
-    const copy = this.#copyAfterUnconfirmedClaim(entry);
-    if (copy !== null) return this.#finish({ type: 'claimed', epoch: entry.epoch, copy });
+    const missedResult = this.#missedResult(entry);
+    if (missedResult !== null) return this.#finish(missedResult);
     // The operator asserted that the earlier owner is dead, so refuse if the VM has changed owner
     // since.
     if (entry.epoch !== this.#ownershipAtRequest?.epoch)
@@ -170,18 +170,24 @@ export class Claim {
 
   /**
    * A claim that timed out may still take effect. Its repetition then gets the result that the
-   * operator missed. Returns null in every other case, and once the VM has been started again.
+   * operator missed, until the VM is started again.
    */
-  #copyAfterUnconfirmedClaim({ owner, epoch, by }: VmOwnership): FrozenCopyOutcome | null {
-    const { self, unconfirmedClaim, source, guest, history } = this.#knowledge;
-    const { operator, from } = this.#request;
-    const earlier = unconfirmedClaim?.();
-    if (earlier?.epoch !== epoch - 1 || owner !== self || by.type !== 'claimed') return null;
-    if (by.operator !== operator || (from !== null && from !== by.from)) return null;
-    // The migration that left a frozen copy has yet to resume or destroy it.
-    if (source() !== null) return null;
-    if (earlier.isCopyAlive) return 'resumed';
-    return guest() === undefined && history()?.ranEpoch !== epoch ? 'none' : null;
+  #missedResult({ owner, epoch, by }: VmOwnership): ClaimResult | null {
+    const { self, claimWithoutReceipt, source, guest, history } = this.#knowledge;
+    const { from, frozenCopyChoice } = this.#request;
+    const earlier = claimWithoutReceipt?.() ?? null;
+    if (earlier === null || owner !== self || by.type !== 'claimed') return null;
+    if (epoch !== earlier.epoch + 1 || (from !== null && from !== by.from)) return null;
+    const claimed = (copy: FrozenCopyOutcome): ClaimResult => ({ type: 'claimed', epoch, copy });
+    // While the migration that left a frozen copy is open, it has not resumed or destroyed it.
+    const migration = source();
+    if (migration !== null)
+      return migration.copy === 'undecided' && frozenCopyChoice === null
+        ? claimed('undecided')
+        : null;
+    if (earlier.isCopyAlive) return claimed('resumed');
+    const wasStartedAgain = guest() !== undefined || history()?.ranEpoch === epoch;
+    return wasStartedAgain ? null : claimed('none');
   }
 
   /**

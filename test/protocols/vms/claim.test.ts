@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { VmHistory } from '../../../src/ports/ownership/history.ts';
 import { Claim, type ClaimInput, type ClaimKnowledge } from '../../../src/protocols/vms/claim.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { Scene } from './scene.ts';
@@ -61,4 +62,18 @@ test('a waiting claim does not take the VM from a new owner that appeared in the
 test('a claim does not resume a stale VM process on this host, whether or not that process responds', () => {
   assert.equal(claim(new Scene(), { guest: () => ({ migrationId: null }) })(REVIEW), 'oldCopyHere');
   assert.equal(claim(new Scene(), { unresponsivePid: () => 77 })(REVIEW), 'silentCopyHere');
+});
+
+test('a repeated claim gets a missed result only while that result still holds', () => {
+  const scene = new Scene();
+  scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'a', operator: 'ann' });
+  const repeat = (knows: Partial<ClaimKnowledge>, epoch = 1): string =>
+    claim(scene, { claimWithoutReceipt: () => ({ epoch, isCopyAlive: false }), ...knows })(REVIEW);
+  const source = (copy: 'unknown' | 'undecided') => () => ({ migrationId: 'm', copy });
+  const history = () => ({ ranEpoch: 2, claimedFrom: 'b' }) as VmHistory;
+  assert.equal(repeat({}), 'claimed');
+  assert.equal(repeat({ source: source('undecided') }), 'claimed');
+  assert.equal(repeat({ source: source('unknown') }), 'ownVm');
+  assert.equal(repeat({ history }), 'ownVm');
+  assert.equal(repeat({}, 0), 'ownVm');
 });

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ClaimTerms } from '../../../src/api.ts';
-import { claimAndStartVms } from '../../../src/protocols/recovery/claim-host.ts';
+import { claimAndStartVms, idleVmsOf } from '../../../src/protocols/recovery/claim-host.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { refusal } from '../agent-group.ts';
 import { Site, VM } from './site.ts';
@@ -52,7 +52,7 @@ test('a repeated claim says whether the first one resumed the frozen copy', () =
   }
 });
 
-test('a repeated claim of a whole host starts the VM, but no VM of another host', () => {
+test('a repeated claim of a whole host starts the VM, if it names the same dead host', () => {
   const site = claimedLateByB();
   const claimHost = (from: string): readonly string[] => {
     const results: string[] = [];
@@ -65,4 +65,14 @@ test('a repeated claim of a whole host starts the VM, but no VM of another host'
   };
   assert.deepEqual([claimHost('c'), site.copies()], [[], '']);
   assert.deepEqual([claimHost('a'), site.copies()], [[VM], 'b']);
+});
+
+test('a claim of a whole host also tries the VMs of this host that have no process or a frozen one', () => {
+  const owners = ['running', 'frozen', 'off'].map((vm) => ({ vm, owner: 'b' }));
+  const guests = [
+    { name: 'running', state: 'running' },
+    { name: 'frozen', state: 'outcomeUnknown' },
+  ];
+  const status = { node: 'b', owners: [...owners, { vm: 'other', owner: 'c' }], guests };
+  assert.deepEqual(idleVmsOf(status), ['frozen', 'off']);
 });

@@ -59,12 +59,12 @@ const PROPOSAL_TIMEOUT_MS = 5_000;
 const OWNER_DOWN_TIMEOUT_US = 17_000_000;
 const OPEN_CLAIM_POLL_INTERVAL_US = 100_000;
 const WAITING_CLAIMS_MAX = 256;
-const UNCONFIRMED_CLAIMS_MAX = 4096;
+const CLAIMS_WITHOUT_RECEIPT_MAX = 4096;
 
 export class VmClaimRunner {
   readonly #dependencies: ClaimDependencies;
   readonly #openClaims = new Map<ClaimCommand, OpenClaim>();
-  readonly #unconfirmedClaimsByVm = new Map<string, ProposedClaim>();
+  readonly #claimsWithoutReceipt = new Map<string, ProposedClaim>();
 
   constructor(dependencies: ClaimDependencies) {
     this.#dependencies = dependencies;
@@ -126,8 +126,8 @@ export class VmClaimRunner {
         if (session === undefined) return null;
         return { migrationId: session.migrationId, copy: session.frozenCopyState?.() ?? null };
       },
-      unconfirmedClaim: () => {
-        const claim = this.#unconfirmedClaimsByVm.get(vm);
+      claimWithoutReceipt: () => {
+        const claim = this.#claimsWithoutReceipt.get(vm);
         if (claim === undefined) return null;
         const managed = guests.get(vm);
         const isAlive = managed !== undefined && !managed.hasExited;
@@ -136,11 +136,11 @@ export class VmClaimRunner {
     };
   }
 
-  #rememberUntilConfirmed(vm: string, epoch: number): void {
-    const claims = this.#unconfirmedClaimsByVm;
+  #rememberUntilReceipt(vm: string, epoch: number): void {
+    const claims = this.#claimsWithoutReceipt;
     claims.set(vm, { epoch, frozenCopy: this.#dependencies.guests.get(vm)?.guest });
-    const [oldest = vm] = claims.keys();
-    if (claims.size > UNCONFIRMED_CLAIMS_MAX) claims.delete(oldest);
+    const [oldestVm] = claims.keys();
+    if (claims.size > CLAIMS_WITHOUT_RECEIPT_MAX && oldestVm !== undefined) claims.delete(oldestVm);
   }
 
   #step(command: ClaimCommand, input: ClaimInput, context: NodeContext): void {
@@ -195,12 +195,12 @@ export class VmClaimRunner {
           message({ type: 'answered', outcome }),
         );
         const { ownership } = options;
-        this.#rememberUntilConfirmed(vm, effect.command.epoch);
+        this.#rememberUntilReceipt(vm, effect.command.epoch);
         return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
       }
       case 'finish':
         this.#openClaims.delete(command);
-        if (effect.result.type === 'claimed') this.#unconfirmedClaimsByVm.delete(vm);
+        if (effect.result.type === 'claimed') this.#claimsWithoutReceipt.delete(vm);
         if (claim.endEmbedderPreparation) context.effect(claim.endEmbedderPreparation);
         return context.effect(() => command.done(claimOutcomeOf(vm, options.id, effect.result)));
     }
