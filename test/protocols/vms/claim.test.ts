@@ -8,9 +8,13 @@ import { Scene } from './scene.ts';
 const REVIEW: ClaimInput = { type: 'review', nowUs: 0 };
 
 /** Returns the step function for host a's claim of the VM v, with a deadline at time 10. */
-function claim(scene: Scene, knows: Partial<ClaimKnowledge> = {}): (input: ClaimInput) => string {
+function claim(
+  scene: Scene,
+  knows: Partial<ClaimKnowledge> = {},
+  frozenCopyChoice: 'discard' | null = null,
+): (input: ClaimInput) => string {
   const core = new Claim(
-    { vm: 'v', operator: 'ann', from: null, frozenCopyChoice: null, linkDownDeadlineUs: 10 },
+    { vm: 'v', operator: 'ann', from: null, frozenCopyChoice, linkDownDeadlineUs: 10 },
     {
       self: 'a',
       isHostReachable: scene.known.isLinkUpTo,
@@ -67,13 +71,15 @@ test('a claim does not resume a stale VM process on this host, whether or not th
 test('a repeated claim gets a missed result only while that result still holds', () => {
   const scene = new Scene();
   scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'a', operator: 'ann' });
-  const repeat = (knows: Partial<ClaimKnowledge>, epoch = 1): string =>
-    claim(scene, { claimWithoutReceipt: () => ({ epoch, isCopyAlive: false }), ...knows })(REVIEW);
+  const earlier = (epoch: number) => () => ({ epoch, isCopyAlive: false });
+  const repeat = (knows: Partial<ClaimKnowledge>, choice?: 'discard'): string =>
+    claim(scene, { claimWithoutReceipt: earlier(1), ...knows }, choice)(REVIEW);
   const source = (copy: 'unknown' | 'undecided') => () => ({ migrationId: 'm', copy });
   const history = () => ({ ranEpoch: 2, claimedFrom: 'b' }) as VmHistory;
   assert.equal(repeat({}), 'claimed');
   assert.equal(repeat({ source: source('undecided') }), 'claimed');
+  assert.equal(repeat({ source: source('undecided') }, 'discard'), 'discardCopy, claimed');
   assert.equal(repeat({ source: source('unknown') }), 'ownVm');
   assert.equal(repeat({ history }), 'ownVm');
-  assert.equal(repeat({}, 0), 'ownVm');
+  assert.equal(repeat({ claimWithoutReceipt: earlier(0) }), 'ownVm');
 });
