@@ -54,8 +54,8 @@ qemu::RescannedBlocks RescannedBlocksOf(const Napi::Value& value) {
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuSource",
                      {InstanceMethod<&QemuSourceWrap::Pages>("pages"),
-                      InstanceMethod<&QemuSourceWrap::SetReading>("setReading"),
                       InstanceMethod<&QemuSourceWrap::NotifyWhenCarried>("notifyWhenCarried"),
+                      InstanceMethod<&QemuSourceWrap::ReadToEnd>("readToEnd"),
                       InstanceMethod<&QemuSourceWrap::Close>("close")});
 }
 
@@ -74,12 +74,12 @@ Napi::Value QemuSourceWrap::Pages(const Napi::CallbackInfo& info) {
   return RegionWrap::New(info.Env(), Region::Of(queue, queue->page_count() * kPageBytes));
 }
 
-void QemuSourceWrap::SetReading(const Napi::CallbackInfo& info) {
-  if (source_) source_->SetReading(info[0].As<Napi::Boolean>());
-}
-
 void QemuSourceWrap::NotifyWhenCarried(const Napi::CallbackInfo&) {
   if (source_) source_->NotifyWhenCarried();
+}
+
+void QemuSourceWrap::ReadToEnd(const Napi::CallbackInfo&) {
+  if (source_) source_->ReadToEnd();
 }
 
 Napi::Function QemuTargetWrap::Define(Napi::Env env) {

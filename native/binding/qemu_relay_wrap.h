@@ -18,8 +18,8 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
 
  private:
   Napi::Value Pages(const Napi::CallbackInfo& info);
-  void SetReading(const Napi::CallbackInfo& info);
   void NotifyWhenCarried(const Napi::CallbackInfo& info);
+  void ReadToEnd(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
 
   RunningRelay<qemu::Source> source_;

@@ -20,6 +20,8 @@
 
 #include "core/check.h"
 #include "engine/local_socket.h"
+#include "fuzz/fake_qemu.h"
+#include "fuzz/qemu_relay_drains.h"
 #include "qemu/source.h"
 #include "qemu/stream_format.h"
 #include "qemu/target.h"
@@ -40,64 +42,20 @@ constexpr uint64_t kPages = 512;
 constexpr int kSteps = 200;
 constexpr size_t kPiece = 64 * 1024;
 
-// A migration stream with one RAM block: `rounds` passes of data and zero pages, then device state.
+// `rounds` sections of data and zero pages, then device state.
 std::vector<uint8_t> Stream(Random* random, int rounds) {
-  ByteOutput out;
-  out.Be32(kFileMagic);
-  out.Be32(kFileVersion);
-  out.U8(kTypeSectionStart);
-  out.Be32(2);
-  out.Str8("ram");
-  out.Be32(0);
-  out.Be32(kRamVersion);
-  out.Be64(kPages * dwcp::kPageBytes | kFlagRamSize);
-  out.Str8("pc.ram");
-  out.Be64(kPages * dwcp::kPageBytes);
-  const auto end = [&out] {
-    out.Be64(kFlagEndOfRecords);
-    out.U8(kTypeFooter);
-    out.Be32(2);
-  };
-  end();
+  StreamBuilder stream(kPages);
   for (int round = 1; round <= rounds; round++) {
-    out.U8(round == rounds ? kTypeSectionEnd : kTypeSectionPart);
-    out.Be32(2);
-    for (int i = 0; i < 40; i++) {
-      const bool zero = (*random)() % 3 == 0;
-      const uint64_t offset = (*random)() % kPages * dwcp::kPageBytes;
-      out.Be64(offset | (zero ? kFlagZero : kFlagPage));
-      out.Str8("pc.ram");
-      if (zero) out.U8(0);
-      if (!zero) out.bytes.insert(out.bytes.end(), dwcp::kPageBytes, static_cast<uint8_t>(i));
+    stream.BeginSection(round == rounds ? kTypeSectionEnd : kTypeSectionPart);
+    for (uint8_t i = 1; i <= 40; i++) {
+      const bool is_zero = (*random)() % 3 == 0;
+      stream.Page((*random)() % kPages, is_zero ? 0 : i);
     }
-    end();
+    stream.EndSection();
   }
-  out.bytes.insert(out.bytes.end(), 3000, 0xdd);
-  return out.bytes;
+  stream.out.bytes.insert(stream.out.bytes.end(), 3000, 0xdd);
+  return stream.out.bytes;
 }
-
-// One end of a connection, which may not be open yet.
-struct End {
-  int fd = -1;
-  void Close() {
-    if (fd >= 0) close(fd);
-    fd = -1;
-  }
-  void Accept(int listener) {
-    if (fd < 0) fd = accept4(listener, nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC);
-  }
-  size_t Write(const uint8_t* bytes, size_t count) const {
-    if (fd < 0 || count == 0) return 0;
-    const ssize_t sent = send(fd, bytes, count, MSG_NOSIGNAL | MSG_DONTWAIT);
-    return sent > 0 ? static_cast<size_t>(sent) : 0;
-  }
-  std::vector<uint8_t> Read(size_t count) const {
-    std::vector<uint8_t> bytes(count);
-    const ssize_t got = fd < 0 ? 0 : recv(fd, bytes.data(), count, MSG_DONTWAIT);
-    bytes.resize(got > 0 ? static_cast<size_t>(got) : 0);
-    return bytes;
-  }
-};
 
 double CpuSeconds() {
   timespec used;
@@ -192,7 +150,7 @@ void Round(const std::string& directory, uint64_t seed, Tally* tally) {
       if (found == nullptr && !given.empty()) LoadMarker(loaded, *ram);
       if (one_in(8)) waiting.Write(stream.data(), piece % 100);
       if (one_in(8)) control.Write(stream.data(), piece % 100);
-      source.SetReading(!one_in(10));
+      if (one_in(200)) source.ReadToEnd();
       if (one_in(4)) source.NotifyWhenCarried();
       if (const std::shared_ptr<PageQueue> queue = source.pages()) {
         if (one_in(2)) unacknowledged += Carry(queue.get(), found.get());
@@ -279,6 +237,7 @@ int main(int argc, char** argv) {
   char directory[] = "/tmp/dwcp-relay-XXXXXX";
   if (mkdtemp(directory) == nullptr) return 1;
   CheckSendBuffer(std::string(directory) + "/buffer");
+  CheckDrains(directory);
   Tally tally;
   const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
   while (std::chrono::steady_clock::now() < until) Round(directory, seed++, &tally);

@@ -72,18 +72,19 @@ std::shared_ptr<PageQueue> Source::pages() {
   return queue_;
 }
 
-void Source::SetReading(bool reading) {
-  reading_ = reading;
-  Wake();
-}
-
 void Source::NotifyWhenCarried() {
   awaits_carried_ = true;
   Wake();
 }
 
+void Source::ReadToEnd() {
+  reads_to_end_ = true;
+  Wake();
+}
+
 bool Source::MayRead() {
-  if (!qemu_.open() || qemu_ended_ || control_.full() || !reading_) return false;
+  if (!qemu_.open() || qemu_ended_ || control_.full()) return false;
+  if (is_draining() && !reads_to_end_) return false;
   if (mode_ == Mode::kPages) return queue_->HasCapacity();
   // QEMU counts queued bytes as delivered, so they would add to the downtime.
   if (mode_ == Mode::kPassThrough) return control_.queued_bytes() == 0;
@@ -91,9 +92,9 @@ bool Source::MayRead() {
 }
 
 void Source::Prepare(std::vector<pollfd>* wanted) {
-  if (awaits_carried_ && (queue_ == nullptr || queue_->IsAcknowledged())) {
-    awaits_carried_ = false;
-    Emit("carried");
+  if (is_draining() && (queue_ == nullptr || queue_->IsAcknowledged())) {
+    passes_.OnDrained();
+    if (awaits_carried_.exchange(false)) Emit("carried");
   }
   if (mode_ == Mode::kAwaitsChunks) EndRam();
   if (qemu_ended_ && mode_ != Mode::kAwaitsChunks) control_.EndAfterQueue();
@@ -310,6 +311,7 @@ void Source::RamToken(const Token& token) {
     case TokenKind::kPage:
       return PageToken(token);
     case TokenKind::kSectionEnd:
+      reads_to_end_ = true;  // QEMU writes this section only for a paused VM
       if (is_staged()) unwritten_section_ = token;
       [[fallthrough]];
     case TokenKind::kCommand:
@@ -334,6 +336,7 @@ void Source::RamToken(const Token& token) {
 }
 
 void Source::PageToken(const Token& token) {
+  passes_.OnPage(token);
   const std::optional<uint32_t> first_page = first_pages_[token.block];
   if (!first_page) {
     if (unwritten_section_) writer_.OnToken(*unwritten_section_);

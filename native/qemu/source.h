@@ -2,12 +2,16 @@
 // RAM blocks go into a PageQueue, numbered through those blocks. All other bytes go, in order, into
 // the control stream. If the stream cannot be parsed up to its first page, it is passed through.
 // Either way, a RamRescan adds the writes that QEMU missed.
+//
+// After each pass over the RAM, the relay drains: it reads no more until the queue is acknowledged.
+// That blocks QEMU's migration, but not its guest.
 #pragma once
 #include <memory>
 #include <optional>
 
 #include "memory/page_queue.h"
 #include "qemu/pages/ram_rescan.h"
+#include "qemu/pass_tracker.h"
 #include "qemu/relay.h"
 #include "qemu/send_buffer.h"
 #include "qemu/stream_parser.h"
@@ -34,10 +38,10 @@ class Source final : public Relay, private TokenSink {
 
   // Null before the event "pages".
   std::shared_ptr<PageQueue> pages();
-  // Pauses or resumes reading from QEMU. QEMU's writes block during a pause.
-  void SetReading(bool reading);
-  // Emits "carried" once every page that was read is acknowledged.
+  // Drains, and then emits "carried".
   void NotifyWhenCarried();
+  // From now on no drain stops the reading, because that would add to the downtime.
+  void ReadToEnd();
 
  private:
   enum class Mode { kUndecided, kPages, kAwaitsChunks, kDevices, kPassThrough, kFailed };
@@ -62,6 +66,7 @@ class Source final : public Relay, private TokenSink {
   void SendUnframed();
   void SeekEnd();
   bool is_staged() const { return choice_.staging_bytes > 0; }
+  bool is_draining() const { return awaits_carried_ || passes_.needs_drain(); }
   bool MayRead();
   void Fail(const std::string& message);
 
@@ -70,7 +75,7 @@ class Source final : public Relay, private TokenSink {
   int listen_fd_ = -1;
   Peer qemu_;
   Peer control_;
-  std::atomic<bool> reading_{true};
+  std::atomic<bool> reads_to_end_{false};
   std::atomic<bool> awaits_carried_{false};
   std::mutex queue_mutex_;  // for other threads, which read `queue_` while the relay's sets it
   std::shared_ptr<PageQueue> queue_;
@@ -81,6 +86,7 @@ class Source final : public Relay, private TokenSink {
   StreamWriter writer_;
   Mode mode_ = Mode::kUndecided;
   bool qemu_ended_ = false;
+  PassTracker passes_;
   SendBuffer send_buffer_;
   // Skips QEMU's socket for one wait, so that the next read gets a full buffer of pages.
   bool lets_qemu_write_ = false;

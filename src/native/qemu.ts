@@ -83,10 +83,10 @@ export interface NativeQemuSource {
    * event `pages`.
    */
   pages(): NativeRegion | null;
-  /** While reading is off, QEMU blocks on writing its stream, but its guest keeps running. */
-  setReading(reading: boolean): void;
-  /** Asks for the event `carried`, once the destination has every page that was read. */
+  /** Stops reading until the destination has every page that was read, and then emits `carried`. */
   notifyWhenCarried(): void;
+  /** From now on, neither `notifyWhenCarried` nor the end of a pass over the RAM stops the reading. */
+  readToEnd(): void;
   close(): void;
 }
 

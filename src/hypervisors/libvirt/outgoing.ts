@@ -275,8 +275,8 @@ export class DomainOutgoing implements OutgoingMigration {
       }
       case 'performed':
         return this.#options.onWritten();
-      case 'setReading':
-        return this.#streamCarrier.setReading(effect.isReading);
+      case 'readToEnd':
+        return this.#streamCarrier.readToEnd();
       case 'drain':
         return this.#streamCarrier.whenDelivered(() => {
           if (!this.#isClosed) this.#runner.send({ type: 'drained' });

@@ -67,5 +67,5 @@ export function dedicatedConnectionCarrier(
 function unbufferedFlowControl(
   defer: (run: () => void) => void,
 ): Omit<MigrationStreamCarrier, 'counters' | 'writeReturn' | 'close'> {
-  return { setReading: () => {}, whenDelivered: defer };
+  return { whenDelivered: defer, readToEnd: () => {} };
 }

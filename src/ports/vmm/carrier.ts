@@ -26,10 +26,14 @@ export interface MigrationStreamCarrier {
   counters(): CarrierCounters;
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;
-  /** Pauses or resumes reading from QEMU. A pause stalls QEMU's migration, but not the guest. */
-  setReading(reading: boolean): void;
-  /** Calls back once every byte read from QEMU has reached the destination. A failed transfer never calls back. */
+  /**
+   * Drains: reads no more from QEMU until every byte has reached the destination, and then calls
+   * back. That stalls QEMU's migration, but not the guest. A failed transfer never calls back.
+   * A carrier that buffers pages also drains by itself, after each of QEMU's passes over the RAM.
+   */
   whenDelivered(done: () => void): void;
+  /** For the switchover: from now on no drain stops the reading, which would add to the downtime. */
+  readToEnd(): void;
   close(): void;
 }
 

@@ -6,10 +6,10 @@ import type { RoundReport } from '../../ports/hypervisor.ts';
 import { fieldsOf, numberOrNull } from '../vmm/answers.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../vmm/status.ts';
 
-export type RoundsEffect =
-  | { readonly type: 'setReading'; readonly isReading: boolean }
-  /** Answered with `drained` once every byte read from QEMU has reached the destination. */
-  | { readonly type: 'drain' };
+/** Answered with `drained` once every byte read from QEMU has reached the destination. */
+export interface RoundsEffect {
+  readonly type: 'drain';
+}
 
 export class DomainPrecopyRounds {
   /** The latest answer to `query-migrate`. */
@@ -26,7 +26,7 @@ export class DomainPrecopyRounds {
     this.#syncCountAtRoundStart = this.#dirtySyncCount;
   }
 
-  /** Stops reading at a round's end, or a slow link's rounds would count pages that only wait. */
+  /** Drains at a round's end, or a slow link's rounds would count pages that only wait. */
   onSample(answer: unknown, isInRound: boolean): readonly RoundsEffect[] {
     const dirtySyncCount = numberOrNull(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
     if (dirtySyncCount === null) return [];
@@ -35,12 +35,11 @@ export class DomainPrecopyRounds {
     if (!isInRound || this.#isDrainingStream || dirtySyncCount <= this.#syncCountAtRoundStart)
       return [];
     this.#isDrainingStream = true;
-    return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
+    return [{ type: 'drain' }];
   }
 
-  end(): readonly RoundsEffect[] {
+  onDrained(): void {
     this.#isDrainingStream = false;
-    return [{ type: 'setReading', isReading: true }];
   }
 
   report(nowUs: number, stopped: boolean): RoundReport {

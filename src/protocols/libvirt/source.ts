@@ -78,6 +78,8 @@ export type DomainSourceEffect =
   /** Calls on the job's connection. */
   | { readonly type: 'readState' | 'perform'; readonly tag: Tag }
   | { readonly type: 'recordRunning'; readonly tag: Tag; readonly wasRunning: boolean }
+  /** The switchover has begun, so no drain may hold QEMU back any more. */
+  | { readonly type: 'readToEnd' }
   /** QEMU may be frozen from now on. */
   | { readonly type: 'performed' };
 
@@ -118,13 +120,9 @@ export class DomainSource {
         return this.#onReply(input.tag, input.outcome, input.nowUs);
       case 'timer':
         return this.#onTimer(input.tag);
-      case 'drained': {
-        const resumeReadingEffects = this.#rounds.end();
-        return [
-          ...resumeReadingEffects,
-          ...(this.#pendingRequest === 'round' ? this.#report(input.nowUs) : []),
-        ];
-      }
+      case 'drained':
+        this.#rounds.onDrained();
+        return this.#pendingRequest === 'round' ? this.#report(input.nowUs) : [];
       case 'broke':
       case 'exited':
         return this.#fail(input.error);
@@ -148,10 +146,10 @@ export class DomainSource {
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
     if (this.#phases.is('performed')) return this.#report(nowUs);
     if (request === 'round') return this.#isPausedByMigration ? this.#report(nowUs) : [];
-    const liftDowntimeLimitEffects = this.#isPausedByMigration
+    const switchoverEffects: Effects = this.#isPausedByMigration
       ? []
-      : [setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
-    return [...liftDowntimeLimitEffects, ...this.#throttle.lift()];
+      : [{ type: 'readToEnd' }, setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
+    return [...switchoverEffects, ...this.#throttle.lift()];
   }
 
   #onTimer(tag: Tag): Effects {
@@ -193,7 +191,7 @@ export class DomainSource {
     this.#isPausedByMigration = state.ok && (state.value as DomainState).pausedBy === 'migration';
     if (!this.#isPausedByMigration) return [this.#nextPausePoll()];
     const report = this.#pendingRequest === 'round' ? this.#report(nowUs) : [];
-    return [...this.#rounds.end(), ...this.#throttle.lift(), ...report];
+    return [{ type: 'readToEnd' }, ...this.#throttle.lift(), ...report];
   }
 
   /** QEMU pauses the VM only when little is left to send, so until then fewer polls will do. */

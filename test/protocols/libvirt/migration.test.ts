@@ -54,7 +54,7 @@ function performing(request: 'round' | 'stopAndCopy') {
 
 test("a domain is never frozen for switchover before libvirt's Perform phase has returned", () => {
   const { next, answer } = performing('round');
-  assert.deepEqual(answer('watch', PAUSED), ['setReading', 'round true']);
+  assert.deepEqual(answer('watch', PAUSED), ['readToEnd', 'round true']);
   assert.deepEqual(next({ type: 'stopAndCopy' }), []);
   assert.throws(
     () => next({ type: 'freezeForSwitchover' }),
@@ -86,8 +86,9 @@ test("a domain is not frozen for switchover if its migration job is lost after l
 test('a copy round ends once QEMU has begun its next pass over RAM and the link has delivered its queued data', () => {
   const { next, answer } = performing('round');
   assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 1 } }), []);
-  assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['setReading', 'drain']);
-  assert.deepEqual(next({ type: 'drained' }), ['setReading', 'round true']);
+  assert.deepEqual(answer('sample', { ram: { 'dirty-sync-count': 2 } }), ['drain']);
+  assert.deepEqual(next({ type: 'drained' }), ['round true']);
+  assert.deepEqual(next({ type: 'stopAndCopy' }), ['readToEnd', 'execute']);
 });
 
 test('libvirtd is polled for the pause more often as less RAM is left to send', () => {

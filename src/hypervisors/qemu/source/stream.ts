@@ -164,8 +164,8 @@ export class StreamOutgoing implements OutgoingMigration {
   #perform(effect: StreamTransportEffect): void {
     const carrier = this.#streamCarrier;
     switch (effect.type) {
-      case 'setReading':
-        return carrier.setReading(effect.isReading);
+      case 'readToEnd':
+        return carrier.readToEnd();
       case 'drain':
         return carrier.whenDelivered(() => this.#runner.send({ type: 'carried' }));
       case 'measure': {

@@ -97,13 +97,13 @@ export class PageCarrier implements MigrationStreamCarrier {
       this.#controlStream.writeReturn(reply);
   }
 
-  setReading(reading: boolean): void {
-    this.#streamSplitter.setReading(reading);
-  }
-
   whenDelivered(done: () => void): void {
     this.#onDelivered = done;
     this.#streamSplitter.notifyWhenCarried();
+  }
+
+  readToEnd(): void {
+    this.#streamSplitter.readToEnd();
   }
 
   close(): void {

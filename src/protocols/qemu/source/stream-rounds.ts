@@ -24,7 +24,8 @@ const TRANSITIONS: Transitions<Phase> = {
 export type RoundsTag = 'migrate' | 'roundCounts';
 
 export type StreamTransportEffect =
-  | { readonly type: 'setReading'; readonly isReading: boolean }
+  /** The switchover has begun, so no drain may hold QEMU back any more. */
+  | { readonly type: 'readToEnd' }
   /** Answered with `carried` once every byte read from QEMU has reached the destination. */
   | { readonly type: 'drain' }
   /** Asks the stream's transport how much is still unsent. Answered with `measured`. */
@@ -50,8 +51,6 @@ type Effects = readonly (
   | StreamTransportEffect
   | SourceEffect<never>
 )[];
-
-const START_READING: StreamTransportEffect = { type: 'setReading', isReading: true };
 
 export class StreamRounds {
   /** The latest answer to `query-migrate`. */
@@ -103,14 +102,13 @@ export class StreamRounds {
   /** QEMU has begun the switchover by itself. */
   onQemuPaused(): Effects {
     this.#hasQemuPausedVm = true;
-    return this.#drainIfRoundDue();
+    return [{ type: 'readToEnd' }, ...this.#drainIfRoundDue()];
   }
 
   onDrained(): Effects {
     if (!this.#phases.is('draining')) return [];
     this.#phases.enter('measuring');
-    // Read again first: a QEMU that has begun its switchover answers only when it has written all.
-    return [START_READING, execute('roundCounts', 'query-migrate')];
+    return [execute('roundCounts', 'query-migrate')];
   }
 
   onCountersReply(query: Outcome<unknown>): Effects {
@@ -156,14 +154,13 @@ export class StreamRounds {
   }
 
   /**
-   * If the round is due to end, stops reading from QEMU and waits until everything read so far has
-   * reached the destination. Otherwise, on a slow link, rounds would be counted whose pages had
-   * only been buffered.
+   * A round ends only when everything read from QEMU has reached the destination. Otherwise, on a
+   * slow link, rounds would be counted whose pages had only been buffered.
    */
   #drainIfRoundDue(): Effects {
     const isRoundDueToEnd = this.#hasQemuPausedVm || this.#currentPass >= this.#passThatEndsRound;
     if (!isRoundDueToEnd || !this.#phases.is('copying')) return [];
     this.#phases.enter('draining');
-    return [{ type: 'setReading', isReading: false }, { type: 'drain' }];
+    return [{ type: 'drain' }];
   }
 }

@@ -119,7 +119,7 @@ export class StreamSource {
         return this.#onMeasurement(input.measurement);
       case 'stopAndCopy':
         this.#pauseRequestedUs = input.nowUs;
-        return [{ type: 'setReading', isReading: true }, ...this.#switchover.pause(input.type)];
+        return [{ type: 'readToEnd' }, ...this.#switchover.pause(input.type)];
       case 'stopForPostcopy':
         return this.#switchover.pause(input.type);
       case 'freezeForSwitchover':

@@ -171,11 +171,15 @@ test('a round ends when QEMU pauses the VM on its own, even if the first query-s
   assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
 });
 
-test('a round keeps reading the stream before it queries QEMU, which may be blocked in its last pass', () => {
-  const source = new StreamSource('vm', false, { socketPath: '/out', route: 'pages' });
-  source.step({ type: 'round', nowUs: 0 });
-  source.step({ type: 'event', event: { name: 'MIGRATION_PASS', data: { pass: 2 } } });
-  assert.deepEqual(source.step({ type: 'carried' })[0], { type: 'setReading', isReading: true });
+test('the stream is read to its end once the switchover begins, whoever begins it', () => {
+  const readsToEnd = ({ effects }: Stream) => effects.some(({ type }) => type === 'readToEnd');
+  const copying = () => opened().send({ type: 'round', nowUs: 0 }).answer('migrate');
+  const betweenRounds = measure(
+    copying().event('MIGRATION_PASS', { pass: 2 }).send({ type: 'carried' }),
+  );
+  assert.equal(readsToEnd(betweenRounds), false);
+  assert.equal(readsToEnd(betweenRounds.send(STOP_AND_COPY)), true);
+  assert.equal(readsToEnd(copying().event('STOP').status('finish-migrate')), true);
 });
 
 function dedicated(): Stream {
