@@ -1,4 +1,4 @@
-/** The case `server` once more, as a libvirt domain on stock hosts and beside `virsh migrate`. */
+/** The case `server` as a libvirt domain on stock hosts and beside `virsh migrate`. */
 import { copyFileSync, existsSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { assert } from '../../src/util/assert.ts';
@@ -36,6 +36,11 @@ interface MigrationResult {
   readonly wireBytes: number;
 }
 
+interface Round {
+  readonly ours: MigrationResult;
+  readonly peer: MigrationResult | null;
+}
+
 const NAME = 'server';
 const PEER = 'virsh migrate --live';
 const LISTEN_MS = 5;
@@ -44,11 +49,26 @@ const POOL = `/dev/shm/dwcp-headline-${process.pid}`;
 const POOL_BYTES = 4 * SERVER_BYTES;
 const shared = (ending: string): string => join(SHARED, `${NAME}.${ending}`);
 
-export function domainResult(
+export async function domainResult(
   files: ServerFiles,
+  roundCount: number,
   hasPeer: boolean,
   report: (line: string) => void,
 ): Promise<BenchResult> {
+  const rounds: Round[] = [];
+  for (let round = 1; round <= roundCount; round += 1) {
+    const reportRound = (line: string): void => report(`round ${round} of ${roundCount}: ${line}`);
+    rounds.push(await measureRound(files, hasPeer, reportRound));
+  }
+  return comparisonResult(rounds);
+}
+
+/** Each round has new hosts, so that each of dwcp's migrations is their first. */
+function measureRound(
+  files: ServerFiles,
+  hasPeer: boolean,
+  report: (line: string) => void,
+): Promise<Round> {
   return withLibvirtCluster({ hosts: ['a', 'b'], dwcp: 'checkout', onDisk: true }, async (lab) => {
     for (const host of lab.hosts) await host.run('tc', ...shapeOf('eth0', SLOW_LINK.bitsPerSec));
     const saved = await savedDomain(lab, files, report);
@@ -59,12 +79,12 @@ export function domainResult(
       const migration = await withWarmMemory(POOL, POOL_BYTES, () => timed(lab, saved, migrate));
       const [ms, downtimeMs] = [migration.runningMs, migration.downtimeMs].map(Math.round);
       const sent = formatBytes(migration.wireBytes);
-      report(`libvirt domain, ${side}: ${ms} ms, downtime ${downtimeMs} ms, ${sent} sent`);
+      report(`${DOMAIN_CASE}, ${side}: ${ms} ms, downtime ${downtimeMs} ms, ${sent} sent`);
       return migration;
     };
     // virsh goes first, because it may not migrate a domain that dwcp manages.
-    const peerMigrations = hasPeer ? [await measure(PEER, prepareVirshMigration)] : [];
-    return comparisonResult(await measure('dwcp', prepareDwcpMigration), peerMigrations);
+    const peer = hasPeer ? await measure(PEER, prepareVirshMigration) : null;
+    return { peer, ours: await measure('dwcp', prepareDwcpMigration) };
   });
 }
 
@@ -175,23 +195,28 @@ async function prepareVirshMigration(lab: LibvirtCluster): Promise<() => Promise
   return () => lab.host('a').virsh('migrate', '--live', ...addresses, NAME, uri);
 }
 
-function comparisonResult(
-  ours: MigrationResult,
-  peerMigrations: readonly MigrationResult[],
-): BenchResult {
+function comparisonResult(rounds: readonly Round[]): BenchResult {
   const figure = (what: string, unit: string, key: keyof MigrationResult): BenchResult => {
-    const peers = peerMigrations.map((migration) => pairwise(PEER, [ours[key]], [migration[key]]));
-    return sideResult(`${DOMAIN_CASE}: ${what}`, unit, false, [ours[key]], peers);
+    const samples = rounds.map(({ ours }) => ours[key]);
+    const peerSamples = rounds.flatMap(({ peer }) => peer?.[key] ?? []);
+    const peers = peerSamples.length === 0 ? [] : [pairwise(PEER, samples, peerSamples)];
+    return sideResult(`${DOMAIN_CASE}: ${what}`, unit, false, samples, peers);
   };
   const work = `${SERVER}, ${STORAGE}, 250 Mbit/s, a libvirt domain, default settings, first migration`;
-  const targets = peerMigrations.flatMap(({ runningMs, downtimeMs }) => [
-    atMost(`time / that of ${PEER}`, SERVER_RATIO_MAX, ours.runningMs / runningMs),
-    atMost(`downtime in ms, at most that of ${PEER}`, downtimeMs, ours.downtimeMs),
-  ]);
+  const total = figure(work, 'ms', 'runningMs');
+  const downtime = figure('downtime', 'ms', 'downtimeMs');
+  const targets = [
+    ...total.peers.map(({ ratio }) =>
+      atMost(`time / that of ${PEER}`, SERVER_RATIO_MAX, ratio.median),
+    ),
+    ...downtime.peers.map(({ median }) =>
+      atMost(`downtime in ms, at most that of ${PEER}`, median, downtime.ours.median),
+    ),
+  ];
   const details = [
-    figure('downtime', 'ms', 'downtimeMs'),
+    downtime,
     figure("time until the source has ended, with dwcp's comparison", 'ms', 'wholeMs'),
     figure('sent', 'bytes', 'wireBytes'),
   ];
-  return { ...figure(work, 'ms', 'runningMs'), targets, details };
+  return { ...total, targets, details };
 }

@@ -107,8 +107,10 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     return needsLink ? measureOnLink(plan, options) : measure(plan, [], options);
   });
   const results = cases.map((of) => caseResult(of, measured, workload.memoryBytes - smallBytes));
-  if (names.includes(DOMAIN_CASE))
-    results.push(await domainResult(server ?? (await serverFiles()), hasPeers, options.onProgress));
+  if (names.includes(DOMAIN_CASE)) {
+    const files = server ?? (await serverFiles());
+    results.push(await domainResult(files, rounds, hasPeers, options.onProgress));
+  }
   for (const line of results.flatMap(verdictsWithFloor)) options.onProgress(line);
   return benchDocument('headline', results);
 }
