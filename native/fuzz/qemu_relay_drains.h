@@ -87,8 +87,25 @@ class TwoPasses {
   bool acknowledges_ = false;
 };
 
+constexpr uint64_t kLongPass = PassTracker::kUndrainedPagesMin;
+
+inline void CheckPassTracker() {
+  PassTracker tracker;
+  const auto needs_drain_after = [&tracker](uint32_t block, uint64_t pages) {
+    Token page;
+    page.kind = TokenKind::kPage;
+    page.block = block;
+    for (; page.offset < pages * kPageBytes; page.offset += kPageBytes) tracker.OnPage(page);
+    return tracker.needs_drain();
+  };
+  DWCP_CHECK(!needs_drain_after(0, kLongPass), "the first page ends no pass");
+  DWCP_CHECK(!needs_drain_after(1, 1), "the next block belongs to the same pass");
+  DWCP_CHECK(needs_drain_after(0, 1), "an earlier block begins another pass");
+  tracker.OnDrained();
+  DWCP_CHECK(!needs_drain_after(0, 1), "only pages since the last drain count");
+}
+
 inline void CheckDrains(const std::string& directory) {
-  constexpr uint64_t kLongPass = PassTracker::kUndrainedPagesMin;
   {
     TwoPasses passes(directory, kLongPass, kTypeSectionPart);
     DWCP_CHECK(passes.StopsAfterFirst(), "the next pass waits for the pages that are on their way");

@@ -237,6 +237,7 @@ int main(int argc, char** argv) {
   char directory[] = "/tmp/dwcp-relay-XXXXXX";
   if (mkdtemp(directory) == nullptr) return 1;
   CheckSendBuffer(std::string(directory) + "/buffer");
+  CheckPassTracker();
   CheckDrains(directory);
   Tally tally;
   const auto until = std::chrono::steady_clock::now() + std::chrono::seconds(seconds);
