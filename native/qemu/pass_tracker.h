@@ -11,8 +11,8 @@ namespace dwcp::qemu {
 
 class PassTracker {
  public:
-  // More than QEMU's socket holds. Each drain leaves the link idle for a round trip, so the passes
-  // that QEMU has already written cause at most one.
+  // A drain leaves the link idle for a round trip, which would be downtime if QEMU has paused the
+  // VM meanwhile. This is more than QEMU's socket holds, so that can happen only once.
   static constexpr uint64_t kUndrainedPagesMin = 1024;
 
   void OnPage(const Token& page) {
@@ -30,7 +30,8 @@ class PassTracker {
   bool needs_drain() const { return needs_drain_; }
 
  private:
-  // A pass goes through the blocks in the order of the stream's list, and upwards in each.
+  // QEMU goes through the blocks in the order of the stream's list, upwards in each, and then
+  // starts over. That is a pass here. QEMU's own count may change a few pages earlier.
   using Position = std::pair<uint32_t, uint64_t>;
 
   Position last_position_;

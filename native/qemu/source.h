@@ -3,8 +3,8 @@
 // the control stream. If the stream cannot be parsed up to its first page, it is passed through.
 // Either way, a RamRescan adds the writes that QEMU missed.
 //
-// After each pass over the RAM, the relay drains: it reads no more until the queue is acknowledged.
-// That blocks QEMU's migration, but not its guest.
+// After a long pass over the RAM, the relay drains: it reads no more until the queue is
+// acknowledged. That blocks QEMU's migration, but not its guest.
 #pragma once
 #include <memory>
 #include <optional>

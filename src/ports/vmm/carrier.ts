@@ -29,7 +29,7 @@ export interface MigrationStreamCarrier {
   /**
    * Drains: reads no more from QEMU until every byte has reached the destination, and then calls
    * back. That stalls QEMU's migration, but not the guest. A failed transfer never calls back.
-   * A carrier that buffers pages also drains by itself, after each of QEMU's passes over the RAM.
+   * A carrier that buffers pages also drains by itself, after a long pass of QEMU over the RAM.
    */
   whenDelivered(done: () => void): void;
   /** For the switchover: from now on no drain stops the reading, which would add to the downtime. */
