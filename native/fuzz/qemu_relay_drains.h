@@ -70,7 +70,7 @@ class TwoPasses {
     if (queue == nullptr) return;
     if (const std::optional<PageSet> batch = queue->Take(1)) {
       unacknowledged_batches_++;
-      for (uint64_t page = 0; page < batch->page_count(); page++) taken_pages_ += batch->Has(page);
+      taken_pages_ += batch->Size();
     }
     if (acknowledges_) queue->Acknowledge(std::exchange(unacknowledged_batches_, 0));
   }
