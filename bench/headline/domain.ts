@@ -9,7 +9,7 @@ import { serialFile, serialPath } from '../libvirt/cluster/domains.ts';
 import { SHARED } from '../libvirt/cluster/host.ts';
 import { type LibvirtCluster, withLibvirtCluster } from '../libvirt/cluster/lab.ts';
 import { shapeOf } from '../migration/namespaces.ts';
-import { atMost, pairwise } from '../statistics.ts';
+import { pairwise } from '../statistics.ts';
 import {
   DOMAIN_CASE,
   SERVER,
@@ -19,6 +19,7 @@ import {
   STORAGE,
 } from './cases.ts';
 import { cachedGuest } from './guest-cache.ts';
+import { targetsAgainstPeers } from './results.ts';
 import {
   copyToStorage,
   SERVER_COMMAND_LINE,
@@ -205,14 +206,7 @@ function comparisonResult(rounds: readonly Round[]): BenchResult {
   const work = `${SERVER}, ${STORAGE}, 250 Mbit/s, a libvirt domain, default settings, first migration`;
   const total = figure(work, 'ms', 'runningMs');
   const downtime = figure('downtime', 'ms', 'downtimeMs');
-  const targets = [
-    ...total.peers.map(({ ratio }) =>
-      atMost(`time / that of ${PEER}`, SERVER_RATIO_MAX, ratio.median),
-    ),
-    ...downtime.peers.map(({ median }) =>
-      atMost(`downtime in ms, at most that of ${PEER}`, median, downtime.ours.median),
-    ),
-  ];
+  const targets = targetsAgainstPeers(total, downtime, [SERVER_RATIO_MAX]);
   const details = [
     downtime,
     figure("time until the source has ended, with dwcp's comparison", 'ms', 'wholeMs'),

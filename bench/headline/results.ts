@@ -30,6 +30,25 @@ export function caseResult(of: Case, measured: Measured, furtherBytes: number): 
   };
 }
 
+/** `ratiosMax` limits the time against each peer, or is null. Downtime counts against the first. */
+export function targetsAgainstPeers(
+  total: BenchResult,
+  downtime: BenchResult,
+  ratiosMax: readonly (number | null)[],
+): Target[] {
+  return [
+    ...total.peers.flatMap(({ name, ratio }, index) => {
+      const ratioMax = ratiosMax[index] ?? null;
+      return ratioMax === null ? [] : [atMost(`time / that of ${name}`, ratioMax, ratio.median)];
+    }),
+    ...downtime.peers
+      .slice(0, 1)
+      .map((peer) =>
+        atMost(`downtime in ms, at most that of ${peer.name}`, peer.median, downtime.ours.median),
+      ),
+  ];
+}
+
 function ratioOf({ peers }: BenchResult): number {
   return peers[0]?.ratio.median ?? 0;
 }
@@ -68,15 +87,11 @@ function matchResult(
   };
   const growth = growthOf(ours, small, furtherBytes);
   const targets: Target[] = [
-    ...peers.flatMap(({ name: peer, ratioMax }, index) => {
-      const ratio = total.peers[index]?.ratio.median ?? Number.NaN;
-      return ratioMax === null ? [] : [atMost(`time / that of ${peer}`, ratioMax, ratio)];
-    }),
-    ...downtime.peers
-      .slice(0, 1)
-      .map((peer) =>
-        atMost(`downtime in ms, at most that of ${peer.name}`, peer.median, downtime.ours.median),
-      ),
+    ...targetsAgainstPeers(
+      total,
+      downtime,
+      peers.map(({ ratioMax }) => ratioMax),
+    ),
     ...growth.map((mib) => ({
       ...atMost(
         `MiB of private memory per further GiB (${ours.name})`,
