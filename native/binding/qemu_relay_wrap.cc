@@ -54,7 +54,7 @@ qemu::RescannedBlocks RescannedBlocksOf(const Napi::Value& value) {
 Napi::Function QemuSourceWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuSource",
                      {InstanceMethod<&QemuSourceWrap::Pages>("pages"),
-                      InstanceMethod<&QemuSourceWrap::NotifyWhenCarried>("notifyWhenCarried"),
+                      InstanceMethod<&QemuSourceWrap::Drain>("drain"),
                       InstanceMethod<&QemuSourceWrap::ReadToEnd>("readToEnd"),
                       InstanceMethod<&QemuSourceWrap::Close>("close")});
 }
@@ -74,8 +74,8 @@ Napi::Value QemuSourceWrap::Pages(const Napi::CallbackInfo& info) {
   return RegionWrap::New(info.Env(), Region::Of(queue, queue->page_count() * kPageBytes));
 }
 
-void QemuSourceWrap::NotifyWhenCarried(const Napi::CallbackInfo&) {
-  if (source_) source_->NotifyWhenCarried();
+void QemuSourceWrap::Drain(const Napi::CallbackInfo&) {
+  if (source_) source_->Drain();
 }
 
 void QemuSourceWrap::ReadToEnd(const Napi::CallbackInfo&) {

@@ -18,7 +18,7 @@ class QemuSourceWrap : public Napi::ObjectWrap<QemuSourceWrap> {
 
  private:
   Napi::Value Pages(const Napi::CallbackInfo& info);
-  void NotifyWhenCarried(const Napi::CallbackInfo& info);
+  void Drain(const Napi::CallbackInfo& info);
   void ReadToEnd(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
 

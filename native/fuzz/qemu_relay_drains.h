@@ -46,7 +46,7 @@ class TwoPasses {
 
   bool StopsWhenAsked() {
     if (!Reads(1, kLongWait)) return false;
-    source_.NotifyWhenCarried();
+    source_.Drain();
     return !Reads(pass_pages_, kShortWait);
   }
 

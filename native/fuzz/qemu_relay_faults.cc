@@ -151,7 +151,7 @@ void Round(const std::string& directory, uint64_t seed, Tally* tally) {
       if (one_in(8)) waiting.Write(stream.data(), piece % 100);
       if (one_in(8)) control.Write(stream.data(), piece % 100);
       if (one_in(200)) source.ReadToEnd();
-      if (one_in(4)) source.NotifyWhenCarried();
+      if (one_in(4)) source.Drain();
       if (const std::shared_ptr<PageQueue> queue = source.pages()) {
         if (one_in(2)) unacknowledged += Carry(queue.get(), found.get());
         const size_t acknowledged = random() % (unacknowledged + 1);

@@ -72,8 +72,8 @@ std::shared_ptr<PageQueue> Source::pages() {
   return queue_;
 }
 
-void Source::NotifyWhenCarried() {
-  awaits_carried_ = true;
+void Source::Drain() {
+  is_drain_requested_ = true;
   Wake();
 }
 
@@ -94,7 +94,7 @@ bool Source::MayRead() {
 void Source::Prepare(std::vector<pollfd>* wanted) {
   if (is_draining() && (queue_ == nullptr || queue_->IsAcknowledged())) {
     passes_.OnDrained();
-    if (awaits_carried_.exchange(false)) Emit("carried");
+    if (is_drain_requested_.exchange(false)) Emit("drained");
   }
   if (mode_ == Mode::kAwaitsChunks) EndRam();
   if (qemu_ended_ && mode_ != Mode::kAwaitsChunks) control_.EndAfterQueue();

@@ -38,8 +38,8 @@ class Source final : public Relay, private TokenSink {
 
   // Null before the event "pages".
   std::shared_ptr<PageQueue> pages();
-  // Drains, and then emits "carried".
-  void NotifyWhenCarried();
+  // Reads no more until every page is acknowledged, and then emits "drained".
+  void Drain();
   // From now on no drain stops the reading, because that would add to the downtime.
   void ReadToEnd();
 
@@ -66,7 +66,7 @@ class Source final : public Relay, private TokenSink {
   void SendUnframed();
   void SeekEnd();
   bool is_staged() const { return choice_.staging_bytes > 0; }
-  bool is_draining() const { return awaits_carried_ || passes_.needs_drain(); }
+  bool is_draining() const { return is_drain_requested_ || passes_.needs_drain(); }
   bool MayRead();
   void Fail(const std::string& message);
 
@@ -76,7 +76,7 @@ class Source final : public Relay, private TokenSink {
   Peer qemu_;
   Peer control_;
   std::atomic<bool> reads_to_end_{false};
-  std::atomic<bool> awaits_carried_{false};
+  std::atomic<bool> is_drain_requested_{false};
   std::mutex queue_mutex_;  // for other threads, which read `queue_` while the relay's sets it
   std::shared_ptr<PageQueue> queue_;
 

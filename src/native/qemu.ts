@@ -68,12 +68,12 @@ export interface QemuSourceEvent {
    * The event types:
    * - `pages`: the stream can be parsed, and its pages are waiting to be sent.
    * - `passThrough`: the stream is forwarded unchanged.
-   * - `carried`: the answer to `notifyWhenCarried`.
+   * - `drained`: the answer to `drain`.
    * - `written`: the whole stream is written. Not every QEMU's stream produces this event.
    * - `failed`: the stream became unparsable after pages had already been taken.
    * - `rescanFailed`: a block of `rescan` could not be read.
    */
-  readonly type: 'pages' | 'passThrough' | 'carried' | 'written' | 'failed' | 'rescanFailed';
+  readonly type: 'pages' | 'passThrough' | 'drained' | 'written' | 'failed' | 'rescanFailed';
   readonly message: string;
 }
 
@@ -83,9 +83,9 @@ export interface NativeQemuSource {
    * event `pages`.
    */
   pages(): NativeRegion | null;
-  /** Stops reading until the destination has every page that was read, and then emits `carried`. */
-  notifyWhenCarried(): void;
-  /** From now on, neither `notifyWhenCarried` nor the end of a pass over the RAM stops the reading. */
+  /** Stops reading until the destination has every page that was read, and then emits `drained`. */
+  drain(): void;
+  /** From now on, neither `drain` nor the end of a pass over the RAM stops the reading. */
   readToEnd(): void;
   close(): void;
 }

@@ -278,7 +278,7 @@ export class DomainOutgoing implements OutgoingMigration {
       case 'readToEnd':
         return this.#streamCarrier.readToEnd();
       case 'drain':
-        return this.#streamCarrier.whenDelivered(() => {
+        return this.#streamCarrier.drain(() => {
           if (!this.#isClosed) this.#runner.send({ type: 'drained' });
         });
       case 'throttle':

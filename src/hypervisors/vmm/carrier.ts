@@ -67,5 +67,5 @@ export function dedicatedConnectionCarrier(
 function unbufferedFlowControl(
   defer: (run: () => void) => void,
 ): Omit<MigrationStreamCarrier, 'counters' | 'writeReturn' | 'close'> {
-  return { whenDelivered: defer, readToEnd: () => {} };
+  return { drain: defer, readToEnd: () => {} };
 }

@@ -27,11 +27,11 @@ export interface MigrationStreamCarrier {
   /** Passes the destination QEMU's return-path bytes to the source QEMU. */
   writeReturn(bytes: Uint8Array): void;
   /**
-   * Drains: reads no more from QEMU until every byte has reached the destination, and then calls
+   * Reads no more from QEMU until every byte has reached the destination, and then calls
    * back. That stalls QEMU's migration, but not the guest. A failed transfer never calls back.
    * A carrier that buffers pages also drains by itself, after a long pass of QEMU over the RAM.
    */
-  whenDelivered(done: () => void): void;
+  drain(done: () => void): void;
   /** For the switchover: from now on no drain stops the reading, which would add to the downtime. */
   readToEnd(): void;
   close(): void;

@@ -4,12 +4,8 @@
  */
 import type { RoundReport } from '../../ports/hypervisor.ts';
 import { fieldsOf, numberOrNull } from '../vmm/answers.ts';
+import type { DrainEffect } from '../vmm/source/drain.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../vmm/status.ts';
-
-/** Answered with `drained` once every byte read from QEMU has reached the destination. */
-export interface RoundsEffect {
-  readonly type: 'drain';
-}
 
 export class DomainPrecopyRounds {
   /** The latest answer to `query-migrate`. */
@@ -27,7 +23,7 @@ export class DomainPrecopyRounds {
   }
 
   /** Drains at a round's end, or a slow link's rounds would count pages that only wait. */
-  onSample(answer: unknown, isInRound: boolean): readonly RoundsEffect[] {
+  onSample(answer: unknown, isInRound: boolean): readonly DrainEffect[] {
     const dirtySyncCount = numberOrNull(fieldsOf(fieldsOf(answer)['ram'])['dirty-sync-count']);
     if (dirtySyncCount === null) return [];
     this.info = parseMigrationInfo(answer);

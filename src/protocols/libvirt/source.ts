@@ -14,6 +14,7 @@ import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../vmm/machine.ts';
 import { UNLIMITED_DOWNTIME_MS } from '../vmm/settings.ts';
+import type { DrainEffect } from '../vmm/source/drain.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../vmm/source/prepare.ts';
 import {
   requestFailed,
@@ -23,7 +24,7 @@ import {
 } from '../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
 import type { MigrationInfo } from '../vmm/status.ts';
-import { DomainPrecopyRounds, type RoundsEffect } from './rounds.ts';
+import { DomainPrecopyRounds } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
 const PAUSE_POLL_INTERVAL_MS = { min: 10, max: 100 } as const;
@@ -74,12 +75,10 @@ export type DomainSourceInput =
 export type DomainSourceEffect =
   | SourceReport
   | ThrottleEffect
-  | RoundsEffect
+  | DrainEffect
   /** Calls on the job's connection. */
   | { readonly type: 'readState' | 'perform'; readonly tag: Tag }
   | { readonly type: 'recordRunning'; readonly tag: Tag; readonly wasRunning: boolean }
-  /** The switchover has begun, so no drain may hold QEMU back any more. */
-  | { readonly type: 'readToEnd' }
   /** QEMU may be frozen from now on. */
   | { readonly type: 'performed' };
 

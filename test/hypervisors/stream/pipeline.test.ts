@@ -134,15 +134,15 @@ test('the source buffers a bounded number of pages while the destination is not 
   stream.write(headOf({ ram: pages }));
   stream.write(partOf(Array.from({ length: pages }, (_, page) => record('ram', page, content))));
   await until(() => carrier.counters().waitingBytes > 0, 'pages wait');
-  let isCarried = false;
-  carrier.whenDelivered(() => {
-    isCarried = true;
+  let isDrained = false;
+  carrier.drain(() => {
+    isDrained = true;
   });
   await delay(100);
   assert.ok(carrier.counters().waitingBytes <= 2.5 * 2 ** 20);
-  assert.equal(isCarried, false);
+  assert.equal(isDrained, false);
   (await qemu.socket).resume();
-  await until(() => isCarried && carrier.counters().pages?.rawPages === pages, 'all is sent');
+  await until(() => isDrained && carrier.counters().pages?.rawPages === pages, 'all is sent');
 });
 
 const UNKNOWN_DEVICE = Buffer.from(recorded('q35-virtio-mem.0'));

@@ -167,7 +167,7 @@ export class StreamOutgoing implements OutgoingMigration {
       case 'readToEnd':
         return carrier.readToEnd();
       case 'drain':
-        return carrier.whenDelivered(() => this.#runner.send({ type: 'carried' }));
+        return carrier.drain(() => this.#runner.send({ type: 'drained' }));
       case 'measure': {
         const { waitingBytes } = carrier.counters();
         const nowUs = this.#dependencies.vm.clock.nowUs();

@@ -42,7 +42,7 @@ export class PageCarrier implements MigrationStreamCarrier {
   readonly #streamSplitter: NativeQemuSource;
   /** Null until QEMU has listed its RAM blocks, and if its stream cannot be parsed. */
   #pageSender: PageSender | null = null;
-  #onDelivered: (() => void) | null = null;
+  #onDrained: (() => void) | null = null;
   #isClosed = false;
 
   constructor(options: CarrierOptions, qemu: SourceQemu, digestKey: DigestKey) {
@@ -97,9 +97,9 @@ export class PageCarrier implements MigrationStreamCarrier {
       this.#controlStream.writeReturn(reply);
   }
 
-  whenDelivered(done: () => void): void {
-    this.#onDelivered = done;
-    this.#streamSplitter.notifyWhenCarried();
+  drain(done: () => void): void {
+    this.#onDrained = done;
+    this.#streamSplitter.drain();
   }
 
   readToEnd(): void {
@@ -125,9 +125,9 @@ export class PageCarrier implements MigrationStreamCarrier {
         return;
       case 'rescanFailed':
         return this.#reportFailure(missedWritesError(event.message));
-      case 'carried': {
-        const done = this.#onDelivered;
-        this.#onDelivered = null;
+      case 'drained': {
+        const done = this.#onDrained;
+        this.#onDrained = null;
         return done?.();
       }
       case 'written':

@@ -8,6 +8,7 @@ import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type QemuProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
 import { STREAM_FD_NAME } from '../../vmm/source/dedicated.ts';
+import type { DrainEffect } from '../../vmm/source/drain.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../../vmm/status.ts';
 
@@ -24,10 +25,7 @@ const TRANSITIONS: Transitions<Phase> = {
 export type RoundsTag = 'migrate' | 'roundCounts';
 
 export type StreamTransportEffect =
-  /** The switchover has begun, so no drain may hold QEMU back any more. */
-  | { readonly type: 'readToEnd' }
-  /** Answered with `carried` once every byte read from QEMU has reached the destination. */
-  | { readonly type: 'drain' }
+  | DrainEffect
   /** Asks the stream's transport how much is still unsent. Answered with `measured`. */
   | { readonly type: 'measure' }
   /** Asks for the state of the link and any dedicated connection. Answered with `linkChecked`. */

@@ -53,7 +53,7 @@ export type StreamInput =
         | 'freezeForSwitchover'
         | 'stopForPostcopy'
         | 'postcopy'
-        | 'carried'
+        | 'drained'
         | 'close';
     }
   | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
@@ -113,7 +113,7 @@ export class StreamSource {
         return [SET_PROGRESS_POLL_TIMER];
       case 'round':
         return this.#rounds.begin(input.nowUs);
-      case 'carried':
+      case 'drained':
         return this.#rounds.onDrained();
       case 'measured':
         return this.#onMeasurement(input.measurement);

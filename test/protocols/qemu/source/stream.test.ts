@@ -168,14 +168,14 @@ test("polling an unresponsive QEMU does not fill the monitor's command queue", (
 test('a round ends when QEMU pauses the VM on its own, even if the first query-status times out', () => {
   const bench = opened().send({ type: 'round', nowUs: 0 }).answer('migrate').event('STOP');
   bench.answer('query-status', TIMEOUT).tick().answer('query-migrate').status('finish-migrate');
-  assert.deepEqual(measure(bench.send({ type: 'carried' })).results, ['round ok']);
+  assert.deepEqual(measure(bench.send({ type: 'drained' })).results, ['round ok']);
 });
 
 test('the stream is read to its end once the switchover begins, whoever begins it', () => {
   const readsToEnd = ({ effects }: Stream) => effects.some(({ type }) => type === 'readToEnd');
   const copying = () => opened().send({ type: 'round', nowUs: 0 }).answer('migrate');
   const betweenRounds = measure(
-    copying().event('MIGRATION_PASS', { pass: 2 }).send({ type: 'carried' }),
+    copying().event('MIGRATION_PASS', { pass: 2 }).send({ type: 'drained' }),
   );
   assert.equal(readsToEnd(betweenRounds), false);
   assert.equal(readsToEnd(betweenRounds.send(STOP_AND_COPY)), true);
