@@ -68,10 +68,13 @@ function withVm(run: EmbedderCase['run']): EmbedderCase['run'] {
 }
 
 export async function untilSettled(cluster: TestCluster, vm: string, host: string): Promise<void> {
-  const isSettled = (node: DwcpNode): boolean =>
-    node.owners().some((each) => each.vm === vm && each.owner === host && each.movingTo === null) &&
-    node.guests().some(({ name, migrationId }) => name === vm && migrationId === null) ===
-      (node.id === host);
+  const isSettled = (node: DwcpNode): boolean => {
+    const owner = node.owners().find((each) => each.vm === vm);
+    if (owner?.owner !== host || owner.movingTo !== null) return false;
+    // A source lists its frozen copy until the verification ends.
+    const copy = node.guests().find(({ name }) => name === vm);
+    return node.id === host ? copy?.migrationId === null : copy === undefined;
+  };
   await until(() => HOSTS.every((each) => isSettled(cluster.node(each))), `${vm} is on ${host}`);
 }
 
