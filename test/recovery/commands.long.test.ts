@@ -24,7 +24,7 @@ it('a cluster that lost two of three voters is recovered on the survivor, and bo
   const cluster = await startCluster({ settings, program });
   t.after(() => cluster.stop());
   const [a, b] = [clientOf(cluster, 'a'), clientOf(cluster, 'b')];
-  for (const [vm, host] of Object.entries({ own: 'a', claimed: 'b', left: 'b' })) {
+  for (const [vm, host] of Object.entries({ own: 'a', claimed: 'b', left: 'b', off: 'b' })) {
     await a.defineVm(vm, SPEC);
     await a.startVm(vm, host);
   }
@@ -63,12 +63,12 @@ it('a cluster that lost two of three voters is recovered on the survivor, and bo
   assert.ok(isAlive(pids.get('left')));
 
   await cluster.crash('b');
-  process.kill(pids.get('left') ?? assert.fail(), 'SIGKILL');
+  for (const vm of ['left', 'off']) process.kill(pids.get(vm) ?? assert.fail(), 'SIGKILL');
   await until(() => a.recovery({ type: 'confirm', vms: [] }), 'a commit without b', PATIENT);
-  assert.match(
-    await dwcp(cluster, 'a', 'host', 'claim', 'b', '--host-is-fenced'),
-    /^0 left runs on/,
-  );
+  await until(() => a.claim('off', { from: 'b' }), 'a claim without a start', PATIENT);
+  const claimed = await dwcp(cluster, 'a', 'host', 'claim', 'b', '--host-is-fenced');
+  assert.match(claimed, /^0 left runs on/);
+  assert.match(claimed, /already owns "off", which does not run/);
 });
 
 it("a backup is restored into an empty cluster, and the cluster's witness is assigned no VM", async (t) => {

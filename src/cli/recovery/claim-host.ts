@@ -33,6 +33,8 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     const steps = claimAndStartVms(node, vms, reportResult, idleVms);
     let step = steps.next();
     while (!step.done) step = steps.next(await performClaimStep(client, deadHost, step.value));
+    for (const vm of idleVms.filter((each) => !results.some((result) => result.vm === each)))
+      process.stderr.write(idleVmWarning(vm));
   });
   const vms = results.map(({ error, ...result }) => {
     return {
@@ -58,6 +60,11 @@ async function performClaimStep(
     if (error instanceof DwcpError) return failed(error);
     throw error;
   }
+}
+
+/** An agent that has restarted cannot tell whether an earlier claim left this VM off. */
+function idleVmWarning(vm: string): string {
+  return `warning: this host already owns "${vm}", which does not run. See why with "dwcp vm list"; if an earlier claim left it off, run: dwcp vm start ${vm}\n`;
 }
 
 function unknownHostError(host: string): DwcpError {
