@@ -16,6 +16,7 @@ import type { Digests } from '../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage, RamRescan } from '../../ports/vmm/ram.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
+import { type DomainDisk, disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
 import {
   filteredCookieOf,
   readDomainLaunch,
@@ -70,6 +71,7 @@ interface MigrationResources {
   readonly digests: RamDigestsWithCoverage | null;
   readonly rescan: RamRescan | undefined;
   readonly sendsSeparatePages: boolean;
+  readonly disks: readonly DomainDisk[];
   readonly uncopiedDiskFiles: readonly string[];
   readonly openCarrier: (options: CarrierOptions) => MigrationStreamCarrier;
 }
@@ -102,7 +104,8 @@ export class DomainOutgoing implements OutgoingMigration {
     const { streams } = domain.host;
     const cookie = filteredCookieOf(options.endpoint);
     const job = yield* beginMigrationJob(vm, options);
-    const files = uncopiedFiles(parseXml(readDomainLaunch(options.launch).xml), options);
+    const xml = parseXml(readDomainLaunch(options.launch).xml);
+    const files = uncopiedFiles(xml, options);
     const digests = openCustomCarrier
       ? null
       : yield* call<RamDigestsWithCoverage>((done) => streams.openDigests(domain, options, done));
@@ -127,6 +130,7 @@ export class DomainOutgoing implements OutgoingMigration {
         digests,
         rescan,
         sendsSeparatePages,
+        disks: disksOf(xml),
         uncopiedDiskFiles: files,
         openCarrier,
       });
@@ -149,7 +153,7 @@ export class DomainOutgoing implements OutgoingMigration {
     this.#options = options;
     this.#resources = resources;
     const limitMs = offer.path === 'direct' ? DIRECT_DOWNTIME_LIMIT_MS : options.maxDowntimeMs;
-    this.#machine = new DomainSource(domain.id.name, limitMs);
+    this.#machine = new DomainSource(domain.id.name, limitMs, resources.disks);
     this.#runner = new StateMachineRunner({
       machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
       process: domain,

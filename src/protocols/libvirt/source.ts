@@ -24,6 +24,8 @@ import {
 } from '../vmm/source/requests.ts';
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
 import type { MigrationInfo } from '../vmm/status.ts';
+import type { DomainDisk } from './disks/domain-disks.ts';
+import { isWritableFile, unknownOverlayError } from './disks/unknown-overlays.ts';
 import { DomainPrecopyRounds } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
@@ -40,6 +42,7 @@ type Phase =
   | 'limiting'
   | 'performing'
   | 'performed'
+  | 'checkingDisks'
   | 'freezing'
   | 'confirming'
   | 'frozen'
@@ -53,7 +56,8 @@ const TRANSITIONS: Transitions<Phase> = {
   recordingRunning: ['limiting', ...TERMINAL_PHASES],
   limiting: ['performing', ...TERMINAL_PHASES],
   performing: ['performed', ...TERMINAL_PHASES],
-  performed: ['freezing', ...TERMINAL_PHASES],
+  performed: ['checkingDisks', 'freezing', ...TERMINAL_PHASES],
+  checkingDisks: ['freezing', ...TERMINAL_PHASES],
   freezing: ['confirming', ...TERMINAL_PHASES],
   confirming: ['frozen', ...TERMINAL_PHASES],
   frozen: ['closed'],
@@ -87,6 +91,7 @@ type Effects = readonly (QemuProcessEffect<Tag> | DomainSourceEffect)[];
 export class DomainSource {
   readonly #vm: string;
   readonly #maxDowntimeMs: number;
+  readonly #disks: readonly DomainDisk[];
   readonly #phases: PhaseMachine<Phase>;
   readonly #rounds = new DomainPrecopyRounds();
   readonly #throttle = new VcpuThrottle();
@@ -95,9 +100,10 @@ export class DomainSource {
   #isPausedByMigration = false;
   #failure: DwcpError | null = null;
 
-  constructor(vm: string, maxDowntimeMs: number) {
+  constructor(vm: string, maxDowntimeMs: number, disks: readonly DomainDisk[]) {
     this.#vm = vm;
     this.#maxDowntimeMs = maxDowntimeMs;
+    this.#disks = disks;
     this.#phases = new PhaseMachine(`the migration of the domain "${vm}"`, TRANSITIONS, 'ready');
   }
 
@@ -139,7 +145,7 @@ export class DomainSource {
     if (this.#failure !== null) return [requestFailed(request, this.#failure)];
     this.#pendingRequest = request;
     if (request === 'freezeForSwitchover')
-      return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
+      return this.#disks.some(isWritableFile) ? this.#checkDisks() : this.#freeze();
     this.#rounds.begin(nowUs);
     if (this.#phases.is('ready'))
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
@@ -149,6 +155,15 @@ export class DomainSource {
       ? []
       : [{ type: 'readToEnd' }, setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
     return [...switchoverEffects, ...this.#throttle.lift()];
+  }
+
+  /** libvirt's job blocks its own snapshots, but not one that is taken on QEMU's monitor. */
+  #checkDisks(): Effects {
+    return this.#enter('checkingDisks', execute('checkingDisks', 'query-block'));
+  }
+
+  #freeze(): Effects {
+    return this.#enter('freezing', { type: 'freeze', tag: 'freezing' });
   }
 
   #onTimer(tag: Tag): Effects {
@@ -234,6 +249,10 @@ export class DomainSource {
           ...this.#enter('performed', { type: 'performed' }),
           ...this.#report(nowUs),
         ];
+      case 'checkingDisks': {
+        const error = unknownOverlayError(this.#disks, answer);
+        return error === null ? this.#freeze() : this.#fail(error);
+      }
       case 'freezing':
         return this.#enter('confirming', { type: 'readState', tag: 'confirming' });
       default:

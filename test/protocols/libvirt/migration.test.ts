@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { DomainArrival } from '../../../src/protocols/libvirt/arrival.ts';
+import { disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import {
   cookieText,
   filterCookie,
@@ -9,6 +10,7 @@ import {
 } from '../../../src/protocols/libvirt/launch.ts';
 import { MigrationRollback } from '../../../src/protocols/libvirt/migration-rollback.ts';
 import { DomainSource, type DomainSourceTag } from '../../../src/protocols/libvirt/source.ts';
+import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 const RUNNING = { state: 'running', pausedBy: null };
@@ -36,8 +38,9 @@ function story(
 }
 
 /** A source whose Perform has begun. Both functions name an input's effects, without timers. */
-function performing(request: 'round' | 'stopAndCopy') {
-  const source = new DomainSource('web', 300);
+function performing(request: 'round' | 'stopAndCopy', disksXml = '') {
+  const disks = disksOf(parseXml(`<domain><devices>${disksXml}</devices></domain>`));
+  const source = new DomainSource('web', 300, disks);
   const next = (input: object): string[] =>
     source
       .step({ ...input, nowUs: 0 } as Parameters<DomainSource['step']>[0])
@@ -73,6 +76,23 @@ test("a domain counts as frozen only if the migration job's connection then repo
     assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['freeze']);
     assert.deepEqual(answer('freezing'), ['readState']);
     assert.deepEqual(answer('confirming', state), [`freezeForSwitchover ${isFrozen}`]);
+  }
+});
+
+test('a domain is not frozen for switchover if QEMU writes to an overlay that its XML lacks', () => {
+  const base = { filename: '/base' };
+  const over = (filename: string) => [{ inserted: { image: { filename, 'backing-image': base } } }];
+  const file = { driver: 'raw', file: { driver: 'file', ...base } };
+  for (const [blocks, effect] of [
+    [[{}, { inserted: { image: base } }], 'freeze'],
+    [over(`json:${JSON.stringify({ driver: 'copy-on-read', file })}`), 'freeze'],
+    [over('/overlay'), 'freezeForSwitchover false'],
+    [DOWN, 'freezeForSwitchover false'],
+  ]) {
+    const { next, answer } = performing('stopAndCopy', `<disk><source file='/base'/></disk>`);
+    answer('performing');
+    assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['execute']);
+    assert.deepEqual(answer('checkingDisks', blocks), [effect]);
   }
 });
 

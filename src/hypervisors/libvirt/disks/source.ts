@@ -27,6 +27,7 @@ import {
   disksOf,
   nvramFilesOf,
 } from '../../../protocols/libvirt/disks/domain-disks.ts';
+import { unknownOverlayError } from '../../../protocols/libvirt/disks/unknown-overlays.ts';
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
@@ -77,6 +78,8 @@ export class DomainDisks extends GuestDisks {
     if (disks.length === 0 && !hasPerDiskChoices) return { launch: { disks: NO_DISKS }, disks: [] };
     const declared = declaredSharedFiles(domain, sharedPaths);
     const blocks = yield* qmpSequenceSteps(monitor, runCommand('query-block'));
+    const overlayError = unknownOverlayError(disks, blocks);
+    if (overlayError !== null) throw overlayError;
     const source = { process: monitor, files: host.files, declaredSharedFiles: new Set(declared) };
     const found = yield* findDisks(
       { ...source, drives: drivesWithLibvirtNames(blocks, disks) },

@@ -4,6 +4,7 @@ import { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
 import { migratesTwice } from './example.ts';
 import { followsVirsh } from './lifecycle.ts';
 import { survivesAbortAndPause } from './migrate.ts';
+import { refusesUnknownOverlay } from './monitor-snapshot.ts';
 
 const lab = new LibvirtCluster({ nfs: false });
 before(() => lab.start());
@@ -39,5 +40,6 @@ for (const dataPath of ['stream', 'direct'] as const) {
     survivesAbortAndPause(lab, dataPath),
   );
 }
+testOnLab('a domain does not migrate with an overlay that libvirt lacks', refusesUnknownOverlay);
 // This comes last, because it leaves a host without power.
 testOnLab('the cluster follows virsh, and libvirt starts no second copy', followsVirsh);
