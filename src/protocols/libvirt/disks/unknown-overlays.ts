@@ -3,7 +3,8 @@
  * destination opens the files in the XML, and would lack every write since that snapshot.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { fieldsOf, listOf, textOf } from '../../vmm/answers.ts';
+import { fieldsOf, listOf } from '../../vmm/answers.ts';
+import { parseBackingChain } from '../../vmm/disks/block-nodes.ts';
 import { filePathOfImageName } from '../../vmm/disks/image-names.ts';
 import type { DomainDisk } from './domain-disks.ts';
 
@@ -17,7 +18,8 @@ export function unknownOverlayError(
   blocks: unknown,
 ): DwcpError | null {
   for (const block of listOf(blocks)) {
-    const [top = '', ...backingFiles] = chainOf(fieldsOf(block['inserted'])['image']);
+    const chain = parseBackingChain(fieldsOf(block['inserted'])['image']);
+    const [top = '', ...backingFiles] = chain.map(({ file }) => filePathOfImageName(file));
     // A name that is no path may still mean the disk's own file, as with an external data file.
     if (!top.startsWith('/') || disks.some(({ file }) => file === top)) continue;
     const disk = disks.find(
@@ -30,11 +32,4 @@ export function unknownOverlayError(
     });
   }
   return null;
-}
-
-/** The files of an image and of its backing images, top first. */
-function chainOf(image: unknown): readonly string[] {
-  if (image === undefined) return [];
-  const fields = fieldsOf(image);
-  return [filePathOfImageName(textOf(fields['filename'])), ...chainOf(fields['backing-image'])];
 }

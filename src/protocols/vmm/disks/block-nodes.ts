@@ -57,7 +57,8 @@ export function parseExportIds(answer: unknown): readonly string[] {
   return listOf(answer).map(({ id }) => textOf(id));
 }
 
-function parseBackingChain(value: unknown): readonly NodeImage[] {
+/** The image that QEMU describes in `value`, and then its backing images. */
+export function parseBackingChain(value: unknown): readonly NodeImage[] {
   if (typeof value !== 'object' || value === null) return [];
   const image = fieldsOf(value);
   const top: NodeImage = {
