@@ -63,15 +63,17 @@ mkdirSync(dirname(file), { recursive: true });
 output('dpkg-deb', '--root-owner-group', '-Zgzip', '-z1', '--build', stage, file);
 console.log(file);
 
-/** A version such as 0.3.0+20260131.120000.g1a2b3c4, so that apt sees the build of a later commit as an upgrade. */
+/** A version such as 0.4.0~dev+20260131.120000.g1a2b3c4, so that apt sees the build of a later commit as an upgrade. */
 function describeCommit() {
-  if (!existsSync(join(root, '.git'))) return { version: manifest.version, date: new Date() };
+  // Debian sorts a tilde before the end of a version, and a hyphen after it.
+  const release = manifest.version.replace('-', '~');
+  if (!existsSync(join(root, '.git'))) return { version: release, date: new Date() };
   const [seconds, hash] = output('git', 'log', '-1', '--format=%ct %h').split(' ');
   const date = new Date(seconds * 1000);
   const time = date.toISOString().slice(0, 19);
   const isChanged = output('git', 'status', '--porcelain', '--untracked-files=no') !== '';
   const build = `${time.replace(/[-:]/g, '').replace('T', '.')}.g${hash}`;
-  return { version: `${manifest.version}+${build}${isChanged ? '.dirty' : ''}`, date };
+  return { version: `${release}+${build}${isChanged ? '.dirty' : ''}`, date };
 }
 
 /** Copies what the npm package has, its dependencies and Node. */
