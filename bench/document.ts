@@ -60,18 +60,6 @@ export interface Target {
 export interface Floor {
   readonly name: string;
   readonly value: number;
-  /**
-   * Present if a program did the unavoidable work in turns with dwcp. `value` is then its median,
-   * which a single run of dwcp can beat by chance.
-   */
-  readonly measured?: MeasuredFloor;
-}
-
-export interface MeasuredFloor extends Summary {
-  /** Each dwcp run divided by the floor's run in the same round. */
-  readonly ratio: PeerResult['ratio'];
-  /** If asked for: each step adds one cost to the step before, and the last is the floor. */
-  readonly steps?: readonly (Summary & { readonly name: string })[];
 }
 
 export interface Bench {

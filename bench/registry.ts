@@ -17,7 +17,6 @@ import { headlineBench } from './headline/headline.ts';
 import { labBench } from './lab/ceiling.ts';
 import { libvirtBench } from './libvirt/bench.ts';
 import { libvirtDomainsBench } from './libvirt/domains-bench.ts';
-import { encryptionBench } from './link/encryption.ts';
 import { modeSwitchBench } from './link/mode-switch.ts';
 import { transportBench } from './link/transport.ts';
 import { migrationBench } from './migration/migration.ts';
@@ -39,7 +38,6 @@ export const benches: ReadonlyMap<string, Bench> = new Map(
     dirtyTrackingBench,
     diskMigrationBench,
     encodingBench,
-    encryptionBench,
     enduranceBench,
     evacuateBench,
     failoverBench,

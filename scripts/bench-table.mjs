@@ -71,36 +71,11 @@ function headlineDetails({ commit, machine, results }) {
   // A detail with details of its own is the better half of a case.
   const halves = (result) => [result, ...result.details.filter((each) => each.details)];
   const sections = results.flatMap((result) => [
-    ...halves(result).flatMap((half) => [
-      `### ${half.case}`,
-      '',
-      ...figureTable(half),
-      '',
-      ...floorTable(half),
-    ]),
+    ...halves(result).flatMap((half) => [`### ${half.case}`, '', ...figureTable(half), '']),
     ...targetTable(result.targets),
   ]);
   const head = `${circumstances(machine, commit)} Median (least to most).`;
   return ['## Figures', '', head, '', ...sections].join('\n');
-}
-
-function floorTable({ floor, details: [downtime] }) {
-  const sentences = [
-    floorSentence('[The floor](#the-floor) takes', floor),
-    floorSentence("[The floor](#the-floor)'s downtime is", downtime.floor),
-  ].flat();
-  if (sentences.length === 0) return [];
-  const rows = (floor?.measured.steps ?? []).map((step) =>
-    row([step.name, spread(step.samples, 1)]),
-  );
-  const table = rows.length === 0 ? [] : ["| the floor's work | ms |", '|---|--:|', ...rows, ''];
-  return [...sentences, '', ...table];
-}
-
-function floorSentence(subject, floor) {
-  if (!floor?.measured) return [];
-  const { samples, ratio } = floor.measured;
-  return [`${subject} ${spread(samples, 1)} ms, and dwcp ${precise(ratio.median)} times as long.`];
 }
 
 function targetTable(targets) {

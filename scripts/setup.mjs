@@ -45,7 +45,7 @@ const RDMA_HEADERS = [
   { name: 'librdmacm-dev', present: header('rdma/rdma_cma.h') },
 ];
 /** The addon uses Node's OpenSSL, but standalone programs need one to link with. */
-export const OPENSSL = { name: 'libssl-dev', present: 'test -e /usr/include/openssl/evp.h' };
+const OPENSSL = { name: 'libssl-dev', present: 'test -e /usr/include/openssl/evp.h' };
 /**
  * `patch` applies planted faults, git provides earlier releases, clang builds the fuzzers, iperf3
  * and openssl are benchmark baselines, `ip` shapes a link, and `ping` measures it.
@@ -226,7 +226,7 @@ function setUpBenches() {
   );
 }
 
-export function setUpNative() {
+function setUpNative() {
   // The addon must be rebuilt when the rdma-core headers appear or disappear.
   const rdma = RDMA_HEADERS.map(({ present }) => answers(present)).join();
   const inputs = ['native', 'package-lock.json'];

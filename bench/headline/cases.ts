@@ -1,7 +1,6 @@
 /** The headline's cases: which VM migrates how, against which of QEMU's own ways, and the targets. */
 import type { LinkMode } from '../../src/ports/link-mode.ts';
 import { formatBytes } from '../../src/util/units.ts';
-import type { FloorCost } from '../migration/floor-run.ts';
 import { multifd, multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
 
 export const CASE_NAMES = [
@@ -61,18 +60,7 @@ export interface Peer extends Setting {
   readonly tunings: readonly { readonly name: string; readonly tuning: QemuTuning }[];
 }
 
-export type FloorFigure = 'runningMs' | 'downtimeMs';
-
-/** A program that does only the unavoidable work, or a part of it. */
-export interface FloorSide extends Setting {
-  readonly costs: readonly FloorCost[];
-  /** What this adds to the part before. */
-  readonly step: string;
-  /** The figures for which it is a lower bound. */
-  readonly bounds: readonly FloorFigure[];
-}
-
-export type Contender = Ours | Peer | FloorSide;
+export type Contender = Ours | Peer;
 
 export interface Match {
   readonly work: string;

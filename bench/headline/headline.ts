@@ -1,16 +1,14 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
-import { execFileSync, spawnSync } from 'node:child_process';
-import { join } from 'node:path';
+import { spawnSync } from 'node:child_process';
 import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
-import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { byteAmount, integerInRange, keyword } from '../../src/util/input/number.ts';
 import { listOf, type Validator, validateInput } from '../../src/util/input/validator.ts';
 import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
-import { benchDocument } from '../harness.ts';
+import { benchDocument, verdicts } from '../harness.ts';
 import { runLabProcess } from '../migration/lab-process.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
 import { withVmDirectory } from '../migration/vm-directory.ts';
@@ -27,7 +25,6 @@ import {
   type Workload,
 } from './cases.ts';
 import { domainResult } from './domain.ts';
-import { FLOOR_CHOICES, type FloorChoice, floorsOf, verdictsWithFloor } from './floors.ts';
 import type { HeadlinePlan, HeadlineReport, Measured } from './lab.ts';
 import { caseResult } from './results.ts';
 import { describeMigration } from './run-text.ts';
@@ -44,7 +41,6 @@ const WHOLE = {
   encryption: 'on',
   mode: 'auto',
   peers: 'on',
-  floors: 'auto',
   channels: '2,4,8',
 };
 const QUICK: typeof WHOLE = {
@@ -87,13 +83,11 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   const names = list('cases', keyword([...CASE_NAMES, DOMAIN_CASE] as const));
   const cases = names.flatMap((name) => (name === DOMAIN_CASE ? [] : [caseOf(name, workload)]));
   const hasPeers = validateInput(keyword(['on', 'off']), 'peers', set.peers) === 'on';
-  const floors = validateInput(keyword([...FLOOR_CHOICES, 'auto'] as const), 'floors', set.floors);
-  const sides = sidesOf(cases, hasPeers, floors === 'auto' ? (hasPeers ? 'on' : 'off') : floors);
+  const sides = sidesOf(cases, hasPeers);
   const rounds = validateInput(integerInRange({ min: 1, max: 100 }), 'runs', set.runs);
   const askedBytes = set.small === '0' ? 0 : validateInput(GUEST_SIZE, 'small', set.small);
   const smallBytes = askedBytes < workload.memoryBytes ? askedBytes : 0;
   requireMounts();
-  if (sides.some((side) => 'costs' in side)) buildFloor();
   const needsLink = sides.some(({ link }) => link !== undefined);
   const needs = (...guests: readonly GuestName[]) =>
     sides.some(({ guest }) => guests.includes(guest));
@@ -111,29 +105,16 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     const files = server ?? (await serverFiles());
     results.push(await domainResult(files, rounds, hasPeers, options.onProgress));
   }
-  for (const line of results.flatMap(verdictsWithFloor)) options.onProgress(line);
+  for (const line of verdicts(results)) options.onProgress(line);
   return benchDocument('headline', results);
 }
 
 /** Each side once, and next to those that it is compared with. */
-function sidesOf(
-  cases: readonly Case[],
-  hasPeers: boolean,
-  floors: FloorChoice,
-): HeadlinePlan['sides'] {
+function sidesOf(cases: readonly Case[], hasPeers: boolean): HeadlinePlan['sides'] {
   const all = cases
     .flatMap(({ matches }) => matches)
-    .flatMap(({ ours, peers }) => [
-      ...floorsOf(ours, floors),
-      ours,
-      ...(hasPeers ? peers.map(({ peer }) => peer) : []),
-    ]);
+    .flatMap(({ ours, peers }) => [ours, ...(hasPeers ? peers.map(({ peer }) => peer) : [])]);
   return [...new Map(all.map((side) => [keyOf(side), side])).values()];
-}
-
-function buildFloor(): void {
-  const script = join(checkout, 'scripts/floor.mjs');
-  execFileSync(process.execPath, [script], { stdio: ['ignore', 2, 2] });
 }
 
 function requireMounts(): void {

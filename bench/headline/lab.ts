@@ -6,10 +6,8 @@ import { join } from 'node:path';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { STREAM_DOWNTIME_LIMIT_MS } from '../../src/protocols/vmm/source/prepare.ts';
 import { assert } from '../../src/util/assert.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
-import { migrateWithBaseline } from '../migration/floor-run.ts';
 import { serveLabProcess } from '../migration/lab-process.ts';
 import { shapeLink, type TwoHosts } from '../migration/namespaces.ts';
 import { writeTlsKey } from '../migration/qemu-alone.ts';
@@ -153,15 +151,6 @@ function sideOf(
     return { ...run, ...guest, createObserver: () => withPoolGrowthPaused(createObserver()) };
   };
   const key = keyOf(side);
-  if ('costs' in side) {
-    const way = { costs: side.costs, ramDirectory: hasSharedRam(side) ? ramDirectory(plan) : null };
-    // A floor for downtime needs a low limit, because it uses all that it is allowed.
-    const maxDowntimeMs = side.bounds.includes('downtimeMs')
-      ? STREAM_DOWNTIME_LIMIT_MS
-      : DOWNTIME_LIMIT_MS;
-    const migrate = async () => migrateWithBaseline({ ...(await next()), maxDowntimeMs }, way);
-    return { key, candidates: [{ name: side.name, migrate }] };
-  }
   if ('isHeld' in side) {
     const migrate = async () => migrateWithDwcp(side, await next(), plan, cluster);
     return { key, candidates: [{ name: side.name, migrate }] };

@@ -6,7 +6,6 @@ import { totalCpuMs } from '../migration/process-meter.ts';
 import type { VmMigration } from '../migration/qemu-run.ts';
 import { atMost, pairwise } from '../statistics.ts';
 import { type Case, keyOf, type Match } from './cases.ts';
-import { floorOf } from './floors.ts';
 import type { Measured } from './lab.ts';
 import type { SideRuns } from './rounds.ts';
 import { HOSTS, secondsPerGb, TIMELINE_PARTS } from './run-text.ts';
@@ -81,10 +80,7 @@ function matchResult(
     return sideResult(`${name}: ${what}`, unit, false, samples, peerResults);
   };
   const total = figure(match.work, 'ms', (migration) => migration.runningMs);
-  const downtime = {
-    ...figure('downtime', 'ms', (migration) => migration.downtimeMs),
-    floor: floorOf('downtimeMs', match.ours, ours, sides),
-  };
+  const downtime = figure('downtime', 'ms', (migration) => migration.downtimeMs);
   const growth = growthOf(ours, small, furtherBytes);
   const targets: Target[] = [
     ...targetsAgainstPeers(
@@ -148,7 +144,7 @@ function matchResult(
       .filter(({ failures }) => failures > 0)
       .map((peer) => alone(`failed migrations of ${peer.name}`, 'migrations', [peer.failures])),
   ];
-  return { ...total, targets, floor: floorOf('runningMs', match.ours, ours, sides), details };
+  return { ...total, targets, details };
 }
 
 /** Uses the first round, which follows the small VM on the same agents. Empty without that VM. */

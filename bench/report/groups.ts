@@ -10,7 +10,6 @@ export interface Entry {
 
 const ENTRIES: readonly Entry[] = [
   { group: 'transport', bench: 'transport' },
-  { group: 'transport', bench: 'encryption' },
   { group: 'transport', bench: 'ask' },
   { group: 'transport', bench: 'streams' },
   { group: 'encoding', bench: 'encoding' },

@@ -3,14 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import {
-  CASE_NAMES,
-  type Contender,
-  caseOf,
-  keyOf,
-  type Workload,
-} from '../../bench/headline/cases.ts';
-import { floorsOf, verdictsWithFloor } from '../../bench/headline/floors.ts';
+import { CASE_NAMES, caseOf, keyOf, type Workload } from '../../bench/headline/cases.ts';
 import { cachedGuest } from '../../bench/headline/guest-cache.ts';
 import { caseResult } from '../../bench/headline/results.ts';
 import { runInTurns, type SideRuns } from '../../bench/headline/rounds.ts';
@@ -118,75 +111,6 @@ test('each benchmark case is judged against its first competitor, and reports it
     ['unencrypted', 'QEMU multifd', 1.1],
     ['server-max-bandwidth', 'QEMU, one stream', 0.2],
     ['cutover', undefined, undefined],
-  ]);
-});
-
-test("a benchmark reports dwcp's ratio to the best-case baseline per run, without changing which targets are missed", () => {
-  const of = caseOf('unencrypted', WORKLOAD);
-  const [{ ours, peers } = assert.fail()] = of.matches;
-  const runsOf = (side: Contender, times: readonly number[]): SideRuns => {
-    const migrations = times.map((ms) => fakeMigration(ms));
-    return { key: keyOf(side), name: side.name, moves: migrations, failures: 0 };
-  };
-  const others = [
-    runsOf(ours, [1200, 2400, 1500]),
-    ...peers.map(({ peer }) => runsOf(peer, [1000, 1000, 1000])),
-  ];
-  const floors = floorsOf(ours, 'on').map((side) => runsOf(side, [1000, 2000, 500]));
-  const result = caseResult(of, { sides: [...floors, ...others], small: [] }, 0);
-  assert.deepEqual(result.floor?.measured, {
-    samples: [1000, 2000, 500],
-    median: 1000,
-    min: 500,
-    max: 2000,
-    ratio: { samples: [1.2, 1.2, 3], median: 1.2 },
-  });
-  const withoutFloors = {
-    ...result,
-    floor: null,
-    details: result.details?.map((detail) => ({ ...detail, floor: null })),
-  };
-  assert.deepEqual(withoutFloors, caseResult(of, { sides: others, small: [] }, 0));
-  const [time = '', downtime = ''] = verdictsWithFloor(result);
-  assert.match(time, /^MISSED .*; dwcp is 20 % above the floor of 1000 ms$/);
-  assert.doesNotMatch(downtime, /floor/);
-});
-
-test("a benchmark's best-case baseline includes compression and encryption only if the benchmark case uses them", () => {
-  const costs = CASE_NAMES.flatMap((name) =>
-    caseOf(name, { ...WORKLOAD, encryptions: ['on'] })
-      .matches.flatMap(({ ours }) => floorsOf(ours, 'on'))
-      .map((floor) => `${name}: ${floor.costs.join(' ')}`),
-  );
-  assert.deepEqual(costs, [
-    'real-guest: compression hash encryption guest start switchover',
-    'private-ram: hash encryption guest start switchover',
-    'encrypted: hash encryption guest start switchover',
-    'unencrypted: hash guest start switchover',
-    'server-max-bandwidth: hash encryption guest start switchover',
-  ]);
-});
-
-test('a floor counts only for the figures that it bounds, and a missed downtime names its own floor', () => {
-  const summary = (['private-ram', 'encrypted', 'server-max-bandwidth'] as const).map((name) => {
-    const of = caseOf(name, { ...WORKLOAD, encryptions: ['on'] });
-    const [{ ours, peers } = assert.fail()] = of.matches;
-    const runsOf = (side: Contender, runningMs: number, downtimeMs: number): SideRuns => {
-      const moves = [fakeMigration(runningMs, downtimeMs)];
-      return { key: keyOf(side), name: side.name, moves, failures: 0 };
-    };
-    const sides = [
-      runsOf(ours, 1500, 120),
-      ...peers.map(({ peer }) => runsOf(peer, 1000, 50)),
-      ...floorsOf(ours, 'on').map((floor) => runsOf(floor, 1000, 60)),
-    ];
-    const lines = verdictsWithFloor(caseResult(of, { sides, small: [] }, 0));
-    return lines.map((line) => /\d+ % above the floor of \d+/.exec(line)?.[0] ?? null);
-  });
-  assert.deepEqual(summary, [
-    ['50 % above the floor of 1000', null],
-    ['50 % above the floor of 1000', '100 % above the floor of 60'],
-    [null, '100 % above the floor of 60'],
   ]);
 });
 
