@@ -47,7 +47,7 @@ const files = readdirSync(join(root, 'dist/test'), { recursive: true })
   .filter((name) => name.endsWith('.test.js'))
   .map((name) => `dist/test/${name}`)
   .filter((path) =>
-    wanted.length === 0 ? !isOnDemand(path) : wanted.some((part) => path.includes(part)),
+    wanted.length === 0 ? !isOnDemand(path) : wanted.some((part) => path.includes(compiled(part))),
   )
   .filter((path) => (isLongFile(path) ? !isQuick : !isLong))
   .filter((path) => !except.some((part) => path.includes(part)))
@@ -96,6 +96,10 @@ function filesListedIn(listPath) {
   if (listPath === null) return null;
   const sources = Object.keys(JSON.parse(readFileSync(listPath, 'utf8')));
   return sources.map((path) => `dist/${path.replace(/\.ts$/, '.js')}`);
+}
+
+function compiled(path) {
+  return path.replace(/\.ts$/, '.js');
 }
 
 function isOnDemand(path) {

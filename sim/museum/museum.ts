@@ -1,13 +1,15 @@
 /**
- * Measures how many seeds a campaign needs to find bugs that other systems really had. The
- * scenario, its faults and their weights are the same as for unpatched code: nothing is tuned for a
- * bug. Five disjoint seed ranges give five results, and their median is reported.
+ * Plants each bug, runs the test that must fail with it, and measures how many seeds a campaign
+ * needs to find it. The scenario, its faults and their weights are the same as for unpatched code:
+ * nothing is tuned for a bug. Disjoint seed ranges give one result each, and their median is
+ * reported.
  */
 import type { SeedRun, SeedRunOptions } from '../campaign/seed-run.ts';
 import { Threads } from '../campaign/threads.ts';
 import type { SeedJob, ShrinkJob, Shrunk } from '../campaign/worker.ts';
 import type { Replay } from '../replay.ts';
 import type { Bug } from './bug.ts';
+import { runCatchingTest, type TestVerdict } from './catching-test.ts';
 import { CleanCode } from './clean-code.ts';
 import { type Copy, plantBug } from './workshop.ts';
 
@@ -41,8 +43,12 @@ export interface Detection {
 
 /** One line of `dwcp sim museum --json`. */
 export interface BugReport extends Bug {
-  /** Found in more than half of the ranges, by seeds that clean code passes. */
+  /**
+   * Its test failed, if it names one. Its scenario, if it names one, found it in more than half of
+   * the ranges, by seeds that clean code passes.
+   */
   readonly ok: boolean;
+  readonly testVerdict: TestVerdict | null;
   /** The median of `seeds`. Null if most ranges missed the bug. */
   readonly seedsToFind: number | null;
   /** The seeds needed per range; null where the bug was missed. */
@@ -70,7 +76,7 @@ export interface MuseumSummary {
   readonly missed: readonly string[];
   readonly ranges: number;
   readonly seedsMax: number;
-  /** The median over all bugs of the seeds needed. Null if most bugs were missed. */
+  /** The median of the seeds needed, over the bugs that name a scenario. Null if most bugs were missed. */
   readonly seedsToFind: number | null;
   /**
    * Over all failing runs: the median share of faults left after shrinking, and the longest shrink
@@ -90,7 +96,7 @@ export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> 
   const clean = new CleanCode();
   try {
     for (const bug of options.bugs) {
-      const copy = plantBug(bug.id);
+      const copy = plantBug(bug);
       const report = await huntBug(bug, copy, clean, options).finally(copy.remove);
       reports.push(report);
       options.onBug(report);
@@ -101,6 +107,7 @@ export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> 
   const shrunk = reports.flatMap(({ finds }) => finds.flatMap((find) => find.shrunk ?? []));
   const ratios = shrunk.map(({ faultsBefore, faultsAfter }) => faultsAfter / faultsBefore);
   const ratioMedian = median(ratios.filter((ratio) => Number.isFinite(ratio)));
+  const searched = reports.filter(({ scenario }) => scenario !== null);
   const { commit, ranges, seedsMax } = options;
   return {
     summary: true,
@@ -110,7 +117,7 @@ export async function runMuseum(options: MuseumOptions): Promise<MuseumSummary> 
     ranges: ranges.length,
     seedsMax,
     commit,
-    seedsToFind: median(reports.map(({ seedsToFind }) => seedsToFind)),
+    seedsToFind: median(searched.map(({ seedsToFind }) => seedsToFind)),
     shrink:
       ratioMedian === null ? null : { ratioMedian, msMax: Math.max(...shrunk.map(({ ms }) => ms)) },
     wallMs: Math.round(performance.now() - startedMs),
@@ -125,6 +132,28 @@ async function huntBug(
 ): Promise<BugReport> {
   const startedMs = performance.now();
   const startedCpu = process.cpuUsage();
+  const testVerdict = bug.test === null ? null : await runCatchingTest(copy, bug.test);
+  const seeds = hasScenario(bug) ? await searchRanges(bug, copy, clean, options) : NOT_SEARCHED;
+  const wallMs = Math.round(performance.now() - startedMs);
+  const { user, system } = process.cpuUsage(startedCpu);
+  const cpuMs = Math.round((user + system) / 1000);
+  return reportOf(bug, options.ranges, { ...seeds, testVerdict, wallMs, cpuMs });
+}
+
+type SearchedBug = Bug & { readonly scenario: string };
+type SeedResults = Pick<BugReport, 'finds' | 'tried' | 'cleanFails'>;
+const NOT_SEARCHED: SeedResults = { finds: [], tried: [], cleanFails: [] };
+
+function hasScenario(bug: Bug): bug is SearchedBug {
+  return bug.scenario !== null;
+}
+
+async function searchRanges(
+  bug: SearchedBug,
+  copy: Copy,
+  clean: CleanCode,
+  options: MuseumOptions,
+): Promise<SeedResults> {
   const { scenario } = bug;
   const { ranges, workers, commit, shrinkMs } = options;
   const records = shrinkMs !== null || options.onFind !== null;
@@ -168,10 +197,7 @@ async function huntBug(
   } finally {
     await buggy.close();
   }
-  const wallMs = Math.round(performance.now() - startedMs);
-  const { user, system } = process.cpuUsage(startedCpu);
-  const cpuMs = Math.round((user + system) / 1000);
-  return reportOf(bug, ranges, { finds, tried, cleanFails, wallMs, cpuMs });
+  return { finds, tried, cleanFails };
 }
 
 interface Search {
@@ -185,7 +211,7 @@ interface Search {
 }
 
 /** Finds the first seed of the range that fails with the bug planted and passes without it. */
-async function search(bug: Bug, range: number, context: Search): Promise<SeedRun | null> {
+async function search(bug: SearchedBug, range: number, context: Search): Promise<SeedRun | null> {
   const { buggy, clean, cleanFails, options } = context;
   const last = range * RANGES_APART + options.seedsMax;
   for (let from = range * RANGES_APART + 1; from <= last; ) {
@@ -228,15 +254,16 @@ async function shrinkAll(
 function reportOf(
   bug: Bug,
   ranges: readonly number[],
-  { finds, ...rest }: Pick<BugReport, 'finds' | 'tried' | 'cleanFails' | 'wallMs' | 'cpuMs'>,
+  { finds, ...rest }: SeedResults & Pick<BugReport, 'testVerdict' | 'wallMs' | 'cpuMs'>,
 ): BugReport {
-  const seeds = ranges.map((range) => finds.find((find) => find.range === range)?.seeds ?? null);
+  const searched = hasScenario(bug) ? ranges : [];
+  const seeds = searched.map((range) => finds.find((find) => find.range === range)?.seeds ?? null);
   const seedsToFind = median(seeds);
   const caughtBy: Record<string, number> = {};
   for (const { checker } of finds) caughtBy[checker] = (caughtBy[checker] ?? 0) + 1;
   const asExpected =
     bug.checkers.length === 0 || finds.every(({ checker }) => bug.checkers.includes(checker));
-  const ok = seedsToFind !== null;
+  const ok = (seedsToFind !== null || !hasScenario(bug)) && (rest.testVerdict?.isCaught ?? true);
   return { ...bug, ok, seedsToFind, seeds, caughtBy, asExpected, finds, ...rest };
 }
 

@@ -1,27 +1,19 @@
 /**
  * Plants bugs in copies of this checkout. Production code has no switch for any bug, so a copy is
- * patched and compiled, and the copy's simulator is run. This file imports nothing from the
+ * patched and compiled, and its simulator or test is run. This file imports nothing from the
  * simulator.
  */
 import { spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { checkout } from '../../src/util/checkout.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { type Bug, patchOf } from './bug.ts';
 
 export interface Copy {
+  readonly root: string;
   /** A compiled module of the copy, such as `sim/tools.js`. */
   readonly module: (path: string) => URL;
   readonly remove: () => void;
@@ -42,23 +34,13 @@ function installCleanUpHandlers(): void {
   process.once('SIGTERM', () => process.exit(143));
 }
 
-export function patchOf(id: string): string {
-  const mistake = join(checkout, 'sim/museum/mistakes', `${id}.patch`);
-  return existsSync(mistake) ? mistake : join(checkout, 'sim/museum/bugs', `${id}.patch`);
-}
-
 /** Whether the patch applies to this checkout without fuzz. */
 export function applies(id: string): boolean {
   const args = ['-p1', '--fuzz=0', '--dry-run', '--force', '-i', patchOf(id)];
   return spawnSync('patch', args, { cwd: checkout, stdio: 'ignore' }).status === 0;
 }
 
-export function plantBug(id: string): Copy {
-  if (!existsSync(join(checkout, 'src')) || !existsSync(patchOf(id))) {
-    throw new DwcpError('ERR_DWCP_USAGE', `no sources here to plant "${id}" in`, {
-      hint: 'The museum patches and compiles the sources: run it in a checkout of the repository.',
-    });
-  }
+export function plantBug({ id, files }: Bug): Copy {
   installCleanUpHandlers();
   const root = mkdtempSync(join(tmpdir(), 'dwcp-museum-'));
   copies.add(root);
@@ -67,16 +49,9 @@ export function plantBug(id: string): Copy {
     rmSync(root, { recursive: true, force: true });
   };
   try {
-    const files = [...readPatch(id).matchAll(/^\+\+\+ b\/(\S+)/gm)].map(([, file]) => file ?? '');
     const sources = files.filter((file) => file.endsWith('.ts'));
-    for (const name of [...sources, 'sim/viewer/static', 'package.json', 'tsconfig.json'])
-      copy(root, name, {});
-    for (const directory of ['dist/src', 'dist/sim']) copyModules(root, directory);
     const isNative = files.some((file) => file.startsWith('native/'));
-    for (const name of ['node_modules', 'build', ...(isNative ? [] : ['native'])]) {
-      symlinkSync(join(checkout, name), join(root, name));
-    }
-    if (isNative) copy(root, 'native', { preserveTimestamps: true });
+    copyCheckout(root, ['node_modules', 'build', ...(isNative ? [] : ['native'])]);
     runOrThrow(root, 'patch', ['-p1', '--fuzz=0', '--force', '-i', patchOf(id)]);
     // The copy kept its timestamps, so make rebuilds only what the patch changed.
     if (isNative) runOrThrow(root, 'make', ['-C', 'native/build', 'BUILDTYPE=Release']);
@@ -85,29 +60,22 @@ export function plantBug(id: string): Copy {
     remove();
     throw error;
   }
-  return { module: (path) => pathToFileURL(join(root, 'dist', path)), remove };
+  return { root, module: (path) => pathToFileURL(join(root, 'dist', path)), remove };
 }
 
-function copy(
-  root: string,
-  name: string,
-  options: { readonly preserveTimestamps?: boolean },
-): void {
-  cpSync(join(checkout, name), join(root, name), { recursive: true, ...options });
-}
-
-/**
- * Copies only `.js` files. Declarations and source maps, two thirds of a build's files, are not
- * needed.
- */
-function copyModules(root: string, directory: string): void {
-  mkdirSync(join(root, directory), { recursive: true });
-  for (const entry of readdirSync(join(checkout, directory), { withFileTypes: true })) {
-    const path = join(directory, entry.name);
-    if (entry.isDirectory()) copyModules(root, path);
-    else if (path.endsWith('.js'))
-      writeFileSync(join(root, path), readFileSync(join(checkout, path)));
+/** `shared` names the directories that the patch leaves alone, and that need no copy. */
+function copyCheckout(root: string, shared: readonly string[]): void {
+  // Without .git, the copy's command does not set itself up, which would write to `shared`.
+  for (const name of readdirSync(checkout).filter((each) => each !== '.git')) {
+    const [from, to] = [join(checkout, name), join(root, name)];
+    if (shared.includes(name)) symlinkSync(from, to);
+    else cpSync(from, to, { recursive: true, preserveTimestamps: true, filter: isNeededToRun });
   }
+}
+
+/** Declarations and source maps are two thirds of a build's files. */
+function isNeededToRun(path: string): boolean {
+  return !/\.(?:d\.ts|js\.map)$/.test(path);
 }
 
 /**
@@ -135,6 +103,7 @@ function compile(root: string, files: readonly string[]): void {
     '-p',
     project,
   ]);
+  runOrThrow(root, process.execPath, ['scripts/bundle.mjs']);
 }
 
 function runOrThrow(cwd: string, command: string, args: readonly string[]): void {
@@ -154,8 +123,4 @@ export function bugOfReplay(text: string): string | null {
   } catch {
     return null;
   }
-}
-
-function readPatch(id: string): string {
-  return readFileSync(patchOf(id), 'utf8');
 }

@@ -7,6 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { findBug, readBugs } from '../../sim/museum/bug.ts';
+import { runCatchingTest } from '../../sim/museum/catching-test.ts';
+import { plantBug } from '../../sim/museum/workshop.ts';
 
 const BIN = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-museum-test-'));
@@ -90,4 +93,21 @@ test('--skip-test-only omits planted bugs that only a test can find, and --shard
   assert.equal(run.documents[0]?.['id'], 'failed-fencing-counts', run.stderr);
   assert.equal(run.documents[1]?.['bugs'], 1);
   assert.equal(dwcp('museum', ...options, '--only', 'last-disks-removed').status, 2);
+});
+
+test('a bug that names a test is caught when that test fails in the patched copy', () => {
+  const run = dwcp('museum', '--only', 'last-disks-removed', '--json');
+  assert.equal(run.status, 0, run.stdout + run.stderr);
+  assert.match(run.documents[0]?.['testVerdict']?.['output'] ?? '', /^✖ a host cannot be removed/);
+});
+
+test('a test that stays green, or fails with other words, does not catch a bug', async (t) => {
+  const bug = findBug(readBugs(), 'last-disks-removed');
+  const other = findBug(readBugs(), 'stopped-vm-registered-again');
+  assert.ok(bug.test !== null && other.test !== null);
+  const copy = plantBug(bug);
+  t.after(copy.remove);
+  for (const missing of [other.test, { ...bug.test, says: 'words that it never prints' }]) {
+    assert.equal((await runCatchingTest(copy, missing)).isCaught, false);
+  }
 });

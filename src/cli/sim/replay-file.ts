@@ -1,5 +1,6 @@
 /** Opens a replay file together with the build of the simulator that can reproduce it. */
 import type { AnyScenario } from '../../../sim/campaign/registry.ts';
+import { findBug, readBugs } from '../../../sim/museum/bug.ts';
 import { bugOfReplay, plantBug } from '../../../sim/museum/workshop.ts';
 import type { Replay } from '../../../sim/replay.ts';
 import { currentGitCommit } from '../../system/commit.ts';
@@ -21,7 +22,7 @@ export async function openReplay(file: string): Promise<LoadedReplay> {
   const text = readText(file);
   const bug = bugOfReplay(text);
   if (bug !== null) process.stderr.write(`planting ${bug} in a copy\n`);
-  const buildWithPlantedBug = bug === null ? null : plantBug(bug);
+  const buildWithPlantedBug = bug === null ? null : plantBug(findBug(readBugs(), bug));
   try {
     const tools = await loadSimTools(buildWithPlantedBug?.module('sim/tools.js'));
     const replay = tools.parseReplay(text, file);

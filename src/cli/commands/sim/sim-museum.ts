@@ -1,13 +1,13 @@
 /**
- * `dwcp sim museum`: injects known bugs from other systems, and counts the seeds that the simulator
- * needs to find each.
+ * `dwcp sim museum`: plants known bugs, runs the tests that must catch them, and counts the seeds
+ * that the simulator needs to find each.
  */
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import { SingleBar } from 'cli-progress';
 import type { Command } from 'commander';
-import type { Bug } from '../../../../sim/museum/bug.ts';
+import { type Bug, findBug, MISTAKE, readBugs } from '../../../../sim/museum/bug.ts';
 import type { BugReport } from '../../../../sim/museum/museum.ts';
 import type { Replay } from '../../../../sim/replay.ts';
 import { currentGitCommit } from '../../../system/commit.ts';
@@ -36,8 +36,8 @@ export function addMuseumCommand(sim: Command): void {
   const what = 'inject known bugs and count the seeds needed to find each';
   addCommand(sim, 'museum', `${what}; exits 1 when one is missed`, example)
     .option('--only <id,...>', 'these bugs only')
-    .option('--mistakes', 'inject one-line mistakes instead of the historical bugs')
-    .option('--skip-test-only', 'leave out the mistakes that a test finds and seeds do not')
+    .option('--mistakes', 'inject the mistakes made on purpose instead of the historical bugs')
+    .option('--skip-test-only', 'run no tests, and leave out the bugs that only a test finds')
     .option('--shard <i/n>', 'only the i-th of n parts of the bugs')
     .option('--ranges <n>', 'number of seed ranges; the median is reported (default: 5)')
     .option('--range <n>', 'run only the n-th range')
@@ -48,17 +48,8 @@ export function addMuseumCommand(sim: Command): void {
     .option('--shrink-ms <n>', 'time limit for shrinking one run (default: 60000)')
     .option('--out <dir>', 'directory for replay files')
     .action(async (options: MuseumOptions) => {
-      const { bugs, mistakes, testOnlyMistakes, runMuseum } = await loadSimTools();
-      const namedBugs = selectBugs(options.mistakes ? mistakes : bugs, options.only);
-      const searchableBugs = namedBugs.filter(
-        ({ id }) => !(options.skipTestOnly && testOnlyMistakes.has(id)),
-      );
-      if (searchableBugs.length === 0) {
-        throw new DwcpError('ERR_DWCP_USAGE', '--skip-test-only leaves no bug to search for', {
-          hint: 'Run their tests instead: node scripts/planted.mjs --mistakes',
-        });
-      }
-      const shardBugs = selectShard(options.shard, searchableBugs);
+      const { runMuseum } = await loadSimTools();
+      const shardBugs = selectShard(options.shard, selectBugs(options));
       const seedsMax = parseCount(options.maxSeeds, 2_000, '--max-seeds');
       const bar = startProgressBar(shardBugs.length, options);
       const { out } = options;
@@ -107,18 +98,16 @@ function selectedSeedRangeIndexes({ range, ranges }: MuseumOptions): readonly nu
   return [...new Array(parseCount(ranges, 5, '--ranges')).keys()];
 }
 
-function selectBugs(bugs: readonly Bug[], only: string | undefined): readonly Bug[] {
-  if (only === undefined) return bugs;
-  return only.split(',').map((id) => {
-    const bug = bugs.find((each) => each.id === id);
-    if (bug !== undefined) return bug;
-    throw new DwcpError(
-      'ERR_DWCP_USAGE',
-      `--only names "${id}", which is not one of the bugs that the simulator can inject`,
-      {
-        hint: `There are: ${bugs.map((each) => each.id).join(', ')}.`,
-      },
-    );
+function selectBugs({ only, mistakes, skipTestOnly }: MuseumOptions): readonly Bug[] {
+  const all = readBugs();
+  const named =
+    only?.split(',').map((id) => findBug(all, id)) ??
+    all.filter(({ source }) => (source === MISTAKE) === (mistakes === true));
+  if (skipTestOnly !== true) return named;
+  const searchable = named.filter(({ scenario }) => scenario !== null);
+  if (searchable.length > 0) return searchable.map((bug) => ({ ...bug, test: null }));
+  throw new DwcpError('ERR_DWCP_USAGE', '--skip-test-only leaves no bug to search for', {
+    hint: 'Leave that option out to run their tests.',
   });
 }
 
@@ -131,18 +120,24 @@ function startProgressBar(count: number, { json }: JsonOption): SingleBar | null
 }
 
 function describeBugReport(report: BugReport): string {
-  const { id, story, source, seeds, tried, seedsToFind, caughtBy, cleanFails, scenario } = report;
+  const { id, story, source, test, testVerdict, scenario, cleanFails } = report;
+  const verdict = testVerdict?.isCaught ? 'caught' : 'MISSED';
+  return [
+    ...(scenario === null ? [] : [`${id}: ${describeSearch(report)}`]),
+    ...(test === null ? [] : [`${id}: ${verdict} by ${test.file}`, `  ${testVerdict?.output}`]),
+    `  ${story}`,
+    `  ${source}`,
+    ...(cleanFails.length === 0 ? [] : [`  clean code fails too: seeds ${cleanFails.join(', ')}`]),
+  ].join('\n');
+}
+
+function describeSearch({ seeds, tried, seedsToFind, caughtBy, scenario }: BugReport): string {
   const checkerCountTexts = Object.entries(caughtBy).map(
     ([checker, count]) => `${checker} ${count}`,
   );
   const seedsToFindBugText = seeds.map((each, at) => each ?? `missed in ${tried[at]}`).join(', ');
   const median = seedsToFind === null ? 'MISSED' : `${seedsToFind} seeds`;
-  return [
-    `${id}: ${median} (${seedsToFindBugText}) at depth ${scenario}, by ${checkerCountTexts.join(', ') || 'nobody'}`,
-    `  ${story}`,
-    `  ${source}`,
-    ...(cleanFails.length === 0 ? [] : [`  clean code fails too: seeds ${cleanFails.join(', ')}`]),
-  ].join('\n');
+  return `${median} (${seedsToFindBugText}) at depth ${scenario}, by ${checkerCountTexts.join(', ') || 'nobody'}`;
 }
 
 function saveReplay(directory: string, replay: Replay): void {
