@@ -8,7 +8,7 @@ import type { BulkKeys } from '../../ports/transport.ts';
 import type { EncryptionPolicy } from '../../protocols/link/encryption.ts';
 import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { deriveLinkSecrets } from '../../protocols/link/link-keys.ts';
-import { hmacSha256 } from '../../system/hmac.ts';
+import { hkdfSha256 } from '../../system/hkdf.ts';
 
 interface EncryptionOptions {
   readonly encryption?: 'on' | 'off';
@@ -36,5 +36,5 @@ export function sessionKeys(
 ): BulkKeys | null {
   if (encryption === null) return null;
   const { keyBits } = encryption;
-  return { keyBits, ...deriveLinkSecrets({ ...endpoints, hmac: hmacSha256, encryption }) };
+  return { keyBits, ...deriveLinkSecrets({ ...endpoints, hkdf: hkdfSha256, encryption }) };
 }

@@ -3,10 +3,16 @@
  * (RFC 5869) over the control channel's TLS exporter secret. Every reconnect yields new secrets.
  * Both sides contribute random bytes to the salt, so neither can force the reuse of an old secret.
  */
-import type { Hmac } from './stream-join.ts';
 
 export const KEY_RANDOM_BYTES = 32;
 const SECRET_BYTES = 32;
+
+export type Hkdf = (
+  secret: Uint8Array,
+  salt: Uint8Array,
+  info: string,
+  bytes: number,
+) => Uint8Array;
 
 /** The encryption parameters agreed in the handshake. */
 export interface EncryptionParameters {
@@ -21,7 +27,7 @@ export interface LinkSecrets {
 }
 
 export interface KeyDerivationInput {
-  readonly hmac: Hmac;
+  readonly hkdf: Hkdf;
   /** The control channel's exporter secret, which only the two ends know. */
   readonly secret: Uint8Array;
   readonly encryption: EncryptionParameters;
@@ -30,7 +36,7 @@ export interface KeyDerivationInput {
 }
 
 export function deriveLinkSecrets({
-  hmac,
+  hkdf,
   secret,
   encryption,
   nodeId,
@@ -38,38 +44,14 @@ export function deriveLinkSecrets({
 }: KeyDerivationInput): LinkSecrets {
   const { ownRandom, peerRandom, keyBits } = encryption;
   // Both sides put the lower id first, so that they derive the same salt.
-  const hasLowerId = nodeId < peer;
-  const salt = hasLowerId ? concatBytes(ownRandom, peerRandom) : concatBytes(peerRandom, ownRandom);
-  const pseudorandomKey = hmac(salt, secret);
-  const deriveSecret = (from: string, to: string): Uint8Array => {
-    const info = encodeAscii(`dwcp bulk v1 aes-${keyBits}-gcm ${from} to ${to}`);
-    // The first block of HKDF-Expand is all that is needed.
-    return hmac(pseudorandomKey, concatBytes(info, Uint8Array.of(1))).slice(0, SECRET_BYTES);
-  };
-  const secrets = {
-    sendSecret: deriveSecret(nodeId, peer),
-    receiveSecret: deriveSecret(peer, nodeId),
-  };
-  pseudorandomKey.fill(0);
-  return secrets;
+  const [first, second] = nodeId < peer ? [ownRandom, peerRandom] : [peerRandom, ownRandom];
+  const salt = Uint8Array.of(...first, ...second);
+  const deriveSecret = (from: string, to: string): Uint8Array =>
+    hkdf(secret, salt, `dwcp bulk v1 aes-${keyBits}-gcm ${from} to ${to}`, SECRET_BYTES);
+  return { sendSecret: deriveSecret(nodeId, peer), receiveSecret: deriveSecret(peer, nodeId) };
 }
 
 export function wipeSecrets({ sendSecret, receiveSecret }: LinkSecrets): void {
   sendSecret.fill(0);
   receiveSecret.fill(0);
-}
-
-/** Encodes node ids and our own labels, which are all ASCII. */
-function encodeAscii(text: string): Uint8Array {
-  return Uint8Array.from(text, (letter) => letter.charCodeAt(0));
-}
-
-function concatBytes(...parts: readonly Uint8Array[]): Uint8Array {
-  const bytes = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0));
-  let at = 0;
-  for (const part of parts) {
-    bytes.set(part, at);
-    at += part.length;
-  }
-  return bytes;
 }

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { createHmac, hkdfSync } from 'node:crypto';
+import { createHmac } from 'node:crypto';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
 import {
@@ -23,6 +23,7 @@ import {
   verifyJoinAccept,
   verifyJoinRequest,
 } from '../../../src/protocols/link/stream-join.ts';
+import { hkdfSha256 } from '../../../src/system/hkdf.ts';
 
 const base: HandshakeOptions = {
   nodeId: 'a',
@@ -198,15 +199,14 @@ test('with encryption required, a peer is refused for a missing feature, which t
   assert.match(refusalOf(old), /ERR_DWCP_FEATURE: b requires the feature "sealed-bulk"/);
 });
 
-const hmac = key.hmac;
 const [randomOfA, randomOfB] = [new Uint8Array(32).fill(8), new Uint8Array(32).fill(9)];
 const ofA = { keyBits: 128, ownRandom: randomOfA, peerRandom: randomOfB } as const;
 const ofB = { keyBits: 128, ownRandom: randomOfB, peerRandom: randomOfA } as const;
 
 function secretsOfA(over: Partial<KeyDerivationInput> = {}): string[] {
   const made = deriveLinkSecrets({
-    hmac,
-    secret: key.secret,
+    hkdf: hkdfSha256,
+    secret: new Uint8Array(32).fill(7),
     encryption: ofA,
     nodeId: 'a',
     peer: 'b',
@@ -215,13 +215,20 @@ function secretsOfA(over: Partial<KeyDerivationInput> = {}): string[] {
   return [made.sendSecret, made.receiveSecret].map((secret) => Buffer.from(secret).toString('hex'));
 }
 
-test("one side's send key is the other's receive key, and matches Node's HKDF", () => {
+test("one side's send key is the other's receive key", () => {
   const [send, receive] = secretsOfA();
   assert.deepEqual(secretsOfA({ encryption: ofB, nodeId: 'b', peer: 'a' }), [receive, send]);
-  const salt = Buffer.concat([randomOfA, randomOfB]);
-  const info = 'dwcp bulk v1 aes-128-gcm a to b';
-  const wanted = hkdfSync('sha256', key.secret, salt, info, 32);
-  assert.equal(send, Buffer.from(wanted).toString('hex'));
+});
+
+test('the secrets of a link are those that release 0.3.0 derives', () => {
+  assert.deepEqual(secretsOfA(), [
+    '961fca04688984a381d3b781c531d6fdc1c73d91cf7a76d36d9685e2749aaa18',
+    '93f716a6da5536ca1a628eef6793a9aebd57dc231dfe4994c1f84603e03386d3',
+  ]);
+  assert.deepEqual(secretsOfA({ encryption: { ...ofA, keyBits: 256 } }), [
+    'c90a03abdf3172d02d39079a4b25c4ac0b378bc67af4678e2e5887a9c7bba056',
+    'f34bb74e6206da0479dc10fc60f0a2104ec9223eabcf8246795372b97216a2c3',
+  ]);
 });
 
 test("derived keys differ by channel, either side's nonce, peer, key size and direction", () => {
