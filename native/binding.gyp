@@ -15,10 +15,6 @@
         'binding/addon.cc',
         # crypto: nothing is linked, because OpenSSL is Node's own
         'crypto/gcm.cc',
-        'crypto/gcm_library.cc',
-        'crypto/gcm_openssl.cc',
-        'crypto/gcm_vaes256.cc',
-        'crypto/gcm_vaes512.cc',
         'crypto/key_chain.cc',
         'crypto/decryptor.cc',
         'crypto/encryptor.cc',

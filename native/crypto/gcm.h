@@ -1,10 +1,16 @@
-// AES-GCM for frames, by the fastest library that this host has (gcm_library.h). Keys are wiped
-// when they are destroyed.
+// AES-GCM for frames, over OpenSSL's EVP interface. Keys are wiped when they are destroyed.
+//
+// The addon is compiled against Node's OpenSSL headers and does not link libcrypto, so its EVP
+// calls resolve to the library that the running Node uses. Linking the system's libcrypto too would
+// put two copies into one process, and the dynamic linker would decide which one is called.
+// Standalone programs, such as the fuzzers, link libssl-dev instead. Only functions common to
+// BoringSSL and every OpenSSL since 1.1 are used.
 #pragma once
 #include <array>
 #include <cstddef>
 #include <cstdint>
-#include <memory>
+
+struct evp_cipher_ctx_st;
 
 namespace dwcp {
 
@@ -30,18 +36,14 @@ struct CipherSpan {
   // If set, the input is these pages, and `data` only takes the output. That is fastest if the
   // parts before this one fill whole blocks of 16 bytes.
   const uint8_t* const* pages = nullptr;
-  // If so, a library that might read its input twice gets a private copy of each page.
+  // If so, OpenSSL gets a private copy of each page, because it might read its input twice.
   bool may_pages_change = true;
 };
-
-class GcmCipher;
-struct GcmLibrary;
 
 // A cipher context for one key, to either encrypt or decrypt many frames. Not thread-safe.
 class GcmContext {
  public:
   GcmContext();
-  explicit GcmContext(const GcmLibrary& library);
   ~GcmContext();
   GcmContext(const GcmContext&) = delete;
   GcmContext& operator=(const GcmContext&) = delete;
@@ -58,7 +60,7 @@ class GcmContext {
   void Run(const uint8_t* nonce, const CipherSpan& associated, const CipherSpan* parts,
            size_t count);
 
-  const std::unique_ptr<GcmCipher> cipher_;
+  evp_cipher_ctx_st* const context_;
 };
 
 // HMAC-SHA-256 of a label, for key derivation. `out` takes 32 bytes.

@@ -65,6 +65,7 @@ function fakeHost(differences: Differences = {}): DoctorHost {
   const { files, directories, qemu = QEMU, kvm = TRIED_KVM, programs, ...rest } = differences;
   return {
     nodeVersion: 'v20.1.0',
+    opensslVersion: '3.0.19',
     kernelRelease: '6.12.1',
     isRoot: true,
     cpuModels: ['Fast', 'Fast'],
@@ -83,7 +84,6 @@ function fakeHost(differences: Differences = {}): DoctorHost {
     tryWriteTracking: () => {},
     whyHugeTmpfsFails: () => null,
     whyCgroupFreezeFails: () => null,
-    aesGcmLibraries: () => [{ name: 'OpenSSL', version: '3.0.19', bytesPerSec: 3e9 }],
     rdmaPorts: () => ({ ports: [RDMA_PORT], why: '' }),
     ...rest,
   };
@@ -392,8 +392,15 @@ test('doctor suggests no fixes on a healthy machine', () => {
   }
 });
 
-test('doctor reports the cipher and its rate', () => {
-  assert.equal(diagnose({}).get('AES-GCM')?.value, 'OpenSSL 3.0.19, 3.0 GB/s per core');
+test('doctor warns of OpenSSL 3.0 only on a CPU where a newer one is faster', () => {
+  const cipherOn = (opensslVersion: string, flags: string) =>
+    diagnose({ opensslVersion, files: { '/proc/cpuinfo': `flags : ${flags}` } }).get('AES-GCM');
+  const [vaes, avx512] = ['vaes vpclmulqdq', 'avx512f avx512dq avx512bw avx512vl'];
+  const slow = cipherOn('3.0.19', `${vaes} ${avx512}`);
+  assert.equal(slow?.status, 'warn');
+  assert.match(`${slow.value} ${slow.fix}`, /^OpenSSL 3\.0\.19: .* a third .* Node\.js 24/);
+  assert.equal(cipherOn('3.6.5', `${vaes} ${avx512}`)?.value, 'OpenSSL 3.6.5');
+  for (const flags of [vaes, avx512]) assert.equal(cipherOn('3.0.19', flags)?.status, 'ok');
 });
 
 test('QEMU 7.2 gets no warning if KVM works', () => {

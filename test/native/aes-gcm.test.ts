@@ -1,8 +1,6 @@
-/** Holds every AES-GCM library that a link may use to the same bytes. */
+/** Checks how the addon drives OpenSSL's AES-GCM: frames in parts, in place, and with reused contexts. */
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { createCipheriv, randomBytes } from 'node:crypto';
-import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import fc from 'fast-check';
 import { AesGcm } from '../../src/native.ts';
@@ -21,7 +19,7 @@ const VECTORS = [
   { key: KEY + KEY, tag: '76fc6ece0f4e1768cddf8853bb2d551b' },
 ] as const;
 
-/** Frames of several parts, whose sizes lie around a block, a page and a library's inner stride. */
+/** Frames of several parts, whose sizes lie around a block and a page, or span several pages. */
 const FRAMES = fc.array(
   fc.record({
     headerBytes: fc.nat(70),
@@ -31,90 +29,51 @@ const FRAMES = fc.array(
   { minLength: 1, maxLength: 4 },
 );
 
-// The CPU decides what is skipped, because a library that gives wrong bytes is not listed.
-const cpuFlags = readFileSync('/proc/cpuinfo', 'utf8').split(/\s+/);
-const hasFlags = (...flags: string[]) => flags.every((flag) => cpuFlags.includes(flag));
-const hasVaes = hasFlags('avx2', 'vaes', 'vpclmulqdq');
-const SKIPS = {
-  OpenSSL: false,
-  dwcp: !hasVaes && 'this CPU has no VAES',
-  'dwcp-avx512':
-    !(hasVaes && hasFlags('avx512bw', 'avx512vl')) && 'this CPU has no VAES with AVX-512',
-};
+test('the cipher of frames matches the published AES-GCM test vectors', () => {
+  for (const { key, tag } of VECTORS) {
+    const parts = [hex(TEXT)];
+    assert.deepEqual(new AesGcm(hex(key), true).encrypt(NONCE, HEADER, parts, parts), hex(tag));
+    assert.ok(new AesGcm(hex(key), false).open(NONCE, HEADER, parts, parts, hex(tag)));
+    assert.deepEqual(parts, [hex(TEXT)]);
+  }
+});
 
-for (const [name, skip] of Object.entries(SKIPS)) {
-  test(`${name} matches the published AES-GCM test vectors`, { skip }, () => {
-    for (const { key, tag } of VECTORS) {
-      const parts = [hex(TEXT)];
-      assert.deepEqual(
-        new AesGcm(name, hex(key), true).encrypt(NONCE, HEADER, parts, parts),
-        hex(tag),
-      );
-      assert.ok(new AesGcm(name, hex(key), false).open(NONCE, HEADER, parts, parts, hex(tag)));
-      assert.deepEqual(parts, [hex(TEXT)]);
+test("the cipher of frames agrees with Node's crypto however a frame is split", () => {
+  const property = fc.property(fc.constantFrom(16, 32), FRAMES, (keyBytes, frames) => {
+    const key = randomBytes(keyBytes);
+    const [encryptor, opener] = [new AesGcm(key, true), new AesGcm(key, false)];
+    for (const { headerBytes, partBytes, isInPlace } of frames) {
+      const [nonce, header] = [randomBytes(12), randomBytes(headerBytes)];
+      const parts = partBytes.map((bytes) => randomBytes(bytes));
+      const allocateOutputs = (from: Buffer[]): Buffer[] =>
+        isInPlace ? from : from.map((part) => Buffer.alloc(part.length));
+      const text = Buffer.concat(parts);
+      const node = createCipheriv(keyBytes === 16 ? 'aes-128-gcm' : 'aes-256-gcm', key, nonce);
+      const expected = Buffer.concat([node.setAAD(header).update(text), node.final()]);
+
+      const encrypted = allocateOutputs(parts);
+      const tag = encryptor.encrypt(nonce, header, parts, encrypted);
+      assert.deepEqual([Buffer.concat(encrypted), tag], [expected, node.getAuthTag()]);
+      const opened = allocateOutputs(encrypted);
+      assert.ok(opener.open(nonce, header, encrypted, opened, tag));
+      assert.deepEqual(Buffer.concat(opened), text);
     }
   });
+  fc.assert(property);
+});
 
-  test(`${name} agrees with Node's crypto however a frame is split`, { skip }, () => {
-    const property = fc.property(fc.constantFrom(16, 32), FRAMES, (keyBytes, frames) => {
-      const key = randomBytes(keyBytes);
-      const [encryptor, opener] = [new AesGcm(name, key, true), new AesGcm(name, key, false)];
-      for (const { headerBytes, partBytes, isInPlace } of frames) {
-        const [nonce, header] = [randomBytes(12), randomBytes(headerBytes)];
-        const parts = partBytes.map((bytes) => randomBytes(bytes));
-        const allocateOutputs = (from: Buffer[]): Buffer[] =>
-          isInPlace ? from : from.map((part) => Buffer.alloc(part.length));
-        const text = Buffer.concat(parts);
-        const node = createCipheriv(keyBytes === 16 ? 'aes-128-gcm' : 'aes-256-gcm', key, nonce);
-        const expected = Buffer.concat([node.setAAD(header).update(text), node.final()]);
-
-        const encrypted = allocateOutputs(parts);
-        const tag = encryptor.encrypt(nonce, header, parts, encrypted);
-        assert.deepEqual([Buffer.concat(encrypted), tag], [expected, node.getAuthTag()]);
-        const opened = allocateOutputs(encrypted);
-        assert.ok(opener.open(nonce, header, encrypted, opened, tag));
-        assert.deepEqual(Buffer.concat(opened), text);
-      }
-    });
-    fc.assert(property);
-  });
-
-  test(`${name} agrees with Node's crypto at every length to 2 KiB, and at 2 MiB`, { skip }, () => {
-    for (const length of [...Array(2049).keys(), 2 ** 21]) {
-      const [key, nonce, text] = [randomBytes(16), randomBytes(12), randomBytes(length)];
-      const node = createCipheriv('aes-128-gcm', key, nonce).setAAD(HEADER);
-      const expected = Buffer.concat([node.update(text), node.final(), node.getAuthTag()]);
-      const tag = new AesGcm(name, key, true).encrypt(nonce, HEADER, [text], [text]);
-      assert.ok(expected.equals(Buffer.concat([text, tag])), `${length} bytes`);
-      assert.ok(new AesGcm(name, key, false).open(nonce, HEADER, [text], [text], tag));
+test('the cipher of frames rejects a frame with any byte changed, and still decrypts the next valid one', () => {
+  const key = randomBytes(16);
+  const [nonce, header, body] = [randomBytes(12), randomBytes(21), randomBytes(300)];
+  const tag = new AesGcm(key, true).encrypt(nonce, header, [body], [body]);
+  const opener = new AesGcm(key, false);
+  const opens = (): boolean => opener.open(nonce, header, [body], [Buffer.alloc(300)], tag);
+  for (const field of [nonce, header, body, tag]) {
+    for (const [at, byte] of field.entries()) {
+      field[at] = byte ^ (1 << (at % 8));
+      assert.ok(!opens());
+      field[at] = byte;
+      assert.ok(opens());
     }
-  });
-
-  test(`${name} rejects a frame with any byte changed, and still decrypts the next valid one`, {
-    skip,
-  }, () => {
-    const key = randomBytes(16);
-    const [nonce, header, body] = [randomBytes(12), randomBytes(21), randomBytes(300)];
-    const tag = new AesGcm(name, key, true).encrypt(nonce, header, [body], [body]);
-    const opener = new AesGcm(name, key, false);
-    const opens = (): boolean => opener.open(nonce, header, [body], [Buffer.alloc(300)], tag);
-    for (const field of [nonce, header, body, tag]) {
-      for (const [at, byte] of field.entries()) {
-        field[at] = byte ^ (1 << (at % 8));
-        assert.ok(!opens());
-        field[at] = byte;
-        assert.ok(opens());
-      }
-    }
-  });
-}
-
-test('DWCP_AES_GCM=openssl makes OpenSSL the only available implementation', () => {
-  const native = JSON.stringify(new URL('../../src/native.js', import.meta.url).href);
-  const program = `console.log((await import(${native})).aesGcmLibraries().map((it) => it.name).join())`;
-  const names = execFileSync(process.execPath, ['--input-type=module', '--eval', program], {
-    env: { ...process.env, DWCP_AES_GCM: 'openssl' },
-    encoding: 'utf8',
-  });
-  assert.equal(names, 'OpenSSL\n');
+  }
 });

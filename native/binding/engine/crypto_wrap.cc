@@ -2,11 +2,12 @@
 #include <napi.h>
 
 #include <algorithm>
+#include <vector>
 
 #include "binding/engine/engine_binding.h"
 #include "crypto/decryptor.h"
 #include "crypto/encryptor.h"
-#include "crypto/gcm_library.h"
+#include "crypto/gcm.h"
 
 namespace dwcp {
 namespace {
@@ -107,7 +108,7 @@ class FrameDecryptorWrap : public Napi::ObjectWrap<FrameDecryptorWrap> {
   Decryptor decryptor_;
 };
 
-// One named library's cipher, so that tests can reach the library that links do not use here.
+// The cipher of frames with a key and nonces of the caller's choice, as test vectors need.
 class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -115,23 +116,16 @@ class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
                        {InstanceMethod<&AesGcmWrap::Encrypt>("encrypt"),
                         InstanceMethod<&AesGcmWrap::Decrypt>("open")});
   }
-  // new AesGcm(library, key, forSealing)
-  explicit AesGcmWrap(const Napi::CallbackInfo& info)
-      : ObjectWrap(info), context_(LibraryByName(info[0])) {
-    const CipherSpan given_part = SpanOf(info[1]);
+  // new AesGcm(key, isForEncryption)
+  explicit AesGcmWrap(const Napi::CallbackInfo& info) : ObjectWrap(info) {
+    const CipherSpan given_part = SpanOf(info[0]);
     CipherKey key;
     key.size = std::min(given_part.size, key.bytes.size());
     std::copy_n(given_part.data, key.size, key.bytes.begin());
-    context_.SetKey(key, info[2].As<Napi::Boolean>());
+    context_.SetKey(key, info[1].As<Napi::Boolean>());
   }
 
  private:
-  static const GcmLibrary& LibraryByName(const Napi::Value& name) {
-    for (const GcmLibrary& library : GcmLibraries()) {
-      if (library.name == name.As<Napi::String>().Utf8Value()) return library;
-    }
-    throw Napi::RangeError::New(name.Env(), "no such AES-GCM library is usable here");
-  }
   static std::vector<CipherSpan> SpansOf(const Napi::Value& inputs, const Napi::Value& outputs) {
     std::vector<CipherSpan> parts;
     for (uint32_t i = 0; i < inputs.As<Napi::Array>().Length(); i++) {
@@ -142,7 +136,7 @@ class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
     }
     return parts;
   }
-  // seal(nonce, header, from, to): returns the tag.
+  // encrypt(nonce, header, from, to): returns the tag.
   Napi::Value Encrypt(const Napi::CallbackInfo& info) {
     const std::vector<CipherSpan> parts = SpansOf(info[2], info[3]);
     Bytes tag = Bytes::New(info.Env(), kAuthTagBytes);
@@ -160,23 +154,10 @@ class AesGcmWrap : public Napi::ObjectWrap<AesGcmWrap> {
   GcmContext context_;
 };
 
-Napi::Value AesGcmLibraries(const Napi::CallbackInfo& info) {
-  Napi::Array all = Napi::Array::New(info.Env());
-  for (const GcmLibrary& library : GcmLibraries()) {
-    Napi::Object one = Napi::Object::New(info.Env());
-    one.Set("name", library.name);
-    one.Set("version", library.version);
-    one.Set("bytesPerSec", library.bytes_per_sec);
-    all.Set(all.Length(), one);
-  }
-  return all;
-}
-
 }  // namespace
 
 void RegisterCrypto(Napi::Env env, Napi::Object exports) {
   exports.Set("AesGcm", AesGcmWrap::Define(env));
-  exports.Set("aesGcmLibraries", Napi::Function::New(env, AesGcmLibraries));
   exports.Set("FrameEncryptor", FrameEncryptorWrap::Define(env));
   exports.Set("FrameOpener", FrameDecryptorWrap::Define(env));
 }

@@ -13,13 +13,7 @@ import {
 import { cpus, release } from 'node:os';
 import { join } from 'node:path';
 import { hugeTmpfsProblem } from '../../hypervisors/qemu/direct/huge-pages.ts';
-import {
-  type AesGcmLibrary,
-  aesGcmLibraries,
-  probeWriteTracking,
-  type RdmaPorts,
-  rdmaPorts,
-} from '../../native.ts';
+import { probeWriteTracking, type RdmaPorts, rdmaPorts } from '../../native.ts';
 import type { KernelTrackingBackend } from '../../ports/memory.ts';
 import { HOST_FILES, type HostFiles, nullOnError } from '../../system/host-files.ts';
 
@@ -27,6 +21,8 @@ const SUBPROCESS_TIMEOUT_MS = 5_000;
 
 export interface DoctorHost extends HostFiles {
   readonly nodeVersion: string;
+  /** The version of Node's OpenSSL, which encrypts the links. */
+  readonly opensslVersion: string;
   readonly kernelRelease: string;
   readonly isRoot: boolean;
   readonly cpuModels: readonly string[];
@@ -46,8 +42,6 @@ export interface DoctorHost extends HostFiles {
   whyHugeTmpfsFails(): string | null;
   /** The ports that the RDMA libraries see. The kernel may have more. */
   rdmaPorts(): RdmaPorts;
-  /** The libraries that can encrypt here, of which links use the first. */
-  aesGcmLibraries(): readonly AesGcmLibrary[];
   /**
    * Creates, freezes and removes a cgroup under `parent`. Returns null on success, otherwise the
    * errno name.
@@ -77,6 +71,7 @@ export interface FileSystemStats {
 export function thisHost(): DoctorHost {
   return {
     nodeVersion: process.version,
+    opensslVersion: process.versions.openssl,
     kernelRelease: release(),
     isRoot: process.getuid?.() === 0,
     cpuModels: cpus().map((cpu) => cpu.model),
@@ -92,7 +87,6 @@ export function thisHost(): DoctorHost {
     tryWriteTracking: probeWriteTracking,
     whyHugeTmpfsFails: hugeTmpfsProblem,
     rdmaPorts,
-    aesGcmLibraries,
     whyCgroupFreezeFails,
   };
 }

@@ -5,6 +5,8 @@ import type { DoctorHost } from './host.ts';
 
 /** CPU features that the native page routines use when available. Each has a slower fallback. */
 const WANTED_CPU_FLAGS = ['sse4_2', 'avx2', 'pclmulqdq', 'aes', 'avx512vl', 'vpclmulqdq'] as const;
+/** With all of these, OpenSSL 3.1 and newer run AES-GCM on AVX-512. */
+const AVX512_GCM_CPU_FLAGS = ['avx512f', 'avx512dq', 'avx512bw', 'avx512vl', 'vaes', 'vpclmulqdq'];
 /** Enough for 512 streams to each of a few peers, plus the descriptors that Node.js itself uses. */
 const RECOMMENDED_OPEN_FILES_LIMIT = 4096;
 /** Clock sources that are read in user space. The others cost a device access per reading. */
@@ -64,14 +66,16 @@ function probeCpuFlags(host: DoctorHost): Finding {
 }
 
 function probeCipher(host: DoctorHost): Finding {
-  const value = host
-    .aesGcmLibraries()
-    .map(({ name, version, bytesPerSec }, index) => {
-      const rate = `${(bytesPerSec / 1e9).toFixed(1)} GB/s`;
-      return index === 0 ? `${name} ${version}, ${rate} per core` : `(${name} ${version}: ${rate})`;
-    })
-    .join(' ');
-  return okFinding('AES-GCM', value);
+  const value = `OpenSSL ${host.opensslVersion}`;
+  const flags = cpuFlags(host);
+  const leavesAvx512Unused =
+    host.opensslVersion.startsWith('3.0.') && AVX512_GCM_CPU_FLAGS.every((flag) => flags.has(flag));
+  if (!leavesAvx512Unused) return okFinding('AES-GCM', value);
+  return warningFinding(
+    'AES-GCM',
+    `${value}: does not use this CPU's AVX-512, and encrypts at about a third of the rate`,
+    "Use dwcp's Debian package, or Node.js 24.",
+  );
 }
 
 function probeClock(host: DoctorHost): Finding {
