@@ -130,7 +130,7 @@ tests:
               description: 'Run "dwcp status" there: it says why.'
   - interval: 30s
     input_series:
-      - { series: 'dwcp_link_forged_frames{job="dwcp",instance="a",peer="b"}', values: '0x5 3x40' }
+      - { series: 'dwcp_link_forged_frames_total{job="dwcp",instance="a",peer="b"}', values: '0x5 3x40' }
     alert_rule_test:
       - { eval_time: 150s, alertname: DwcpForgedFrames }
       - eval_time: 3m
@@ -259,7 +259,7 @@ tests:
       - { series: 'dwcp_migration_dirty_bytes_per_second{job="dwcp",instance="a",migration="m",guest="vm1"}', values: '50x40' }
       - { series: 'dwcp_migration_goodput_bytes_per_second{job="dwcp",instance="a",migration="m",guest="vm1"}', values: '100x40' }
       - { series: 'dwcp_link_connected{job="dwcp",instance="a",peer="b"}', values: '1x40' }
-      - { series: 'dwcp_link_forged_frames{job="dwcp",instance="a",peer="b"}', values: '0x40' }
+      - { series: 'dwcp_link_forged_frames_total{job="dwcp",instance="a",peer="b"}', values: '0x40' }
       - { series: 'dwcp_anomalies_total{job="dwcp",instance="a",peer="b",signal="stopped_ms",direction="better"}', values: '0+1x40' }
       - { series: 'dwcp_flag_on{job="dwcp",instance="a",flag="encoding-v3",rollout="soaking"}', values: '1x40' }
       - { series: 'dwcp_host_convicted{job="dwcp",instance="a",host="c"}', values: '0x40' }

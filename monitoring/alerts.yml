@@ -74,7 +74,7 @@ groups:
           summary: '{{ $labels.instance }} cannot reach {{ $labels.peer }}.'
           description: 'Run "dwcp status" there: it says why.'
       - alert: DwcpForgedFrames
-        expr: increase(dwcp_link_forged_frames{job="dwcp"}[10m]) > 0
+        expr: increase(dwcp_link_forged_frames_total{job="dwcp"}[10m]) > 0
         labels: { severity: critical }
         annotations:
           summary: 'Frames failed authentication between {{ $labels.instance }} and {{ $labels.peer }}.'

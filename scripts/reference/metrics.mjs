@@ -5,8 +5,7 @@ import { parse } from 'yaml';
 import { collectAgentMetrics } from '../../dist/src/agent/metrics.js';
 
 const INTRODUCTION = `Each agent serves its own view at \`/metrics\` on \`metrics.listen\`, along with the usual Node.js process metrics.
-In names and labels, \`guest\` means VM and \`group\` means cluster. The cache series exist only when a cache is configured.
-Counters marked † are also exported as gauges without \`_total\`.`;
+In names and labels, \`guest\` means VM and \`group\` means cluster. The cache series exist only when a cache is configured.`;
 
 /** Just enough of a node to register every series. Nothing is scraped. */
 const IDLE_NODE = { events$: NEVER, peers: () => [], contentCache: () => ({}) };
@@ -25,15 +24,13 @@ export function metricsPage() {
 
 function seriesList() {
   const { registry } = collectAgentMetrics(IDLE_NODE);
-  const has = (name) => registry.getSingleMetric(name) !== undefined;
   return registry
     .getMetricsAsArray()
-    .filter(({ name }) => name.startsWith('dwcp_') && !has(`${name}_total`))
+    .filter(({ name }) => name.startsWith('dwcp_'))
     .sort((a, b) => (a.name < b.name ? -1 : 1))
     .map(({ name, labelNames, type, help }) => {
       const labels = labelNames.length === 0 ? '' : `{${labelNames.join(',')}}`;
-      const mark = type === 'counter' && has(name.replace(/_total$/, '')) ? '†' : '';
-      return `- \`${name}${labels}\`${mark}${type === 'histogram' ? ' (histogram)' : ''}: ${help}`;
+      return `- \`${name}${labels}\`${type === 'histogram' ? ' (histogram)' : ''}: ${help}`;
     })
     .join('\n');
 }

@@ -8,12 +8,12 @@ import { Counter, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
 import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
+import { counter } from './telemetry/counter.ts';
 import { addExpirySeries } from './telemetry/expiry.ts';
 import { addFleetSeries } from './telemetry/fleet.ts';
 import { gauge } from './telemetry/gauge.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
-import { mirrorGaugesAsCounters } from './telemetry/totals.ts';
 import { addByzantineFaultSeries } from './telemetry/trust.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
@@ -46,7 +46,6 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   addNativeEngineSeries(registry, node);
   addRunningMigrationSeries(registry, node);
   addFlagSeries(registry, node);
-  mirrorGaugesAsCounters(registry);
   const subscription = countEvents(registry, node);
   subscription.add(countAnomalies(registry, node, logger));
   subscription.add(stopSampling);
@@ -106,29 +105,37 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
     gauge(registry, name, help, ['peer'], (series) => {
       for (const peer of node.peers()) series.set({ peer: peer.id }, value(peer));
     });
+  const addPeerCounter = (name: string, help: string, total: (peer: Peer) => number) =>
+    counter(registry, name, help, ['peer'], (series) => {
+      for (const peer of node.peers()) series.inc({ peer: peer.id }, total(peer));
+    });
   addPeerGauge('dwcp_link_connected', '1 while the link is up.', (peer) =>
     peer.connected ? 1 : 0,
   );
   addPeerGauge('dwcp_link_streams', 'Bulk streams of the link.', (peer) => peer.streams);
-  addPeerGauge('dwcp_link_sent_bytes', 'Bytes sent.', (peer) => peer.wireBytesSent);
-  addPeerGauge('dwcp_link_received_bytes', 'Bytes received.', (peer) => peer.wireBytesReceived);
-  addPeerGauge(
-    'dwcp_link_reinjected_chunks',
+  addPeerCounter('dwcp_link_sent_bytes_total', 'Bytes sent.', (peer) => peer.wireBytesSent);
+  addPeerCounter(
+    'dwcp_link_received_bytes_total',
+    'Bytes received.',
+    (peer) => peer.wireBytesReceived,
+  );
+  addPeerCounter(
+    'dwcp_link_reinjected_chunks_total',
     'Chunks sent again.',
     (peer) => peer.chunksReinjected,
   );
-  addPeerGauge(
-    'dwcp_link_corrupt_chunks',
+  addPeerCounter(
+    'dwcp_link_corrupt_chunks_total',
     'Chunks that arrived damaged.',
     (peer) => peer.chunksCorrupt,
   );
-  addPeerGauge(
-    'dwcp_link_forged_frames',
+  addPeerCounter(
+    'dwcp_link_forged_frames_total',
     'Frames that failed authentication.',
     (peer) => peer.framesForged,
   );
-  addPeerGauge(
-    'dwcp_link_replayed_frames',
+  addPeerCounter(
+    'dwcp_link_replayed_frames_total',
     'Frames rejected as replays.',
     (peer) => peer.framesReplayed,
   );
@@ -148,34 +155,38 @@ function addPeerSeries(registry: Registry, node: DwcpNode): void {
     'Bulk streams that use RDMA.',
     (peer) => peer.rdma.streams,
   );
-  addPeerGauge(
-    'dwcp_link_rdma_fallbacks',
+  addPeerCounter(
+    'dwcp_link_rdma_fallbacks_total',
     'Fallbacks from RDMA to TCP.',
     (peer) => peer.rdma.fallbacks,
   );
-  addPeerGauge(
-    'dwcp_link_rdma_bytes',
+  addPeerCounter(
+    'dwcp_link_rdma_bytes_total',
     'Bytes written to RDMA ring buffers.',
     (peer) => peer.rdma.writtenBytes,
   );
-  addPeerGauge(
-    'dwcp_link_rdma_direct_bytes',
+  addPeerCounter(
+    'dwcp_link_rdma_direct_bytes_total',
     'Bytes written by zero-copy RDMA.',
     (peer) => peer.rdma.directBytes,
   );
-  addPeerGauge(
-    'dwcp_link_rdma_paths_held',
+  addPeerCounter(
+    'dwcp_link_rdma_paths_held_total',
     'Queue pairs that failed during zero-copy writes.',
     (peer) => peer.rdma.pathsHeld,
   );
-  addPeerGauge(
-    'dwcp_link_rdma_work_requests',
+  addPeerCounter(
+    'dwcp_link_rdma_work_requests_total',
     'RDMA work requests posted.',
     (peer) => peer.rdma.workRequests,
   );
-  addPeerGauge('dwcp_link_rdma_doorbells', 'RDMA doorbells rung.', (peer) => peer.rdma.doorbells);
-  addPeerGauge(
-    'dwcp_link_rdma_completions',
+  addPeerCounter(
+    'dwcp_link_rdma_doorbells_total',
+    'RDMA doorbells rung.',
+    (peer) => peer.rdma.doorbells,
+  );
+  addPeerCounter(
+    'dwcp_link_rdma_completions_total',
     'RDMA completions received.',
     (peer) => peer.rdma.completions,
   );
@@ -252,6 +263,15 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
       const cache = node.contentCache();
       if (cache !== null) series.set(value(cache));
     });
+  const addCacheCounter = (
+    name: string,
+    help: string,
+    total: (cache: ContentCacheCounters) => number,
+  ) =>
+    counter(registry, name, help, [], (series) => {
+      const cache = node.contentCache();
+      if (cache !== null) series.inc(total(cache));
+    });
   addCacheGauge('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
   addCacheGauge('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
   addCacheGauge(
@@ -259,44 +279,43 @@ function addCacheSeries(registry: Registry, node: DwcpNode): void {
     'Size limit of the cache.',
     (cache) => cache.bytesMax,
   );
-  addCacheGauge('dwcp_content_cache_hits', 'Pages found in the cache.', (cache) => cache.hits);
-  addCacheGauge(
-    'dwcp_content_cache_misses',
+  addCacheCounter(
+    'dwcp_content_cache_hits_total',
+    'Pages found in the cache.',
+    (cache) => cache.hits,
+  );
+  addCacheCounter(
+    'dwcp_content_cache_misses_total',
     'Pages not found in the cache.',
     (cache) => cache.misses,
   );
-  addCacheGauge(
-    'dwcp_content_cache_saved_bytes',
+  addCacheCounter(
+    'dwcp_content_cache_saved_bytes_total',
     'Uncompressed bytes that cache hits saved.',
     (cache) => cache.savedBytes,
   );
-  addCacheGauge(
-    'dwcp_content_cache_corrupt_pages',
+  addCacheCounter(
+    'dwcp_content_cache_corrupt_pages_total',
     'Cached pages found corrupt and sent again.',
     (cache) => cache.corruptPages,
   );
-  addCacheGauge(
-    'dwcp_content_cache_evicted_pages',
+  addCacheCounter(
+    'dwcp_content_cache_evicted_pages_total',
     'Pages evicted from the cache.',
     (cache) => cache.evictedPages,
   );
-  addCacheGauge(
-    'dwcp_content_cache_write_errors',
+  addCacheCounter(
+    'dwcp_content_cache_write_errors_total',
     'Pages that could not be written to the cache.',
     (cache) => cache.writeErrors,
   );
 }
 
 function addNativeEngineSeries(registry: Registry, node: DwcpNode): void {
-  const lockSeconds: Counter = new Counter({
-    name: 'dwcp_engine_lock_seconds_total',
-    help: "Time under the data plane's one lock. At a rate near 1, more threads do not help.",
-    registers: [registry],
-    collect: () => {
-      lockSeconds.reset();
-      lockSeconds.inc((node.engineLockMs?.() ?? 0) / 1000);
-    },
-  });
+  const help = "Time under the data plane's one lock. At a rate near 1, more threads do not help.";
+  counter(registry, 'dwcp_engine_lock_seconds_total', help, [], (series) =>
+    series.inc((node.engineLockMs?.() ?? 0) / 1000),
+  );
 }
 
 function addFlagSeries(registry: Registry, node: DwcpNode): void {

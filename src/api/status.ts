@@ -267,7 +267,8 @@ export interface MigrationStatus extends MigrationProgress {
   readonly from: string;
   readonly to: string;
   readonly side: 'source' | 'destination';
-  readonly error: MigrationFault | null;
+  /** Why the migration failed or its VM is paused, with a hint about what to do. */
+  readonly error: Problem | null;
   readonly receipt: MigrationReceipt | null;
 }
 
@@ -304,9 +305,6 @@ export interface LinkModeChange {
   /** The longest gap between two chunks written on this host during the change. */
   readonly stallMs: number | null;
 }
-
-/** Why a migration failed or its VM is paused, with a hint about what to do. */
-export type MigrationFault = Problem;
 
 /** The code, message and hint of a {@link DwcpError}, as plain data. */
 export interface Problem {

@@ -32,11 +32,11 @@ const seen: { readonly a: Scrape; readonly b: Scrape }[] = [];
  * them.
  */
 const FAULTS: ReadonlySet<string> = new Set([
-  'dwcp_link_reinjected_chunks',
-  'dwcp_link_corrupt_chunks',
-  'dwcp_link_forged_frames',
-  'dwcp_link_replayed_frames',
-  'dwcp_anomalies',
+  'dwcp_link_reinjected_chunks_total',
+  'dwcp_link_corrupt_chunks_total',
+  'dwcp_link_forged_frames_total',
+  'dwcp_link_replayed_frames_total',
+  'dwcp_anomalies_total',
 ]);
 /**
  * These series need PBFT, damaged state, a plan, a crash, a saturated link or a warm cache.
@@ -51,7 +51,7 @@ const ELSEWHERE =
 const NOT_SHOWN = [
   ...['dwcp_guest_operations', 'dwcp_link_encryption', 'dwcp_link_mode_pinned'],
   'dwcp_engine_lock_seconds_total',
-  ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total', 'dwcp_group_upgraded'],
+  ...['dwcp_link_max_bandwidth_bytes_per_second', 'dwcp_link_changes_total'],
   ...[
     'dwcp_link_mode_changes_total',
     'dwcp_content_cache_pages',
@@ -192,9 +192,9 @@ test('metrics on the source and the destination track a migration from start to 
   assert.equal(b.series.get(done), 1);
   assert.equal(b.series.get('dwcp_guest_memory_bytes{guest="vm"}'), MEMORY_BYTES);
   assert.equal(b.series.get('dwcp_guest_epoch{guest="vm"}'), epochBefore + 1);
-  const sent = a.series.get('dwcp_link_sent_bytes{peer="b"}') ?? 0;
+  const sent = a.series.get('dwcp_link_sent_bytes_total{peer="b"}') ?? 0;
   assert.ok(sent > MEMORY_BYTES / 2, `sent ${sent}`);
-  assert.ok((b.series.get('dwcp_link_received_bytes{peer="a"}') ?? 0) > MEMORY_BYTES / 2);
+  assert.ok((b.series.get('dwcp_link_received_bytes_total{peer="a"}') ?? 0) > MEMORY_BYTES / 2);
   assert.equal(
     a.series.has(of('dwcp_migration_round')),
     false,
@@ -219,9 +219,9 @@ test('alerts and dashboards use only exported metrics, and cover all of them exc
   );
   const unknown = [...named].filter((name) => !declared.has(name));
   assert.deepEqual(unknown, [], 'no agent has these');
-  const unshown = [...declared]
-    .filter((name) => !named.has(name) && !name.startsWith('dwcp_link_rdma_'))
-    .filter((name) => !declared.has(`${name}_total`));
+  const unshown = [...declared].filter(
+    (name) => !named.has(name) && !name.startsWith('dwcp_link_rdma_'),
+  );
   assert.deepEqual(unshown.sort(), NOT_SHOWN.toSorted(), 'nobody shows these');
 });
 
@@ -272,7 +272,7 @@ test('every declared metric had a nonzero value in the preceding tests, apart fr
       // RDMA series stay at zero here: either there is no RDMA device, or loopback is not one of
       // its addresses.
       const isRdma = base.startsWith('dwcp_link_rdma_');
-      if (value !== 0 || isRdma || FAULTS.has(base.replace(/_total$/, ''))) produced.add(base);
+      if (value !== 0 || isRdma || FAULTS.has(base)) produced.add(base);
     }
   }
   assert.ok(declared.size >= 19, `${declared.size} series`);

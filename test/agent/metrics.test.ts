@@ -22,19 +22,19 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_link_connected{peer="b"}', 1],
   ['dwcp_link_streams{peer="b"}', 6],
   ['dwcp_link_rdma_streams{peer="b"}', 3],
-  ['dwcp_link_rdma_fallbacks{peer="b"}', 1],
-  ['dwcp_link_rdma_bytes{peer="b"}', 2 ** 20],
-  ['dwcp_link_rdma_direct_bytes{peer="b"}', 2 ** 19],
-  ['dwcp_link_rdma_paths_held{peer="b"}', 4],
-  ['dwcp_link_rdma_work_requests{peer="b"}', 100],
-  ['dwcp_link_rdma_doorbells{peer="b"}', 40],
-  ['dwcp_link_rdma_completions{peer="b"}', 13],
-  ['dwcp_link_sent_bytes{peer="b"}', 111],
-  ['dwcp_link_received_bytes{peer="b"}', 222],
-  ['dwcp_link_reinjected_chunks{peer="b"}', 3],
-  ['dwcp_link_corrupt_chunks{peer="b"}', 2],
-  ['dwcp_link_forged_frames{peer="b"}', 3],
-  ['dwcp_link_replayed_frames{peer="b"}', 4],
+  ['dwcp_link_rdma_fallbacks_total{peer="b"}', 1],
+  ['dwcp_link_rdma_bytes_total{peer="b"}', 2 ** 20],
+  ['dwcp_link_rdma_direct_bytes_total{peer="b"}', 2 ** 19],
+  ['dwcp_link_rdma_paths_held_total{peer="b"}', 4],
+  ['dwcp_link_rdma_work_requests_total{peer="b"}', 100],
+  ['dwcp_link_rdma_doorbells_total{peer="b"}', 40],
+  ['dwcp_link_rdma_completions_total{peer="b"}', 13],
+  ['dwcp_link_sent_bytes_total{peer="b"}', 111],
+  ['dwcp_link_received_bytes_total{peer="b"}', 222],
+  ['dwcp_link_reinjected_chunks_total{peer="b"}', 3],
+  ['dwcp_link_corrupt_chunks_total{peer="b"}', 2],
+  ['dwcp_link_forged_frames_total{peer="b"}', 3],
+  ['dwcp_link_replayed_frames_total{peer="b"}', 4],
   ['dwcp_link_encryption{peer="b",cipher="aes-128-gcm"}', 1],
   ['dwcp_link_max_bandwidth_bytes_per_second{peer="b"}', 5e6],
   ['dwcp_link_problem{peer="b",code="ERR_DWCP_PEER_UNREACHABLE"}', 1],
@@ -56,7 +56,6 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_group_stuck', 0],
   ['dwcp_group_tolerated_liars', 0],
   ['dwcp_group_convicted_voters', 0],
-  ['dwcp_group_upgraded', 0],
   ['dwcp_vms_waiting', 0],
   ['dwcp_identity_expiry_timestamp_seconds{credential="crl"}', 2e9],
   ['dwcp_group_state_mismatches', 0],
@@ -69,12 +68,12 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_content_cache_pages', 12],
   ['dwcp_content_cache_bytes', 5e4],
   ['dwcp_content_cache_max_bytes', 1e6],
-  ['dwcp_content_cache_hits', 40],
-  ['dwcp_content_cache_misses', 6],
-  ['dwcp_content_cache_saved_bytes', 162560],
-  ['dwcp_content_cache_corrupt_pages', 2],
-  ['dwcp_content_cache_evicted_pages', 9],
-  ['dwcp_content_cache_write_errors', 8],
+  ['dwcp_content_cache_hits_total', 40],
+  ['dwcp_content_cache_misses_total', 6],
+  ['dwcp_content_cache_saved_bytes_total', 162560],
+  ['dwcp_content_cache_corrupt_pages_total', 2],
+  ['dwcp_content_cache_evicted_pages_total', 9],
+  ['dwcp_content_cache_write_errors_total', 8],
   ['dwcp_engine_lock_seconds_total', 1.5],
   ['dwcp_migrations_running{side="source"}', 1],
   ['dwcp_migrations_running{side="destination"}', 0],
@@ -116,18 +115,15 @@ test("the metrics endpoint exports exactly the expected series, with the node's 
     for (const message of ['one', 'two']) {
       node.events$.next({ type: 'fault', error: new DwcpError('ERR_DWCP_CORRUPT', message) });
     }
+    // An earlier scrape must not add to the counters.
+    await scrape(server.port);
     const { series } = await scrape(server.port);
     for (const [name, value] of EXPECTED) assert.equal(series.get(name), value, name);
     const known = new Set(EXPECTED.map(([name]) => name));
     const others = [...series.keys()].filter(
       (name) => !known.has(name) && !name.startsWith('dwcp_migration_stopped_seconds_bucket'),
     );
-    const repeatsGauge = (name: string): boolean =>
-      name.includes('_total') && series.get(name) === series.get(name.replace('_total', ''));
-    assert.deepEqual(
-      others.filter((name) => !repeatsGauge(name)),
-      [],
-    );
+    assert.deepEqual(others, []);
   } finally {
     await server.close();
   }
@@ -206,7 +202,6 @@ test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a
   const { series } = await scrape(server.port);
   const expected = {
     dwcp_group_stuck: 1,
-    dwcp_group_upgraded: 1,
     dwcp_vms_waiting: 1,
     dwcp_group_state_mismatches: 2,
     dwcp_group_outvoted: 1,

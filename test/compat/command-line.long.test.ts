@@ -220,7 +220,11 @@ test('/health keeps its format, and /metrics keeps the series that alerts use', 
   const series = [
     ...['dwcp_group_has_leader', 'dwcp_link_connected', 'dwcp_link_problem', 'dwcp_guests'],
     ...['dwcp_migrations_finished_total', 'dwcp_migration_stopped_seconds', 'dwcp_faults_total'],
-    ...['dwcp_link_corrupt_chunks', 'dwcp_link_forged_frames', 'dwcp_link_replayed_frames'],
+    ...[
+      'dwcp_link_corrupt_chunks_total',
+      'dwcp_link_forged_frames_total',
+      'dwcp_link_replayed_frames_total',
+    ],
   ];
   assert.deepEqual(
     series.filter((name) => !text.includes(`# TYPE ${name} `)),

@@ -7,7 +7,7 @@ import {
   vmNameAndEpoch,
 } from '../../protocols/migration/destination.ts';
 import type { MigrationMessage } from '../../protocols/migration/types.ts';
-import { toMigrationFault } from '../view/view.ts';
+import { toProblem } from '../view/view.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
 import { EMPTY_TRANSFER_PROGRESS, finalPhase, PUBLIC_PHASE_OF_DESTINATION } from './progress.ts';
 import type { SessionStatus } from './shell.ts';
@@ -51,7 +51,7 @@ export class DestinationStatusBuilder {
       etaMs: null,
       reason,
       hold: this.#holdStatus(isLinked),
-      error: toMigrationFault(result?.type === 'refused' ? result.error : failure),
+      error: toProblem(result?.type === 'refused' ? result.error : failure),
       receipt: null,
     };
   }

@@ -13,7 +13,7 @@ import type {
 } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { transportOf } from '../link/rdma.ts';
-import { toMigrationFault } from '../view/view.ts';
+import { toProblem } from '../view/view.ts';
 import { mismatchErrorOf, summarizeVerification } from './comparison.ts';
 import { firstRoundBytesOf } from './parameters.ts';
 import {
@@ -176,7 +176,7 @@ export class SourceReportBuilder {
       etaMs: estimateTimeLeftMs(transfer.remainingBytes, rate, transfer.dirtyBytesPerSec),
       reason: this.#machine.describeInterruption(nowUs) ?? this.#statusReason(),
       hold: sessionResult === null ? this.#holdStatus() : null,
-      error: toMigrationFault(mismatchError ?? error),
+      error: toProblem(mismatchError ?? error),
       receipt: sessionResult?.receipt ?? null,
     };
   }
@@ -192,7 +192,7 @@ export class SourceReportBuilder {
       downtimeMs,
       cutoverAt,
       isCuttingOver,
-      problem: toMigrationFault(hold.lastCutoverError),
+      problem: toProblem(hold.lastCutoverError),
     };
   }
 

@@ -19,7 +19,7 @@ import { mismatchErrorOf } from '../migration/comparison.ts';
 import { lowestLimit } from '../node/bandwidth.ts';
 import type { NodeMessage } from '../node/messages.ts';
 import type { NodeView } from '../view/view.ts';
-import { toMigrationFault } from '../view/view.ts';
+import { toProblem } from '../view/view.ts';
 import type { MigrationHistory } from './migration-history.ts';
 
 export type MigrationEnded = Extract<OrderInput, { readonly type: 'ended' }>;
@@ -60,7 +60,7 @@ export class MigrationOrderExecutor {
       },
       verificationProblemOf: (vm) => {
         const receipt = this.#lastOutgoingReceiptOf(vm);
-        return receipt ? toMigrationFault(mismatchErrorOf(receipt)) : null;
+        return receipt ? toProblem(mismatchErrorOf(receipt)) : null;
       },
     });
   }
@@ -110,7 +110,7 @@ export class MigrationOrderExecutor {
 
   #migrate<M>({ migration, planner }: Order, context: ActorContext<M | MigrationEnded>): void {
     const done = context.completion<MigrationReceipt>((ended) => {
-      const outcome = ended.ok ? succeeded(toMigrationFault(mismatchErrorOf(ended.value))) : ended;
+      const outcome = ended.ok ? succeeded(toProblem(mismatchErrorOf(ended.value))) : ended;
       return { type: 'ended', migration, planner, outcome };
     });
     const { node, view, random, history, migrationBandwidth } = this.#dependencies;

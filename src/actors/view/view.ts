@@ -5,10 +5,10 @@ import type {
   GroupView,
   GuestStatus,
   HostHealth,
-  MigrationFault,
   MigrationStatus,
   NodeEvent,
   PeerStatus,
+  Problem,
 } from '../../api.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
@@ -213,12 +213,12 @@ export function peerStatus(view: NodeView, id: string, requestedPolicy: ModePoli
     chunksCorrupt: counters?.chunksCorrupt ?? 0,
     framesForged: counters?.framesForged ?? 0,
     framesReplayed: counters?.framesReplayed ?? 0,
-    problem: toMigrationFault(problem ?? null),
+    problem: toProblem(problem ?? null),
   };
 }
 
-export function toMigrationFault(error: DwcpError): MigrationFault;
-export function toMigrationFault(error: DwcpError | null): MigrationFault | null;
-export function toMigrationFault(error: DwcpError | null): MigrationFault | null {
+export function toProblem(error: DwcpError): Problem;
+export function toProblem(error: DwcpError | null): Problem | null;
+export function toProblem(error: DwcpError | null): Problem | null {
   return error && { code: error.code, message: error.message, hint: error.hint };
 }

@@ -8,13 +8,13 @@ import { z } from 'zod';
 import type { admin } from '#wire';
 import { peerAdminChannels } from '../../actors/assembly/admin-channel.ts';
 import { validate } from '../../actors/schemas.ts';
-import { toMigrationFault } from '../../actors/view/view.ts';
+import { toProblem } from '../../actors/view/view.ts';
 import type {
   DwcpNode,
   GuestStatus,
-  MigrationFault,
   MigrationProgress,
   MigrationReceipt,
+  Problem,
 } from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
@@ -57,7 +57,7 @@ type MigrationEvent = Encodable<admin.MigrateEvent>;
 export class MigrationForwarder {
   readonly #node: DwcpNode;
   /** The latest event or the error of each migration that another agent follows, by id. */
-  readonly #latestEventsByKey = new Map<string, MigrationEvent | MigrationFault>();
+  readonly #latestEventsByKey = new Map<string, MigrationEvent | Problem>();
 
   constructor(node: DwcpNode) {
     this.#node = node;
@@ -260,7 +260,7 @@ export class MigrationForwarder {
     if (this.#latestEventsByKey.size >= FOLLOWED_MIGRATIONS_MAX)
       this.#latestEventsByKey.delete(oldestKey);
     this.#latestEventsByKey.set(key, {});
-    const recordEvent = (event: MigrationEvent | MigrationFault): void => {
+    const recordEvent = (event: MigrationEvent | Problem): void => {
       if (this.#latestEventsByKey.has(key)) this.#latestEventsByKey.set(key, event);
     };
     const subscription = progress$.subscribe({
@@ -273,13 +273,13 @@ export class MigrationForwarder {
       .then(
         (receipt) => recordEvent({ receipt }),
         // The error's stack would keep the whole migration in memory.
-        (error: unknown) => recordEvent(toMigrationFault(toDwcpError(error))),
+        (error: unknown) => recordEvent(toProblem(toDwcpError(error))),
       );
     return Buffer.from(key);
   }
 }
 
-function errorOf({ code, message, hint }: MigrationFault): DwcpError {
+function errorOf({ code, message, hint }: Problem): DwcpError {
   return new DwcpError(code as ErrorCode, message, hint === null ? {} : { hint });
 }
 

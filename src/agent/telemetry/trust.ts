@@ -31,11 +31,6 @@ export function addByzantineFaultSeries(registry: Registry, node: Pick<DwcpNode,
     },
   );
   addGroupGauge(
-    'dwcp_group_upgraded',
-    '1 once the cluster uses data format 3 and has an identity.',
-    ({ cluster }) => Number(Boolean(cluster?.identity)),
-  );
-  addGroupGauge(
     'dwcp_group_state_mismatches',
     'Hosts whose replicated state differs from that of this host.',
     ({ cluster }) => cluster?.disagreeing.length ?? 0,

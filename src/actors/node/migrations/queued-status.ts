@@ -2,7 +2,7 @@
 import type { MigrationPhase, MigrationStatus } from '../../../api.ts';
 import type { DwcpError } from '../../../util/errors.ts';
 import { EMPTY_TRANSFER_PROGRESS } from '../../migration/progress.ts';
-import { type NodeView, toMigrationFault } from '../../view/view.ts';
+import { type NodeView, toProblem } from '../../view/view.ts';
 import type { MigrateCommand } from '../messages.ts';
 
 export interface QueuedStatusInput {
@@ -42,7 +42,7 @@ export function queuedStatus(
     etaMs: null,
     reason: view.links.has(to) ? `queued: ${waitReason}` : `queued: waiting for a link to "${to}"`,
     hold: hold === true && error === null ? holdStatus : null,
-    error: toMigrationFault(error),
+    error: toProblem(error),
     receipt: null,
   };
 }
