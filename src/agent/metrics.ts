@@ -6,12 +6,14 @@
 import type { Logger } from 'pino';
 import { Counter, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
-import type { ContentCacheCounters, DwcpNode, MigrationStatus } from '../api.ts';
+import type { DwcpNode, MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
+import { addCacheSeries } from './telemetry/cache.ts';
 import { counter } from './telemetry/counter.ts';
 import { addExpirySeries } from './telemetry/expiry.ts';
 import { addFleetSeries } from './telemetry/fleet.ts';
 import { gauge } from './telemetry/gauge.ts';
+import { addLinkSeries } from './telemetry/links.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
 import { addByzantineFaultSeries } from './telemetry/trust.ts';
@@ -36,7 +38,7 @@ export function collectAgentMetrics(node: DwcpNode, logger?: Logger): AgentMetri
   const registry = new Registry();
   const stopSampling = addProcessSeries(registry);
   addGuestSeries(registry, node);
-  addPeerSeries(registry, node);
+  addLinkSeries(registry, node);
   addGroupSeries(registry, node);
   addFleetSeries(registry, node);
   addByzantineFaultSeries(registry, node);
@@ -100,130 +102,6 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
 
 type Guest = ReturnType<DwcpNode['guests']>[number];
 
-function addPeerSeries(registry: Registry, node: DwcpNode): void {
-  const addPeerGauge = (name: string, help: string, value: (peer: Peer) => number) =>
-    gauge(registry, name, help, ['peer'], (series) => {
-      for (const peer of node.peers()) series.set({ peer: peer.id }, value(peer));
-    });
-  const addPeerCounter = (name: string, help: string, total: (peer: Peer) => number) =>
-    counter(registry, name, help, ['peer'], (series) => {
-      for (const peer of node.peers()) series.inc({ peer: peer.id }, total(peer));
-    });
-  addPeerGauge('dwcp_link_connected', '1 while the link is up.', (peer) =>
-    peer.connected ? 1 : 0,
-  );
-  addPeerGauge('dwcp_link_streams', 'Bulk streams of the link.', (peer) => peer.streams);
-  addPeerCounter('dwcp_link_sent_bytes_total', 'Bytes sent.', (peer) => peer.wireBytesSent);
-  addPeerCounter(
-    'dwcp_link_received_bytes_total',
-    'Bytes received.',
-    (peer) => peer.wireBytesReceived,
-  );
-  addPeerCounter(
-    'dwcp_link_reinjected_chunks_total',
-    'Chunks sent again.',
-    (peer) => peer.chunksReinjected,
-  );
-  addPeerCounter(
-    'dwcp_link_corrupt_chunks_total',
-    'Chunks that arrived damaged.',
-    (peer) => peer.chunksCorrupt,
-  );
-  addPeerCounter(
-    'dwcp_link_forged_frames_total',
-    'Frames that failed authentication.',
-    (peer) => peer.framesForged,
-  );
-  addPeerCounter(
-    'dwcp_link_replayed_frames_total',
-    'Frames rejected as replays.',
-    (peer) => peer.framesReplayed,
-  );
-  gauge(
-    registry,
-    'dwcp_link_encryption',
-    '1 for the cipher in use; off on a trusted network.',
-    ['peer', 'cipher'],
-    (series) => {
-      for (const { id, encryption } of node.peers()) {
-        if (encryption !== null) series.set({ peer: id, cipher: encryption }, 1);
-      }
-    },
-  );
-  addPeerGauge(
-    'dwcp_link_rdma_streams',
-    'Bulk streams that use RDMA.',
-    (peer) => peer.rdma.streams,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_fallbacks_total',
-    'Fallbacks from RDMA to TCP.',
-    (peer) => peer.rdma.fallbacks,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_bytes_total',
-    'Bytes written to RDMA ring buffers.',
-    (peer) => peer.rdma.writtenBytes,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_direct_bytes_total',
-    'Bytes written by zero-copy RDMA.',
-    (peer) => peer.rdma.directBytes,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_paths_held_total',
-    'Queue pairs that failed during zero-copy writes.',
-    (peer) => peer.rdma.pathsHeld,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_work_requests_total',
-    'RDMA work requests posted.',
-    (peer) => peer.rdma.workRequests,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_doorbells_total',
-    'RDMA doorbells rung.',
-    (peer) => peer.rdma.doorbells,
-  );
-  addPeerCounter(
-    'dwcp_link_rdma_completions_total',
-    'RDMA completions received.',
-    (peer) => peer.rdma.completions,
-  );
-  addPeerGauge(
-    'dwcp_link_max_bandwidth_bytes_per_second',
-    'Bandwidth limit; 0 is unlimited.',
-    (peer) => peer.maxBandwidth,
-  );
-  gauge(
-    registry,
-    'dwcp_link_problem',
-    '1 for the error code of a link that is down.',
-    ['peer', 'code'],
-    (series) => {
-      for (const peer of node.peers()) {
-        if (peer.problem !== null) series.set({ peer: peer.id, code: peer.problem.code }, 1);
-      }
-    },
-  );
-  gauge(registry, 'dwcp_link_mode', '1 for the mode in use.', ['peer', 'mode'], (series) => {
-    for (const peer of node.peers()) series.set({ peer: peer.id, mode: peer.mode }, 1);
-  });
-  gauge(
-    registry,
-    'dwcp_link_mode_pinned',
-    '1 if an operator pinned the mode.',
-    ['peer'],
-    (series) => {
-      for (const { id, modePolicy } of node.peers()) {
-        series.set({ peer: id }, modePolicy === 'auto' ? 0 : 1);
-      }
-    },
-  );
-}
-
-type Peer = ReturnType<DwcpNode['peers']>[number];
-
 function addGroupSeries(registry: Registry, node: DwcpNode): void {
   const addGroupGauge = (name: string, help: string, value: (group: Group) => number) =>
     gauge(registry, name, help, [], (series) => series.set(value(node.group())));
@@ -250,66 +128,6 @@ function addGroupSeries(registry: Registry, node: DwcpNode): void {
 }
 
 type Group = ReturnType<DwcpNode['group']>;
-
-/** An agent without a cache has none of these series. */
-function addCacheSeries(registry: Registry, node: DwcpNode): void {
-  if (node.contentCache() === null) return;
-  const addCacheGauge = (
-    name: string,
-    help: string,
-    value: (cache: ContentCacheCounters) => number,
-  ) =>
-    gauge(registry, name, help, [], (series) => {
-      const cache = node.contentCache();
-      if (cache !== null) series.set(value(cache));
-    });
-  const addCacheCounter = (
-    name: string,
-    help: string,
-    total: (cache: ContentCacheCounters) => number,
-  ) =>
-    counter(registry, name, help, [], (series) => {
-      const cache = node.contentCache();
-      if (cache !== null) series.inc(total(cache));
-    });
-  addCacheGauge('dwcp_content_cache_pages', 'Pages in the content cache.', (cache) => cache.pages);
-  addCacheGauge('dwcp_content_cache_bytes', 'Size of the cache on disk.', (cache) => cache.bytes);
-  addCacheGauge(
-    'dwcp_content_cache_max_bytes',
-    'Size limit of the cache.',
-    (cache) => cache.bytesMax,
-  );
-  addCacheCounter(
-    'dwcp_content_cache_hits_total',
-    'Pages found in the cache.',
-    (cache) => cache.hits,
-  );
-  addCacheCounter(
-    'dwcp_content_cache_misses_total',
-    'Pages not found in the cache.',
-    (cache) => cache.misses,
-  );
-  addCacheCounter(
-    'dwcp_content_cache_saved_bytes_total',
-    'Uncompressed bytes that cache hits saved.',
-    (cache) => cache.savedBytes,
-  );
-  addCacheCounter(
-    'dwcp_content_cache_corrupt_pages_total',
-    'Cached pages found corrupt and sent again.',
-    (cache) => cache.corruptPages,
-  );
-  addCacheCounter(
-    'dwcp_content_cache_evicted_pages_total',
-    'Pages evicted from the cache.',
-    (cache) => cache.evictedPages,
-  );
-  addCacheCounter(
-    'dwcp_content_cache_write_errors_total',
-    'Pages that could not be written to the cache.',
-    (cache) => cache.writeErrors,
-  );
-}
 
 function addNativeEngineSeries(registry: Registry, node: DwcpNode): void {
   const help = "Time under the data plane's one lock. At a rate near 1, more threads do not help.";
