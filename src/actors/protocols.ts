@@ -20,11 +20,6 @@ export interface PeerProtocol {
    */
   readonly routePrefix: string;
   /**
-   * Announced in each link's hello. `linkUp` lists it if the peer announced it too, which tells the
-   * protocol that the peer will not drop its messages.
-   */
-  readonly feature?: string;
-  /**
    * Starts the protocol's actor. Messages from peers are dropped while its mailbox is full, so the
    * protocol must retransmit.
    */

@@ -1,23 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withHostRecord } from '../../src/actors/assembly/members.ts';
-import { wouldStartUnconfirmedVms } from '../../src/actors/recovery/commands.ts';
 import type { GroupMember } from '../../src/ports/group/group.ts';
 
 const SUSPECT = { host: 'b', health: 'suspect' } as GroupMember;
 
-/** Host a runs 0.10.0, and has a link to b. */
-function seen(version: string | null, predatesFormat = false): GroupMember {
+/** Member b as host a sees it. */
+function seen(version: string | null, ownVersion = '0.10.0'): GroupMember {
   const hostRecordOf = (host: string) => {
-    const dwcp = host === 'a' ? '0.10.0' : version;
+    const dwcp = host === 'a' ? ownVersion : version;
     return dwcp === null ? null : { versions: { dwcp } };
   };
-  return withHostRecord(
-    SUSPECT,
-    { hostRecordOf, links: new Map([['b', {}]]) } as never,
-    'a',
-    predatesFormat,
-  );
+  return withHostRecord(SUSPECT, { hostRecordOf } as never, 'a');
 }
 
 test("a member is marked as older only if its version is numerically lower than this host's", () => {
@@ -26,12 +20,8 @@ test("a member is marked as older only if its version is numerically lower than 
   assert.equal(seen('0.9.0').health, 'suspect');
 });
 
-test('a connected host that runs the first release is shown as older and alive, not as suspect', () => {
-  const { health, isOlder } = seen(null, true);
-  assert.deepEqual({ health, isOlder }, { health: 'alive', isOlder: true });
-});
-
-test('restoring a backup is blocked only by hosts older than 0.2.0, which would start restored VMs unconfirmed', () => {
-  const members = [seen(null, true), seen('0.1.0'), seen('0.2.0'), seen('0.10.0'), seen(null)];
-  assert.deepEqual(members.map(wouldStartUnconfirmedVms), [true, true, false, false, false]);
+test('a development version is older than its release, and newer than the release before', () => {
+  const versions = ['0.3.0', '0.4.0-dev', '0.4.0'];
+  const olderThan = (own: string) => versions.filter((version) => seen(version, own).isOlder);
+  assert.deepEqual(versions.map(olderThan), [[], ['0.3.0'], ['0.3.0', '0.4.0-dev']]);
 });

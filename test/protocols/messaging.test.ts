@@ -15,7 +15,7 @@ import {
   WINDOW_BYTES_MIN,
 } from '../../src/protocols/messaging/window-size.ts';
 
-const UP = { type: 'linkUp', peerSupportsActors: true } as const;
+const UP = { type: 'linkUp' } as const;
 
 /** A channel whose clock moves only when a test advances it. */
 class Channel extends ActorChannel {
@@ -212,7 +212,7 @@ test('a peer that exceeds a limit is refused until it reconnects', () => {
   }
 });
 
-test("a message fails after ten ticks without a link, and immediately if the peer's release is too old", () => {
+test('a message fails after ten ticks without a link', () => {
   const channel = new Channel();
   const tick = (): readonly string[] => codesOf(channel.step({ type: 'tick' }));
   channel.step(SEND);
@@ -221,9 +221,6 @@ test("a message fails after ten ticks without a link, and immediately if the pee
   assert.deepEqual(channel.step({ type: 'linkDown' }), [], 'a failed dial ends no wait');
   assert.deepEqual(tick(), ['ERR_DWCP_PEER_UNREACHABLE']);
   assert.ok(channel.isWaiting);
-  const older = [{ type: 'linkUp', peerSupportsActors: false } as const, SEND];
-  const codes = codesOf(older.flatMap((input) => channel.step(input)));
-  assert.deepEqual(codes, Array(3).fill('ERR_DWCP_FEATURE'));
 });
 
 test('a reply that does not fit in the send queue is replaced by a refusal', () => {

@@ -36,7 +36,7 @@ class Host {
       hasHandler: always,
       isMember: always,
     });
-    for (const peer of linked) this.step({ type: 'linkUp', peer, refusal: null });
+    for (const peer of linked) this.step({ type: 'linkUp', peer });
   }
 
   step(input: StreamsInput, nowUs = 0): void {
@@ -199,12 +199,8 @@ test("a peer's header that is too large, too deeply nested or not JSON never rea
   }
 });
 
-test('a stream with a header is refused by a release that does not support headers, and the writer reports why', () => {
-  const host = new Host('a', 'b');
-  host.step({ ...OPEN, header: '1' });
-  const sent = dwcp.StreamMessage.decode(encodeStreamMessage(host.outbox[0] as StreamMessage));
-  assert.notEqual(sent.opening?.name, OPEN.name);
+test('a refusal tells a writer of 0.3.0 that the header was understood', () => {
   const cause = failure('ERR_DWCP_NO_HANDLER', 'b accepts no stream of this name');
-  host.step({ type: 'received', peer: 'b', message: { id: 7, type: 'failed', failure: cause } });
-  assert.deepEqual(host.results(), ['ERR_DWCP_FEATURE']);
+  const sent = encodeStreamMessage({ id: 7, type: 'failed', failure: cause });
+  assert.equal(dwcp.StreamMessage.decode(sent).failed?.sawHeader, true);
 });

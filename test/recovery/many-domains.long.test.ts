@@ -58,7 +58,6 @@ class Host {
       clock: { nowUs: () => (nowUs += 100), wallMs: () => 0, setTimer },
       digest: sha256Hex,
       wallMs: () => 0,
-      hostsTooOldToRestore: () => [],
       lastImageEpoch: () => 0,
     };
     this.definitions = new Shelf(this.dependencies, DEFINITION_DOCUMENT_KIND);

@@ -6,22 +6,21 @@ const VERSION_COLLATOR = new Intl.Collator('en', { numeric: true });
 
 export function withHostRecord(
   member: GroupMember,
-  view: Pick<NodeView, 'hostRecordOf' | 'links'>,
+  view: Pick<NodeView, 'hostRecordOf'>,
   self: string,
-  predatesDataFormat3: boolean,
 ): GroupMember {
   const record = view.hostRecordOf(member.host);
-  if (predatesDataFormat3) {
-    // The first release answers no probes, so its link is the only sign of life.
-    const health = view.links.has(member.host) ? 'alive' : member.health;
-    return { ...member, record, health, isOlder: true };
-  }
   const [memberVersion, localVersion] = [record, view.hostRecordOf(self)].map(
     (each) => each?.versions['dwcp'],
   );
   const runsOlderRelease =
     memberVersion !== undefined &&
     localVersion !== undefined &&
-    VERSION_COLLATOR.compare(memberVersion, localVersion) < 0;
+    VERSION_COLLATOR.compare(sortKeyOf(memberVersion), sortKeyOf(localVersion)) < 0;
   return { ...member, record, ...(runsOlderRelease && { isOlder: runsOlderRelease }) };
+}
+
+/** Sorts a version such as 0.4.0-dev before its release: the collator puts a hyphen before a dot. */
+function sortKeyOf(version: string): string {
+  return `${version}.`;
 }

@@ -17,8 +17,6 @@ import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
-import { LARGE_DISKS_FEATURE } from '../../protocols/vmm/disks/copied-disks.ts';
-import { MEMORY_BLOCKS_FEATURE } from '../../protocols/vmm/memory-blocks.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
@@ -271,7 +269,7 @@ function spawnActors(
   const changes = spawnGroupChangeActor(host, group);
   const members = (): readonly GroupMember[] =>
     membersOf(group).map((member) => ({
-      ...withHostRecord(member, view, self, guard.predatesDataFormat3(member.host)),
+      ...withHostRecord(member, view, self),
       ...vms.remainingShutdownWaitOf(member.host),
       ...(placement.drains.isWitness(member.host)
         ? { isWitness: true }
@@ -326,11 +324,7 @@ function spawnActors(
   };
   const transport = spawnLinks(host, {
     ...linksOptions(options, dependencies, peers),
-    features: [
-      ...protocols.flatMap(({ feature }) => feature ?? []),
-      MEMORY_BLOCKS_FEATURE,
-      ...(volumes ? [VOLUMES_FEATURE, LARGE_DISKS_FEATURE] : []),
-    ],
+    features: volumes ? [VOLUMES_FEATURE] : [],
     report,
     guard,
     onListening,

@@ -8,16 +8,15 @@ import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 
 const REJOIN_HINT = 'start its agent with an empty data directory and "group: { join: true }"';
 
-/**
- * The error for a peer whose dwcp release is too old for this cluster. The peer is sent the message
- * but not the hint, so the message itself says what to do.
- */
-export function olderReleaseError(
-  peer: string,
-  identity: string,
-  neededRelease: string,
-): DwcpError {
-  const what = `"${peer}" runs a release before ${neededRelease}, and cluster ${identity} uses a newer data format: upgrade dwcp on "${peer}"`;
+export function invalidIntroductionError(peer: string): DwcpError {
+  return new DwcpError('ERR_DWCP_PROTOCOL', `"${peer}" did not say which cluster it is in`, {
+    hint: 'Check that its address is that of an agent, and not of a relay.',
+  });
+}
+
+/** The peer is sent the message but not the hint, so the message itself says what to do. */
+export function unsupportedFormatError(peer: string, format: number): DwcpError {
+  const what = `the cluster uses data format ${format}, which the release on "${peer}" does not support: upgrade dwcp on "${peer}"`;
   return new DwcpError('ERR_DWCP_VERSION', what, {
     hint: 'A cluster cannot be downgraded once all its hosts have been upgraded.',
   });

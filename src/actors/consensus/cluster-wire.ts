@@ -27,7 +27,7 @@ export function encodeIntroduction(introduction: ClusterIntroduction): Uint8Arra
   }).finish();
 }
 
-/** Returns null for malformed input, and for the empty input that an older release sends. */
+/** Returns null for malformed or empty input. */
 export function decodeIntroduction(bytes: Uint8Array): ClusterIntroduction | null {
   const wire = tryDecode(() => dwcp.Introduction.decode(bytes));
   if (wire === null || wire.directoryId === '' || !isWithinTextLimit(wire.directoryId)) return null;

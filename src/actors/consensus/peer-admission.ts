@@ -30,9 +30,10 @@ import type { AppliedLog } from './applied-log.ts';
 import {
   differentClustersError,
   hostExcludedError,
-  olderReleaseError,
+  invalidIntroductionError,
   peerInEarlierClusterError,
   separatelyRecoveredError,
+  unsupportedFormatError,
 } from './cluster-errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import type { EngineWiring } from './engine.ts';
@@ -58,7 +59,7 @@ export interface PeerAdmissionOptions extends Pick<EngineWiring, 'send'> {
 }
 
 interface CheckedPeer {
-  /** What the peer said about its cluster on connecting. Null if it runs an older release. */
+  /** What the peer said about its cluster on connecting. Null if that was malformed. */
   readonly introduction: IntroducedHost | null;
   readonly refusal: DwcpError | null;
 }
@@ -113,14 +114,9 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
     return this.#mayVote && !this.#wasExcludedByRecovery;
   }
 
-  /** Whether the peer runs a current release. Older releases send no introduction message. */
+  /** Whether the peer has connected since this agent started. */
   hasSentIntroduction(peer: string): boolean {
     return (this.#peers.get(peer)?.introduction ?? null) !== null;
-  }
-
-  /** Whether the peer has connected without an introduction, as releases before data format 3 do. */
-  predatesDataFormat3(peer: string): boolean {
-    return this.#peers.get(peer)?.introduction === null;
   }
 
   /**
@@ -187,9 +183,9 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
     // Otherwise a rejoining host could get the old cluster's state from this one.
     if (this.#wasExcludedByRecovery) return hostExcludedError(this.#options.host);
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
-    const format = this.#log?.machine.upgrade.format ?? 3;
-    const isTooOld = introduction && (introduction.format ?? 3) < format;
-    return refusal ?? (isTooOld ? olderReleaseError(peer, this.identity ?? '', '0.3.0') : null);
+    const [format, peerFormat] = [this.#log?.machine.upgrade.format ?? 0, introduction?.format];
+    const isTooOld = peerFormat !== undefined && peerFormat < format;
+    return refusal ?? (isTooOld ? unsupportedFormatError(peer, format) : null);
   }
 
   tell(event: PeerEvent): TellResult {
@@ -245,7 +241,6 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   }
 
   #sendIntroduction(peer: string): void {
-    if (!this.hasSentIntroduction(peer)) return;
     const path = INTRODUCTION_ACTOR_PATH;
     this.#options.send(peer, { from: path, to: path, body: this.introduction(peer) });
   }
@@ -257,10 +252,8 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
   }
 
   #validateIntroduction(peer: string, introduction: IntroducedHost | null): DwcpError | null {
+    if (introduction === null) return invalidIntroductionError(peer);
     const own = this.#ownIntroduction();
-    if (introduction === null) {
-      return own.identity === null ? null : olderReleaseError(peer, own.identity, '0.2.0');
-    }
     if (areSiblingClusters(own, introduction)) return separatelyRecoveredError(own.host, peer);
     if (isSuccessorCluster(introduction, own))
       return introduction.exclusion ? hostExcludedError(own.host) : null;

@@ -44,7 +44,7 @@ export interface SpawnedGroup {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly eraChangeProposer: ActorRef<EraChangeProposerMessage>;
-  readonly guard: LinkAdmissionGuard & Pick<PeerAdmission, 'predatesDataFormat3'>;
+  readonly guard: LinkAdmissionGuard;
   readonly replica: ActorRef<ReplicaCommand>;
   readonly owner: ActorRef<OwnerMessage>;
   /** Stores `machine` as the first state of the next era, and then has the agent restart. */

@@ -4,12 +4,12 @@
  */
 
 import { DEFAULT_CIPHER } from '../../ports/encryption.ts';
+import { FEATURES_FOR_0_3_0 } from '../../protocols/compat/announcements.ts';
 import { ENCRYPTION_FEATURES, requiredFeaturesFor } from '../../protocols/link/encryption.ts';
 import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
 import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { contentCacheFeatures } from './content.ts';
-import { MODES_FEATURE } from './modes.ts';
 import { rdmaFeatures, requiredRdmaFeatures } from './rdma.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 
@@ -37,10 +37,12 @@ export class LinkHandshakeFactory {
       peer: peer.id,
       incarnation,
       features: [
-        ...[MODES_FEATURE, ...ENCRYPTION_FEATURES, ...contentCacheFeatures(links.bulk)],
+        ...FEATURES_FOR_0_3_0,
+        ...ENCRYPTION_FEATURES,
+        ...contentCacheFeatures(links.bulk),
         ...rdmaFeatures(rdma),
         ...(links.bulk.features ?? []),
-        ...new Set(links.features),
+        ...(links.features ?? []),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,
       requiredFeatures: [

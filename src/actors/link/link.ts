@@ -33,7 +33,7 @@ import {
 } from './errors.ts';
 import { LinkHandshakeFactory, type LinkOptions } from './handshake-factory.ts';
 import type { LinkContext, LinkMessage, StreamJoin } from './messages.ts';
-import { LinkModeController, MODES_FEATURE } from './modes.ts';
+import { LinkModeController } from './modes.ts';
 import { LinkReportQueue } from './report-queue.ts';
 import { ReusableBulkLink } from './reusable-bulk-link.ts';
 import { LinkSession } from './session.ts';
@@ -263,7 +263,6 @@ export class Link {
     streams.start(context);
     this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
     this.#scheduleStreamCheck(context.nowUs() + FIRST_STREAM_TIMEOUT_US, session, context);
-    if (!agreement.features.includes(MODES_FEATURE)) return;
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
     this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
   }

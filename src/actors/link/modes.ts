@@ -29,9 +29,6 @@ import type { LinkModeStatus } from './reports.ts';
 import type { LinksOptions } from './spawn.ts';
 import type { LinkStreams } from './streams.ts';
 
-/** The handshake feature by which both sides agree to change modes together. */
-export const MODES_FEATURE = 'modes';
-
 export interface LinkModesOptions {
   readonly links: LinksOptions;
   readonly peer: string;

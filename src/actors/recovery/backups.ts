@@ -29,8 +29,6 @@ export interface BackupDependencies
     Pick<VmHostServices, 'lastImageEpoch'> {
   readonly applied: AppliedLog;
   readonly wallMs: () => number;
-  /** The members whose release would start an unconfirmed VM. */
-  readonly hostsTooOldToRestore: () => readonly string[];
 }
 
 type DeferredWrite = (done: Completion<void>) => void;
@@ -221,10 +219,7 @@ export class Backups {
   }
 
   #refusal({ cluster, vms }: BackupContent): DwcpError | null {
-    const { applied, hostsTooOldToRestore } = this.#dependencies;
-    const { machine } = applied;
-    const tooOldHosts = hostsTooOldToRestore();
-    if (tooOldHosts.length > 0) return hostsTooOldToRestoreError(tooOldHosts);
+    const { machine } = this.#dependencies.applied;
     if (!machine.hasReachedFormat3) return upgradeRequiredRefusal('restoring a backup', machine);
     if (hasHadClusterIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
@@ -274,11 +269,6 @@ function awaitingVotersError(missing: number, total: number): DwcpError {
   return new DwcpError('ERR_DWCP_CONSENT', what, {
     hint: 'Run the same command on the voters in turn, until it succeeds. A large backup takes several rounds.',
   });
-}
-
-function hostsTooOldToRestoreError(hosts: readonly string[]): DwcpError {
-  const what = `cannot restore the backup: a release before 0.2.0 on ${hosts.join(', ')} would start VMs that nobody has confirmed to be off`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Upgrade dwcp there first.' });
 }
 
 function otherClusterError(cluster: string, vm: string): DwcpError {

@@ -18,7 +18,7 @@ import { type RejoinerDependencies, rejoinerActor } from './rejoiner.ts';
 export interface RecoveryDependencies
   extends Omit<RecovererDependencies, 'send' | 'directoryId'>,
     Omit<RejoinerDependencies, 'isJoined'>,
-    Omit<BackupDependencies, 'hostsTooOldToRestore'> {
+    BackupDependencies {
   readonly boot: OpenedGroup['boot'];
   readonly links: PeerLinks;
   readonly router: Router;
@@ -31,22 +31,15 @@ export interface RecoveryDependencies
 
 const RECOVERY_ROUTE_PREFIX = 'recovery';
 
-/** Releases before 0.2.0 do not know that a restored VM waits for `vm confirm`. They report 0.1.0, or nothing. */
-export function wouldStartUnconfirmedVms({ isOlder, record }: GroupMember): boolean {
-  return isOlder === true && (record?.versions['dwcp']?.startsWith('0.1.') ?? true);
-}
-
 export class RecoveryCommands {
   readonly backups: Backups;
   readonly #dependencies: RecoveryDependencies;
   readonly #recoverer: ActorRef<RecovererMessage>;
 
   constructor(host: ActorHost, dependencies: RecoveryDependencies) {
-    const { boot, links, router, members } = dependencies;
+    const { boot, links, router } = dependencies;
     this.#dependencies = dependencies;
-    const hostsTooOldToRestore = () =>
-      members().flatMap((each) => (wouldStartUnconfirmedVms(each) ? each.host : []));
-    this.backups = new Backups({ ...dependencies, hostsTooOldToRestore });
+    this.backups = new Backups(dependencies);
     this.#recoverer = host.spawn(
       recovererActor({
         ...dependencies,

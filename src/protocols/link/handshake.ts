@@ -1,12 +1,16 @@
 import type { dwcp } from '#wire';
 import type { HostPort } from '../../ports/transport.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { olderReleaseRefusal } from '../compat/announcements.ts';
 import { agreedKeyBits } from './encryption.ts';
 import { type EncryptionParameters, KEY_RANDOM_BYTES } from './link-keys.ts';
 
-/** The protocol versions that this build supports. */
+/**
+ * The protocol versions that this build supports: 1 is 0.3.0, and 2 is 0.4.0. A release that changes
+ * what hosts say to each other raises the highest. Features are for what depends on a host's setup.
+ */
 const PROTOCOL_VERSION_MIN = 1;
-const PROTOCOL_VERSION_MAX = 1;
+const PROTOCOL_VERSION_MAX = 2;
 const INCOMPATIBLE_HINT = { hint: 'Check that both hosts run a compatible release of dwcp.' };
 
 export interface HandshakeOptions {
@@ -110,13 +114,12 @@ export class LinkHandshake {
     const peerIncarnation = Uint8Array.from(hello.incarnation ?? []);
     const lastIncarnation = this.#options.lastPeerIncarnation;
     const known = new Set(this.#options.features);
-    const peerFeatures = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
     return [
       {
         type: 'established',
         agreement: {
           version: Math.min(PROTOCOL_VERSION_MAX, hello.versionMax ?? 0),
-          features: peerFeatures.filter((feature) => known.has(feature)),
+          features: featuresOf(hello).filter((feature) => known.has(feature)),
           peerIncarnation,
           peerRestarted:
             lastIncarnation !== null && !equalBytesConstantTime(lastIncarnation, peerIncarnation),
@@ -144,6 +147,9 @@ export class LinkHandshake {
         { hint: 'Upgrade dwcp on the older of the two hosts.' },
       );
     }
+    const peerFeatures = featuresOf(hello);
+    const tooOld = olderReleaseRefusal(peer, max, peerFeatures);
+    if (tooOld !== null) return tooOld;
     if (hello.node !== peer) {
       return new DwcpError(
         'ERR_DWCP_IDENTITY',
@@ -163,7 +169,6 @@ export class LinkHandshake {
         },
       );
     }
-    const peerFeatures = [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
     const missingFeature = requiredFeatures.find((feature) => !peerFeatures.includes(feature));
     if (missingFeature !== undefined) {
       return new DwcpError(
@@ -192,6 +197,10 @@ export class LinkHandshake {
     }
     return this.#options.checkIntroduction?.(hello.introduction ?? new Uint8Array()) ?? null;
   }
+}
+
+function featuresOf(hello: dwcp.ILinkHello): readonly string[] {
+  return [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
 }
 
 /** Sends the peer the reason for a refusal, and closes the channel. */

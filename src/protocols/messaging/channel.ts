@@ -20,13 +20,12 @@ import {
 } from './types.ts';
 import { FlowControlWindow } from './window.ts';
 
-/** `older`: the peer's release has no actors. `broken`: the peer sent a frame that makes no sense. */
-type Phase = 'down' | 'up' | 'older' | 'broken';
+/** `broken`: the peer sent a frame that makes no sense. */
+type Phase = 'down' | 'up' | 'broken';
 
 const TRANSITIONS: Transitions<Phase> = {
-  down: ['up', 'older'],
+  down: ['up'],
   up: ['down', 'broken'],
-  older: ['down'],
   broken: ['down'],
 };
 
@@ -54,10 +53,6 @@ export const UNKNOWN_PEER_REFUSAL: Refusal = refusal(
 const LINK_LOST_REFUSAL = refusal(
   'ERR_DWCP_PEER_UNREACHABLE',
   'the link broke; it may have been handled',
-);
-const PEER_TOO_OLD_REFUSAL = refusal(
-  'ERR_DWCP_FEATURE',
-  'that host runs a release before 0.2.0, which does not support actors',
 );
 const MALFORMED_FRAME_REFUSAL = refusal('ERR_DWCP_PROTOCOL', 'that host sent a malformed frame');
 
@@ -98,7 +93,6 @@ export class ActorChannel {
       case 'linkUp':
         // A link repeats its reports while the node's mailbox is full.
         if (!this.#phase.is('down')) return [];
-        if (!input.peerSupportsActors) return this.#end('older', PEER_TOO_OLD_REFUSAL);
         this.#phase.enter('up');
         this.#sessionNumber += 1;
         this.#window = new FlowControlWindow();
@@ -118,8 +112,6 @@ export class ActorChannel {
   }
 
   #send(subject: MessageHeader, payload: Uint8Array): ChannelEffect[] {
-    if (this.#phase.is('older'))
-      return [{ type: 'answered', subject, answer: PEER_TOO_OLD_REFUSAL }];
     if (this.#phase.is('broken'))
       return [{ type: 'answered', subject, answer: MALFORMED_FRAME_REFUSAL }];
     const record = encodeRecord({ ...subject, payload });

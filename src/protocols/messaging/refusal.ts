@@ -11,7 +11,6 @@ const HINT_BY_CODE = {
   ERR_DWCP_HANDLER_FAILED: 'The actor restarts by itself. The log of that host has the exception.',
   ERR_DWCP_PEER_UNKNOWN: 'node.groupMembers() lists the hosts of the cluster.',
   ERR_DWCP_PEER_UNREACHABLE: 'The link reconnects automatically. No message is sent twice.',
-  ERR_DWCP_FEATURE: 'Upgrade dwcp on that host.',
   ERR_DWCP_GUEST_UNKNOWN: 'node.owners() lists the VMs of the cluster.',
   ERR_DWCP_NOT_OWNER: 'No handler has seen the message, so it is safe to send it again.',
   ERR_DWCP_TIMEOUT: 'No handler has seen the message, so it is safe to send it again.',

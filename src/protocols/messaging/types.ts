@@ -37,7 +37,7 @@ export type ChannelInput =
       readonly subject: MessageHeader;
       readonly answer: ReplyOrRefusal;
     }
-  | { readonly type: 'linkUp'; readonly peerSupportsActors: boolean }
+  | { readonly type: 'linkUp' }
   | { readonly type: 'linkDown' }
   /** The peer has turned out not to be in the cluster, so no link will come up. */
   | { readonly type: 'noMember' }

@@ -17,8 +17,6 @@ const HINT_BY_ERROR_CODE = {
 export interface Failure {
   readonly code: keyof typeof HINT_BY_ERROR_CODE;
   readonly reason: string;
-  /** Tells a missing handler from a release that does not know headers, which answers alike. */
-  readonly sawHeader?: true;
 }
 
 const REASON_CHARS_MAX = 500;
@@ -54,9 +52,4 @@ export function streamError(
     hint: HINT_BY_ERROR_CODE[code],
     isRetryable,
   });
-}
-
-export function headerUnsupportedError(peer: string): DwcpError {
-  const what = `${peer} runs a release before 0.3.0, which does not support the header of a stream`;
-  return new DwcpError('ERR_DWCP_FEATURE', what, { hint: `Upgrade dwcp on ${peer}.` });
 }

@@ -8,20 +8,12 @@
  * Either end may send a failure instead. Any message may be lost, so each end repeats its state at
  * every beat and when the link comes up. An end that has closed answers with its result.
  */
-import type { DwcpError } from '../../util/errors.ts';
-import {
-  type Failure,
-  failure,
-  headerUnsupportedError,
-  streamError,
-  unreachableFailure,
-} from './failures.ts';
+import { type Failure, failure, streamError, unreachableFailure } from './failures.ts';
 import { RecentStreamResults } from './results.ts';
 import { Stream } from './stream.ts';
 import {
   keyOf,
   type LocalStreamEndpoint,
-  type OpenRequest,
   type ReaderState,
   STREAM_LIMITS,
   type StreamMessage,
@@ -42,8 +34,7 @@ export class StreamsCore {
   readonly #options: StreamsOptions;
   readonly #streams = new Map<string, Stream>();
   readonly #results = new RecentStreamResults();
-  /** The links that are up, each with the reason why its peer takes no streams, or null. */
-  readonly #refusalByLinkedPeer = new Map<string, DwcpError | null>();
+  readonly #linkedPeers = new Set<string>();
   #effects: StreamsEffect[] = [];
   #nowUs = 0;
   #isTickScheduled = false;
@@ -67,11 +58,11 @@ export class StreamsCore {
   #handleInput(input: StreamsInput): void {
     switch (input.type) {
       case 'linkUp':
-        this.#refusalByLinkedPeer.set(input.peer, input.refusal);
+        this.#linkedPeers.add(input.peer);
         for (const stream of this.#streamsWith(input.peer)) this.#resumeOnLinkUp(stream);
         return;
       case 'linkDown':
-        if (!this.#refusalByLinkedPeer.delete(input.peer)) return;
+        if (!this.#linkedPeers.delete(input.peer)) return;
         for (const stream of this.#streamsWith(input.peer)) {
           this.#awaitLink(stream, this.#options.linkLossGraceMs);
         }
@@ -124,7 +115,7 @@ export class StreamsCore {
     if (refusal !== null) return this.#closeLocalEnd(stream, refusal, 'here');
     this.#streams.set(keyOf(stream.end), stream);
     this.#effects.push({ type: 'needLink', peer });
-    if (this.#refusalByLinkedPeer.has(peer)) this.#resumeOnLinkUp(stream);
+    if (this.#linkedPeers.has(peer)) this.#resumeOnLinkUp(stream);
     else this.#awaitLink(stream, linkWaitMs);
   }
 
@@ -132,7 +123,7 @@ export class StreamsCore {
     const { end, openRequest } = stream;
     const refusal = this.#options.hasHandler(openRequest.name)
       ? this.#refusal(end)
-      : this.#noHandlerFailure(openRequest);
+      : this.#noHandlerFailure();
     if (refusal !== null) return this.#sendResult(end, refusal);
     this.#streams.set(keyOf(end), stream);
     this.#effects.push({ type: 'read', end, ...openRequest });
@@ -155,7 +146,7 @@ export class StreamsCore {
   }
 
   #onMessage(peer: string, message: StreamMessage): void {
-    if (!this.#refusalByLinkedPeer.has(peer)) return;
+    if (!this.#linkedPeers.has(peer)) return;
     const { id, type } = message;
     if (type === 'reading' || type === 'succeeded' || type === 'failed') {
       this.#onReaderState({ peer, side: 'writer', id }, message);
@@ -169,11 +160,7 @@ export class StreamsCore {
     if (stream === undefined) {
       if (state.type === 'reading') this.#sendResult(end, this.#forgottenStreamFailure());
     } else if (state.type === 'failed') {
-      const { code, sawHeader } = state.failure;
-      const lacksHeaderSupport =
-        code === 'ERR_DWCP_NO_HANDLER' && stream.openRequest.header !== undefined && !sawHeader;
-      if (lacksHeaderSupport) this.#remove(stream, headerUnsupportedError(end.peer));
-      else this.#closeLocalEnd(stream, state.failure, 'peer');
+      this.#closeLocalEnd(stream, state.failure, 'peer');
     } else if (state.type === 'succeeded') {
       const prematureReportFailure = failure(
         'ERR_DWCP_PROTOCOL',
@@ -213,8 +200,6 @@ export class StreamsCore {
   }
 
   #resumeOnLinkUp(stream: Stream): void {
-    const error = this.#refusalByLinkedPeer.get(stream.end.peer) ?? null;
-    if (error !== null) return this.#remove(stream, error);
     stream.linkUpDeadlineUs = null;
     if (stream.phase.is('waiting')) stream.phase.enter('opening');
     this.#sendStateToPeer(stream);
@@ -253,10 +238,9 @@ export class StreamsCore {
     const [from, to] = end.side === 'writer' ? [self, end.peer] : [end.peer, self];
     // Whatever went wrong at the peer, even a stop, a new stream may find it fixed.
     const isRetryable = origin === 'peer' || !this.#isPermanentFailure(cause);
-    this.#remove(
-      stream,
-      cause && streamError({ name: openRequest.name, from, to }, cause, isRetryable),
-    );
+    const error = cause && streamError({ name: openRequest.name, from, to }, cause, isRetryable);
+    this.#streams.delete(keyOf(end));
+    this.#effects.push({ type: 'close', end, error });
   }
 
   #isPermanentFailure(localFailure: Failure | null): boolean {
@@ -265,11 +249,6 @@ export class StreamsCore {
       localFailure?.code === 'ERR_DWCP_CANCELLED' ||
       localFailure?.code === 'ERR_DWCP_PEER_UNKNOWN'
     );
-  }
-
-  #remove({ end }: Stream, error: DwcpError | null): void {
-    this.#streams.delete(keyOf(end));
-    this.#effects.push({ type: 'close', end, error });
   }
 
   #sendResult({ peer, side, id }: LocalStreamEndpoint, cause: Failure | null): void {
@@ -284,19 +263,15 @@ export class StreamsCore {
   }
 
   #send(peer: string, message: StreamMessage): void {
-    if (this.#refusalByLinkedPeer.has(peer)) this.#effects.push({ type: 'send', peer, message });
+    if (this.#linkedPeers.has(peer)) this.#effects.push({ type: 'send', peer, message });
   }
 
   #streamsWith(peer: string): Stream[] {
     return [...this.#streams.values()].filter(({ end }) => end.peer === peer);
   }
 
-  #noHandlerFailure({ header }: OpenRequest): Failure {
-    const refusal = failure(
-      'ERR_DWCP_NO_HANDLER',
-      `${this.#options.self} accepts no stream of this name`,
-    );
-    return header === undefined ? refusal : { ...refusal, sawHeader: true };
+  #noHandlerFailure(): Failure {
+    return failure('ERR_DWCP_NO_HANDLER', `${this.#options.self} accepts no stream of this name`);
   }
 
   #nodeStoppedFailure(): Failure {

@@ -46,8 +46,7 @@ export function keyOf({ peer, side, id }: LocalStreamEndpoint): string {
 }
 
 export type StreamsInput =
-  /** `refusal` says why the peer cannot take streams, if it cannot. */
-  | { readonly type: 'linkUp'; readonly peer: string; readonly refusal: DwcpError | null }
+  | { readonly type: 'linkUp'; readonly peer: string }
   | { readonly type: 'linkDown'; readonly peer: string }
   | { readonly type: 'received'; readonly peer: string; readonly message: StreamMessage }
   /** The stream fails if the link has not been up within `linkWaitMs`. */

@@ -3,7 +3,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
-import { EMBEDDER_FEATURE } from '../../../src/actors/embedder/feature.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
 import { type DwcpError, defineActor } from '../../../src/index.ts';
 import { QUEUE_LENGTH_MAX } from '../../../src/protocols/messaging/types.ts';
@@ -141,7 +140,7 @@ test("messages to a remote actor wait while the link's mailbox is full, and are 
   };
   const link = { path: '/link', incarnation: 1, tell };
   const up = { peer: 'b', link, bulk: null as never, peerRestarted: false };
-  router.tell({ type: 'linkUp', ...up, features: [EMBEDDER_FEATURE] });
+  router.tell({ type: 'linkUp', ...up, features: [] });
   for (const token of [1, 2, 3]) actor(counter, 'b').tell({ token });
   isFull = false;
   await until(() => sent.length === 3);

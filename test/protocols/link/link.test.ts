@@ -37,7 +37,7 @@ const base: HandshakeOptions = {
 };
 const hello: dwcp.ILinkHello = {
   versionMin: 1,
-  versionMax: 1,
+  versionMax: 2,
   node: 'b',
   incarnation: new Uint8Array(16).fill(2),
   bulkHost: '127.0.0.1',
@@ -69,7 +69,7 @@ test("two hosts of the same version complete the handshake and learn each other'
   const [effect] = b.step({ type: 'hello', hello: wire.linkHello ?? {} });
   assert.ok(effect?.type === 'established');
   assert.deepEqual(effect.agreement, {
-    version: 1,
+    version: 2,
     features: [],
     peerRestarted: false,
     encryption: null,
@@ -80,13 +80,32 @@ test("two hosts of the same version complete the handshake and learn each other'
 
 test('the highest common protocol version is used, and both sides refuse the link if there is none', () => {
   const newer = judge({ versionMin: 1, versionMax: 9 });
-  assert.ok(newer.type === 'established' && newer.agreement.version === 1);
-  assert.match(refusalOf(judge({ versionMin: 2, versionMax: 9 })), /ERR_DWCP_VERSION.*2 to 9/);
+  assert.ok(newer.type === 'established' && newer.agreement.version === 2);
+  assert.match(refusalOf(judge({ versionMin: 3, versionMax: 9 })), /ERR_DWCP_VERSION.*3 to 9/);
   const told = new LinkHandshake(base).step({
     type: 'refused',
     refusal: { code: 'ERR_DWCP_VERSION', message: 'too old' },
   });
   assert.match(refusalOf(told[0] as HandshakeEffect), /ERR_DWCP_VERSION: refused by b: too old/);
+});
+
+test('an agent and a relay of 0.3.0 agree on protocol version 1', () => {
+  const ofRelay = ['modes', 'sealed-bulk', 'sealed-bulk-256', 'tcp-direct', 'compressed-bytes'];
+  for (const optionalFeatures of [ofRelay, [...ofRelay, 'embedder', 'memory-blocks']]) {
+    const effect = judge({ versionMax: 1, optionalFeatures });
+    assert.equal(effect.type === 'established' && effect.agreement.version, 1);
+  }
+});
+
+test('a peer before 0.3.0 is refused, and both hosts learn which one to upgrade, and to what', () => {
+  const optionalFeatures = ['modes', 'sealed-bulk', 'sealed-bulk-256', 'tcp-direct', 'embedder'];
+  const old = { ...hello, versionMax: 1, optionalFeatures };
+  const [sent, refused] = new LinkHandshake(base).step({ type: 'hello', hello: old });
+  const wayOut = /b runs a release of dwcp before 0\.3\.0.*upgrade b to 0\.3\.0 first/;
+  assert.ok(sent?.type === 'send' && refused?.type === 'refused');
+  assert.equal(refused.error.code, 'ERR_DWCP_VERSION');
+  assert.match(refused.error.message, wayOut);
+  assert.match(sent.envelope.linkRefused?.message ?? '', wayOut);
 });
 
 test('an unknown required feature is refused by its name, an unknown optional one is ignored', () => {

@@ -12,7 +12,6 @@ import type { CallOptions, PendingCalls } from '../../../util/pending-calls.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { EMBEDDER_FEATURE } from '../feature.ts';
 import { ActorRestartTracker } from '../restart-tracker.ts';
 import { startupGates } from '../startup-gate.ts';
 import { describeAddress, validateActorAddress } from './address.ts';
@@ -43,7 +42,7 @@ export class EmbedderActors {
       onSpawned?.(dependencies, this.#messageExchange.scheduler);
       return this.#messageExchange;
     };
-    this.protocols = [{ routePrefix: ACTORS_PATH_PREFIX, feature: EMBEDDER_FEATURE, spawn }];
+    this.protocols = [{ routePrefix: ACTORS_PATH_PREFIX, spawn }];
   }
 
   stop(): void {

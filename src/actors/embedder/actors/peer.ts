@@ -10,7 +10,6 @@ import type { ActorRef } from '../../host/system.ts';
 import type { LinkCommand } from '../../link/reports.ts';
 import type { ProtocolClusterView } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
-import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { Delivery } from './instance.ts';
 import type { OpenAsks } from './open-asks.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -67,7 +66,7 @@ export class Peer {
       this.#step({ type: 'linkDown' });
     }
     if (event.type === 'linkUp') {
-      this.#step({ type: 'linkUp', peerSupportsActors: event.features.includes(EMBEDDER_FEATURE) });
+      this.#step({ type: 'linkUp' });
     } else if (this.#isIdle) {
       this.#dependencies.onUnused();
     }

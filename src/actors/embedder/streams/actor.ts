@@ -17,7 +17,6 @@ import { type DwcpError, outcomeOf } from '../../../util/errors.ts';
 import type { ActorContext } from '../../host/system.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
-import { EMBEDDER_FEATURE, olderReleaseError } from '../feature.ts';
 import type { Acceptor } from './acceptor.ts';
 import type { StreamEndDependencies } from './ends.ts';
 import { StreamReader } from './reader.ts';
@@ -71,14 +70,9 @@ export class StreamsActor {
 
   receive(event: StreamsActorMessage, context: Context): void {
     switch (event.type) {
-      case 'linkUp': {
-        const { peer, features } = event;
-        this.#links.set(peer, event);
-        const refusal = features.includes(EMBEDDER_FEATURE)
-          ? null
-          : olderReleaseError(peer, 'streams');
-        return void this.#step({ type: 'linkUp', peer, refusal }, context);
-      }
+      case 'linkUp':
+        this.#links.set(event.peer, event);
+        return void this.#step(event, context);
       case 'linkDown':
         this.#links.delete(event.peer);
         return void this.#step(event, context);

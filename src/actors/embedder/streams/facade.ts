@@ -12,7 +12,6 @@ import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
 import { validateCallOptions } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { EMBEDDER_FEATURE } from '../feature.ts';
 import type { ActorRestartTracker } from '../restart-tracker.ts';
 import { Acceptor } from './acceptor.ts';
 import { StreamsActor, type StreamsActorMessage } from './actor.ts';
@@ -33,7 +32,6 @@ export class EmbedderStreams {
   readonly protocols: readonly PeerProtocol[] = [
     {
       routePrefix: STREAMS_PATH_PREFIX,
-      feature: EMBEDDER_FEATURE,
       spawn: (host, dependencies) => this.#spawn(host, dependencies),
     },
   ];

@@ -1,12 +1,10 @@
 /** Stream messages to and from their wire form. A peer's invalid message decodes to null. */
 import { dwcp } from '#wire';
+import { STREAM_FAILURE_FOR_0_3_0 } from '../../../protocols/compat/announcements.ts';
 import { type Failure, failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
 import { isValidHeaderJson } from './header.ts';
 import { streamNameValidator } from './name.ts';
-
-/** See `StreamOpening` in `proto/streams.proto`. */
-const PLACEHOLDER_STREAM_NAME = 'dwcp: a stream with a header';
 
 export function encodeStreamMessage(message: StreamMessage): Uint8Array {
   return dwcp.StreamMessage.encode({
@@ -16,9 +14,9 @@ export function encodeStreamMessage(message: StreamMessage): Uint8Array {
 }
 
 function wirePayloadOf(message: StreamMessage): object {
-  if ('failure' in message) return message.failure;
+  if ('failure' in message) return { ...message.failure, ...STREAM_FAILURE_FOR_0_3_0 };
   if (message.type !== 'opening' || message.header === undefined) return message;
-  return { name: PLACEHOLDER_STREAM_NAME, header: { name: message.name, json: message.header } };
+  return { header: { name: message.name, json: message.header } };
 }
 
 export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
@@ -50,6 +48,6 @@ function decodeOpening(id: number, opening: dwcp.IStreamOpening): StreamMessage 
   return isValidHeaderJson(header) ? { id, type: 'opening', name, header } : null;
 }
 
-function failureOf({ code, reason, sawHeader }: dwcp.IStreamFailure): Failure {
-  return { ...failure(code ?? '', reason ?? ''), ...(sawHeader && { sawHeader }) };
+function failureOf({ code, reason }: dwcp.IStreamFailure): Failure {
+  return failure(code ?? '', reason ?? '');
 }
