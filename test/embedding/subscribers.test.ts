@@ -1,9 +1,7 @@
 /** What a node does when a subscriber of one of its observables throws. */
-import '../../sim/tripwires.ts';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { map } from 'rxjs';
-import { simulateCluster } from '../../sim/index.ts';
 import { Fleet } from '../integration/fleet.ts';
 import { until } from '../util/until.ts';
 
@@ -30,16 +28,4 @@ test("without a logger, a subscriber's exception becomes a process warning, and 
     warn.mock.calls.map((call) => (call.arguments[0] as Error).message),
     ['a subscriber of progress$ threw: planted', 'a subscriber of events$ threw: planted'],
   );
-});
-
-test('in a simulation an exception of a subscriber fails the run', async () => {
-  const { violation } = await simulateCluster({
-    hosts: 1,
-    seed: 1,
-    agent: (node) => {
-      node.events$.subscribe(fail);
-      node.reloadIdentity();
-    },
-  });
-  assert.match(JSON.stringify(violation), /a subscriber of events\$ threw: planted/);
 });

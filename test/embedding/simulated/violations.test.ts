@@ -148,7 +148,9 @@ test("a subscriber's exception fails the run, unless exceptions are tolerated", 
     node.events$.subscribe(({ type }) => type === 'identity' && boom());
     node.reloadIdentity();
   };
-  assert.equal((await violationOf(agent))?.checker, 'exception');
+  const violation = await violationOf(agent);
+  assert.equal(violation?.checker, 'exception');
+  assert.match(violation.message, /a subscriber of events\$ threw: boom/);
   assert.equal(await violationOf(agent, { tolerateExceptions: true }), null);
 });
 
