@@ -55,11 +55,6 @@ test('a minimal file gets documented defaults', () => {
   assert.equal(config.log.level, 'info');
 });
 
-test('the example configuration in docs is accepted unchanged', () => {
-  const text = readFileSync(new URL('../../../docs/agent.example.yaml', import.meta.url), 'utf8');
-  assert.equal(parseAgentConfig(text, {}, 'example').peers.length, 2);
-});
-
 test('the example configuration in docs lists every key, and its default values match the real defaults', () => {
   const text = readFileSync(new URL('../../../docs/agent.example.yaml', import.meta.url), 'utf8');
   const example = parseYaml(text) as Record<string, unknown>;
@@ -69,7 +64,9 @@ test('the example configuration in docs lists every key, and its default values 
   });
   assert.deepEqual(named, []);
   const own = ['id', 'listen', 'bulkPort', 'peers', 'dataDir', 'identity', 'admin'];
-  const { rest: fromExample } = split(parseAgentConfig(text, {}, 'example'), own);
+  const config = parseAgentConfig(text, {}, 'example');
+  assert.equal(config.peers.length, 2);
+  const { rest: fromExample } = split(config, own);
   const { rest: fromNothing } = split(parseAgentConfig(MINIMAL, {}, 'minimal'), own);
   assert.deepEqual(fromExample, fromNothing);
 });
