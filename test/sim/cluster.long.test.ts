@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { GroupOptions } from '../../sim/agents/group.ts';
-import { calmPlan, checkDeterminism, type FaultPlan, simulate } from '../../sim/index.ts';
+import { calmPlan, type FaultPlan, simulate } from '../../sim/index.ts';
 import { clusterScenario } from '../../sim/scenarios/cluster.ts';
 import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import type { Application } from '../../src/protocols/consensus/application.ts';
@@ -49,11 +49,6 @@ test('seeds that failed in earlier campaigns now pass', () => {
   for (const seed of [5656, 5818, 13730, 10051]) {
     assert.equal(simulate(clusterScenario(), { seed }).violation, null, `seed ${seed}`);
   }
-});
-
-test('running a seed twice gives identical runs', () => {
-  const { equal, difference } = checkDeterminism(clusterScenario(), { seed: 4, ...small });
-  assert.ok(equal, JSON.stringify(difference));
 });
 
 function assertCaught(

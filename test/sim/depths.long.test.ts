@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { test } from 'node:test';
-import { type Fault, type Scenario, simulate } from '../../sim/index.ts';
+import { checkDeterminism, type Fault, type Scenario, simulate } from '../../sim/index.ts';
 import { clusterScenario } from '../../sim/scenarios/cluster.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import { configure } from '../../sim/world/simulate.ts';
@@ -61,7 +61,7 @@ for (const scenario of depths) {
   });
 }
 
-test('the hash of a run with full agents is independent of directory, time zone, locale and process', () => {
+test('a run with full agents repeats exactly, also in another process, directory, time zone and locale', () => {
   const options = { seed: 5, timing: { chaosUs: 20_000_000 }, workload: { operations: 400 } };
   for (const [name, scenario, make] of [
     ['cluster', depths[0], 'clusterScenario'],
@@ -79,7 +79,8 @@ test('the hash of a run with full agents is independent of directory, time zone,
       encoding: 'utf8',
       env: { TZ: 'Asia/Kathmandu', LANG: 'tr_TR.UTF-8', LC_ALL: 'tr_TR.UTF-8' },
     });
-    const here = simulate(scenario, options).traceHash;
-    assert.equal(elsewhere.stdout.trim(), here, elsewhere.stderr);
+    const { equal, difference, result } = checkDeterminism(scenario, options);
+    assert.ok(equal, JSON.stringify(difference));
+    assert.equal(elsewhere.stdout.trim(), result.traceHash, elsewhere.stderr);
   }
 });

@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EVERY_GUEST } from '../../sim/campaign/registry.ts';
 import { HostGuests } from '../../sim/hypervisor/host-guests.ts';
-import { checkDeterminism, simulate } from '../../sim/index.ts';
+import { simulate } from '../../sim/index.ts';
 import { migrationScenario } from '../../sim/scenarios/migration.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { DwcpError, failed } from '../../src/util/errors.ts';
@@ -33,11 +33,6 @@ test('a run in which storage operations fail for single records shows no violati
   const { violation, sometimes } = simulate(scenario, { seed: 13, ...small });
   assert.equal(violation, null);
   assert.ok(sometimes['one record alone failed']);
-});
-
-test('running a seed twice gives identical runs', () => {
-  const { equal, difference } = checkDeterminism(migrationScenario(), { seed: 5, ...small });
-  assert.ok(equal, JSON.stringify(difference));
 });
 
 /**
