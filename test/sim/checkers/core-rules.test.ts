@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import type { CoreRules } from '../../../sim/checkers/core-rules/fixture.ts';
 import { CORE_RULES, tryRule } from '../../../sim/checkers/core-rules/watch.ts';
-import { installedNode } from './installed-node.ts';
+import { pbftNode, raftNode } from './installed-node.ts';
 
 /** The code that is replaced, and what replaces it. By default that is `false`. */
 type Bug = readonly [rule: string, code: string, mistake?: string];
@@ -117,12 +117,10 @@ async function rulesWith(files: string, [, code, mistake = 'false']: Bug): Promi
   return Object.assign({}, ...Object.values(loaded));
 }
 
-const nodes = [installedNode(false), installedNode(true)];
-
 for (const name of Object.keys(CORE_RULES)) {
   test(`the checker core/${name} catches the bug that it is meant to catch`, async () => {
     const findings = (rules: CoreRules): readonly string[] =>
-      nodes.flatMap(
+      [raftNode, pbftNode].flatMap(
         ({ log, vms }) =>
           tryRule(rules[name] ?? assert.fail(), log.machine, 'web', vms.knowledge) ?? [],
       );

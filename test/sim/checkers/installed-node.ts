@@ -1,11 +1,14 @@
-/** An agent of a calm simulated cluster whose VMs run. */
+/** Agents of calm simulated clusters whose VMs run. Tests share them, and must not change them. */
 import assert from 'node:assert/strict';
 import { calmPlan, simulate } from '../../../sim/index.ts';
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
 
-export function installedNode(isPbft: boolean): SpawnedNode {
+export const raftNode: SpawnedNode = installedNode(false);
+export const pbftNode: SpawnedNode = installedNode(true);
+
+function installedNode(isPbft: boolean): SpawnedNode {
   const runs: OperationsRun[] = [];
   const scenario = operationsScenario({
     features: isPbft ? ['pbft'] : [],

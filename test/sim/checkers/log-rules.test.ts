@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { LogFixture } from '../../../sim/checkers/log-rules/fixture.ts';
 import { LOG_RULES } from '../../../sim/checkers/log-rules/watch.ts';
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
-import { installedNode } from './installed-node.ts';
+import { pbftNode, raftNode } from './installed-node.ts';
 
 type Bug = (trial: LogFixture) => void;
 type Command<T> = Extract<OwnershipCommand, { type: T }>;
@@ -83,12 +83,11 @@ const BUGS: Record<string, Bug> = {
   })),
 };
 
-const [raft, pbft] = [installedNode(false).log.machine, installedNode(true).log.machine];
-
 for (const [name, rule] of Object.entries(LOG_RULES)) {
   test(`the checker log/${name} catches the bug that it is meant to catch`, () => {
+    const { machine } = (name.includes('pbft') ? pbftNode : raftNode).log;
     const findingWith = (bug?: Bug) => {
-      const trial = new LogFixture(name.includes('pbft') ? pbft : raft, 'web');
+      const trial = new LogFixture(machine, 'web');
       bug?.(trial);
       rule(trial);
       return trial.finding;
