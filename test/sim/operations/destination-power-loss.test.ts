@@ -165,12 +165,18 @@ for (const [kind, features] of [
     ['shared', 'sharedDisk', 'db'],
     ['copied', 'localDisk', 'files'],
   ] as const) {
-    it(`a ${kind} with a ${disk} disk boots on its rebooted destination`, () => {
+    it(`a ${kind} with a ${disk} disk boots on its rebooted destination`, (t) => {
+      const step = t.mock.method(DestinationStateMachine.prototype, 'step');
       play([feature, ...features], function* (op) {
         const outage = yield* losePowerAfterResume(op, vm);
         yield* expectBootOnDestination(op, outage);
         yield* succeed(op, outage.to, migration(vm, outage.from));
       });
+      // The source may still acknowledge bytes that the destination's earlier agent sent.
+      const failures = step.mock.calls.flatMap(({ arguments: [input] }) =>
+        input.type === 'incomingFailed' ? input.error.message : [],
+      );
+      assert.doesNotMatch(failures.join(), /protocol error/);
     });
   }
 
@@ -346,16 +352,4 @@ it('a failover leaves the frozen copy to the operator if the destination stays d
     yield* discardFrozenCopy(op, outage);
     yield* start(op, outage);
   });
-});
-
-it("a restarted destination ignores an acknowledgement of its earlier agent's bytes", (t) => {
-  const step = t.mock.method(DestinationStateMachine.prototype, 'step');
-  play(['localDisk', 'domains'], function* (op) {
-    yield* losePowerAfterResume(op, 'files');
-    yield* op.sleep(15);
-  });
-  const failures = step.mock.calls.flatMap(({ arguments: [input] }) =>
-    input.type === 'incomingFailed' ? input.error.message : [],
-  );
-  assert.doesNotMatch(failures.join(), /protocol error/);
 });
