@@ -77,7 +77,7 @@ export interface MoveCheck {
   readonly memoryReason: string | null;
   /** The disks that would be copied. */
   readonly disks: readonly DiskDescription[];
-  /** Absent if no disk would be copied, or the destination runs a release before 0.2.0. */
+  /** Absent if no disk would be copied. */
   readonly diskSpace?: DiskSpace | undefined;
   /**
    * Memory plus the used part of the disks. Zero pages and compression reduce what is actually

@@ -4,11 +4,6 @@ export interface MigrationWarnings {
   readonly warnings: readonly string[];
   /** Facts about the VM at its destination, such as its VNC display. */
   readonly notes: readonly string[];
-  /**
-   * The destination's answer to the source's `DestinationRequirement`s: the parameters that it acts
-   * on.
-   */
-  readonly honoured: readonly string[];
   /** Only in a dry run that would copy disks. */
   readonly diskSpace?: DiskSpace;
   /** Why the destination turns down the direct path that the source has offered. */
@@ -19,15 +14,4 @@ export interface MigrationWarnings {
 export interface DiskSpace {
   readonly neededBytes: number;
   readonly roomBytes: number;
-}
-
-/**
- * Something new that the source asks of the destination. An older release ignores it without a
- * word, so the source must hear that it was honoured.
- */
-export interface DestinationRequirement {
-  readonly term: string;
-  /** What the VM would lose, such as `its I/O limits`. */
-  readonly what: string;
-  readonly otherwise: 'refuse' | 'warn';
 }

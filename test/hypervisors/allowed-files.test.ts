@@ -4,6 +4,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import {
   checkDefinedVmFilesAllowed,
   checkIncomingVmFilesAllowed,
@@ -80,7 +81,7 @@ test('the allow-list also covers the TPM state, pid file and working directory o
       memoryBytes: 2 ** 20,
       pageBytes: 4096,
       machine: {},
-      launch: { args: [], ...launch },
+      launch: { ...BARE_LAUNCH, namedFiles: [], ...launch },
     });
   const tpm = { version: '2.0', identity: null, keys: [], handsOverLock: true, permissions: {} };
   assert.doesNotThrow(arrive({ tpm: { ...tpm, statePath: `${vms}/tpm` }, pidFile: `${vms}/pid` }));

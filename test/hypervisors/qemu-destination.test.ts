@@ -3,10 +3,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import { kill } from '../../src/hypervisors/process-control.ts';
 import {
-  asGuestCpu,
   type GuestCpu,
+  guestCpuSchema,
   readGuestCpu,
 } from '../../src/hypervisors/qemu/cpu/guest-cpu.ts';
 import { hostCpuFeatures } from '../../src/hypervisors/qemu/cpu/host-cpu.ts';
@@ -49,7 +50,7 @@ test("a VM's CPU has the requested features that the host supports, and no featu
   const cpu = await cpuOf('-cpu', 'qemu64,+popcnt,-cx16,+avx512f');
   const has = ['popcnt', 'cx16', 'avx512f'].map((name) => cpu.features.includes(name));
   assert.deepEqual(has, [true, false, false]);
-  assert.deepEqual(asGuestCpu(JSON.parse(JSON.stringify(cpu))), cpu);
+  assert.deepEqual(guestCpuSchema.parse(JSON.parse(JSON.stringify(cpu))), cpu);
   const { tcg = [] } = await hostCpuFeatures(testQemu());
   assert.deepEqual(
     cpu.features.filter((name) => !tcg.includes(name)),
@@ -96,9 +97,14 @@ test("a destination with fewer physical address bits is refused, and one with mo
   ]);
 });
 
-test('the CPU, RAM blocks and settings default to empty when a source of an earlier release omits them', () => {
-  const { cpu, ramBlocks, settings } = readDestinationParameters({ args: [] });
-  assert.deepEqual([cpu, ramBlocks, settings], [null, {}, null]);
+test('launch data with a missing or malformed part is refused, so that no check is skipped', () => {
+  readDestinationParameters(BARE_LAUNCH);
+  for (const part of Object.keys(BARE_LAUNCH)) {
+    for (const value of [undefined, 7]) {
+      const read = () => readDestinationParameters({ ...BARE_LAUNCH, [part]: value });
+      assert.throws(read, { code: 'ERR_DWCP_PROTOCOL' }, part);
+    }
+  }
 });
 
 test("the host's CPU features are reported as unknown if QEMU is missing or fails to start", async () => {

@@ -5,9 +5,10 @@ import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { UNCONFINED } from '../../sim/hypervisor/source/launch.ts';
 import { inlineConfigFiles, parseConfigFile } from '../../src/hypervisors/qemu/config-files.ts';
 import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
-import { asConfinement, UNCONFINED } from '../../src/hypervisors/qemu/confinement/confinement.ts';
+import { confinementSchema } from '../../src/hypervisors/qemu/confinement/confinement.ts';
 import {
   filesCreatedByQemu,
   withAppendingOutputs,
@@ -143,7 +144,7 @@ test("a VM's user and groups are accepted only if their names and ids match this
   await assert.rejects(admitAccount('vm', UNCONFINED, { users: ['nobody'] }), /root \(0\)/);
   await assert.rejects(admit(inRoot, { users: ['nobody'] }), /group root/);
   assert.notEqual(await admit(inRoot, { users: ['65534'], groups: ['root'] }), null);
-  assert.throws(() => asConfinement({ ...UNCONFINED, account: user(-1, null) }), /malformed/);
+  assert.ok(!confinementSchema.safeParse({ ...UNCONFINED, account: user(-1, null) }).success);
 });
 
 test('privileges are dropped with -runas and -chroot, or with -run-with, whichever the QEMU supports', () => {

@@ -1,11 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import {
   hotPluggedNetdevOption,
   readNetworkBackends,
 } from '../../src/hypervisors/qemu/launch/networks.ts';
-import { asMonitors, monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
+import {
+  monitorArguments,
+  monitorsSchema,
+  readMonitors,
+} from '../../src/hypervisors/qemu/monitors.ts';
 import { withPortableTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
@@ -57,10 +62,11 @@ test("the tap options of a destination QEMU omit the source's scripts, helpers a
   );
   assert.equal(plain('-netdev', 'user,id=n', '-S'), '-netdev user,id=n -S');
   const args = ['-netdev', 'tap,id=n,script=/x/up'];
-  assert.equal(readDestinationParameters({ args, taps: [] }).args[1], `id=n,${none}`);
-  // An earlier release does not report what its network script did.
-  assert.throws(() => readDestinationParameters({ args }), { code: 'ERR_DWCP_PROTOCOL' });
-  assert.throws(() => readDestinationParameters({ args, taps: [{ id: 1 }] }), /VM's taps, at 0.id/);
+  assert.equal(readDestinationParameters({ ...BARE_LAUNCH, args }).args[1], `id=n,${none}`);
+  assert.throws(
+    () => readDestinationParameters({ ...BARE_LAUNCH, attachments: [{ id: 1 }] }),
+    /VM's taps, at 0.id/,
+  );
 });
 
 test("monitors on Unix sockets are recreated at the destination, except the agent's own", () => {
@@ -77,8 +83,7 @@ test("monitors on Unix sockets are recreated at the destination, except the agen
     { path: '@RUN@/op', isControl: true },
     { path: '/d', isControl: true },
   ]);
-  assert.deepEqual(asMonitors(monitors), monitors);
-  assert.deepEqual(asMonitors([{ path: 7 }]), []);
+  assert.deepEqual(monitorsSchema.parse(monitors), monitors);
   const [, first, , , , second] = monitorArguments(monitors);
   assert.match(first ?? '', /path=@RUN@\/monitor-0,server=on,wait=off$/);
   assert.match(second ?? '', /path=@RUN@\/op,/);

@@ -23,7 +23,7 @@ import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
-import { combinedWarnings, WarningCollector } from '../../src/protocols/migration/warnings.ts';
+import { sanitizeWarnings, WarningCollector } from '../../src/protocols/migration/warnings.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
@@ -109,7 +109,7 @@ async function runMigration(source: Vm): Promise<Vm & { readonly warnings: reado
   const collector = new WarningCollector();
   await applyRunTimeState(destination.qmp, told, collector);
   const warnings = [
-    ...combinedWarnings(told, null, 'b'),
+    ...sanitizeWarnings(told).warnings,
     ...(collector.warningsForSource?.warnings ?? []),
   ];
   return { ...destination, warnings };

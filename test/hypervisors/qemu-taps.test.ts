@@ -16,7 +16,6 @@ import { parseDefinedTaps } from '../../src/hypervisors/qemu/network/defined-tap
 import { parseRuleInterfaces } from '../../src/hypervisors/qemu/network/extras.ts';
 import { checkNonTapBackendsAllowed } from '../../src/hypervisors/qemu/network/other-backends.ts';
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
-import { warnAboutTaps } from '../../src/hypervisors/qemu/network/source-warnings.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
@@ -26,11 +25,6 @@ import {
   queryIprouteJson,
   vlansOf,
 } from '../../src/hypervisors/vmm/host/iproute.ts';
-import {
-  sanitizeWarnings,
-  unmetRequirementError,
-  WarningCollector,
-} from '../../src/protocols/migration/warnings.ts';
 import { until } from '../util/until.ts';
 
 const MAC = '52:54:00:00:00:01';
@@ -203,24 +197,6 @@ test('interface names are read from the matches and hooks of firewall rules, but
   const rules = `chain web { iifname { "a", "b" } drop; type filter hook ingress devices = { c, d } }
     -A web -i e -m physdev --physdev-out f -j web`;
   assert.deepEqual(parseRuleInterfaces(rules), ['a', 'b', 'c', 'd', 'e', 'f']);
-});
-
-test("a destination of an older release is refused only if it would drop some of the tap's settings", () => {
-  const refusal = (attachment: TapAttachment): string => {
-    const collector = new WarningCollector();
-    warnAboutTaps([attachment], collector);
-    return (
-      unmetRequirementError(collector.fieldsForLaunchData, sanitizeWarnings(null), 'b')?.message ??
-      ''
-    );
-  };
-  const isolated = { settings: { isolated: true, learning: true } };
-  assert.equal(
-    refusal(bridged({ settings: { isolated: false, learning: true } }, { mtu: 1500 })),
-    '',
-  );
-  assert.match(refusal(bridged(isolated, { mtu: 9000 })), /\(MTU 9000, isolated on\)/);
-  assert.equal(refusal(bridged(isolated, { isPersistent: true })), '');
 });
 
 test("a batched command that hangs is killed together with the batch's shell, and then run again on its own", async (t) => {

@@ -15,7 +15,7 @@ import { refusePassthroughTpm } from '../../src/hypervisors/qemu/tpm/arguments.t
 import { withArrivingTpm } from '../../src/hypervisors/qemu/tpm/arrival.ts';
 import { checkTpmBoot } from '../../src/hypervisors/qemu/tpm/boot.ts';
 import { readSwtpmArguments } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
-import { asTpmParameters } from '../../src/hypervisors/qemu/tpm/parameters.ts';
+import { tpmParametersSchema } from '../../src/hypervisors/qemu/tpm/parameters.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 
@@ -124,7 +124,7 @@ test("swtpm's version, state directory and keys are read from each syntax of its
 test('a passthrough TPM is refused, and so is a peer\'s TPM state path that is relative or contains ".."', () => {
   const args = ['-tpmdev', 'passthrough,id=t,path=/dev/tpmrm0'];
   assert.throws(() => refusePassthroughTpm('vm', args), /passthrough TPM \(\/dev\/tpmrm0\)/);
-  assert.notEqual(asTpmParameters({ ...PARAMETERS, statePath: '/a' }), null);
+  assert.ok(tpmParametersSchema.safeParse({ ...PARAMETERS, statePath: '/a' }).success);
   for (const statePath of ['a', '/a/../b'])
-    assert.equal(asTpmParameters({ ...PARAMETERS, statePath }), null);
+    assert.ok(!tpmParametersSchema.safeParse({ ...PARAMETERS, statePath }).success);
 });

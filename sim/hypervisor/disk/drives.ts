@@ -17,12 +17,11 @@ import type { LaunchDataAndDisks } from '../../../src/ports/vmm/source-disks.ts'
 import { DwcpError } from '../../../src/util/errors.ts';
 import { call, type Steps } from '../../../src/util/steps.ts';
 import type { HostGuests } from '../host-guests.ts';
+import { BARE_MACHINE } from '../source/launch.ts';
 import { simImageFiles } from './files.ts';
 import { SHARED_VOLUME } from './storage.ts';
 
 type Launch = GuestDescription['launch'];
-
-const MACHINE = { machine: 'simulated', cpuModel: '', cpuCount: 1, memoryBytes: 0, devices: [] };
 
 /**
  * Images on the shared volume count as declared shared, except with `disks: 'auto'`, where the
@@ -36,7 +35,7 @@ export function* describeDrives(
 ): Steps<LaunchDataAndDisks> {
   const vm = yield* readDefinition(process);
   const used = vm.drives.flatMap(({ medium }) => medium?.file ?? []);
-  if (used.length === 0) return { launch, disks: [] };
+  if (used.length === 0) return { launch: { ...launch, vm }, disks: [] };
   const isDeclared = (file: string): boolean =>
     options.disks !== 'auto' && file.startsWith(SHARED_VOLUME);
   const declared = new Set(used.filter(isDeclared));
@@ -64,5 +63,5 @@ export function* checkDrivesUnchanged(
 
 function* readDefinition(process: QemuProcess): Steps<LiveVmDefinition> {
   const answer = yield* call((done) => process.execute('query-block', {}, done));
-  return { ...MACHINE, drives: parseDrives(answer, '/') };
+  return { ...BARE_MACHINE, drives: parseDrives(answer, '/') };
 }

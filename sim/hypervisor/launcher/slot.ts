@@ -56,7 +56,7 @@ export class SimSlot implements DestinationSlot {
     this.#guests = guests;
     this.#options = options;
     this.#settings = parameters.settings;
-    this.#diskFiles = parameters.vm?.drives.flatMap(({ medium }) => medium?.file ?? []) ?? [];
+    this.#diskFiles = parameters.vm.drives.flatMap(({ medium }) => medium?.file ?? []);
     this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRamOnQemuExit = description.launch['hasSharedRam'] === true;
     this.mayFillRamBeforeLaunch = this.keepsRamOnQemuExit && guests.world.fillsEarly === true;

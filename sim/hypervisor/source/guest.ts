@@ -18,6 +18,7 @@ import type { HostGuests } from '../host-guests.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { runRecordsOf } from '../qemu/run-directory.ts';
+import { BARE_LAUNCH } from './launch.ts';
 import { simSourceMemory } from './memory.ts';
 import { checkReclaims } from './true-reclaims.ts';
 
@@ -30,7 +31,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
     pageBytes: PAGE_BYTES,
     memoryBytes: qemu.memory.pageCount * PAGE_BYTES,
     machine: { type: 'simulated' },
-    launch: { args: [], sharedDisks: [], hasSharedRam: qemu.ram !== null },
+    launch: { hasSharedRam: qemu.ram !== null },
   };
   const guest = new QemuGuest({
     process,
@@ -86,7 +87,11 @@ function inspectorOf(
     readNeeds: (known, done) => ask(done, () => known),
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
     describeLaunch: (options, done) =>
-      runSteps(clock, describeDrives(guests, process, launch, options), done),
+      runSteps(
+        clock,
+        describeDrives(guests, process, { ...BARE_LAUNCH, ...launch }, options),
+        done,
+      ),
     checkSource: (_options, _isZeroCopy, done) =>
       ask(done, (answer) => throwIfAlreadyMigrating(name, parseMigrationInfo(answer))),
     checkLaunchUnchanged: (described, done) =>

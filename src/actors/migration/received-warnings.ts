@@ -1,22 +1,15 @@
 /** The source's view of what both hosts have remarked on a migration or a dry run. */
 import type { dwcp } from '#wire';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
-import {
-  combinedWarnings,
-  sanitizeWarnings,
-  unmetRequirementError,
-} from '../../protocols/migration/warnings.ts';
-import type { DwcpError } from '../../util/errors.ts';
+import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 
 export class ReceivedWarnings {
-  readonly #launchConfig: Readonly<Record<string, unknown>>;
-  readonly #destinationHost: string;
+  readonly #sourceWarnings: readonly string[];
   /** Null until the destination has answered. */
   #destinationWarnings: MigrationWarnings | null = null;
 
-  constructor(launchJson: string, to: string) {
-    this.#launchConfig = JSON.parse(launchJson);
-    this.#destinationHost = to;
+  constructor(launchJson: string) {
+    this.#sourceWarnings = sanitizeWarnings(JSON.parse(launchJson)).warnings;
   }
 
   /** Each of the destination's reports replaces the one before. Returns the new warnings. */
@@ -30,22 +23,10 @@ export class ReceivedWarnings {
   }
 
   get warnings(): readonly string[] {
-    return combinedWarnings(this.#launchConfig, this.#destinationWarnings, this.#destinationHost);
+    return [...new Set([...this.#sourceWarnings, ...(this.#destinationWarnings?.warnings ?? [])])];
   }
 
   get notes(): readonly string[] {
     return this.#destinationWarnings?.notes ?? [];
-  }
-
-  get honoured(): readonly string[] {
-    return this.#destinationWarnings?.honoured ?? [];
-  }
-
-  get refusal(): DwcpError | null {
-    return unmetRequirementError(
-      this.#launchConfig,
-      this.#destinationWarnings ?? sanitizeWarnings(null),
-      this.#destinationHost,
-    );
   }
 }

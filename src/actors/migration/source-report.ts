@@ -60,7 +60,7 @@ export class SourceReportBuilder {
     this.#options = options;
     this.#machine = machine;
     this.#startedAtUs = nowUs;
-    this.receivedWarnings = new ReceivedWarnings(options.parameters.launchJson, options.to);
+    this.receivedWarnings = new ReceivedWarnings(options.parameters.launchJson);
   }
 
   onOpened(outgoing: OutgoingMigration): void {

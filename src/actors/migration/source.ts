@@ -407,12 +407,9 @@ export class SourceSession {
     if (guest === null || link === null) {
       return context.effect(() => onOpened(failed(linkDownError(this.#options.to))));
     }
-    const { refusal, honoured } = this.#report.receivedWarnings;
-    if (refusal !== null) return context.effect(() => onOpened(failed(refusal)));
     const options = {
       ...buildOutgoingOptions(this.#options, parameters),
       ...negotiatedOptions,
-      honoured,
       link: link.bulk,
       onWritten: () => void onWritten(),
       onFailure: (error: DwcpError) => void onFailure(error),

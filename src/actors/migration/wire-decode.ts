@@ -213,7 +213,6 @@ function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
   }
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
   const digestKeyFields = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
-  const held = reply.canRecheck ? ({ canRecheck: true } as const) : {};
   const digestRunCapabilities = {
     ...(reply.takesDigestRuns && ({ takesDigestRuns: true } as const)),
     ...(reply.takesDiskRuns && ({ takesDiskRuns: true } as const)),
@@ -223,7 +222,6 @@ function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
     outcome: succeeded(endpoint),
     ...digestKeyFields,
     ...digestRunCapabilities,
-    ...held,
   };
 }
 

@@ -2,6 +2,7 @@
 
 import { dwcp } from '#wire';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
+import { HONOURED_FOR_0_3_0, PREPARE_REPLY_FOR_0_3_0 } from '../../protocols/compat/migration.ts';
 import type {
   MigrationMessage,
   MigrationParameters,
@@ -39,9 +40,14 @@ export function attachWarningsToReply(
   migrationWarnings: MigrationWarnings | null,
 ): void {
   const message = envelope.prepareReply ?? envelope.started ?? envelope.resumed;
-  if (!message || migrationWarnings === null) return;
-  const { warnings, notes, honoured } = migrationWarnings;
-  message.remarks = { warnings: [...warnings], notes: [...notes], honoured: [...honoured] };
+  const isAccepted = envelope.prepareReply && !envelope.prepareReply.errorCode;
+  if (!message || (migrationWarnings === null && !isAccepted)) return;
+  const { warnings = [], notes = [] } = migrationWarnings ?? {};
+  message.remarks = {
+    warnings: [...warnings],
+    notes: [...notes],
+    honoured: [...HONOURED_FOR_0_3_0],
+  };
 }
 
 function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
@@ -50,7 +56,7 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
       return { prepareRequest: encodeParameters(message.parameters) };
     }
     case 'prepareReply': {
-      const { outcome, usesDigestKey = false, canRecheck = null } = message;
+      const { outcome, usesDigestKey = false } = message;
       const { takesDigestRuns = null, takesDiskRuns = null } = message;
       const digestRunCapabilities = { takesDigestRuns, takesDiskRuns };
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
@@ -61,7 +67,7 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
           endpointJson,
           usesDigestKey,
           ...digestRunCapabilities,
-          canRecheck,
+          ...PREPARE_REPLY_FOR_0_3_0,
         },
       };
     }

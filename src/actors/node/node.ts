@@ -303,7 +303,7 @@ export class NodeState {
     context: NodeContext,
   ): void {
     const name = this.#sessions.get(migrationId)?.guestName;
-    // A source of an older release does not wait, and its user may need the VM's own settings next.
+    // The migration may end within the head start, and its user may need the VM's own settings next.
     if (name !== undefined) this.#guests.receive({ type: 'headStartOver', name }, context);
     if (!outcome.ok || outcome.value.type !== 'refused') return;
     const { error, lostEpoch } = outcome.value;

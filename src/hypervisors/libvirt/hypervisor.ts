@@ -29,7 +29,6 @@ import { buildDomainReference, Domain } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { type AdmittedDomain, prepareDomain, refuseIfDomainActive } from './incoming.ts';
 import { endJob, updateRecord } from './job.ts';
-import { withMetadataSupportConfirmed } from './metadata.ts';
 import { DomainOrphans } from './orphans.ts';
 import { QEMU_DEFAULT_DOWNTIME_MS } from './outgoing.ts';
 import { validateSnapshots } from './snapshots.ts';
@@ -158,8 +157,7 @@ export class LibvirtHypervisor implements Hypervisor {
   *#check(description: GuestDescription): Steps<MigrationWarnings | null> {
     const { live, definition } = this.#admitIncomingXml(description);
     yield* validateSnapshots(this.#host, description);
-    const ram = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
-    const warnings = withMetadataSupportConfirmed(ram.warnings, description);
+    const { warnings } = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
     const admissionWarnings = yield* checkHostNeedsAtArrival(
       this.#host,
       live,

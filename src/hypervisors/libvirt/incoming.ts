@@ -48,7 +48,7 @@ import { uncopiedFiles } from './disks/uncopied-files.ts';
 import { buildDomainReference, Domain } from './domain.ts';
 import { DomainGuest } from './guest.ts';
 import { endAllJobs, endJob, MigrationJob } from './job.ts';
-import { applyReceivedMetadata, withMetadataSupportConfirmed } from './metadata.ts';
+import { applyReceivedMetadata } from './metadata.ts';
 import { jobLostError } from './run-state.ts';
 
 const QEMU_EXIT_POLL_INTERVAL_US = 200_000;
@@ -125,7 +125,7 @@ export function* prepareDomain(
       memory,
       cookie: cookieText(replyCookie),
       files: uncopiedFiles(liveDomain, options.description),
-      warnings: withMetadataSupportConfirmed(warnings, options.description),
+      warnings,
     });
   } catch (error) {
     memory?.close();

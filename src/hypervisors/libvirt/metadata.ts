@@ -2,7 +2,6 @@
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost, SwitchPortData } from '../../ports/libvirt/host.ts';
-import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { readDomainLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
 import { checkSnapshotSurvivesCopy, memoryFileOf } from '../../protocols/libvirt/snapshots.ts';
@@ -10,8 +9,6 @@ import { WarningCollector } from '../../protocols/migration/warnings.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 import { packSnapshots } from './snapshots.ts';
-
-const METADATA_KEYS = ['snapshots', 'checkpoints', 'portData'];
 
 /** Returns the keys to add to the launch data. `copiedDiskNames` are the names of the disks that are copied. */
 export function* metadataLaunchFields(
@@ -28,11 +25,6 @@ export function* metadataLaunchFields(
         `snapshot "${snapshot.name}" needs ${file}, which is neither copied nor declared shared`,
       );
   }
-  const kinds = new Set(snapshots.map(({ kind }) => kind));
-  if (kinds.has('snapshot'))
-    warnings.expectDestinationSupport('snapshots', 'its snapshots', 'refuse');
-  if (kinds.has('checkpoint'))
-    warnings.expectDestinationSupport('checkpoints', 'its checkpoints', 'warn');
   const portData = yield* portDataOf(host, id.uuid, warnings);
   return { snapshots: packSnapshots(snapshots), portData, ...warnings.fieldsForLaunchData };
 }
@@ -46,7 +38,6 @@ function* portDataOf(
   const read = yield* tryCall<SwitchPortData>((done) => switchPorts.read(uuid, done));
   if (!read.ok) warnings.warn(`any Open vSwitch port data stays behind: ${read.error.message}`);
   if (!read.ok || Object.keys(read.value).length === 0) return undefined;
-  warnings.expectDestinationSupport('portData', 'its Open vSwitch port data', 'warn');
   return read.value;
 }
 
@@ -62,17 +53,4 @@ export function* applyReceivedMetadata(
   const { switchPorts } = host;
   const data = readPortData(description.launch);
   if (switchPorts && data) yield* call<void>((done) => switchPorts.write(uuid, data, done));
-}
-
-/** Tells the source that this release takes the metadata. */
-export function withMetadataSupportConfirmed(
-  warnings: MigrationWarnings,
-  { launch }: GuestDescription,
-): MigrationWarnings {
-  const collector = new WarningCollector();
-  collector.confirmSupportedRequirements(launch, METADATA_KEYS);
-  return {
-    ...warnings,
-    honoured: [...warnings.honoured, ...(collector.warningsForSource?.honoured ?? [])],
-  };
 }

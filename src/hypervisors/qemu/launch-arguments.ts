@@ -25,7 +25,7 @@ const PER_PROCESS_OPTIONS: ReadonlySet<string> = new Set([
 
 /**
  * Per-process options that are translated instead of dropped. `-no-shutdown` must move with the VM,
- * and older dwcp releases accept it from a peer only in its `-action` spelling.
+ * and a destination accepts it from a peer only in its `-action` spelling.
  */
 const PORTABLE_OPTION_BY_NAME: ReadonlyMap<string, CommandOption> = new Map([
   ['no-shutdown', { name: 'action', value: 'shutdown=pause' }],

@@ -9,7 +9,6 @@ import { z } from 'zod';
 import { expandShortSymlink } from '../short-path.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
-import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
@@ -71,12 +70,6 @@ function monitorSocketPathOf(
 
 function isQmpMonitorOption(option: CommandOption): boolean {
   return chardevMonitorOf(option)?.isControl ?? option.name !== 'monitor';
-}
-
-/** Validates a peer's list of monitors. A malformed list yields no monitors. */
-export function asMonitors(value: unknown): readonly Monitor[] {
-  const checked = monitorsSchema.safeParse(value ?? [], JITLESS_PARSE_OPTIONS);
-  return checked.success ? checked.data : [];
 }
 
 /**

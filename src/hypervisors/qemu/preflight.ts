@@ -46,8 +46,7 @@ export async function describeMachine(
   ]);
   return {
     memoryBytes: memory['base-memory'],
-    // QEMU reports `qom-type` only from 10.1 on. Older dwcp releases compare this string exactly,
-    // so keep the `undefined`.
-    machine: { machine: type, cpu: `${cpus[0]?.['qom-type']} x ${cpus.length}` },
+    // QEMU reports `qom-type` only from 10.1 on.
+    machine: { machine: type, cpu: cpus[0]?.['qom-type'] ?? '' },
   };
 }

@@ -98,7 +98,7 @@ export function deviceIdOf(path: string): string {
   return /^\/machine\/peripheral\/([^/]+)/.exec(path)?.[1] ?? path;
 }
 
-const schema: z.ZodType<LiveVmDefinition> = z.object({
+export const definitionSchema: z.ZodType<LiveVmDefinition> = z.object({
   machine: z.string(),
   cpuModel: z.string(),
   cpuCount: z.number(),
@@ -126,7 +126,7 @@ const schema: z.ZodType<LiveVmDefinition> = z.object({
 
 /** Validates a definition from a peer. Null when the value is malformed. */
 export function asDefinition(value: unknown): LiveVmDefinition | null {
-  const checked = schema.safeParse(value, JITLESS_PARSE_OPTIONS);
+  const checked = definitionSchema.safeParse(value, JITLESS_PARSE_OPTIONS);
   return checked.success ? checked.data : null;
 }
 

@@ -17,13 +17,13 @@ import type {
   DiskParameters,
   OutgoingDisk,
 } from '../../ports/vmm/disk-parameters.ts';
+import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   BACKING_FILES_MAX,
   COPIED_FORMATS,
   DISK_BYTES_MAX,
 } from '../../protocols/vmm/disks/copied-disks.ts';
-import { DwcpError } from '../../util/errors.ts';
 import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
 
 export const NO_DISKS: DiskParameters = { copied: [], shared: [] };
@@ -83,19 +83,12 @@ export function readDiskParameters({
   const comparisonKeyOf = (all: readonly DiskDescription[]): string =>
     JSON.stringify(all.map(pickDiskDescription));
   if (data !== undefined && comparisonKeyOf(data.copied) === comparisonKeyOf(disks)) return data;
-  throw new DwcpError(
-    'ERR_DWCP_PROTOCOL',
-    'the source sent an invalid description of the disks of the VM',
-    {
-      hint: 'Run the same release of dwcp on both hosts.',
-    },
-  );
+  throw protocolViolation('the source sent an invalid description of the disks of the VM');
 }
 
 /**
  * Reads the destination's answer (offer) for each copied disk: where it will store the disk, and
- * what that image already contains. Throws if the destination runs an older release, which sends no
- * offers and has not checked the shared disks either.
+ * what that image already contains. Throws `ERR_DWCP_PROTOCOL` if the answer is malformed.
  */
 export function readDiskOffers(
   endpoint: IncomingEndpoint,
@@ -107,9 +100,7 @@ export function readDiskOffers(
     .length(diskParameters.copied.length)
     .safeParse(endpoint['disks']);
   if (data !== undefined) return data;
-  throw new DwcpError('ERR_DWCP_FEATURE', 'the destination does not support disk migration', {
-    hint: 'Upgrade dwcp on the destination.',
-  });
+  throw protocolViolation('the destination sent an invalid answer about the disks of the VM');
 }
 
 /**

@@ -10,8 +10,6 @@ export interface StreamSourceOptions {
   readonly mayPostcopy?: boolean;
   /** The link's current bandwidth limit in bytes per second. 0 or absent is unlimited. */
   readonly maxBandwidth?: () => number;
-  /** The source's expectations that the destination has confirmed. Absent means none. */
-  readonly honoured?: readonly string[];
   /** Why the previous attempt at this migration failed with `StartOverError`, if it did. */
   readonly startOverReason?: string;
   /**

@@ -92,10 +92,7 @@ export interface MigrationParameters {
   readonly digestKey?: string;
   /** The disks that move with the VM; absent: none. */
   readonly disks?: readonly DiskDescription[];
-  /**
-   * The source waits for a cutover. A destination of an older release ignores this, and sees a
-   * migration with many rounds.
-   */
+  /** The source waits for a cutover. */
   readonly isHeld?: true;
   /** When a held migration cuts over by itself, in milliseconds since 1970. */
   readonly cutoverAt?: number;
@@ -117,8 +114,6 @@ export type MigrationMessage =
        */
       readonly takesDigestRuns?: true;
       readonly takesDiskRuns?: true;
-      /** The destination of a held migration answers `recheck`. An older release does not. */
-      readonly canRecheck?: true;
     }
   | {
       readonly type: 'roundDone';

@@ -1,7 +1,6 @@
 /**
  * How the source wants to send the VM's RAM: copied by dwcp itself (`direct`), or in QEMU's
- * migration stream (`stream`). It is sent in the field `memory` of the VM's launch description, a
- * name that older releases rely on.
+ * migration stream (`stream`). It is sent in the field `memory` of the VM's launch description.
  */
 import type { GuestDescription, MemoryPath } from '../../ports/hypervisor.ts';
 
@@ -11,9 +10,7 @@ export function dataPathLaunchField(path: DataPathName): GuestDescription['launc
   return { memory: path };
 }
 
-/**
- * Returns how the source wants to send the VM's RAM, or null if it does not say (an older release).
- */
+/** Returns how the source wants to send the VM's RAM. Null if `launch` describes no migration. */
 export function readOfferedDataPath({ memory }: GuestDescription['launch']): DataPathName | null {
   return memory === 'direct' || memory === 'stream' ? memory : null;
 }

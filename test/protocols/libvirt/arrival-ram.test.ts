@@ -25,6 +25,14 @@ const OFFER: DestinationRamOffer = {
   ...tmpfs(GIB),
 };
 
+const PRIVATE_RAM: RamParameters = {
+  ramLayout: null,
+  gainsSharedRam: false,
+  declinesSharedRam: false,
+  isMerged: false,
+  isNesting: false,
+};
+
 type Case = Partial<DestinationRamOffer & RamParameters & Record<'live' | 'definition', string>>;
 
 function domain(body = ''): XmlElement {
@@ -35,7 +43,7 @@ function outcome(given: Case): string {
   const { liveDomain, sharedRamChange, reason } = chooseArrivalRam({
     liveDomain: domain(given.live),
     definition: domain(given.definition),
-    source: readRamParameters({ isMerged: false, ...given }),
+    source: readRamParameters({ ...PRIVATE_RAM, ...given }),
     destination: { ...OFFER, ...given },
   });
   assert.equal(usesBackingDirectory(liveDomain), reason === null);
@@ -62,7 +70,6 @@ test('an incoming domain is given shared RAM by default, and each exception repo
     [{ live: "<devices><hostdev type='pci'/></devices>" }, /bypassing QEMU/],
     [{ live: '<devices><shmem/></devices>' }, /shmem/],
     [{ isMerged: true }, /KSM/],
-    [{ isMerged: null }, /a release before 0\.3\.0/],
     [{ canTrackWrites: false }, /Linux 6.7/],
     [{ freeMemoryBytes: GIB - 1 }, /memory has/],
   ] as const) {
@@ -71,7 +78,7 @@ test('an incoming domain is given shared RAM by default, and each exception repo
 });
 
 test('shared RAM that was added to a domain is dropped if it would make the migration fail', () => {
-  assert.equal(outcome({ ...GAINED, canTrackWrites: false, isMerged: null }), 'keeps');
+  assert.equal(outcome({ ...GAINED, canTrackWrites: false }), 'keeps');
   for (const [given, reason] of NEITHER_GAINS_NOR_KEEPS)
     assert.match(outcome({ ...GAINED, ...given }), reason);
 });
@@ -104,7 +111,7 @@ test('the RAM of an incoming domain whose QEMU is starting counts against free s
     memoryBytes: GIB,
     pageBytes: 4096,
     machine: {},
-    launch: { isMerged: false },
+    launch: { ...PRIVATE_RAM },
   });
   const starting = (name: string) =>
     arrivals.withReservedRam(admitted, described(name), () => call(() => {}));
@@ -127,4 +134,11 @@ test('the host-wide KSM count is used only if the kernel reports none for the pr
   assert.equal(merged({ pages_sharing: '9\n', ksm_merging_pages: '0\n' }), false);
   assert.equal(merged({ ksm_merging_pages: '2\n' }), true);
   assert.equal(merged({ ksm_merging_pages: '0\n', ksm_stat: 'ksm_zero_pages 7\n' }), true);
+});
+
+test("a description of a domain's RAM that lacks a part is refused", () => {
+  for (const part of Object.keys(PRIVATE_RAM)) {
+    const read = () => readRamParameters({ ...PRIVATE_RAM, [part]: undefined });
+    assert.throws(read, { code: 'ERR_DWCP_PROTOCOL' }, part);
+  }
 });

@@ -112,10 +112,9 @@ export class DryRuns {
     // connections that carry memory have a problem, such as a firewall that blocks their port.
     const linkProblem = this.#nodeOptions.view.linkProblemByPeer.get(peer);
     if (linkProblem !== undefined) return this.#end(run, failed(linkProblem), context);
-    const receivedWarnings = new ReceivedWarnings(run.sourceCheck.parameters.launchJson, peer);
+    const receivedWarnings = new ReceivedWarnings(run.sourceCheck.parameters.launchJson);
     receivedWarnings.receiveReport(envelope);
-    const { refusal, warnings, notes } = receivedWarnings;
-    if (refusal !== null) return this.#end(run, failed(refusal), context);
+    const { warnings, notes } = receivedWarnings;
     const wouldWait = outcome.value['isFull'] === true || this.#dependencies.admission.isFull();
     const diskSpace = diskSpaceSchema.safeParse(outcome.value['diskSpace']).data;
     const advisories = {
@@ -285,10 +284,7 @@ function dryRunTimeoutError({ guestName, options, sourceCheck }: DryRun): DwcpEr
   const [unresponsiveVmOrHost, hint] =
     sourceCheck === null
       ? [guestName, 'See the state of the VM with: dwcp vm list']
-      : [
-          options.to,
-          'Its agent may be busy, or run release 0.1.0, which does not support --check. The migration itself may still work.',
-        ];
+      : [options.to, 'Its agent may be busy. The migration itself may still work.'];
   return new DwcpError(
     'ERR_DWCP_TIMEOUT',
     `"${unresponsiveVmOrHost}" did not answer the check (migrate --check) in time`,

@@ -54,7 +54,6 @@ export class IncomingRamAllocator {
     const warnings = {
       warnings: [],
       notes: note === null ? [] : [note],
-      honoured: [],
       ...(fallsBackToStream && { streamReason: 'its RAM is not shared at the destination' }),
     };
     return { ...chosen, warnings };

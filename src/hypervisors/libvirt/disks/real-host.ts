@@ -69,7 +69,6 @@ const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
         pid,
         lost: lostFiles,
       };
-      // Every release that knows domains compares these files, so no expectation is passed on.
       return await describeNamedFiles(
         { ...source, sharedDisks: declared, disks: parameters },
         new WarningCollector(),

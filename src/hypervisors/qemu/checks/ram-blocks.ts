@@ -14,20 +14,12 @@ export type RamBlockSizes = Readonly<Record<string, number>>;
 const RAM_BLOCKS_MAX = 256;
 /** ACPI tables, which the destination resizes as it loads them. */
 const RESIZABLE_BLOCK_PREFIX = '/rom@etc/';
-const schema = z.record(z.string(), z.number());
+export const ramBlocksSchema: z.ZodType<RamBlockSizes> = z.record(z.string(), z.number());
 
 export async function readRamBlocks(qmp: QmpClient): Promise<RamBlockSizes> {
   const sizes = (await listRamBlocks(qmp)).map(({ name, sizeBytes }) => [name, sizeBytes] as const);
   const fixedSizeBlocks = sizes.filter(([name]) => !name.startsWith(RESIZABLE_BLOCK_PREFIX));
   return Object.fromEntries(fixedSizeBlocks.slice(0, RAM_BLOCKS_MAX));
-}
-
-/**
- * Validates the RAM block sizes sent by a source. Empty if they are malformed, or if the source
- * runs an older release that sends none.
- */
-export function asRamBlocks(value: unknown): RamBlockSizes {
-  return schema.safeParse(value).data ?? {};
 }
 
 /**

@@ -1,6 +1,5 @@
 /** What limits a QEMU on its host: its account, its root directory and its sandbox. */
 import { z } from 'zod';
-import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { commandLine, linkTargetOf } from '../../vmm/find-process.ts';
@@ -10,12 +9,10 @@ import {
   accountOf,
   accountSchema,
   effectiveIdsOf,
-  formatNamedId,
 } from '../../vmm/host/account.ts';
-import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
 export interface Confinement {
-  /** Null for root, and if the source is of a release that does not tell. */
+  /** Null for root. */
   readonly account: Account | null;
   /** The account is that of the source's agent, whose number may differ between hosts. */
   readonly isAgentsAccount: boolean;
@@ -27,15 +24,7 @@ export interface Confinement {
   readonly deniesElevation: boolean;
 }
 
-export const UNCONFINED: Confinement = {
-  account: null,
-  isAgentsAccount: false,
-  root: null,
-  deniesResourceControl: false,
-  deniesElevation: false,
-};
-
-const schema: z.ZodType<Confinement> = z.object({
+export const confinementSchema: z.ZodType<Confinement> = z.object({
   account: accountSchema.nullable(),
   isAgentsAccount: z.boolean(),
   root: z
@@ -82,37 +71,6 @@ export async function resolveConfinement(
     });
   }
   return { ...requested, account: account?.user.id === 0 ? null : account, isAgentsAccount: false };
-}
-
-/** Validates a peer's description. A malformed one is refused, because ignoring it would mean root. */
-export function asConfinement(value: unknown): Confinement {
-  const checked = schema.safeParse(value ?? UNCONFINED, JITLESS_PARSE_OPTIONS);
-  if (checked.success) return checked.data;
-  throw new DwcpError('ERR_DWCP_PROTOCOL', "the source's description of QEMU's user is malformed", {
-    hint: 'Install the same release of dwcp on both hosts, then migrate again.',
-  });
-}
-
-/** An older destination would ignore the confinement, and run QEMU as its agent's user. */
-export function expectConfinementSupport(
-  confinement: Confinement,
-  warnings: WarningCollector,
-): void {
-  const { account, isAgentsAccount, root, deniesResourceControl } = confinement;
-  if (account !== null && !isAgentsAccount) {
-    warnings.expectDestinationSupport(
-      'confinement',
-      `its user ${formatNamedId(account.user)}`,
-      'refuse',
-    );
-  }
-  if (root !== null) warnings.expectDestinationSupport('confinement', 'its chroot', 'refuse');
-  if (deniesResourceControl)
-    warnings.expectDestinationSupport('confinement', 'resourcecontrol=deny', 'warn');
-  if (account !== null && isAgentsAccount) {
-    const what = `its user ${formatNamedId(account.user)} unless both agents run as that user`;
-    warnings.expectDestinationSupport('confinement', what, 'warn');
-  }
 }
 
 export function withoutConfinement(args: readonly string[]): readonly string[] {

@@ -3,7 +3,6 @@
  * with only a warning, and `host` and `max` differ from host to host.
  */
 import { z } from 'zod';
-import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface GuestCpu {
@@ -42,18 +41,13 @@ const TOPOLOGY_FEATURES: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
 const FEATURES_MAX = 2048;
 
 const cpuNameSchema = z.string().regex(/^\w[\w.-]{0,63}$/);
-const schema: z.ZodType<GuestCpu> = z.object({
+export const guestCpuSchema: z.ZodType<GuestCpu> = z.object({
   model: cpuNameSchema,
   type: z.string(),
   features: z.array(cpuNameSchema).max(FEATURES_MAX),
   identity: z.record(z.string(), z.union([z.string().regex(/^[^\0]{0,64}$/), z.number()])),
   hostAddressBits: z.number().int().min(32).max(64).nullable(),
 });
-
-/** Validates a peer's CPU. Null when it is malformed, or when the peer is of an earlier release and sends none. */
-export function asGuestCpu(value: unknown): GuestCpu | null {
-  return schema.safeParse(value, JITLESS_PARSE_OPTIONS).data ?? null;
-}
 
 /**
  * Reads the CPU that a running guest sees, or returns null if the guest is not x86. QEMU's model

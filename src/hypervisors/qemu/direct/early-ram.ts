@@ -19,7 +19,7 @@ const RAM_WRITING_ARG_PATTERN = /\bloader\b/;
 let hasQemuTouchedRam = false;
 
 function qemuStartLeavesRamZeroed({ vm, args }: DestinationParameters): boolean {
-  const isPc = vm?.machine.startsWith('pc-') === true;
+  const isPc = vm.machine.startsWith('pc-');
   return isPc && !hasQemuTouchedRam && !args.some((arg) => RAM_WRITING_ARG_PATTERN.test(arg));
 }
 
@@ -40,7 +40,6 @@ export function mayFillRamBeforeStart(
   // Whether this host has the VM's user shows only at the start, and must be known before any page.
   const needsNoAccountCheck = parameters.confinement.account === null;
   return (
-    parameters.awaitsStart &&
     needsNoAccountCheck &&
     isRamUntouchedAtStart &&
     totalSizeBytes(files) >= EARLY_FILL_RAM_BYTES_MIN

@@ -20,7 +20,6 @@ import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vm
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import type { Account } from '../../vmm/host/account.ts';
-import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 
 export interface Permissions {
   readonly uid: number;
@@ -37,7 +36,7 @@ export interface FileOwnershipPolicy {
   readonly account: Account | null;
 }
 
-const schema = z.record(
+export const permissionsSchema: z.ZodType<SourcePermissions> = z.record(
   z.string(),
   z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
 );
@@ -57,11 +56,6 @@ export function permissionsOf(paths: readonly string[]): SourcePermissions {
     permissionsByPath[path] = { uid, gid, mode: mode & 0o777 };
   }
   return permissionsByPath;
-}
-
-/** Validates a peer's description. A malformed one counts as none. */
-export function asPermissions(value: unknown): SourcePermissions {
-  return schema.safeParse(value, JITLESS_PARSE_OPTIONS).data ?? {};
 }
 
 /** Whether `path` lies below an allowed directory, after all symbolic links are followed. */

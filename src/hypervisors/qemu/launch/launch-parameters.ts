@@ -4,13 +4,14 @@
  */
 
 import { resolve } from 'node:path';
+import { QEMU_LAUNCH_FOR_0_3_0 } from '../../../protocols/compat/migration.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
-import { confinementOf, expectConfinementSupport } from '../confinement/confinement.ts';
+import { confinementOf } from '../confinement/confinement.ts';
 import { withCurrentVncEndpoints } from '../consoles/listening.ts';
 import { passwordWarnings } from '../consoles/passwords.ts';
 import { filesCreatedByQemu } from '../host-files/created-files.ts';
@@ -61,7 +62,6 @@ export async function describeLaunch(
     warnings,
   });
   const confinement = await confinementOf(pid);
-  expectConfinementSupport(confinement, warnings);
   const pidFile = pidFileOf(pid) ?? recordedPidFile;
   const files = [
     ...filesCreatedByQemu(args),
@@ -83,7 +83,7 @@ export async function describeLaunch(
       files.flatMap((file) => (file ? resolve(workingDirectory, file) : [])),
     ),
     ramBlocks,
-    awaitsStart: true,
+    ...QEMU_LAUNCH_FOR_0_3_0,
     ...(mayWriteExternalStorage(args) && { hasWritableDisks: true }),
   };
 }

@@ -152,44 +152,19 @@ export const attachmentSchema: z.ZodType<TapAttachment> = z.object({
   extras: z.array(z.object({ kind: text, value: text })).max(TAP_EXTRAS_MAX),
 });
 
-/** All that releases before 0.2.0 send and understand of a tap. */
-export interface LegacyTapDescription {
-  readonly id: string;
-  readonly isUp: boolean;
-  readonly bridge: string | null;
-}
-
-const legacyTapSchema = z
-  .object({ id: text, isUp: z.boolean(), bridge: interfaceNameSchema.nullable() })
-  .transform(({ id, isUp, bridge }): TapAttachment => {
-    return {
-      ...unconnectedAttachment(id),
-      isUp,
-      bridge: bridge === null ? null : defaultBridgePort(bridge),
-    };
-  });
-
-export function legacyTapDescriptionOf({ id, isUp, bridge }: TapAttachment): LegacyTapDescription {
-  return { id, isUp, bridge: bridge?.name ?? null };
-}
-
-/** The taps that a source describes, or null if it describes none. Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
+/** The taps that a source describes. Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
 export function parseAttachments(
   launch: Readonly<Record<string, unknown>>,
-): readonly TapAttachment[] | null {
-  const { attachments, taps } = launch;
-  if (attachments === undefined && taps === undefined) return null;
-  const schema: z.ZodType<TapAttachment> =
-    attachments === undefined ? legacyTapSchema : attachmentSchema;
+): readonly TapAttachment[] {
   const checked = z
-    .array(schema)
+    .array(attachmentSchema)
     .max(TAPS_MAX)
-    .safeParse(attachments ?? taps, JITLESS_PARSE_OPTIONS);
+    .safeParse(launch['attachments'], JITLESS_PARSE_OPTIONS);
   if (checked.success) return checked.data;
   const where = checked.error.issues[0]?.path.join('.');
   const what = `the destination does not accept the description of the VM's taps, at ${where}`;
   throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
-    hint: 'Run the same release on both hosts, and name interfaces with letters, digits, ".", "-" and "_".',
+    hint: 'Name interfaces with letters, digits, ".", "-" and "_".',
   });
 }
 

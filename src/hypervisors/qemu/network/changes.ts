@@ -45,7 +45,7 @@ export function checkTapsInSysfs(vm: string, launch: LaunchData): void {
 function attachmentsWithTapName(launch: LaunchData): readonly TapAttachment[] {
   const { attachments } = launch;
   if (!Array.isArray(attachments) || attachments.length === 0) return [];
-  return (parseAttachments(launch) ?? []).filter(({ name }) => name !== null);
+  return parseAttachments(launch).filter(({ name }) => name !== null);
 }
 
 function tapChangedError(vm: string, { id, name }: TapAttachment): DwcpError {

@@ -51,7 +51,6 @@ import {
 } from '../launch/launch-parameters.ts';
 import { readNetworkBackends, tapsInCreationOrder } from '../launch/networks.ts';
 import { withSharedRam } from '../launch/shared-ram.ts';
-import { legacyTapDescriptionOf } from '../network/attachment.ts';
 import { checkTapsInSysfs } from '../network/changes.ts';
 import { readAttachments } from '../network/read-attachments.ts';
 import { warnAboutTaps } from '../network/source-warnings.ts';
@@ -133,8 +132,7 @@ export class RealQemuInspector implements QemuInspector {
         ),
       ]);
       warnAboutTaps(attachments, warnings);
-      const taps = attachments.map(legacyTapDescriptionOf);
-      return { launch: { ...launch, attachments, taps, ...warnings.fieldsForLaunchData }, disks };
+      return { launch: { ...launch, attachments, ...warnings.fieldsForLaunchData }, disks };
     }, done);
   }
 
@@ -166,11 +164,9 @@ export class RealQemuInspector implements QemuInspector {
       describeRunTimeState(runningVm(qmp, this.#pid, warnings), launch, disks.copied),
       describeNamedFiles({ ...inputs, workingDirectory: workingDirectoryOf(this.#pid) }, warnings),
     ]);
-    // Only an older destination reads this. It stalls on hanging storage, so it is no default.
-    const namesByKeptDisks = options.disks === 'auto';
     const args = options.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
     return {
-      launch: { ...launch, args, tpm, cpu, disks, namesByKeptDisks, ...files, ...runTimeState },
+      launch: { ...launch, args, tpm, cpu, disks, ...files, ...runTimeState },
       disks: disks.copied.map(pickDiskDescription),
     };
   }

@@ -31,37 +31,31 @@ export async function chooseBitmapsToMigrate(
 ): Promise<readonly CarriedBitmaps[]> {
   const { qmp, options, copied, mergedBackingFiles, warnings } = source;
   const [blocks, nodes] = await Promise.all([queryBlockDevices(qmp), queryBlockNodes(qmp)]);
-  const migratedBitmaps = nodes.flatMap(
-    ({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
-      const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
-      const isMergedBackingFile = block === undefined && mergedBackingFiles.includes(file);
-      const isCopied =
-        isMergedBackingFile || copied.some((d) => d.nodeName === node || d.file === file);
-      const alias =
-        block?.device || (isNamedInOptions(node, options) && !isMergedBackingFile ? node : '');
-      const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
-        if (name === undefined || isDwcpName(name) || (persistent && !isCopied)) return [];
-        const fitsInStream =
-          NODE_ALIAS_PATTERN.test(alias) && Buffer.byteLength(name) <= BITMAP_NAME_BYTES_MAX;
-        if (fitsInStream && !inconsistent && !(persistent && ro)) return [name];
-        const place = block === undefined ? file : `drive ${driveName(block)}`;
-        warnings.warn(
-          `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
-        );
-        return [];
-      });
-      const sentBitmaps = all.filter(({ name = '' }) => names.includes(name));
-      const bits = sentBitmaps.reduce(
-        (sum, bitmap) => sum + Math.ceil(image['virtual-size'] / bitmap.granularity),
-        0,
+  return nodes.flatMap(({ 'node-name': node, file, ro, image, 'dirty-bitmaps': all = [] }) => {
+    const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
+    const isMergedBackingFile = block === undefined && mergedBackingFiles.includes(file);
+    const isCopied =
+      isMergedBackingFile || copied.some((d) => d.nodeName === node || d.file === file);
+    const alias =
+      block?.device || (isNamedInOptions(node, options) && !isMergedBackingFile ? node : '');
+    const names = all.flatMap(({ name, persistent, inconsistent = false }) => {
+      if (name === undefined || isDwcpName(name) || (persistent && !isCopied)) return [];
+      const fitsInStream =
+        NODE_ALIAS_PATTERN.test(alias) && Buffer.byteLength(name) <= BITMAP_NAME_BYTES_MAX;
+      if (fitsInStream && !inconsistent && !(persistent && ro)) return [name];
+      const place = block === undefined ? file : `drive ${driveName(block)}`;
+      warnings.warn(
+        `dirty bitmap "${name}" of ${place} is left behind: make the next backup a full one`,
       );
-      return names.length === 0 ? [] : [{ node, alias, names, bits }];
-    },
-  );
-  const names = migratedBitmaps.flatMap((each) => each.names).join(', ');
-  if (migratedBitmaps.length > 0)
-    warnings.expectDestinationSupport('bitmaps', `its dirty bitmaps (${names})`, 'warn');
-  return migratedBitmaps;
+      return [];
+    });
+    const sentBitmaps = all.filter(({ name = '' }) => names.includes(name));
+    const bits = sentBitmaps.reduce(
+      (sum, bitmap) => sum + Math.ceil(image['virtual-size'] / bitmap.granularity),
+      0,
+    );
+    return names.length === 0 ? [] : [{ node, alias, names, bits }];
+  });
 }
 
 /** The destination's check. QEMU would drop all bitmaps over one unknown disk, and carry on. */

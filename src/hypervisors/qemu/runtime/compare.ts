@@ -11,7 +11,6 @@ import { readObjects } from './objects.ts';
 import {
   deviceSettings,
   driveIoSettings,
-  IO_LIMIT_LABEL,
   objectSettings,
   pciSlotSettings,
   type RunTimeSetting,
@@ -28,9 +27,8 @@ export type SourceSettings = readonly {
   readonly isVital?: boolean | undefined;
 }[];
 
-/** Null if the source runs an older release, which sends none. Throws if they are malformed. */
-export function asSourceSettings(value: unknown): SourceSettings | null {
-  if (value === undefined) return null;
+/** Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
+export function asSourceSettings(value: unknown): SourceSettings {
   const checked = schema.safeParse(value, JITLESS_PARSE_OPTIONS);
   if (checked.success) return checked.data;
   throw new DwcpError('ERR_DWCP_PROTOCOL', "the source sent the VM's settings in an unknown form", {
@@ -56,23 +54,8 @@ async function readSettings(qmp: QmpClient): Promise<readonly RunTimeSetting[]> 
 }
 
 /** The source's part. */
-export async function describeSettings(
-  qmp: QmpClient,
-  args: readonly string[],
-  warnings: WarningCollector,
-): Promise<SourceSettings> {
+export async function describeSettings(qmp: QmpClient): Promise<SourceSettings> {
   const settings = (await readSettings(qmp)).filter(differsFromDefault);
-  const names = settings.flatMap(({ name, set }) => (set === undefined ? [] : [name]));
-  // An older destination has what is on the command line, which may or may not be the same.
-  const hasIoLimitInArgs = args.some((arg) => /throttling|\b(?:iops|bps)/.test(arg));
-  const ioLimitName = hasIoLimitInArgs
-    ? undefined
-    : names.find((name) => name.startsWith(IO_LIMIT_LABEL));
-  const namesSummary = `${names.slice(0, 4).join(', ')}${names.length > 4 ? ' and more' : ''}`;
-  if (ioLimitName !== undefined)
-    warnings.expectDestinationSupport('settings', ioLimitName, 'refuse');
-  else if (names.length > 0)
-    warnings.expectDestinationSupport('settings', `any run-time change to ${namesSummary}`, 'warn');
   return settings.map(({ name, value, isVital }) => ({ name, value, ...(isVital && { isVital }) }));
 }
 

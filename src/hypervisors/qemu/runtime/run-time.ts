@@ -49,7 +49,7 @@ export async function describeRunTimeState(
   );
   const [watchedVmConfig, runTimeSettings, bitmaps] = await Promise.all([
     readWatchedVmConfig(qmp),
-    describeSettings(qmp, args, warnings),
+    describeSettings(qmp),
     chooseBitmapsToMigrate({ qmp, options, copied, mergedBackingFiles, warnings }),
     reportUnmigratedFeatures(source, vm.devices, options),
   ]);
@@ -66,8 +66,6 @@ export async function applyRunTimeState(
   warnings: WarningCollector,
   qmpSnapshot: QmpClient = qmp,
 ): Promise<void> {
-  const sourceSettings = asSourceSettings(launch['runTime']);
-  if (sourceSettings !== null)
-    await applySourceSettings(qmp, sourceSettings, warnings, qmpSnapshot);
+  await applySourceSettings(qmp, asSourceSettings(launch['runTime']), warnings, qmpSnapshot);
   await checkBitmapDisks(qmp, parseCarriedBitmaps(launch));
 }

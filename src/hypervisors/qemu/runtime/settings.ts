@@ -22,7 +22,6 @@ export interface RunTimeSetting {
   readonly set?: (value: unknown) => QmpCommand;
 }
 
-export const IO_LIMIT_LABEL = 'the I/O limit';
 const IO_RATE_KEYS = ['bps', 'bps_rd', 'bps_wr', 'iops', 'iops_rd', 'iops_wr'];
 const NO_IO_LIMITS = Object.fromEntries(IO_RATE_KEYS.map((rate) => [rate, 0]));
 const IO_LIMIT_KEYS = [
@@ -61,7 +60,7 @@ export function driveIoSettings(blocks: readonly QmpBlockInfo[]): readonly RunTi
       command('block_set_io_throttle', { ...NO_IO_LIMITS, ...pickIoLimits(limits), ...target });
     return [
       {
-        name: `${IO_LIMIT_LABEL} ${driveSuffix}`,
+        name: `the I/O limit ${driveSuffix}`,
         value: pickIoLimits(inserted),
         unset: {},
         isVital: true,

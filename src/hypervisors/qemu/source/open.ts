@@ -8,7 +8,6 @@ import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { RamDigestsWithCoverage, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
-  type CarriedBitmaps,
   enableBitmapMigration,
   parseCarriedBitmaps,
 } from '../../../protocols/qemu/source/carried-bitmaps.ts';
@@ -78,11 +77,6 @@ function hasDisks({ disks = [] }: OutgoingOptions): boolean {
   return disks.length > 0;
 }
 
-/** A destination that has not confirmed the bitmaps has not checked that it can take them. */
-function confirmedBitmapsOf({ launch, honoured = [] }: OutgoingOptions): readonly CarriedBitmaps[] {
-  return honoured.includes('bitmaps') ? parseCarriedBitmaps(launch) : [];
-}
-
 function* openMemoryTransfer(
   vm: SourceVm,
   { settings, ...inspectedSource }: InspectedSource,
@@ -144,7 +138,7 @@ function* openStream(
     yield* qmpSequenceSteps(vm.process, prepareStreamMigration(settings, features));
     yield* qmpSequenceSteps(
       vm.process,
-      enableBitmapMigration(settings, confirmedBitmapsOf(options), false),
+      enableBitmapMigration(settings, parseCarriedBitmaps(options.launch), false),
     );
     const dependencies = yield* checkAndRecordRunState(
       context,
@@ -189,7 +183,7 @@ function* openDirect(
     const mayRunNestedGuest = yield* nestedGuestCheck;
     yield* qmpSequenceSteps(
       process,
-      enableBitmapMigration(context.settings, confirmedBitmapsOf(context.options), true),
+      enableBitmapMigration(context.settings, parseCarriedBitmaps(context.options.launch), true),
     );
     dependencies = {
       ...(yield* checkAndRecordRunState(context, false)),
@@ -200,7 +194,7 @@ function* openDirect(
     throw error;
   }
   // With dirty bitmaps QEMU's limit no longer stands for a time, and may not be lowered.
-  const hasBitmaps = confirmedBitmapsOf(context.options).length > 0;
+  const hasBitmaps = parseCarriedBitmaps(context.options.launch).length > 0;
   const limits = hasBitmaps ? { maxDowntimeMs: UNLIMITED_DOWNTIME_MS } : context.options;
   return new DirectOutgoing(
     { ...dependencies, limits },

@@ -29,7 +29,6 @@ import { withAppendingOutputs } from '../host-files/created-files.ts';
 import {
   type DestinationParameters,
   requireSameDefinition,
-  requireSameMachine,
 } from '../launch/destination-parameters.ts';
 import { monitorArguments } from '../monitors.ts';
 import type { ArgsAndDescriptors } from '../network/vm-networks.ts';
@@ -84,7 +83,7 @@ export class DestinationQemu {
     this.#dependencies = dependencies;
   }
 
-  /** The drives of the QEMU that `start` returned. Empty if the source did not describe its own. */
+  /** The drives of the QEMU that `start` returned. */
   get drives(): readonly DriveDefinition[] {
     return this.#drives;
   }
@@ -98,17 +97,13 @@ export class DestinationQemu {
     const { pid } = guest.reference;
     refuseStaleDestinationImages(dataDir, pid);
     const [actualDefinition, blocks, cpu] = await Promise.all([
-      parameters.vm === null ? null : readDefinition(snapshot, workingDirectoryOf(pid)),
+      readDefinition(snapshot, workingDirectoryOf(pid)),
       readRamBlocks(snapshot),
       guest.cpu(),
       warnIfFirmwareDiffers(description.launch, this.#dependencies.warnings),
     ]);
-    if (parameters.vm === null || actualDefinition === null)
-      requireSameMachine(description, guest.description);
-    else {
-      requireSameDefinition(name, parameters.vm, actualDefinition);
-      this.#drives = actualDefinition.drives;
-    }
+    requireSameDefinition(name, parameters.vm, actualDefinition);
+    this.#drives = actualDefinition.drives;
     if (parameters.cpu !== null && cpu !== null)
       refuseMissingCpuFeatures(name, parameters.cpu, cpu);
     checkRamBlocks(name, parameters.ramBlocks, blocks);
@@ -204,7 +199,7 @@ export class DestinationQemu {
         args: withAppendingOutputs(argsAndDescriptors.args, workingDirectory),
         runDirectory,
         descriptors: argsAndDescriptors.descriptors,
-        writableImages: writableImageFiles(parameters.vm?.drives ?? []),
+        writableImages: writableImageFiles(parameters.vm.drives),
         mayPostcopy: this.#dependencies.mayPostcopy,
         filesCreatedAfterArrival: files.filesCreatedAfterArrival,
         onProgress: this.#dependencies.onProgress,

@@ -40,10 +40,7 @@ import {
 import { AgentOwnedRam } from '../direct/own-ram.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
 import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
-import {
-  type DestinationParameters,
-  SUPPORTED_SOURCE_EXPECTATIONS,
-} from '../launch/destination-parameters.ts';
+import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { DestinationQemu, type QemuHostSettings } from './destination.ts';
 import { admitAccountAndWarn, allowedPidAndMonitorFiles } from './host-needs.ts';
 import { killRunProcesses } from './managed.ts';
@@ -92,10 +89,6 @@ export class RealDestinationSlot implements DestinationSlot {
       files,
       warnings: this.#warnings,
     });
-    this.#warnings.confirmSupportedRequirements(
-      dependencies.description.launch,
-      SUPPORTED_SOURCE_EXPECTATIONS,
-    );
     this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRamOnQemuExit = ram.outlivesQemu;
     this.mayFillRamBeforeLaunch = mayFillRamBeforeStart(parameters, ram.files);

@@ -15,7 +15,7 @@ import { type QemuNeedingTpm, startSwtpm, swtpmBinary } from './start-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
 export interface TpmArrivalOptions extends QemuNeedingTpm {
-  /** Null if the source could not inspect its emulator, or runs an older release. */
+  /** Null if the source could not inspect its emulator. */
   readonly parameters: TpmParameters | null;
   /** The directory against which relative paths resolve. */
   readonly workingDirectory: string;

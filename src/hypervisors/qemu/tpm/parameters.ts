@@ -1,7 +1,11 @@
 /** What a source tells its destination about a VM's TPM. The state itself travels in QEMU's stream. */
 import { isAbsolute, normalize } from 'node:path';
 import { z } from 'zod';
-import { asPermissions, permissionsOf, type SourcePermissions } from '../host-files/directories.ts';
+import {
+  permissionsOf,
+  permissionsSchema,
+  type SourcePermissions,
+} from '../host-files/directories.ts';
 import { refusePassthroughTpm } from './arguments.ts';
 import { ENCRYPTION_KEY_OPTIONS, type SwtpmSettings } from './find-swtpm.ts';
 import { recordSwtpm, tpmStateOf } from './record.ts';
@@ -17,13 +21,13 @@ export interface TpmParameters extends SwtpmSettings {
   readonly permissions: SourcePermissions;
 }
 
-const schema: z.ZodType<TpmParameters> = z.object({
+export const tpmParametersSchema: z.ZodType<TpmParameters> = z.object({
   version: z.enum(TPM_VERSIONS),
   statePath: z.string().max(4096).refine(isNormalAbsolutePath).nullable(),
   identity: z.string().max(100).nullable(),
   keys: z.array(z.enum(ENCRYPTION_KEY_OPTIONS)).max(ENCRYPTION_KEY_OPTIONS.length).readonly(),
   handsOverLock: z.boolean(),
-  permissions: z.unknown().transform(asPermissions),
+  permissions: permissionsSchema,
 });
 
 /** Null if the VM has no TPM, or an emulator that dwcp cannot inspect. */
@@ -47,8 +51,4 @@ export function describeTpm(
     identity: state?.identity ?? null,
     permissions,
   };
-}
-
-export function asTpmParameters(value: unknown): TpmParameters | null {
-  return schema.safeParse(value).data ?? null;
 }

@@ -285,7 +285,7 @@ class IncomingPreparation {
   #createIncomingGuest(memory: IncomingRamReceiver): void {
     const disks = this.#openTargets;
     // Even when no disk is copied, reply with an empty `disks` list. It tells the source that this
-    // host has verified the shared disks, which an older release would not do.
+    // host has verified the shared disks.
     this.#incoming =
       disks.length === 0
         ? Object.assign(memory, { endpoint: { ...memory.endpoint, disks: [] } })

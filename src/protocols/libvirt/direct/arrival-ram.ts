@@ -88,7 +88,6 @@ function reasonNotToAddSharedRam(facts: ArrivalRamFacts): string | null {
     obstacleToAddingSharedRam(liveDomain) ??
     externalWriterObstacle(liveDomain);
   if (reason !== null) return reason;
-  if (source.isMerged === null) return 'the source runs a release before 0.3.0; upgrade dwcp there';
   if (source.isMerged) return 'KSM is merging its pages, which it cannot do in shared RAM';
   // If dwcp cannot parse the stream, QEMU loads it, and allocates even the pages that are zero.
   return describeSpaceShortage(liveDomain, destination.freeMemoryBytes, "the destination's memory");

@@ -83,14 +83,12 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   const reply = succeeded(
     startOverCount === 0 ? endpoint : { ...endpoint, attempt: startOverCount },
   );
-  const recheckSupportFields = parameters?.isHeld && ({ canRecheck: true } as const);
   const digestRunFields = { takesDigestRuns: true, takesDiskRuns: true } as const;
   state.send({
     type: 'prepareReply',
     outcome: reply,
     ...digestRunFields,
     ...digestKeyFields,
-    ...recheckSupportFields,
   });
 }
 

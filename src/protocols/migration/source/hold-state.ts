@@ -43,7 +43,6 @@ export class HeldMigrationState {
   throttleStepCount = 0;
   /** The replicated log is being asked whether the migration is still valid. */
   isConfirmingInLog = false;
-  canPeerRecheckAdmission = false;
   /** How often the destination was asked to repeat its check. */
   admissionRecheckSerial = 0;
 

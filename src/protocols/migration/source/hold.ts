@@ -114,8 +114,7 @@ export function onPreflightRecheckDone(state: SourceState, outcome: Outcome<void
   if (hold === null || state.pendingAbortError !== null) return;
   if (!outcome.ok) return refuseCutover(state, hold, outcome.error);
   // A destination that is still preparing is making the same check now.
-  if (!hold.canPeerRecheckAdmission || state.phase !== 'precopy')
-    return confirmCutoverInLog(state, hold);
+  if (state.phase !== 'precopy') return confirmCutoverInLog(state, hold);
   if (!state.isLinkUp) return refuseCutover(state, hold, peerUnreachableError(state.options.to));
   hold.phases.enter('admitting');
   hold.admissionRecheckSerial += 1;

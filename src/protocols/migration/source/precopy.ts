@@ -83,7 +83,6 @@ export function onPrepareReply(
     usesDigestKey,
     takesDigestRuns,
     takesDiskRuns,
-    canRecheck,
   }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
@@ -93,7 +92,6 @@ export function onPrepareReply(
   if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
   state.peerHasPagesOfEarlierAttempt =
     keepsPagesOnAgentRestart(state.options.parameters) || outcome.value['holdsPages'] === true;
-  if (state.hold !== null) state.hold.canPeerRecheckAdmission = canRecheck === true;
   state.isPeerProcessStarting = outcome.value['isStarting'] === true;
   state.peerStartSlowSinceUs = null;
   state.digestKey = usesDigestKey ? (state.options.parameters.digestKey ?? null) : null;

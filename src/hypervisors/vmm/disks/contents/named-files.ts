@@ -48,7 +48,7 @@ export interface NamedFileListingInputs {
   readonly lost: FdPathByLostFile;
 }
 
-/** The key in the launch data, and the term by which a destination confirms that it compared. */
+/** The key in the launch data. */
 export const NAMED_FILES_KEY = 'namedFiles';
 const NAMED_FILES_MAX = 256;
 const PROC_STAT_TICK_MS = 10;
@@ -70,15 +70,14 @@ const schema: z.ZodType<readonly NamedFile[]> = z
   )
   .max(NAMED_FILES_MAX);
 
-/** Empty if the source runs an older release. */
 export function parseNamedReadOnlyFiles(
   launch: Readonly<Record<string, unknown>>,
 ): readonly NamedFile[] {
-  const { data } = schema.safeParse(launch[NAMED_FILES_KEY] ?? [], JITLESS_PARSE_OPTIONS);
+  const { data } = schema.safeParse(launch[NAMED_FILES_KEY], JITLESS_PARSE_OPTIONS);
   if (data !== undefined) return data;
   const what = `the source sent an invalid list of the VM's read-only files, or more than ${NAMED_FILES_MAX}`;
   throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
-    hint: 'Run the same release of dwcp on both hosts, and shorten long backing chains.',
+    hint: 'Shorten long backing chains.',
   });
 }
 
@@ -117,7 +116,6 @@ export async function describeNamedFiles(
       });
     else warnings.warn(`${file} is not compared with the destination's: the agent cannot read it`);
   }
-  expectFileComparisonSupport(namedFiles, inputs, warnings);
   return { [NAMED_FILES_KEY]: namedFiles, [LOST_FILES_KEY]: [...lost.keys()] };
 }
 
@@ -135,37 +133,6 @@ export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
     hashQueueTail = hashQueueTail.then(read).catch(() => {});
   }
   await hashQueueTail;
-}
-
-/** An older destination compares nothing, and cannot put a filter on a copied disk. */
-function expectFileComparisonSupport(
-  namedFiles: readonly NamedFile[],
-  { drives, disks }: NamedFileListingInputs,
-  warnings: WarningCollector,
-): void {
-  const filesThatMustMatch = namedFiles.filter(({ use }) => use !== 'firmware' && use !== 'copied');
-  const removedButOpenFile = filesThatMustMatch.find(({ openAs }) => openAs !== null);
-  const diskBelowBlockFilter = disks.copied.find(({ file, format }) =>
-    drives.every(({ medium }) => medium?.file !== file || medium.format !== format),
-  );
-  if (removedButOpenFile !== undefined)
-    warnings.expectDestinationSupport(
-      NAMED_FILES_KEY,
-      `its replaced file ${removedButOpenFile.file}`,
-      'refuse',
-    );
-  else if (diskBelowBlockFilter !== undefined)
-    warnings.expectDestinationSupport(
-      NAMED_FILES_KEY,
-      `disk "${diskBelowBlockFilter.name}"`,
-      'refuse',
-    );
-  else if (filesThatMustMatch.length > 0)
-    warnings.expectDestinationSupport(
-      NAMED_FILES_KEY,
-      'the check that its read-only files are the same there',
-      'warn',
-    );
 }
 
 type BootFileInputs = Pick<NamedFileListingInputs, 'args' | 'workingDirectory'>;

@@ -5,7 +5,7 @@ import { DwcpError } from '../../../../util/errors.ts';
 import { shellQuote } from '../../../../util/input/name.ts';
 import { readDiskParameters } from '../../disk-parameters.ts';
 import { type ContentComparison, compareContent } from './content.ts';
-import { type NamedFile, parseNamedReadOnlyFiles } from './named-files.ts';
+import { NAMED_FILES_KEY, type NamedFile, parseNamedReadOnlyFiles } from './named-files.ts';
 
 /** How long to wait for hashes. A source waits 60 s for its answer, and 25 s in a dry run. */
 export const HASH_TIMEOUT_MS = { migration: 45_000, dryRun: 15_000 } as const;
@@ -18,6 +18,9 @@ export async function requireSameFiles(
   description: GuestDescription,
   timeoutMs: number,
 ): Promise<GuestDescription> {
+  // A domain without disks names no files.
+  if (description.kind === 'libvirt' && !(NAMED_FILES_KEY in description.launch))
+    return description;
   const untilMs = performance.now() + timeoutMs;
   const differingDiskNames = new Set<string>();
   for (const namedFile of parseNamedReadOnlyFiles(description.launch)) {

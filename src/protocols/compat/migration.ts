@@ -1,0 +1,16 @@
+/**
+ * What a host of 0.3.0 listens for in a migration. Without it, that host takes this one for an older
+ * release, and refuses, warns or does less. Nothing here is read, so this file goes with 0.3.0.
+ */
+
+/** In the launch data of plain QEMU: the source can send pages while the destination QEMU starts. */
+export const QEMU_LAUNCH_FOR_0_3_0 = { awaitsStart: true } as const;
+
+/** In a `PrepareReply` that accepts. */
+export const PREPARE_REPLY_FOR_0_3_0 = { canRecheck: true } as const;
+
+/** In `Remarks.honoured`: every part of the launch data that a source asks to have confirmed. */
+export const HONOURED_FOR_0_3_0: readonly string[] = [
+  ...['attachments', 'confinement', 'namedFiles', 'settings', 'bitmaps'],
+  ...['snapshots', 'checkpoints', 'portData'],
+];
