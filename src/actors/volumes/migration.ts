@@ -20,8 +20,6 @@ export interface MigrationRoute {
   readonly host: VolumeInspector;
   readonly from: string;
   readonly to: string;
-  /** The destination runs a release that knows no volumes. */
-  readonly isOlder: boolean;
   readonly compareVolumes: (queries: readonly VolumeQuery[]) => Steps<readonly ComparedVolume[]>;
 }
 
@@ -37,8 +35,8 @@ export function* describeWithVolumes(
   const readResult = yield* tryCall<readonly OpenImage[]>((done) => guest.images?.(done));
   const images = readResult.ok ? readResult.value : [];
   const undeclaredFiles = images.filter(({ isShared }) => !isShared).map(({ file }) => file);
-  const mayProveShared = !route.isOlder && options.disks !== 'copy';
-  const provenShared = mayProveShared ? yield* findSharedFiles(route, undeclaredFiles) : [];
+  const provenShared =
+    options.disks === 'copy' ? [] : yield* findSharedFiles(route, undeclaredFiles);
   const description = yield* call<GuestDescription>((done) =>
     guest.describe?.({ ...options, provenShared }, done),
   );
@@ -55,7 +53,7 @@ export function* describeWithVolumes(
     ...description.launch,
     ...(images.length > 0 && { hasWritableDisks: true }),
     ...(copied.length > 0 && {
-      [SOURCE_VOLUMES_KEY]: yield* describeSourceVolumes(route, copied, images),
+      [SOURCE_VOLUMES_KEY]: yield* describeSourceVolumes(route.host, copied, images),
     }),
     ...(unprovenVolumes.length > 0 && { [UNPROVEN_VOLUMES_KEY]: unprovenVolumes }),
     ...(warnings.length > 0 && {
@@ -125,11 +123,6 @@ function* checkClaimedShared(
   const { host, from, to } = route;
   const warning = (file: string, why: string): string =>
     `${displayName(file)} is not proven to be the same volume on ${from} and ${to}: ${why}`;
-  if (route.isOlder) {
-    const why = `${to} runs a release before 0.3.0; upgrade dwcp there`;
-    const volumes = yield* identifyVolumes(host, files);
-    return { unprovenVolumes: [], warnings: volumes.map(({ file }) => warning(file, why)) };
-  }
   const compared = yield* route.compareVolumes(yield* identifyVolumes(host, files, 'migration'));
   const unprovenVolumes: IdentifiedVolume[] = [];
   const warnings = inaccessiblePaths(files, compared).map((file) =>
@@ -162,7 +155,7 @@ function inaccessiblePaths(
 
 /** What the destination needs to tell its targets from the VM's own volumes. */
 function* describeSourceVolumes(
-  route: MigrationRoute,
+  host: VolumeInspector,
   copied: readonly CopiedDisk[],
   images: readonly OpenImage[],
 ): Steps<readonly SourceVolume[]> {
@@ -173,15 +166,13 @@ function* describeSourceVolumes(
     .map(({ file }) => file);
   const hasOverwrite = filesThatMayOverwrite.length > 0;
   const sources: SourceVolume[] = [];
-  for (const { file, identity } of yield* identifyVolumes(route.host, files)) {
-    // An older destination knows a volume in use only by its lock, which a device does not show.
-    if (route.isOlder && hasOverwrite && identity.isDevice) throw cannotCompareError(route, file);
+  for (const { file, identity } of yield* identifyVolumes(host, files)) {
     const needsSamples = topFiles.includes(file) && (hasOverwrite || identity.isDevice);
-    const readResult = needsSamples ? yield* readVolumeSamples(route.host, file, 'thorough') : null;
+    const readResult = needsSamples ? yield* readVolumeSamples(host, file, 'thorough') : null;
     const samples = readResult && { summary: readResult.summary, isBlank: readResult.isBlank };
     sources.push({ file, identity, samples });
   }
-  // The destination would take a source that tells nothing for one of an older release.
+  // The destination must hear of every disk that may overwrite a target, even if nothing is known of it.
   const identity = { isDevice: false, issued: [], inode: null, probe: null };
   const inaccessibleVolumes = inaccessiblePaths(filesThatMayOverwrite, sources).map((file) => ({
     file,
@@ -199,12 +190,5 @@ function notSharedError(
   const what = `${displayName(file)} is not shared between ${from} and ${to}: on ${to} that path ${explanation}`;
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `The VM stays on ${from}. Mount or attach the same storage on ${to}. If the disk is local, stop declaring it shared, and copy it to a new file: --disk NAME=PATH.`,
-  });
-}
-
-function cannotCompareError({ from, to }: MigrationRoute, file: string): DwcpError {
-  const what = `${to} runs a release before 0.3.0, which cannot tell whether the target to overwrite is the volume that ${from} sees as ${displayName(file)}`;
-  return new DwcpError('ERR_DWCP_FEATURE', what, {
-    hint: `Upgrade dwcp on ${to}, or copy the disk to a new file and overwrite nothing.`,
   });
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps the identities of each VM's volumes in the replicated log. They are documents, which older
- * releases store without reading them. Under PBFT one host cannot write a document, so the
+ * Keeps the identities of each VM's volumes in the replicated log. They are documents, which other
+ * hosts store without reading them. Under PBFT one host cannot write a document, so the
  * identities are neither renewed nor trusted for a start there.
  */
 

@@ -14,7 +14,7 @@ import type {
 } from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
 import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
-import { DwcpError, type ErrorCode } from '../../util/errors.ts';
+import { DwcpError } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
 
 const pathSchema = z.string().startsWith('/').max(4096);
@@ -39,16 +39,9 @@ interface TargetVolume extends IdentifiedVolume {
 }
 
 interface VmUsingTarget extends DomainFile {
-  /** The disk may or may not be the target. An older host takes it for the target, and refuses too. */
+  /** The disk may or may not be the target. */
   readonly isUnreadable?: boolean | undefined;
 }
-
-/** The host was busy, or its storage failed or hung. Any other error means that it is too old. */
-const INCONCLUSIVE_ERROR_CODES: readonly ErrorCode[] = [
-  'ERR_DWCP_STORAGE',
-  'ERR_DWCP_PEER_UNREACHABLE',
-  'ERR_DWCP_LIMIT',
-];
 
 export type TargetVolumeQuery =
   | { readonly identify: string }
@@ -98,13 +91,11 @@ export function* refuseTargetVolumesInUse(
   for (const disk of copied) {
     if (!disk.mayOverwrite || disk.target === null) continue;
     const identifyReplies = yield* ask([to], { identify: disk.target });
-    throwIfInconclusive(disk, to, identifyReplies.get(to));
-    const { data: target } = targetVolumeSchema.safeParse(identifyReplies.get(to));
-    if (target === undefined) continue;
+    const target = readReply(targetVolumeSchema, disk, to, identifyReplies.get(to));
+    if (target === null) continue;
     for (const [host, reply] of yield* ask(hosts, { userOf: target, except: vm })) {
-      throwIfInconclusive(disk, host, reply);
-      const { data: user } = vmUsingTargetSchema.safeParse(reply);
-      if (user === undefined) continue;
+      const user = readReply(vmUsingTargetSchema, disk, host, reply);
+      if (user === null) continue;
       if (user.isUnreadable)
         throw targetMayBeUsedError(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);
       const what = `disk "${disk.name}" cannot be written to ${disk.target} on ${to}: "${user.vm}" has its disk ${user.file} there, as defined on ${host}`;
@@ -113,9 +104,17 @@ export function* refuseTargetVolumesInUse(
   }
 }
 
-function throwIfInconclusive(disk: CopiedDisk, host: string, reply: unknown): void {
-  if (reply instanceof DwcpError && INCONCLUSIVE_ERROR_CODES.includes(reply.code))
-    throw targetMayBeUsedError(disk, host, reply.message);
+/** Null if the host found nothing, or is down. An error or a malformed reply rules nothing out. */
+function readReply<T>(
+  schema: z.ZodType<T>,
+  disk: CopiedDisk,
+  host: string,
+  reply: unknown,
+): T | null {
+  if (reply instanceof DwcpError) throw targetMayBeUsedError(disk, host, reply.message);
+  const checked = schema.nullish().safeParse(reply);
+  if (!checked.success) throw targetMayBeUsedError(disk, host, 'its answer is malformed');
+  return checked.data ?? null;
 }
 
 function targetMayBeUsedError(disk: CopiedDisk, host: string, why: string): DwcpError {

@@ -8,7 +8,6 @@ import type { Guest, GuestDescription, MigrationRequestOptions } from '../../por
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { VolumeInspector } from '../../ports/volumes.ts';
-import { checkDiskSizesForPeer } from '../../protocols/vmm/disks/copied-disks.ts';
 import { wrongVolumeError } from '../../protocols/volumes/boot.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
@@ -114,7 +113,6 @@ export class HostVolumes {
   ): Steps<GuestDescription> {
     const { to } = options;
     const description = yield* describeWithVolumes(this.#migrationRouteTo(to), guest, options);
-    checkDiskSizesForPeer(to, this.#dependencies.links.featuresOf(to), description.disks ?? []);
     if (!options.overwriteDisks) return description;
     const { self, view } = this.#dependencies;
     const migration = { vm: description.name, to, hosts: [self, ...view.links.keys()] };
@@ -140,29 +138,23 @@ export class HostVolumes {
         );
       this.#callPeer(peer, request, PEER_ANSWER_TIMEOUT_MS, done);
     };
-    const capableHosts = hosts.filter(
-      (host) => host === self || links.featuresOf(host)?.includes(VOLUMES_FEATURE),
-    );
+    const reachableHosts = hosts.filter((host) => host === self || links.featuresOf(host) !== null);
     const collectAnswer = (host: string, done: Completion<void>): void =>
       ask(host, (payload) => {
         answers.set(host, payload.ok ? payload.value : payload.error);
         done(succeeded(undefined));
       });
-    yield* call<void>((done) => forAllDisksSettled(capableHosts, collectAnswer, done));
+    yield* call<void>((done) => forAllDisksSettled(reachableHosts, collectAnswer, done));
     return answers;
   }
 
-  /** A home that is down or too old to answer cannot prevent a start. */
+  /** A home that is down cannot prevent a start. */
   *#checkVolumesBeforeBoot(vm: string, spec: StoredSpec): Steps<void> {
     yield* this.registry.checkVolumesBeforeBoot(vm, spec);
     const disksMissingFromLog =
       spec.kind === 'libvirt' ? this.registry.sharedDisksMissingFromLog(vm, spec) : null;
     const { self: host, links } = this.#dependencies;
-    if (
-      disksMissingFromLog === null ||
-      !links.featuresOf(disksMissingFromLog.home)?.includes(VOLUMES_FEATURE)
-    )
-      return;
+    if (disksMissingFromLog === null || links.featuresOf(disksMissingFromLog.home) === null) return;
     const { home, files } = disksMissingFromLog;
     const volumes = yield* identifyVolumes(this.#volumeHost, files, 'migration');
     if (volumes.length === 0) return;
@@ -180,13 +172,10 @@ export class HostVolumes {
   }
 
   *#findFilesSharedWithPeers(files: readonly string[]): Steps<readonly string[]> {
-    const routes = [...this.#dependencies.view.links.keys()].map((peer) =>
-      this.#migrationRouteTo(peer),
-    );
+    const peers = [...this.#dependencies.view.links.keys()].slice(0, PEERS_ASKED_MAX);
     const provenFiles: string[] = [];
-    for (const route of routes
-      .filter(({ isOlder: lacksVolumeSupport }) => !lacksVolumeSupport)
-      .slice(0, PEERS_ASKED_MAX)) {
+    for (const peer of peers) {
+      const route = this.#migrationRouteTo(peer);
       const unprovenFiles = files.filter((file) => !provenFiles.includes(file));
       if (unprovenFiles.length === 0) break;
       const found = yield* tryCall<readonly string[]>((done) =>
@@ -198,13 +187,10 @@ export class HostVolumes {
   }
 
   #migrationRouteTo(to: string): MigrationRoute {
-    const { self: from, links } = this.#dependencies;
-    const lacksVolumeSupport = links.featuresOf(to)?.includes(VOLUMES_FEATURE) === false;
     return {
       host: this.#volumeHost,
-      from,
+      from: this.#dependencies.self,
       to,
-      isOlder: lacksVolumeSupport,
       compareVolumes: (queries) => this.#compareWithPeer(to, queries),
     };
   }

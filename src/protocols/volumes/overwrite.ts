@@ -12,7 +12,7 @@ export interface TargetOverwriteEvidence {
   readonly found: FoundVolume;
   /** Null if the target was not read, or cannot be read past the page cache. */
   readonly samples: VolumeSamples | null;
-  /** The migrating VM's volumes. Empty if its source runs an older release. */
+  /** The migrating VM's volumes. */
   readonly sources: readonly SourceVolume[];
   readonly sourceEpoch: number;
   /** The volume of another VM that the target is, or overlaps with. */
@@ -50,19 +50,16 @@ export function objectionToOverwrite(
   disk: CopiedDisk,
   evidence: TargetOverwriteEvidence,
 ): Objection | null {
-  const { found, samples, sources } = evidence;
+  const { samples, sources } = evidence;
   const source = sourceVolumeOf(disk, evidence);
   if (hasComparableIdentities(disk, evidence)) return null;
-  // An older source tells nothing, and relies on QEMU's lock, which only a file shows to this host.
-  if (source === undefined && !found.identity.isDevice) return null;
   const objectionFor = (what: string): Objection => ({
     why: `${what}, and the storage gives no identity that tells it from a volume in use on another host`,
     hint: shareOrCopyHint(disk),
   });
   if (samples === null) return objectionFor('it cannot be read past the page cache');
   if (!samples.isBlank) return objectionFor('it holds data');
-  if (disk.mayOverwrite && source?.samples === null)
-    return objectionFor('the source cannot be sampled');
+  if (disk.mayOverwrite && !source?.samples) return objectionFor('the source cannot be sampled');
   const similarSource = sources.find(
     (each) =>
       each.samples?.isBlank && (each === source || each.samples.summary === samples.summary),

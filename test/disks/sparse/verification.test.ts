@@ -5,11 +5,7 @@ import { decodeDigests, encodeDigests } from '../../../src/actors/migration/dige
 import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import { perPageDigestRun, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../../src/protocols/migration/types.ts';
-import {
-  checkDiskSizesForPeer,
-  DISK_BYTES_MAX,
-  LARGE_DISKS_FEATURE,
-} from '../../../src/protocols/vmm/disks/copied-disks.ts';
+import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { MigrationWorld } from '../../protocols/migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;
@@ -85,14 +81,4 @@ test('for an older destination, each batch of page hashes covers one contiguous 
     blocks.every((block) => block.length === 1 && totalPageCount(block) <= DIGEST_BLOCK_PAGES),
   );
   assert.equal(differentPages, 2);
-});
-
-test('a disk above 8 TiB is refused for an older destination, with an error that states the limit', () => {
-  const [fitting, large] = [[diskOf(2 ** 43)], [diskOf(2 ** 43 + 512)]];
-  checkDiskSizesForPeer('b', [], fitting);
-  checkDiskSizesForPeer('b', [LARGE_DISKS_FEATURE], large);
-  assert.throws(
-    () => checkDiskSizesForPeer('b', [], large),
-    /above 8(\.0+)? TiB, the limit on b, which runs a release before 0\.3\.0/,
-  );
 });

@@ -30,7 +30,7 @@ const sourceVolumesSchema = z
   .array(namedVolumeSchema.and(z.object({ samples: volumeSamplesSchema })))
   .max(VOLUMES_MAX);
 
-/** Empty if the source runs an older release. */
+/** Empty if no disk is copied. A disk that is not listed may overwrite nothing. */
 export function parseSourceVolumes({ launch }: GuestDescription): readonly SourceVolume[] {
   const { data } = sourceVolumesSchema.safeParse(launch[SOURCE_VOLUMES_KEY] ?? []);
   if (data !== undefined) return data;

@@ -2,8 +2,6 @@
 import type { DiskDescription } from '../../../ports/hypervisor.ts';
 import type { DiskTransferOptions } from '../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
-import { DwcpError } from '../../../util/errors.ts';
-import { formatBytes } from '../../../util/units.ts';
 import { diskTransferId } from '../../migration/page-space.ts';
 
 export const BLOCK_BYTES = 4096;
@@ -12,23 +10,7 @@ export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
 export const DISK_BYTES_MAX: number = 2 ** 32 * BLOCK_BYTES;
 /** The feature in a link's hello. A host without it takes disks of up to 8 TiB. */
 export const LARGE_DISKS_FEATURE = 'large-disks';
-const LEGACY_DISK_BYTES_MAX = 2 ** 31 * BLOCK_BYTES;
 export const BACKING_FILES_MAX = 8;
-
-/** An older destination would refuse such a disk too, but without saying why. */
-export function checkDiskSizesForPeer(
-  to: string,
-  features: readonly string[] | null,
-  disks: readonly DiskDescription[],
-): void {
-  if (features === null || features.includes(LARGE_DISKS_FEATURE)) return;
-  const disk = disks.find(({ sizeBytes }) => sizeBytes > LEGACY_DISK_BYTES_MAX);
-  if (disk === undefined) return;
-  const what = `disk "${disk.name}" cannot be copied: its size is above ${formatBytes(LEGACY_DISK_BYTES_MAX)}, the limit on ${to}, which runs a release before 0.3.0`;
-  throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
-    hint: `Upgrade dwcp on ${to}. If both hosts can access this disk, pass --disk ${disk.name}=shared.`,
-  });
-}
 
 export function isReadOnly({ likeness }: CopiedDisk): boolean {
   return likeness !== null;
