@@ -236,7 +236,7 @@ function inspectRunningQemu(
   }
   const released = QemuRunDirectories.in(dataDir).find(qmpPath, 'released');
   if (released !== null) {
-    const { args, monitors = [] } = released.record;
+    const { args, monitors } = released.record;
     return { qmpPath, process, args, monitors };
   }
   const commandLineArgs = commandLine(pid).slice(1);

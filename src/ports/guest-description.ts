@@ -65,8 +65,6 @@ export interface MigrationRequestOptions extends DiskCopyOptions {
    * itself. Called only when nothing else rules that out.
    */
   readonly mayGoDirect?: () => boolean;
-  /** The destination can verify memory that consists of several RAM blocks, if they are named. */
-  readonly namesMemoryBlocks?: boolean;
 }
 
 /** What a VM requires of a host. Used to choose the hosts that it may migrate to. */

@@ -12,7 +12,15 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
   const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-places-'));
   t.after(() => rmSync(runDirectory, { recursive: true }));
   const run = new RunDirectoryRecords(runDirectory);
-  const record = { qmpPath: '', memoryBytes: 4096, machine: {}, args: [], sharedDisks: ['/a'] };
+  const record = {
+    qmpPath: '',
+    memoryBytes: 4096,
+    machine: {},
+    args: [],
+    sharedDisks: ['/a'],
+    monitors: [],
+    restoresSettings: true,
+  };
   run.writeGuestRecord(record);
   const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;
   const inspector = new RealQemuInspector(qemu, record, true);

@@ -13,6 +13,15 @@ import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
+const RECORD = {
+  memoryBytes: 2 ** 20,
+  machine: {},
+  args: [],
+  sharedDisks: [],
+  monitors: [],
+  restoresSettings: true,
+};
+
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-exit-'));
 after(() => rmSync(directory, { recursive: true, force: true }));
 
@@ -36,7 +45,7 @@ test('the exit of a QEMU is reported once, even if its QMP socket closes before 
   const exits: (string | undefined)[] = [];
   const guest = new RealQemuGuest({
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath },
-    record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
+    record: { ...RECORD, qmpPath },
     runDirectory: directory,
     qmp,
   });
@@ -82,7 +91,7 @@ test('the exit of a QEMU without a QMP connection is detected at the next poll o
   const qmpPath = join(directory, 'nobody');
   const guest = new RealQemuGuest({
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath },
-    record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
+    record: { ...RECORD, qmpPath },
     runDirectory: directory,
     qmp: null,
   });
@@ -102,7 +111,7 @@ test('completing the arrival of a paused VM fails if its destination QEMU has di
   const guest = new RealQemuGuest({
     // No process has this start time.
     reference: { kind: 'qemu', name: 'g', pid: process.pid, startTicks: -1, socketPath: qmpPath },
-    record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
+    record: { ...RECORD, qmpPath },
     runDirectory: mkdtempSync(join(directory, 'run-')),
     qmp: null,
   });
@@ -135,7 +144,7 @@ test('resuming a VM retries until QEMU accepts the QMP connection, and gives up 
   const startTicks = readStartTicks(pid) ?? assert.fail('no process');
   const dependencies = {
     reference: { kind: 'qemu', name: 'g', pid, startTicks, socketPath: qmpPath } as const,
-    record: { qmpPath, memoryBytes: 2 ** 20, machine: {}, args: [], sharedDisks: [] },
+    record: { ...RECORD, qmpPath },
     runDirectory: mkdtempSync(join(directory, 'run-')),
     qmp: null,
   };

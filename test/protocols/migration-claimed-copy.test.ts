@@ -221,7 +221,6 @@ test('a domain counts as diskless only if it is known to write to no storage', (
     const facts = { self: 'a', to: 'b', isLinkUp: true, isRestoredFrozen: false };
     return new SourceStateMachine({ ...facts, parameters, reference: REFERENCE }).copy;
   };
-  assert.equal(copyOf({}), 'unknown');
   for (const [device, expected] of [
     [`<disk type='network'><source protocol='rbd' name='pool/db'/></disk>`, 'unknown'],
     [`<disk type='network'><source protocol='iscsi' name='db/1'/></disk>`, 'unknown'],

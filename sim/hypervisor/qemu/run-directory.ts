@@ -29,6 +29,8 @@ export function recordQemu(qemu: GuestProcess, cause: 'own' | 'stopped'): void {
       machine: {},
       args: [],
       sharedDisks: [],
+      monitors: [],
+      restoresSettings: true,
     });
     run.recordPauseCause(cause);
   } catch (error) {

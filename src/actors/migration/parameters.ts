@@ -32,7 +32,7 @@ export interface DescriptionForMigration extends GuestDescription {
 /** Gets the VM's current description for a migration with these options. */
 export function describeForMigration(
   guest: Guest,
-  options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect' | 'namesMemoryBlocks'>,
+  options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect'>,
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
   done: Completion<DescriptionForMigration>,
 ): void {

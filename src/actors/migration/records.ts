@@ -14,11 +14,12 @@ import type {
   OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { pickKnownMigrateOptions, validateMigrateOptions } from '../options/accept.ts';
 import {
-  pickKnownMigrateOptions,
-  validateBandwidth,
-  validateMigrateOptions,
-} from '../options/accept.ts';
+  upgradeFreezeRecord,
+  upgradeLaunchJson,
+  upgradeOutgoingRecord,
+} from './record-upgrades.ts';
 import { encodeParameters } from './wire.ts';
 import { decodeParameters } from './wire-decode.ts';
 
@@ -42,7 +43,7 @@ function toStoredValue(record: MigrationRecord): object {
   if (record.kind !== 'incoming' && record.kind !== 'outgoing') return record.value;
   const { parameters, ...rest } = record.value;
   const value = { ...rest, terms: encodeParameters(parameters) };
-  if (record.kind === 'incoming' || record.value.asked === undefined) return value;
+  if (record.kind === 'incoming') return value;
   return { ...value, asked: pickKnownMigrateOptions(record.value.asked) };
 }
 
@@ -57,17 +58,13 @@ export function decodeIncoming(record: StoredRecord): IncomingMigrationRecord {
 }
 
 export function decodeOutgoing(record: StoredRecord): OutgoingMigrationRecord {
-  const fields = parseRecordFields(record);
-  const to = text(record, fields, 'to');
-  const options = fields['asked'] as MigrateOptions | undefined;
-  const asked = options && { asked: validateMigrateOptions(options) };
-  const limit = fields['maxBandwidth'] as number | undefined;
+  const fields = upgradeOutgoingRecord(parseRecordFields(record));
+  const parameters = decodeStoredParameters(record, fields);
   return {
-    to,
-    parameters: decodeStoredParameters(record, fields),
+    to: text(record, fields, 'to'),
+    parameters: { ...parameters, launchJson: upgradeLaunchJson(parameters.launchJson, fields) },
     reference: readGuestReference(record, fields),
-    ...asked,
-    ...(limit !== undefined && { maxBandwidth: validateBandwidth(limit) }),
+    asked: validateMigrateOptions(fields['asked'] as MigrateOptions),
   };
 }
 
@@ -79,7 +76,7 @@ function decodeStoredParameters(record: StoredRecord, fields: Fields): Migration
 }
 
 export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {
-  const fields = parseRecordFields(record);
+  const fields = upgradeFreezeRecord(parseRecordFields(record));
   return {
     migrationId: text(record, fields, 'migrationId'),
     guestName: text(record, fields, 'guestName'),
@@ -88,9 +85,7 @@ export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {
     reference: readGuestReference(record, fields),
     postcopy: fields['postcopy'] === true,
     ...(fields['isOutdated'] === true ? { isOutdated: true } : {}),
-    ...(typeof fields['hasWritableDisks'] === 'boolean' && {
-      hasWritableDisks: fields['hasWritableDisks'],
-    }),
+    hasWritableDisks: fields['hasWritableDisks'] !== false,
   };
 }
 

@@ -9,7 +9,7 @@ import type { NodeView } from '../view/view.ts';
 
 export class LinkTable {
   readonly #view: NodeView;
-  readonly #links = new Map<string, SessionLink & { readonly features: readonly string[] }>();
+  readonly #links = new Map<string, SessionLink>();
   /** The size of the latest transfer to each peer whose link was down when it began. */
   readonly #pendingTransferSizeByPeer = new Map<string, number>();
 
@@ -21,14 +21,9 @@ export class LinkTable {
     return this.#links.get(peer) ?? null;
   }
 
-  /** False while the link is down, because the peer's release is then unknown. */
-  lacksFeature(peer: string, feature: string): boolean {
-    return this.#links.get(peer)?.features.includes(feature) === false;
-  }
-
   onLinkUp(report: LinkReport & { type: 'linkUp' }): SessionLink {
-    const { peer, bulk, link, peerRestarted, features } = report;
-    const entry = { link, bulk, features };
+    const { peer, bulk, link, peerRestarted } = report;
+    const entry = { link, bulk };
     this.#links.set(peer, entry);
     this.#view.links.set(peer, bulk);
     this.#view.linkProblemByPeer.delete(peer);

@@ -410,8 +410,7 @@ export class NodeState {
     { record, guest }: RecoveredNodeState['outgoing'][number],
     context: NodeContext,
   ): void {
-    const { maxBandwidth } = record.asked ?? record;
-    const limit = maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
+    const limit = record.asked.maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
     this.#bandwidth.setMigrationLimit(record.parameters.migrationId, record.to, limit);
     this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);
   }

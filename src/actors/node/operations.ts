@@ -2,7 +2,6 @@
 
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
-import { MEMORY_BLOCKS_FEATURE } from '../../protocols/vmm/memory-blocks.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { newDigestKey } from '../ids.ts';
 import {
@@ -45,14 +44,13 @@ export class OperatorCommands {
   /** Starts reading the VM's current configuration. `migrate` continues with the result. */
   begin(command: MigrateCommand, context: NodeContext): void {
     const { guestName, migrationId } = command;
-    const { options: host, guests, queue, admission, links } = this.#dependencies;
+    const { options: host, guests, queue, admission } = this.#dependencies;
     const guest = guests.get(guestName)?.guest;
     if (guest === undefined)
       return queue.removeAndFail(migrationId, admission.notManagedError(guestName), context);
     const request = {
       ...command.options,
       mayGoDirect: () => host.view.flags.evaluateAndRecord('direct-memory', migrationId),
-      namesMemoryBlocks: !links.lacksFeature(command.options.to, MEMORY_BLOCKS_FEATURE),
     };
     const onDescribed = context.completion<DescriptionForMigration>((described) => {
       return { type: 'described', migrationId, described };

@@ -331,11 +331,9 @@ export class DomainGuest implements Guest {
     const { launch, disks } = yield* this.#disks.describe(live, declaredShared, options);
     const copied = disks.map(({ name }) => name);
     const metadata = yield* metadataLaunchFields(domain, snapshots, copied);
-    const blocks = options.namesMemoryBlocks
-      ? yield* call<readonly RamBlock[]>((done) =>
-          domain.host.streams.findMemoryBlocks(domain, done),
-        )
-      : [];
+    const blocks = yield* call<readonly RamBlock[]>((done) =>
+      domain.host.streams.findMemoryBlocks(domain, done),
+    );
     const description = {
       ...this.description,
       launch: {

@@ -200,7 +200,7 @@ export class LibvirtHypervisor implements Hypervisor {
 }
 
 /**
- * Writing the note tells the hook of the shared disks, which an older agent has not done. It also
+ * Writing the note tells the hook of the shared disks, which it may never have heard of. It also
  * replaces a damaged one that the operator has deleted.
  */
 function refreshDomainRecord(domain: Domain): void {

@@ -84,7 +84,7 @@ export function* endJob(
  */
 export function* endAllJobs(host: LibvirtDriverHost, name: string): Steps<void> {
   const jobKeepers = host.findKeepers(host.keeperProcessLabel(name));
-  // The keeper of an older release has no label.
+  // A keeper that has outlived upgrades may have no label, so only the note names it.
   yield* endJob(host, name, null);
   for (const keeper of jobKeepers) {
     const process = host.process(keeper);

@@ -1,4 +1,7 @@
-/** The records in a VM's run directory, which a restarted agent needs. */
+/**
+ * The records in a VM's run directory, which a restarted agent needs. A VM may run for years, so
+ * those of every release are given today's shape as they are read.
+ */
 
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
@@ -8,6 +11,7 @@ import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { attempt } from '../../util/steps.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../host-records.ts';
 import {
   listRecordFiles,
@@ -27,15 +31,10 @@ export interface QemuRecord {
   readonly machine: Readonly<Record<string, string>>;
   readonly args: readonly string[];
   readonly sharedDisks: readonly string[];
-  /**
-   * The QEMU monitors that are meant for operators. Absent in records written by earlier releases.
-   */
-  readonly monitors?: readonly Monitor[] | undefined;
-  /**
-   * True if migrations restore QEMU's settings afterwards. Absent in records of older releases,
-   * which did not restore them.
-   */
-  readonly restoresSettings?: boolean | undefined;
+  /** The QEMU monitors that are meant for operators. */
+  readonly monitors: readonly Monitor[];
+  /** False if migrations may have changed QEMU's settings without saving them. See `upgrade`. */
+  readonly restoresSettings: boolean;
   /** The pid file that the agent writes for a VM that has arrived. */
   readonly pidFile?: string | undefined;
 }
@@ -46,8 +45,8 @@ const recordSchema: z.ZodType<QemuRecord> = z.object({
   machine: z.record(z.string(), z.string()),
   args: z.array(z.string()),
   sharedDisks: z.array(z.string()),
-  monitors: monitorsSchema.optional(),
-  restoresSettings: z.boolean().optional(),
+  monitors: monitorsSchema.default([]),
+  restoresSettings: z.boolean().default(false),
   pidFile: z.string().optional(),
 });
 
@@ -89,6 +88,18 @@ export class RunDirectoryRecords {
     this.#files.write(this.#path(GUEST_RECORD_FILE), JSON.stringify(record));
   }
 
+  /**
+   * Marks migration settings that nobody saved as needing a reset. Errors are ignored, because a
+   * full disk must not keep a VM from being managed. The next agent tries again.
+   */
+  upgrade(record: QemuRecord): void {
+    if (record.restoresSettings) return;
+    attempt(() => {
+      if (this.savedMigrationSettings() === null) this.saveMigrationSettings('unknown');
+      this.writeGuestRecord({ ...record, restoresSettings: true });
+    });
+  }
+
   /** The directory holds QEMU's socket, so it stays while QEMU is alive. */
   release(): void {
     this.#files.rename(this.#path(GUEST_RECORD_FILE), this.#path(RELEASED_RECORD_FILE));
@@ -121,7 +132,7 @@ export class RunDirectoryRecords {
     };
   }
 
-  /** Older releases wrote no such record, and resumed every VM. */
+  /** Without a record the VM is resumed, as it was before causes were recorded. */
   pauseCause(): PauseCause {
     const read = this.#read(PAUSE_CAUSE_FILE, String);
     if (read.type === 'absent') return 'stopped';

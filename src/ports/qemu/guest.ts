@@ -26,7 +26,7 @@ import type { LaunchDataAndDisks } from '../vmm/source-disks.ts';
 
 /**
  * QEMU's migration settings from before dwcp changed them, kept so that they can be restored.
- * `unknown` means that an agent of an earlier release changed them without saving them.
+ * `unknown` means that an agent changed them, and their record is missing or unreadable.
  */
 export type SavedMigrationSettings = MigrationSettings | 'unknown';
 

@@ -204,8 +204,7 @@ export interface FreezeRecord {
    * The VM has run at the destination, so its stopped process on the source must never run again.
    */
   readonly isOutdated?: boolean;
-  /** Older releases do not store it. */
-  readonly hasWritableDisks?: boolean;
+  readonly hasWritableDisks: boolean;
 }
 
 /**
@@ -229,7 +228,7 @@ export interface ArrivalRecord {
   readonly postcopy: boolean;
   /** The VM stays paused until an operator resumes it. */
   readonly isHeld?: boolean;
-  /** The host's boot in which the VM arrived. Older releases do not store it. */
+  /** The host's boot in which the VM arrived. Absent if it is unknown. */
   readonly bootId?: string;
 }
 
@@ -249,16 +248,8 @@ export interface OutgoingMigrationRecord {
   readonly to: string;
   readonly parameters: MigrationParameters;
   readonly reference: GuestReference;
-  /**
-   * The migration's options, with its latest bandwidth limit. Earlier releases stored them only for
-   * a held migration, or not at all. In every release, only `parameters` says whether it is held.
-   */
-  readonly asked?: MigrateOptions;
-  /**
-   * The changed bandwidth limit of a migration without `asked`. Options made up to hold it would
-   * also allow post-copy.
-   */
-  readonly maxBandwidth?: number;
+  /** The migration's options, with its latest bandwidth limit. Only `parameters` says whether it is held. */
+  readonly asked: MigrateOptions;
 }
 
 /** `guest/<name>`: lets a restarted agent adopt the VM again. */

@@ -6,7 +6,7 @@ import { isDeclaredShared } from '../libvirt/definition.ts';
 import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
 import { compareVolumeIdentity, hasSameInode } from './identity.ts';
 
-/** Releases before the samples logged neither `top` nor `summary`. */
+/** One without `top` or `summary` is not checked. */
 export interface BackingVolume extends IdentifiedVolume {
   /** The image that the VM writes to above it. */
   readonly top?: string | undefined;

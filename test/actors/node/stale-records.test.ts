@@ -9,7 +9,15 @@ import { toPromise } from '../../../src/util/promised.ts';
 const reference = { kind: 'qemu', name: 'web', pid: 7, startTicks: 1, socketPath: '/qmp' } as const;
 
 function switchover(migrationId: string, epoch: number) {
-  const value = { migrationId, guestName: 'web', to: 'b', epoch, reference, postcopy: false };
+  const value = {
+    migrationId,
+    guestName: 'web',
+    to: 'b',
+    epoch,
+    reference,
+    postcopy: false,
+    hasWritableDisks: false,
+  };
   return { key: `fence/${migrationId}`, value: encodeRecordValue({ kind: 'fence', value }) };
 }
 

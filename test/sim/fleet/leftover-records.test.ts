@@ -12,7 +12,14 @@ test("a migration deletes its VM's earlier switchover records before it freezes 
   site.start('a');
   const storage = new DiskStorage(site.host('a').disk);
   for (const guestName of [VM, 'other']) {
-    const migration = { migrationId: guestName, guestName, to: 'c', epoch: 2, postcopy: false };
+    const migration = {
+      migrationId: guestName,
+      guestName,
+      to: 'c',
+      epoch: 2,
+      postcopy: false,
+      hasWritableDisks: false,
+    };
     const record = encodeRecordValue({
       kind: 'fence',
       value: { ...migration, reference: REFERENCE },

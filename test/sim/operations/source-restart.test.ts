@@ -6,7 +6,6 @@ import type { SimHost } from '../../../sim/index.ts';
 import type { Operator } from '../../../sim/operations/operator/operator.ts';
 import type { Script } from '../../../sim/operations/operator/script.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
-import { decodeOutgoing, encodeRecordValue } from '../../../src/actors/migration/records.ts';
 import type { MigrateOptions, MigrationStatus } from '../../../src/api.ts';
 import type { StoredRecord } from '../../../src/ports/storage.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
@@ -46,8 +45,8 @@ function* dropStoredOptions(op: Operator, from: SimHost): Script {
     storage.list('outgoing/', done),
   );
   assert.ok(record !== undefined);
-  const { asked: _, ...value } = decodeOutgoing(record);
-  const bytes = encodeRecordValue({ kind: 'outgoing', value });
+  const { asked: _, ...value } = JSON.parse(new TextDecoder().decode(record.value));
+  const bytes = new TextEncoder().encode(JSON.stringify(value));
   yield* answerOf<void>(op, (done) => storage.put(record.key, bytes, done));
 }
 

@@ -11,7 +11,6 @@ import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
-import { MEMORY_BLOCKS_FEATURE } from '../../../protocols/vmm/memory-blocks.ts';
 import {
   type Completion,
   DwcpError,
@@ -29,7 +28,6 @@ import { ReceivedWarnings } from '../../migration/received-warnings.ts';
 import { preflightGuestAndStorage } from '../../migration/storage-handover.ts';
 import { encodeParameters, sessionPath } from '../../migration/wire.ts';
 import { decodeMessage } from '../../migration/wire-decode.ts';
-import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import { noQuorumError } from './admission.ts';
@@ -154,9 +152,7 @@ export class DryRuns {
     const onSourceChecked = context.completion<SourceCheckResult>((outcome) => {
       return { type: 'dryRun', id, step: 'examined', outcome };
     });
-    context.effect(() =>
-      checkSourceVm(run, this.#nodeOptions, this.#dependencies.links, onSourceChecked),
-    );
+    context.effect(() => checkSourceVm(run, this.#nodeOptions, onSourceChecked));
   }
 
   #refusal({ guestName, options }: DryRunCommand): DwcpError | null {
@@ -247,7 +243,6 @@ function slowDirtyScanWarnings(
 function checkSourceVm(
   { id, guest, options }: DryRun,
   host: NodeActorOptions,
-  links: LinkTable,
   done: Completion<SourceCheckResult>,
 ): void {
   const preflightDescribedGuest: Completion<DescriptionForMigration> = (described) => {
@@ -269,7 +264,6 @@ function checkSourceVm(
   const request = {
     ...options,
     mayGoDirect: () => host.view.flags.isOn('direct-memory'),
-    namesMemoryBlocks: !links.lacksFeature(options.to, MEMORY_BLOCKS_FEATURE),
   };
   describeForMigration(guest, request, host, preflightDescribedGuest);
 }

@@ -98,7 +98,7 @@ export class GuestDescriber {
       launch: { ...launch, settings, ...dataPathLaunchField(dataPath) },
       ...(disks.length > 0 ? { disks } : {}),
     };
-    const blocks = options.namesMemoryBlocks ? (ram.blocks ?? []) : [];
+    const blocks = ram.blocks ?? [];
     return withMemoryLayout(described, blocks, dataPath === 'direct' ? ram.sharedBytes : null);
   }
 }

@@ -46,7 +46,7 @@ export async function describeLaunch(
   warnings: WarningCollector,
 ): Promise<LaunchParameters> {
   const workingDirectory = workingDirectoryOf(pid);
-  const { args: argv, sharedDisks, monitors = [], pidFile: recordedPidFile } = source;
+  const { args: argv, sharedDisks, monitors, pidFile: recordedPidFile } = source;
   const [vm, networks, ramBlocks] = await Promise.all([
     readDefinition(qmp, workingDirectory),
     source.networks,

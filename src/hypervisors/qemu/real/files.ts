@@ -32,7 +32,7 @@ export function guestFiles(
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
     placeFilesAndChownImages: () => {
-      const { monitors = [], pidFile } = record;
+      const { monitors, pidFile } = record;
       symlinkMonitorSockets(monitors, runDirectory);
       // The VM runs without these, so a failure must not fail its arrival.
       if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));

@@ -34,15 +34,7 @@ export class RealLauncher implements QemuLauncher {
       const found = QemuRunDirectories.in(dataDir).recover(reference, isAlive(reference));
       if (found === null) return null;
       const { run, record } = found;
-      if (record.restoresSettings !== true) {
-        // An older release managed this QEMU, so mark its migration settings as needing a reset.
-        // Errors are ignored, because a full disk must not keep a VM from being managed. The next
-        // agent start tries again.
-        attempt(() => {
-          if (run.savedMigrationSettings() === null) run.saveMigrationSettings('unknown');
-          run.writeGuestRecord({ ...record, restoresSettings: true });
-        });
-      }
+      run.upgrade(record);
       const runDirectory = run.directory;
       return new RealQemuGuest({
         reference,

@@ -87,7 +87,7 @@ function qemuPidsOf(runDirectory: string): readonly number[] {
   return pathAliasesOf(runDirectory).flatMap((name) => pidsWithArgument(qmpArgument(name)));
 }
 
-/** A long path is normally used through a short symlink, but an older release used it as it is. */
+/** A QEMU that has outlived upgrades may name a long path itself, instead of its short symlink. */
 function pathAliasesOf(runDirectory: string): readonly string[] {
   return [...new Set([runDirectory, expandShortSymlink(runDirectory)])];
 }

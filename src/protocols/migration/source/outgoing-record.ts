@@ -26,12 +26,14 @@ function persistOutgoingRecord(state: SourceState): void {
   const { parameters, to, reference, asked } = state.options;
   const maxBandwidth = state.bandwidthOverrideBytesPerSec;
   const limit = maxBandwidth === null ? {} : { maxBandwidth };
-  const options = asked === undefined ? limit : { asked: { ...asked, ...limit } };
   state.emit({
     type: 'persist',
     token: 'outgoing',
     key: outgoingRecordKey(state),
-    record: { kind: 'outgoing', value: { reference, to, parameters, ...options } },
+    record: {
+      kind: 'outgoing',
+      value: { reference, to, parameters, asked: { to, ...asked, ...limit } },
+    },
   });
 }
 

@@ -256,7 +256,7 @@ export class SourceState {
       maxDowntimeMs: parameters.maxDowntimeMs,
       maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? parameters.maxDowntimeMs,
       throttlePercentMax: asked?.throttlePercentMax ?? 0,
-      mayPostcopy: asked !== undefined && parameters.allowPostcopy,
+      mayPostcopy: parameters.allowPostcopy && asked?.allowPostcopy !== false,
     });
     this.regions = pageRegionsOf(parameters);
     this.pageCount = pageCountOf(parameters);
@@ -336,8 +336,7 @@ export function timeoutError(message: string): DwcpError {
   });
 }
 
-/** An older release did not describe this, and then any domain may have some. */
 function describesWritableDisks({ parameters }: SourceOptions): boolean {
   const launch: { hasWritableDisks?: boolean } = JSON.parse(parameters.launchJson);
-  return launch.hasWritableDisks ?? parameters.guestKind === 'libvirt';
+  return launch.hasWritableDisks === true;
 }

@@ -259,10 +259,7 @@ export interface SourceMigrationSpec {
   readonly parameters: MigrationParameters;
   readonly to: string;
   readonly reference: FreezeRecord['reference'];
-  /**
-   * The operator's options. Absent if the migration was restored frozen, or from an earlier
-   * release's record that lacks them. It then uses no throttling, extra downtime or post-copy.
-   */
+  /** The operator's options. Absent if the migration was restored frozen. */
   readonly asked?: MigrateOptions;
   /**
    * True if the agent restarted and found that its previous process had already frozen the VM for
@@ -280,7 +277,7 @@ export interface SourceMigrationSpec {
    */
   readonly isOutdated?: boolean;
   /** Set together with `isRestoredFrozen`, whose parameters do not describe the VM. */
-  readonly hasWritableDisks?: boolean | undefined;
+  readonly hasWritableDisks?: boolean;
   /** True if the agent restarted during pre-copy, and this migration continues that pre-copy. */
   readonly isResumedPrecopy?: boolean;
 }

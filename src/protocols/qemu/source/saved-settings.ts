@@ -72,7 +72,7 @@ function overlaySettings(
 }
 
 /**
- * Turns off the capabilities that an older dwcp left on. dwcp always enables `return-path` and
+ * Turns off the capabilities that dwcp left on without saving what they were. dwcp always enables `return-path` and
  * `events`, so unless both are on, the capabilities are the operator's.
  */
 function leftoverCapabilityResets({ capabilities }: MigrationSettings): MigrationSettings {
