@@ -40,14 +40,19 @@ export function copiedDisk(over: Partial<CopiedDisk> = {}): CopiedDisk {
   };
 }
 
-/** Evidence that none of the files is in use, as from a source that tells nothing of its volumes. */
+/** Evidence that none of the files is in use: each has another identity than the source's disk. */
 export function unused(files: readonly string[]): ReadonlyMap<string, TargetOverwriteEvidence> {
-  const identity = { isDevice: false, issued: [], inode: null, probe: null };
-  const found = { identity, probes: [], localId: '', label: '' };
+  const identityOf = (name: string) => ({
+    isDevice: false,
+    issued: [`wwid:${name}`],
+    inode: null,
+    probe: null,
+  });
+  const found = { identity: identityOf('target'), probes: [], localId: '', label: '' };
   const evidence = {
     found,
     samples: null,
-    sources: [],
+    sources: [{ file: copiedDisk({}).file, identity: identityOf('source'), samples: null }],
     sourceEpoch: 2,
     overlappingUsedVolume: null,
   };

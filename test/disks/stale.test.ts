@@ -11,7 +11,7 @@ import { type ProcessIdentity, readStartTicks } from '../../src/hypervisors/proc
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
-import type { Guest } from '../../src/ports/hypervisor.ts';
+import type { Guest, GuestDescription } from '../../src/ports/hypervisor.ts';
 import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
@@ -80,9 +80,10 @@ for (const role of ['disk', 'backing file'] as const) {
 
   test(`a destination QEMU may not use a ${role} that is marked stale, but may use one that is being copied in`, async () => {
     const guest = await open({ ...(await machine(role)), qemu: testQemu() });
+    const description = await toPromise<GuestDescription>((done) => guest.describe?.({}, done));
     await toPromise<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
-    const check = () => toPromise((done) => hypervisor.checkIncoming?.(guest.description, done));
+    const check = () => toPromise((done) => hypervisor.checkIncoming?.(description, done));
     record('left');
     await assert.rejects(check(), LEFT);
     assert.deepEqual(qemus(), []);

@@ -303,7 +303,7 @@ describe('a disk description', () => {
     }
   });
 
-  it('is refused if the source sends an inconsistent one, or if the destination does not support disk migration', () => {
+  it('is refused if the source sends an inconsistent one, or if the destination does not answer it', () => {
     const parameters = { copied: [copiedDisk({ name: '../x' })], shared: [] };
     assert.throws(
       () => readDiskParameters({ launch: { disks: parameters }, disks: [copiedDisk()] }),
@@ -312,7 +312,7 @@ describe('a disk description', () => {
       },
     );
     for (const each of [parameters, { copied: [], shared: [{ file: '/a', inode: '1' }] }]) {
-      assert.throws(() => readDiskOffers({}, each), { code: 'ERR_DWCP_FEATURE' });
+      assert.throws(() => readDiskOffers({}, each), { code: 'ERR_DWCP_PROTOCOL' });
     }
   });
 
