@@ -22,6 +22,7 @@ import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
 import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeInspector } from '../../src/ports/volumes.ts';
+import { protocolViolation } from '../../src/protocols/migration/errors.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -206,14 +207,12 @@ test('the disk of a domain that was never adopted is not overwritten', async () 
 test("no target disk is overwritten while a host cannot read its domains' disks", async () => {
   write('c/etc/libvirt/qemu/db.xml', xmlOf('db', '/loop'));
   fs.symlinkSync('loop', join(root, 'c/loop'));
-  const overwrite = (silent?: string): Promise<void> => {
+  const overwrite = (faulty?: string, fault: unknown = noAnswerError('it')): Promise<void> => {
     const ask: AskHosts = function* (hosts, question) {
       const answers = new Map<string, unknown>();
       for (const host of hosts) {
         const reply =
-          host === silent
-            ? noAnswerError(host)
-            : yield* answerTargetVolumeQuery(hostOf(host), question);
+          host === faulty ? fault : yield* answerTargetVolumeQuery(hostOf(host), question);
         answers.set(host, reply);
       }
       return answers;
@@ -224,7 +223,11 @@ test("no target disk is overwritten while a host cannot read its domains' disks"
   await assert.rejects(overwrite(), /c cannot tell .* cannot read \/loop, a disk of "db"/);
   fs.rmSync(join(root, 'c/loop'));
   await overwrite();
-  for (const host of ['b', 'c']) await assert.rejects(overwrite(host), /does not answer/);
+  for (const host of ['b', 'c']) {
+    await assert.rejects(overwrite(host), /does not answer/);
+    await assert.rejects(overwrite(host, protocolViolation('a bad question')), /a bad question/);
+    await assert.rejects(overwrite(host, { vm: 7 }), /its answer is malformed/);
+  }
   fs.symlinkSync('loop.xml', join(root, 'c/etc/libvirt/qemu/loop.xml'));
   assert.throws(() => hostOf('c').domainFiles?.(), { code: 'ERR_DWCP_STORAGE' });
 });

@@ -18,7 +18,10 @@ import {
   needsIdentityRenewal,
   overlaps,
 } from '../../src/protocols/volumes/identity.ts';
-import { isUnchangedFormerDevice } from '../../src/protocols/volumes/overwrite.ts';
+import {
+  isUnchangedFormerDevice,
+  objectionToOverwrite,
+} from '../../src/protocols/volumes/overwrite.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
@@ -120,6 +123,19 @@ test("a VM's former device that has since been written to needs --overwrite, eve
     [isLeft('2', false), isLeft('1', false), isLeft('1', true)],
     [true, false, true],
   );
+});
+
+test('a blank file is not overwritten by a disk that its source says nothing about', () => {
+  const identity = { isDevice: false, issued: [], inode: null, probe: null };
+  const evidence = {
+    found: { identity, probes: [], localId: '', label: '' },
+    samples: { digests: [], summary: 's', isBlank: true, isWhole: true },
+    sources: [],
+    sourceEpoch: 2,
+    overlappingUsedVolume: null,
+  };
+  const objection = objectionToOverwrite(copiedDisk({ mayOverwrite: true }), evidence);
+  assert.match(objection?.why ?? '', /the source cannot be sampled/);
 });
 
 test('hung storage gets only one pending call, and does not block other storage', async () => {

@@ -6,9 +6,6 @@ import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { RamBlock } from '../../ports/vmm/ram.ts';
 import { totalSizeBytes } from '../../util/total-size.ts';
 
-/** The feature in a link's hello. A host without it looks for one block of the memory's size. */
-export const MEMORY_BLOCKS_FEATURE = 'memory-blocks';
-
 /** `directBytes` is the size of the shared RAM if that is offered for the direct path, or null. */
 export function withMemoryLayout(
   description: GuestDescription,

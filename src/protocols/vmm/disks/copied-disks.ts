@@ -8,8 +8,6 @@ export const BLOCK_BYTES = 4096;
 export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
 /** The largest disk that can be copied, 16 TiB. Block numbers have 32 bits on the wire. */
 export const DISK_BYTES_MAX: number = 2 ** 32 * BLOCK_BYTES;
-/** The feature in a link's hello. A host without it takes disks of up to 8 TiB. */
-export const LARGE_DISKS_FEATURE = 'large-disks';
 export const BACKING_FILES_MAX = 8;
 
 export function isReadOnly({ likeness }: CopiedDisk): boolean {
