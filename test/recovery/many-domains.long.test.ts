@@ -12,7 +12,7 @@ import { type BackupDependencies, Backups } from '../../src/actors/recovery/back
 import { type DomainDependencies, HostDomains } from '../../src/actors/vms/domains/domains.ts';
 import { vmFactsFromXml } from '../../src/protocols/libvirt/definition.ts';
 import { quotaBytes } from '../../src/protocols/ownership/quota.ts';
-import { buildStartNonce } from '../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../src/protocols/ownership/start-nonce.ts';
 import { sha256Hex } from '../../src/system/sha256.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';

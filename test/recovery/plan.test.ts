@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../src/protocols/ownership/start-nonce.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { logTailOf } from '../../src/protocols/raft/raft.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';

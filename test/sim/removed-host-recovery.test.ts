@@ -19,7 +19,7 @@ function recover(group: Group, host: string): Outcome<RecoveryReport> {
 
 function isReady(group: Group, host: string): boolean {
   const log = group.runs(host) ? group.node(host).log : null;
-  return log?.hasCaughtUp === true && log.machine.hasReachedFormat3;
+  return log?.hasCaughtUp === true && log.machine.format.hasIdentity;
 }
 
 /** Five voters, of which `a` and `b` are off and have missed that `d` owns `vm1`. */

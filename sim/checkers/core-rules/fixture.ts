@@ -5,7 +5,7 @@
 import type { GroupView } from '../../../src/api.ts';
 import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import type { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import {
   type Cluster,
   EMPTY_HOST,

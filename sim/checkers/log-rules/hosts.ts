@@ -2,7 +2,7 @@
 
 import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { PBFT_MEMBERS_MIN, pbftQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
-import { buildStartNonce, directoryIdOf } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce, directoryIdOf } from '../../../src/protocols/ownership/start-nonce.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './fixture.ts';
 
 const DISMISS = { type: 'dismiss', host: NEWCOMER, isFenced: false } as const;

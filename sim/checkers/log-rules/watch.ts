@@ -47,9 +47,9 @@ export function takeTurns<Rule>(
 
 function idleVms(log: OwnershipMachine): readonly string[] {
   if (
-    !log.upgrade.hasReachedFormat4 ||
+    !log.format.hasWantedStates ||
     log.eraVoting.passedProposal !== null ||
-    log.hostsPossiblyOnFirstRelease().length > 0
+    log.votersBeforeFormat2().length > 0
   )
     return [];
   return log

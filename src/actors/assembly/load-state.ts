@@ -1,6 +1,6 @@
 /** Loads what a node has stored: its VMs and migrations, its peers and its cluster's log. */
 
-import { supportsFormat4 } from '../../protocols/ownership/upgrade.ts';
+import { FORMAT_4 } from '../../protocols/ownership/formats.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
@@ -44,7 +44,7 @@ export function loadNodeState(
       const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
         const { bootCount, cluster } = group.value.boot;
-        if (bootCount > 1 && !supportsFormat4(cluster.history.at(-2)?.nonce ?? ''))
+        if (bootCount > 1 && !FORMAT_4.isSupportedBy(cluster.history.at(-2)?.nonce ?? ''))
           endReports?.markAllEndsUnexplained();
         done(succeeded({ recovery: recovered.value, group: group.value, peers, endReports }));
       };

@@ -71,7 +71,7 @@ class DivergenceAuditor {
     this.#comparison = new DigestComparison(host, log.divergedAt);
     const tell = context.listener<DivergenceAuditorMessage>((message) => message);
     const onEntriesApplied = (): void => {
-      if (!log.machine.hasReachedFormat3) return;
+      if (!log.machine.format.hasIdentity) return;
       // Compute the digest here, because the state may change before the actor handles a message.
       if (log.lastAppliedPoint.index % DIGEST_EVERY_ENTRIES === 0) {
         this.#computeStateDigest((state) => tell({ type: 'computed', state }));

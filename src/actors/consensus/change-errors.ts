@@ -188,10 +188,3 @@ export function changeTimeoutError(): DwcpError {
     },
   );
 }
-
-export function upgradeRequiredError(hosts: readonly string[]): DwcpError {
-  const what = `hosts cannot be added or removed until dwcp is upgraded to this release on ${hosts.join(', ')}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Upgrade the agents on those hosts. If only one is left, you can remove it instead.',
-  });
-}

@@ -15,6 +15,7 @@ import type { Ownership } from '../../ports/group/ownership.ts';
 import type { HostCommand, OwnershipAnswer } from '../../ports/ownership/types.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { hostsNeededBy } from '../../protocols/ownership/machine.ts';
+import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
@@ -25,7 +26,6 @@ import {
   membershipRefusal,
   newcomerOf,
   noLeaderError,
-  upgradeRequiredError,
 } from './change-errors.ts';
 
 export interface GroupChangeActorOptions {
@@ -309,7 +309,10 @@ class GroupChangeActor {
     if (change.type === 'join') {
       const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(null);
       if (hostsNeedingUpgrade.length > 0)
-        return this.#end(failed(upgradeRequiredError(hostsNeedingUpgrade)), context);
+        return this.#end(
+          failed(formatPendingError('add or remove a host', hostsNeedingUpgrade)),
+          context,
+        );
       const what = `"${change.host}" could not join the cluster within ${seconds} s: ${this.#options.log.group().problem}`;
       const hint = 'The agent keeps trying. Check the result with: dwcp group list';
       return this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);
@@ -344,7 +347,8 @@ class GroupChangeActor {
     const { leader, problem } = this.#options.log.group();
     if (leader === null) return noLeaderError(problem);
     const hostsNeedingUpgrade = this.#options.log.machine.hostsUnableToApply(commandOf(change));
-    if (hostsNeedingUpgrade.length > 0) return upgradeRequiredError(hostsNeedingUpgrade);
+    if (hostsNeedingUpgrade.length > 0)
+      return formatPendingError('add or remove a host', hostsNeedingUpgrade);
     return membershipRefusal(change, members, this.#vmsWithLastCopy(change));
   }
 }

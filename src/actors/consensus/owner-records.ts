@@ -9,7 +9,7 @@ import {
   buildStartNonce,
   DIRECTORY_ID_BYTES,
   NONCE_BYTES,
-} from '../../protocols/ownership/upgrade.ts';
+} from '../../protocols/ownership/start-nonce.ts';
 import { FORMER_CLUSTER_KEY } from '../../storage/forget-cluster.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
@@ -160,11 +160,7 @@ export function storeInitialVoters(
 }
 
 /** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
-export function lockOutOlderReleases(
-  storage: Storage,
-  format: number,
-  done: Completion<void>,
-): void {
+export function storeDataFormat(storage: Storage, format: number, done: Completion<void>): void {
   storage.list(INITIAL_VOTERS_KEY, (listing) => {
     if (!listing.ok) return done(listing);
     // The record cannot be corrupt: it was parsed at startup, or we have written it since.

@@ -9,7 +9,7 @@
 import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts';
-import { clusterIdFromNonce } from '../../protocols/ownership/upgrade.ts';
+import { clusterIdFromNonce } from '../../protocols/ownership/start-nonce.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
@@ -71,7 +71,7 @@ export type OwnerMessage =
   | { readonly type: 'superseded' }
   /** A peer knows of a start of this host's agent that this data directory has no record of. */
   | { readonly type: 'outdated'; readonly error: DwcpError }
-  /** Every host now runs this release, so propose the log entry that upgrades the data format. */
+  /** Every host now supports the next data format, so propose the log entry that upgrades to it. */
   | { readonly type: 'upgradeDue'; readonly done: () => void }
   /** The upgrade entry was applied, or waiting for it timed out. */
   | { readonly type: 'upgradeOver' }
@@ -227,7 +227,7 @@ class OwnerActor {
     if (refusal === 'eraOver')
       return this.#retry(proposal, ERA_OVER_RETRY_US, failed(betweenErasError()), context);
     // The log rejects `barrier` and `join` with `unknownVm` until every initial voter has recorded
-    // that it runs a release that supports them. A voter may still be starting, so retry.
+    // a start in data format 2 or later. A voter may still be starting, so retry.
     if (
       refusal === 'unknownVm' &&
       (proposal.command.type === 'barrier' || proposal === this.#joinProposal)

@@ -20,7 +20,8 @@ import {
   type PeerStartReport,
   type ReplicaIdentity,
 } from '../../protocols/consensus/start-verdict.ts';
-import { directoryIdOf, LATEST_FORMAT } from '../../protocols/ownership/upgrade.ts';
+import { LATEST_FORMAT } from '../../protocols/ownership/formats.ts';
+import { directoryIdOf } from '../../protocols/ownership/start-nonce.ts';
 import { absentHosts, recoveryRecordOf } from '../../protocols/recovery/record.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
@@ -183,7 +184,7 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
     // Otherwise a rejoining host could get the old cluster's state from this one.
     if (this.#wasExcludedByRecovery) return hostExcludedError(this.#options.host);
     const { introduction, refusal = null } = this.#peers.get(peer) ?? {};
-    const [format, peerFormat] = [this.#log?.machine.upgrade.format ?? 0, introduction?.format];
+    const [format, peerFormat] = [this.#log?.machine.format.number ?? 0, introduction?.format];
     const isTooOld = peerFormat !== undefined && peerFormat < format;
     return refusal ?? (isTooOld ? unsupportedFormatError(peer, format) : null);
   }
@@ -274,7 +275,7 @@ export class PeerAdmission implements LinkAdmissionGuard, ActorRef<PeerEvent> {
       ...this.#knownIntroduction,
       host: this.#options.host,
       formerIdentities,
-      format: LATEST_FORMAT,
+      format: LATEST_FORMAT.number,
     };
   }
 

@@ -2,6 +2,7 @@
  * A `Shelf` stores one kind of named JSON document, such as VM definitions, in the replicated log,
  * and gives typed, validated access to them.
  */
+
 import type { z } from 'zod';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { DocumentCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
@@ -12,6 +13,7 @@ import {
   quotaBytes,
   TOTAL_DOCUMENT_BYTES_MAX,
 } from '../../protocols/ownership/quota.ts';
+import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import type { InterruptibleWork } from '../../util/slices.ts';
@@ -168,8 +170,8 @@ export class Shelf<T> {
     purpose: QuotaPurpose | undefined,
     done: Completion<void>,
   ): void {
-    const { documents, upgrade, eraVoting } = this.#dependencies.applied.machine;
-    if (addedBytes <= 0 || !upgrade.hasReachedFormat4) return this.#propose(command, done);
+    const { documents, format, eraVoting } = this.#dependencies.applied.machine;
+    if (addedBytes <= 0 || !format.hasByteQuotas) return this.#propose(command, done);
     const limitBytes = quotaBytes(
       purpose ?? this.#kind.purpose ?? 'operator',
       eraVoting.era.engine,
@@ -216,11 +218,8 @@ export class Shelf<T> {
   #errorForRefusal(code: OwnershipRefusal, command: DocumentCommand): DwcpError {
     const { self, applied } = this.#dependencies;
     if (code === 'unknownVm') {
-      const hosts = applied.machine.hostsPossiblyOnFirstRelease().join(', ');
-      const what = `dwcp must be upgraded on more hosts: VM definitions, rules and roll-outs cannot be stored until this release has run on ${hosts}`;
-      const hint =
-        'Upgrade and start the agents there, or remove a dead host with: dwcp group remove';
-      return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
+      const hosts = applied.machine.votersBeforeFormat2();
+      return formatPendingError('store VM definitions, rules or roll-outs', hosts);
     }
     if (code === 'notVouched' && command.type === 'put') {
       const missingVoterCount = Math.max(
@@ -242,19 +241,19 @@ export class Shelf<T> {
       );
     }
     if (code !== 'full') return changeRejectedError(code);
-    const { upgrade } = applied.machine;
+    const { format, upgrade } = applied.machine;
     return quotaExceededError(
-      upgrade.hasReachedFormat4 ? TOTAL_DOCUMENT_BYTES_MAX : FORMAT_3_QUOTA_CHARS,
+      format.hasByteQuotas ? TOTAL_DOCUMENT_BYTES_MAX : FORMAT_3_QUOTA_CHARS,
       upgrade.hostsBlockingUpgrade(),
     );
   }
 }
 
-function quotaExceededError(limitBytes: number, olderHosts: readonly string[]): DwcpError {
+function quotaExceededError(limitBytes: number, awaitedHosts: readonly string[]): DwcpError {
   const what = `the cluster has reached its limit of VM definitions and rules, ${limitBytes / 2 ** 20} MiB`;
   const removalHint =
     'Remove those of VMs that no longer exist: "dwcp vm undefine VM" and "dwcp vm set VM --clear".';
-  const upgradeHint = `Or upgrade dwcp on ${olderHosts.join(', ')}: the limit rises once every host has this release.`;
-  const hint = olderHosts.length === 0 ? removalHint : `${removalHint} ${upgradeHint}`;
+  const upgradeHint = `The limit rises once dwcp 0.3.0 or later has run on ${awaitedHosts.join(', ')}.`;
+  const hint = awaitedHosts.length === 0 ? removalHint : `${removalHint} ${upgradeHint}`;
   return new DwcpError('ERR_DWCP_LIMIT', what, { hint, isRetryable: false });
 }

@@ -1,7 +1,6 @@
 /**
- * Once every host runs this release, asks the owner actor to propose the log entry that upgrades
- * the cluster's data format. When that entry is applied, marks the data directory so that older
- * releases refuse to use it.
+ * Once every host supports the next data format, asks the owner actor to propose the log entry that
+ * upgrades to it. When that entry is applied, marks the data directory with the format.
  */
 
 import type { Storage } from '../../ports/storage.ts';
@@ -9,7 +8,7 @@ import type { TellResult } from '../host/system.ts';
 import type { AppliedLog } from './applied-log.ts';
 import type { ClusterGate } from './log-backed-ownership.ts';
 import type { OwnerMessage } from './owner.ts';
-import { lockOutOlderReleases } from './owner-records.ts';
+import { storeDataFormat } from './owner-records.ts';
 
 export interface UpgradeWatchDependencies {
   readonly host: string;
@@ -30,12 +29,12 @@ export class UpgradeWatch {
   }
 
   /**
-   * Whether the format upgrade is imminent: every host that it still waits for is known to run this
-   * release, and has only to record that in the log.
+   * Whether the format upgrade is imminent: every host that it still waits for has connected, and has
+   * only to record its start in the log.
    */
   get isUpgradeImminent(): boolean {
     const { log, gate } = this.#dependencies;
-    if (log.machine.hasReachedFormat3 || gate === undefined) return false;
+    if (log.machine.format.hasIdentity || gate === undefined) return false;
     return log.machine.upgrade
       .hostsBlockingUpgrade()
       .every((host) => gate.hasSentIntroduction(host));
@@ -44,17 +43,17 @@ export class UpgradeWatch {
   /** Call after every entry, and after every change of the replica's status. */
   check(): void {
     const { log, storage, tellOwner } = this.#dependencies;
-    const { hasReachedFormat3, upgrade } = log.machine;
-    const { format } = upgrade;
-    if (hasReachedFormat3 && this.#dataDirFormat < format) {
-      this.#dataDirFormat = format;
+    const { format, upgrade } = log.machine;
+    if (format.hasIdentity && this.#dataDirFormat < format.number) {
+      this.#dataDirFormat = format.number;
       tellOwner({ type: 'upgradeOver' });
-      lockOutOlderReleases(storage, format, (outcome) => {
-        // If marking the data directory against older releases failed, retry after the next entry.
+      storeDataFormat(storage, format.number, (outcome) => {
+        // If marking the data directory failed, retry after the next entry.
         if (!outcome.ok) this.#dataDirFormat = 0;
       });
     }
-    if (upgrade.hasReachedFormat4 || this.#isUpgradeProposed || !this.#canProposeUpgrade()) return;
+    if (upgrade.nextFormat === null || this.#isUpgradeProposed || !this.#canProposeUpgrade())
+      return;
     // If the log rejects the entry as premature, a later entry triggers another proposal.
     const done = (): void => {
       this.#isUpgradeProposed = false;
@@ -68,7 +67,7 @@ export class UpgradeWatch {
     if (!log.hasCaughtUp || eraVoting.passedProposal !== null) return false;
     if (hosts.get(host)?.role !== 'voter' || upgrade.hostsBlockingUpgrade().length > 0)
       return false;
-    // Wait until no removed host is still a voter. It may run an older release, and the upgrade
+    // Wait until no removed host is still a voter. It may lack the next format, and the upgrade
     // would cut its links while its vote is still needed.
     const { status } = log;
     return status?.isReconfiguring !== true && log.group().voters.every((each) => hosts.has(each));

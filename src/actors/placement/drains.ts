@@ -1,7 +1,6 @@
 /** Hosts that are closed for maintenance, as documents in the replicated log. */
 import { z } from 'zod';
 import { OWNERSHIP_LIMITS, type OwnershipMachine } from '../../protocols/ownership/machine.ts';
-import { upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { vmNameSchema } from '../schemas.ts';
@@ -87,12 +86,10 @@ export class Drains {
 }
 
 function refusalToDrain(host: string, machine: OwnershipMachine): DwcpError | null {
-  if (!machine.hosts.has(host)) {
-    return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${host}" is in the cluster`, {
-      hint: 'See the hosts with: dwcp host list',
-    });
-  }
-  return upgradeRequiredRefusal('draining a host', machine);
+  if (machine.hosts.has(host)) return null;
+  return new DwcpError('ERR_DWCP_PEER_UNKNOWN', `no host "${host}" is in the cluster`, {
+    hint: 'See the hosts with: dwcp host list',
+  });
 }
 
 function witnessHasVmsError(host: string): DwcpError {

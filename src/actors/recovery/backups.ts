@@ -4,8 +4,9 @@ import type { DwcpNode } from '../../api.ts';
 import { COLLECTION_LIMITS } from '../../ports/ownership/collections.ts';
 import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
+import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
 import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
-import { undefinedVmError, upgradeRequiredRefusal } from '../../protocols/vms/errors.ts';
+import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { mapInterruptibly, runInSlices } from '../../util/slices.ts';
@@ -220,7 +221,8 @@ export class Backups {
 
   #refusal({ cluster, vms }: BackupContent): DwcpError | null {
     const { machine } = this.#dependencies.applied;
-    if (!machine.hasReachedFormat3) return upgradeRequiredRefusal('restoring a backup', machine);
+    if (!machine.format.hasIdentity)
+      return formatPendingError('restore a backup', machine.upgrade.hostsBlockingUpgrade());
     if (hasHadClusterIdentity(machine, cluster)) return null;
     const saved = new Set(vms.map(({ vm }) => vm));
     const existingVms = [...this.#definitions.all()].flatMap(([vm, { unconfirmed }]) =>

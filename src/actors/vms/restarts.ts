@@ -121,10 +121,10 @@ class RestartActor {
       end.ending === 'shutDown' && !knowledge.hasAutostart(vm) ? 'stopped' : end.ending;
     // Before data format 4 the report stays here, and a VM without one stays off.
     const isStoppedAndUnowned = ending === 'stopped' && log.get(vm) === null;
-    if (isRunEndRelevant && !log.upgrade.hasReachedFormat4 && !isStoppedAndUnowned) return;
+    if (isRunEndRelevant && !log.format.hasWantedStates && !isStoppedAndUnowned) return;
     this.#vmsWithEndReportInFlight.add(vm);
     const done = context.completion<void>(({ ok }) => ({ type: 'reported', vm, isDone: ok }));
-    if (!isRunEndRelevant || !log.upgrade.hasReachedFormat4)
+    if (!isRunEndRelevant || !log.format.hasWantedStates)
       return context.effect(() => endReports.remove(vm, end, done));
     const onProposed: Completion<unknown> = (answer) =>
       answer.ok ? endReports.remove(vm, end, done) : done(answer);

@@ -29,7 +29,7 @@ export interface DocumentWrite {
   readonly text: string | null;
   /** Null for an unconditional write, and 0 if the document must not exist. */
   readonly ifRevision: number | null;
-  /** Allowed only once the log has leases, because older releases cannot decode it. */
+  /** Allowed only from data format 5 on. */
   readonly ifHeld?: LeaseId;
 }
 

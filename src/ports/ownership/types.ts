@@ -177,17 +177,7 @@ export type DocumentCommand =
    */
   | { readonly type: 'barrier'; readonly host: string };
 
-/**
- * An agent logs a nonce when it starts. This prefix on the nonce says that its release supports
- * documents (named texts in the log). The first release writes hexadecimal nonces and stores any
- * other nonce unchanged, so old and new replicas agree on which hosts were upgraded.
- */
-export const UPGRADED_NONCE_PREFIX = 'v2';
-
-/**
- * The log entry that switches the cluster's replicated data to format version 3; see
- * `protocols/ownership/upgrade.ts`.
- */
+/** Upgrades the cluster's data format; see `protocols/ownership/upgrade.ts`. */
 export interface UpgradeCommand {
   readonly type: 'upgrade';
   readonly host: string;
@@ -232,8 +222,7 @@ export type OwnershipCommand =
       readonly from: string;
       readonly to: string;
       /**
-       * The migration copies disks. Allowed only after the cluster has upgraded to data format 3,
-       * because older releases cannot decode it.
+       * The migration copies disks. Allowed only from data format 3 on.
        */
       readonly copiesDisks?: true;
     }

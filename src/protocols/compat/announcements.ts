@@ -17,6 +17,18 @@ export const FEATURES_FOR_0_3_0: readonly string[] = [
 /** Without this field, 0.3.0 takes the refusal of a stream to mean that headers are unsupported. */
 export const STREAM_FAILURE_FOR_0_3_0 = { sawHeader: true } as const;
 
+/**
+ * An agent logs these marks in the nonce of each start, to say which data formats it supports. A
+ * replica that does not know a mark stores it all the same. 0.3.0 wants those of formats 2 and 3 at
+ * the beginning and those of 5 and 4 at the end, so a new mark belongs before that of format 5.
+ */
+export const NONCE_MARKS = {
+  format2: 'v2',
+  format3: 'v2v3',
+  format4: '.v4',
+  format5: '.v5',
+} as const;
+
 /** Every agent and every relay of 0.3.0 announces it, and no older release does. */
 const FEATURE_SINCE_0_3_0 = 'compressed-bytes';
 

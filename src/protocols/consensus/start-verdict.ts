@@ -8,7 +8,7 @@
  * So the check adds no waiting, and cannot block a bootstrap or a full cluster restart.
  */
 import type { EngineName } from '../../ports/ownership/types.ts';
-import { directoryIdOf } from '../ownership/upgrade.ts';
+import { directoryIdOf } from '../ownership/start-nonce.ts';
 import { isStartOnOtherDirectory, type KnownAgentStart } from './introduction.ts';
 import { weakQuorumOf } from './quorum.ts';
 

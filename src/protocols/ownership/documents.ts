@@ -15,6 +15,7 @@ import type { ByteReader, ByteWriter } from './bytes.ts';
 import { readDraft, writeDraft } from './codec.ts';
 import { DocumentDrafts } from './drafts.ts';
 import type { EraVoting } from './era-voting.ts';
+import type { DataFormat } from './formats.ts';
 import type { HostTable } from './hosts.ts';
 import { LoggedDocument } from './logged-document.ts';
 import { FORMAT_3_QUOTA_CHARS, TOTAL_DOCUMENT_BYTES_MAX } from './quota.ts';
@@ -24,14 +25,14 @@ const NOTES_PER_DOCUMENT_MAX = 4096;
 export class Documents {
   readonly #drafts: DocumentDrafts;
   readonly #eraVoting: EraVoting;
-  readonly #hasReachedFormat4: () => boolean;
+  readonly #format: () => DataFormat;
   readonly #prefixQueryCache = new Map<string, ReadonlyMap<string, LoggedDocument>>();
   #documentsByKey = new Map<string, LoggedDocument>();
   #lastRevision = 0;
   #sizeBytes = 0;
 
-  constructor(hosts: HostTable, eraVoting: EraVoting, hasReachedFormat4: () => boolean) {
-    this.#hasReachedFormat4 = hasReachedFormat4;
+  constructor(hosts: HostTable, eraVoting: EraVoting, format: () => DataFormat) {
+    this.#format = format;
     this.#drafts = new DocumentDrafts(hosts);
     this.#eraVoting = eraVoting;
   }
@@ -131,7 +132,8 @@ export class Documents {
     const before = this.#documentsByKey.get(next.key);
     const addedBytes = next.sizeBytes - (before?.sizeBytes ?? 0);
     const totalBytes = this.#sizeBytes + addedBytes;
-    if (this.#hasReachedFormat4()) return addedBytes <= 0 || totalBytes <= TOTAL_DOCUMENT_BYTES_MAX;
+    if (this.#format().hasByteQuotas)
+      return addedBytes <= 0 || totalBytes <= TOTAL_DOCUMENT_BYTES_MAX;
     // A text has no more characters than bytes, so they are counted only near the limit.
     if (totalBytes <= FORMAT_3_QUOTA_CHARS) return true;
     const addedChars = next.sizeChars - (before?.sizeChars ?? 0);

@@ -8,7 +8,6 @@ import {
   type OwnershipAnswer,
   type OwnershipCommand,
   type OwnershipRefusal,
-  UPGRADED_NONCE_PREFIX,
   VM_DEFINITION_PREFIX,
   type VmOwnership,
 } from '../../ports/ownership/types.ts';
@@ -24,6 +23,7 @@ import { Collections } from './collections/collections.ts';
 import { Leases } from './collections/leases.ts';
 import { Documents } from './documents.ts';
 import { EraVoting } from './era-voting.ts';
+import { type DataFormat, FORMAT_2, FORMAT_5 } from './formats.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
 import { applyVmCommand, type VmCommand, type VmRecord } from './rules.ts';
@@ -32,7 +32,7 @@ import { WantedVmStates } from './wanted.ts';
 
 /** These limits affect the result of commands, so they must be the same on every replica. */
 export interface OwnershipLimits {
-  /** The VMs that have an owner. Twice as many from data format 4 on. */
+  /** The VMs that have an owner. The data format may multiply it. */
   readonly vms: number;
   readonly hosts: number;
 }
@@ -41,7 +41,7 @@ export const OWNERSHIP_LIMITS: OwnershipLimits = { vms: 4096, hosts: 4096 };
 
 /**
  * Marks a snapshot that starts with the host table; no epoch is this high. Until the membership
- * changes, snapshots keep the first release's format, so that old and new hosts can work together.
+ * changes, a snapshot has no such table.
  */
 const SNAPSHOT_HAS_HOST_TABLE_MARKER = 2 ** 52;
 
@@ -98,11 +98,7 @@ export class OwnershipMachine implements Application {
     this.hosts = new HostTable(options.initialVoters ?? [], this.#limits.hosts);
     this.eraVoting = new EraVoting(options.engine ?? 'raft', this.hosts);
     this.attestations = new Attestations(this.hosts);
-    this.documents = new Documents(
-      this.hosts,
-      this.eraVoting,
-      () => this.upgrade.hasReachedFormat4,
-    );
+    this.documents = new Documents(this.hosts, this.eraVoting, () => this.format);
     const forcedRecoveryCount = (): number => recoveryRecordOf(this).formerIdentities.length;
     this.leases = new Leases({ clusterId: () => this.upgrade.identity, forcedRecoveryCount });
     this.collections = new Collections(
@@ -119,17 +115,31 @@ export class OwnershipMachine implements Application {
     );
   }
 
-  /** Whether the cluster uses data format 3 or later. Before that, it must behave like older releases. */
-  get hasReachedFormat3(): boolean {
-    return this.upgrade.identity !== null;
+  /** The rules by which the next command is applied. */
+  get format(): DataFormat {
+    return this.upgrade.format;
   }
 
-  /** False for a command that older releases cannot decode, while such a release may still apply the log. */
+  /** False for a command that the cluster's data format lacks. */
   supportsCommand(command: OwnershipCommand): boolean {
-    if (command.type === 'ended' || command.type === 'waits') return this.upgrade.hasReachedFormat4;
-    if (command.type === 'leases') return this.upgrade.canAllHostsApplyLeases;
-    if (command.type === 'batch' && hasLeaseGuard(command)) return this.upgrade.areLeasesEnabled;
-    return this.hasReachedFormat3 || !requiresFormat3(command);
+    const { format } = this;
+    switch (command.type) {
+      case 'upgrade':
+        return format.hasIdentity;
+      case 'ran':
+        return format.hasHistories;
+      case 'prepare':
+        return format.hasHistories || command.copiesDisks !== true;
+      case 'batch':
+        return hasLeaseGuard(command) ? format.hasLeases : format.hasCollections;
+      case 'ended':
+      case 'waits':
+        return format.hasWantedStates;
+      case 'leases':
+        return this.upgrade.canUse(FORMAT_5);
+      default:
+        return true;
+    }
   }
 
   get(vm: string): VmOwnership | null {
@@ -151,23 +161,22 @@ export class OwnershipMachine implements Application {
   }
 
   /**
-   * The hosts that may still run dwcp's first release, which had only Raft and a fixed voter set.
+   * The initial voters that never started, or last started in data format 1. That format had only
+   * Raft, a fixed set of voters and no documents.
    */
-  hostsPossiblyOnFirstRelease(): readonly string[] {
+  votersBeforeFormat2(): readonly string[] {
     const { number, engine } = this.eraVoting.era;
     if (number > 1 || engine === 'pbft') return [];
     const initialVoters = this.hosts.initialVoters.filter((host) => this.hosts.has(host));
     return initialVoters.filter(
-      (host) => !this.lastBootOf(host)?.nonce.startsWith(UPGRADED_NONCE_PREFIX),
+      (host) => !FORMAT_2.isSupportedBy(this.lastBootOf(host)?.nonce ?? ''),
     );
   }
 
-  /**
-   * The hosts known to run dwcp's first release, which cannot apply `command` and would diverge.
-   */
+  /** The hosts that last started in data format 1, and would diverge at `command`. */
   hostsUnableToApply(command: HostCommand | null): readonly string[] {
     const leavingHost = command?.type === 'dismiss' ? command.host : null;
-    return this.hostsPossiblyOnFirstRelease().filter(
+    return this.votersBeforeFormat2().filter(
       (host) => this.#lastBootByHost.has(host) && host !== leavingHost,
     );
   }
@@ -217,10 +226,9 @@ export class OwnershipMachine implements Application {
       case 'put':
       case 'annotate':
       case 'barrier':
-        // While any host may still run dwcp's first release, which does not know these commands,
-        // refuse them with the same code as it does. Snapshots contain the answers, so all replicas
+        // Format 1 takes these for unknown commands. Snapshots contain the answers, so every replica
         // must give the same one.
-        if (this.hostsPossiblyOnFirstRelease().length > 0) return refusalAnswer('unknownVm');
+        if (this.votersBeforeFormat2().length > 0) return refusalAnswer('unknownVm');
         return this.#applyToDocuments(command);
       default:
         return this.#applyToVm(command);
@@ -277,9 +285,9 @@ export class OwnershipMachine implements Application {
   }
 
   #applyFormatUpgrade(identity: string): void {
-    const hadHistories = this.hasReachedFormat3;
+    const hadHistories = this.format.hasHistories;
     this.upgrade.apply(identity);
-    if (hadHistories || !this.hasReachedFormat3) return;
+    if (hadHistories || !this.format.hasHistories) return;
     for (const vm of this.list()) this.histories.onOwnerChanged(vm);
   }
 
@@ -297,7 +305,7 @@ export class OwnershipMachine implements Application {
     if (this.eraVoting.era.engine === 'pbft') return refusalAnswer('notVouched');
     if (command.bootCount !== this.lastBootOf(command.host)?.bootCount)
       return refusalAnswer('otherEpoch');
-    this.upgrade.enableLeases();
+    this.upgrade.use(FORMAT_5);
     this.leases.apply(command);
     return okOrRefusalAnswer(null);
   }
@@ -311,7 +319,7 @@ export class OwnershipMachine implements Application {
   }
 
   #applyToHosts(command: HostCommand): OwnershipAnswer {
-    // dwcp's first release cannot change membership, and refuses such commands with this code.
+    // Format 1 cannot change membership, and refuses such commands with this code.
     if (this.hostsUnableToApply(command).length > 0) return refusalAnswer('unknownVm');
     const before = this.hosts.list();
     const refusal = this.hosts.apply(command, (host) => this.isHostNeededByVm(host));
@@ -335,7 +343,7 @@ export class OwnershipMachine implements Application {
       return { ok: false, code: attestationRefusal, vm: before?.state ?? null };
     this.attestations.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
-    const vmsMax = this.#limits.vms * (this.upgrade.hasReachedFormat4 ? 2 : 1);
+    const vmsMax = this.#limits.vms * this.format.vmLimitFactor;
     if (isNew && this.#vms.size >= vmsMax) return { ok: false, code: 'full', vm: null };
     if (next === null) {
       this.#vms.delete(command.vm);
@@ -348,7 +356,7 @@ export class OwnershipMachine implements Application {
     }
     this.#sortedVms = null;
     const current = next?.state ?? null;
-    if (this.hasReachedFormat3) this.#updateHistory(command, before?.state ?? null, current);
+    if (this.format.hasHistories) this.#updateHistory(command, before?.state ?? null, current);
     if (current !== before?.state) this.#onOwnershipChange(command.vm, current);
     return { ok: true, vm: current };
   }
@@ -414,19 +422,19 @@ export class OwnershipMachine implements Application {
       writer.byte(aborted.length);
       for (const migrationId of aborted) writer.name(migrationId);
     }
-    // Trailing sections are omitted while unused, because an older release can read a snapshot only
-    // if it ends before the first section unknown to that release.
-    const hasDocuments = this.hasReachedFormat3 || !this.documents.wasNeverWritten;
+    // Unused sections at the end are omitted, as in the formats that did not have them yet.
+    const { format } = this;
+    const hasDocuments = format.hasIdentity || !this.documents.wasNeverWritten;
     if (hasDocuments || !this.eraVoting.isInInitialState || !this.attestations.isEmpty) {
       this.eraVoting.write(writer);
       this.attestations.write(writer);
     }
     if (hasDocuments) this.documents.write(writer);
-    if (this.hasReachedFormat3) {
+    if (format.hasIdentity) {
       this.upgrade.write(writer);
       this.histories.write(writer);
-      if (this.upgrade.hasReachedFormat4) this.wantedVmStates.write(writer);
-      if (this.upgrade.areLeasesEnabled) this.leases.write(writer);
+      if (format.hasWantedStates) this.wantedVmStates.write(writer);
+      if (format.hasLeases) this.leases.write(writer);
       this.collections.write(writer);
     }
     return writer;
@@ -462,8 +470,8 @@ export class OwnershipMachine implements Application {
     this.documents.read(reader);
     this.upgrade.read(reader);
     this.histories.read(reader);
-    this.wantedVmStates.read(this.upgrade.hasReachedFormat4 ? reader : null);
-    this.leases.read(this.upgrade.areLeasesEnabled ? reader : null);
+    this.wantedVmStates.read(this.format.hasWantedStates ? reader : null);
+    this.leases.read(this.format.hasLeases ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHostsChanged();
@@ -476,11 +484,6 @@ export class OwnershipMachine implements Application {
       if (!isSameOwnership(previous, current)) this.#onOwnershipChange(vm, current);
     }
   }
-}
-
-function requiresFormat3(command: OwnershipCommand): boolean {
-  if (command.type === 'prepare') return command.copiesDisks === true;
-  return command.type === 'upgrade' || command.type === 'ran' || command.type === 'batch';
 }
 
 const HOST_COMMAND_TYPES: ReadonlySet<OwnershipCommand['type']> = new Set<HostCommand['type']>([

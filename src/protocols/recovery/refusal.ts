@@ -23,7 +23,7 @@ export function refusalToRecover(
   }
   const hasLog = localSurvivor.lastIndex > 0 || localSurvivor.lastTerm > 0;
   const members = all.filter((each) => isOriginalMember(each, lastState));
-  if (!hasLog || !lastState.hasReachedFormat3 || members.length === 0)
+  if (!hasLog || !lastState.format.hasIdentity || members.length === 0)
     return noUsableLogError(localSurvivor.host);
   // A removed or reinstalled host may recover the cluster only to save entries that no member has.
   const upToDateMember = members.find((each) => !hasNewerLog(localSurvivor, each));
@@ -70,8 +70,8 @@ export function recoveryInProgressError(): DwcpError {
 
 export function unresponsiveHostsError(hosts: readonly string[]): DwcpError {
   return cannotRecoverError(
-    `${hosts.join(', ')} is connected but does not answer: it may hang, or run an older release`,
-    `Upgrade or restart that agent, or power its host off. Then run: ${RECOVER_COMMAND}`,
+    `${hosts.join(', ')} is connected but does not answer`,
+    `Restart that agent, or power its host off. Then run: ${RECOVER_COMMAND}`,
   );
 }
 
@@ -85,7 +85,7 @@ function stillHasQuorumError(why: string): DwcpError {
 function noUsableLogError(host: string): DwcpError {
   return cannotRecoverError(
     `"${host}" has no usable copy of its log`,
-    'Run the command on a surviving voter of a cluster whose hosts were all upgraded. If there is none, set up a new cluster and run: dwcp restore FILE',
+    'Run the command on a surviving voter of a cluster whose hosts have all started. If there is none, set up a new cluster and run: dwcp restore FILE',
   );
 }
 

@@ -2,7 +2,7 @@
 
 import type { ElectionState } from '../consensus/election-state.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
-import { directoryIdOf } from '../ownership/upgrade.ts';
+import { directoryIdOf } from '../ownership/start-nonce.ts';
 import { isAtOrBeyond, type LogPosition } from '../raft/log.ts';
 
 /** A process of a VM on a surviving host. */

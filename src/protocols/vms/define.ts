@@ -1,6 +1,8 @@
 /** `dwcp vm define` and `undefine`. A running VM is not touched. */
+
 import type { VmSpec } from '../../ports/vms.ts';
-import { managedByLibvirtError, undefinedVmError, upgradeRequiredRefusal } from './errors.ts';
+import { formatPendingError } from '../ownership/upgrade.ts';
+import { managedByLibvirtError, undefinedVmError } from './errors.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -43,8 +45,11 @@ export class Define extends Procedure<Phase, void> {
         }
         const put = { type: 'putDefinition', spec: this.#spec } as const;
         if (!this.#autostart) return this.enter('writing', put);
-        const refusal = upgradeRequiredRefusal('autostart', knowledge.log());
-        return refusal ? this.fail(refusal) : this.enter('writing', { ...put, autostart: true });
+        const { format, upgrade } = knowledge.log();
+        // Autostart acts on the history of a VM.
+        return format.hasHistories
+          ? this.enter('writing', { ...put, autostart: true })
+          : this.fail(formatPendingError('set autostart', upgrade.hostsBlockingUpgrade()));
       }
       case 'writing':
         return this.succeed();

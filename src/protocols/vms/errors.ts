@@ -1,7 +1,6 @@
 /** Errors shared by several VM procedures. */
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import type { OwnershipMachine } from '../ownership/machine.ts';
 
 export function undefinedVmError(vm: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${vm}" is defined`, {
@@ -58,15 +57,5 @@ export function hostDrainedError(host: string): DwcpError {
 export function hostShuttingDownError(host: string): DwcpError {
   return new DwcpError('ERR_DWCP_PLACEMENT', `"${host}" is shutting down, and takes no VMs`, {
     hint: 'Choose another host, or wait until it is back. If it stays up, restart its agent.',
-  });
-}
-
-/** Refuses a feature that a host of an older release would ignore. Null once all are upgraded. */
-export function upgradeRequiredRefusal(feature: string, log: OwnershipMachine): DwcpError | null {
-  if (log.hasReachedFormat3) return null;
-  const hosts = log.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
-  const what = `${feature} is not available until this release has run on ${hosts}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
   });
 }

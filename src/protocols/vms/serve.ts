@@ -150,7 +150,7 @@ class VmShutdown extends Procedure<ShutdownPhase, void> {
       this.#lastEpoch = this.knowledge.log().histories.get(this.vm)?.lastEpoch ?? 0;
       return this.enter('recordingStop', { type: 'recordStop', epoch: this.#lastEpoch });
     }
-    if (phase === 'recordingStop' && this.knowledge.log().upgrade.hasReachedFormat4)
+    if (phase === 'recordingStop' && this.knowledge.log().format.hasWantedStates)
       return this.#proposeRunEnd();
     if (request.type === 'stop' && !isOff) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });

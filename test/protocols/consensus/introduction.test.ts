@@ -14,7 +14,7 @@ import {
   decideReplicaStartVerdict,
   type ReplicaIdentity,
 } from '../../../src/protocols/consensus/start-verdict.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 
 const [X, Y] = ['ab'.repeat(16), 'cd'.repeat(16)];
 

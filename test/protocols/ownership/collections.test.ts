@@ -10,7 +10,7 @@ import { AuthorCheckingApplication } from '../../../src/protocols/consensus/auth
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
 import { LoggedVm } from './logged-vm.ts';
 

@@ -1,11 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import {
-  type EngineName,
-  type OwnershipCommand,
-  UPGRADED_NONCE_PREFIX,
-} from '../../../src/ports/ownership/types.ts';
+import type { EngineName, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
+import { NONCE_MARKS } from '../../../src/protocols/compat/announcements.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 
@@ -14,7 +11,7 @@ const HOSTS = ['a', 'b', 'c', 'd'];
 function bootstrapped(engine: EngineName, upgraded = HOSTS): OwnershipMachine {
   const machine = new OwnershipMachine({ engine, initialVoters: HOSTS });
   for (const host of upgraded)
-    machine.apply({ type: 'begin', host, bootCount: 1, nonce: UPGRADED_NONCE_PREFIX });
+    machine.apply({ type: 'begin', host, bootCount: 1, nonce: NONCE_MARKS.format2 });
   return machine;
 }
 
@@ -39,13 +36,13 @@ function contentsOf({ documents }: OwnershipMachine): readonly unknown[] {
 test('until every initial voter is upgraded, the log treats a document write as an unknown command', () => {
   const machine = bootstrapped('raft', ['a', 'b']);
   machine.apply({ type: 'begin', host: 'c', bootCount: 1, nonce: 'c0ffee' });
-  assert.deepEqual(machine.hostsPossiblyOnFirstRelease(), ['c', 'd']);
+  assert.deepEqual(machine.votersBeforeFormat2(), ['c', 'd']);
   const before = machine.encode();
   for (const command of [put('a', 0, 'x'), { type: 'barrier', host: 'a' } as const]) {
     assert.deepEqual(machine.execute(encodeCommand(command)), machine.execute(Uint8Array.of(200)));
   }
   assert.deepEqual(machine.encode(), before);
-  machine.apply({ type: 'begin', host: 'c', bootCount: 2, nonce: UPGRADED_NONCE_PREFIX });
+  machine.apply({ type: 'begin', host: 'c', bootCount: 2, nonce: NONCE_MARKS.format2 });
   machine.apply({ type: 'dismiss', host: 'd', isFenced: false });
   assert.equal(answers(machine, put('a', 0, 'x')), 'ok');
   machine.restore(before);

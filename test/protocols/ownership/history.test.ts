@@ -5,7 +5,7 @@ import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { localProcessVerdict, startVerdict } from '../../../src/protocols/ownership/custody.ts';
 import { VmHistories } from '../../../src/protocols/ownership/history/histories.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { image, LoggedVm, VM } from './logged-vm.ts';
 
 const historyOf = ({ machine }: LoggedVm) => machine.histories.get(VM) ?? assert.fail('no history');

@@ -12,12 +12,13 @@ import {
   type LeaseId,
 } from '../../../src/ports/ownership/collections.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
+import { FORMAT_5 } from '../../../src/protocols/ownership/formats.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import {
   buildStartNonce,
   clusterIdFromNonce,
-  isClusterId,
-} from '../../../src/protocols/ownership/upgrade.ts';
+} from '../../../src/protocols/ownership/start-nonce.ts';
+import { isClusterId } from '../../../src/protocols/ownership/upgrade.ts';
 import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
 import { LoggedVm } from './logged-vm.ts';
 
@@ -165,20 +166,20 @@ test('a forced recovery ends every lease term, and new tokens exceed those of th
   }
 });
 
-test('leases are enabled by one log entry once every host supports them, and older releases are then refused', () => {
+test('leases are enabled by one log entry once every host supports them, and a host without them is then refused', () => {
   const { machine } = new LoggedVm();
   const cluster = machine.upgrade.identity ?? '';
   assert.ok(begin(machine, 'b', false));
   assertUnknown(machine, takeOver(machine, 'a'));
-  assert.deepEqual(machine.upgrade.hostsWithoutLeaseSupport(), ['b']);
+  assert.deepEqual(machine.upgrade.hostsWithout(FORMAT_5), ['b']);
   begin(machine, 'b');
   assertUnknown(machine, guarded({ name: 'job', token: 1, cluster }));
   const before = copyOf(machine);
   acquire(machine, 'a');
-  assert.deepEqual([before.upgrade.format, copyOf(machine).upgrade.format], [4, 5]);
+  assert.deepEqual([before.format.number, copyOf(machine).format.number], [4, 5]);
   assert.deepEqual([begin(copyOf(before), 'b', false), begin(machine, 'b', false)], [true, false]);
   machine.restore(before.encode());
-  assert.deepEqual([machine.upgrade.format, machine.leases.get('job')], [4, null]);
+  assert.deepEqual([machine.format.number, machine.leases.get('job')], [4, null]);
 });
 
 test('a host with data format 4 can connect only until leases are enabled', () => {
@@ -209,7 +210,7 @@ test('a valid cluster id is derived from a nonce that carries the lease support 
   assert.ok(isClusterId(clusterIdFromNonce(buildStartNonce('a'.repeat(16), 'b'.repeat(16)))));
 });
 
-test('a lease guard is encoded after the batch, so an older release rejects the batch as malformed', () => {
+test('a lease guard is encoded after the batch, so that a batch without one keeps its bytes', () => {
   const batch = guarded({ name: 'job', token: 1, cluster: 'c' });
   const writes = batch.writes.map(({ ifHeld: _, ...plain }) => plain);
   const [bytes, plainBytes] = [encodeCommand(batch), encodeCommand({ ...batch, writes })];
@@ -221,7 +222,7 @@ test('a lease guard is encoded after the batch, so an older release rejects the 
 test('under PBFT the log grants no leases', () => {
   const log = new LoggedVm('pbft');
   assert.equal(log.apply(takeOver(log.machine, 'a')), 'notVouched');
-  assert.equal(log.machine.upgrade.format, 4);
+  assert.equal(log.machine.format.number, 4);
 });
 
 test('the number of leases is limited, and revoking one frees a slot', () => {

@@ -4,7 +4,7 @@ import type { OpenImage } from '../../../src/ports/ownership/history.ts';
 import type { EngineName, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 
 const HOSTS = ['a', 'b', 'c', 'd'];
 export const VM = 'db';

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { refusalOfProposal } from '../../../src/actors/era/proposals.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 
 const MIB = 2 ** 20;
 const UPGRADE = { type: 'upgrade', host: 'a', identity: 'ab'.repeat(16) } as const;
@@ -20,7 +20,7 @@ function mixed(): OwnershipMachine {
   });
   machine.apply(UPGRADE);
   assert.deepEqual(
-    [machine.hasReachedFormat3, machine.upgrade.hostsBlockingUpgrade()],
+    [machine.format.hasIdentity, machine.upgrade.hostsBlockingUpgrade()],
     [true, ['b']],
   );
   return machine;

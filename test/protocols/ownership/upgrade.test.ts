@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type EngineName, UPGRADED_NONCE_PREFIX } from '../../../src/ports/ownership/types.ts';
+import type { EngineName } from '../../../src/ports/ownership/types.ts';
+import { NONCE_MARKS } from '../../../src/protocols/compat/announcements.ts';
 import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 
 const INITIAL_VOTERS = ['a', 'b', 'c', 'd'];
 const IDENTITY = 'ab'.repeat(16);
@@ -25,13 +26,13 @@ function assertIgnored(machine: OwnershipMachine, execute = machine.execute.bind
   const before = machine.encode();
   assert.deepEqual(execute(encodeCommand(UPGRADE)), execute(NO_COMMAND));
   assert.deepEqual(machine.encode(), before);
-  assert.equal(machine.hasReachedFormat3, false);
+  assert.equal(machine.format.hasIdentity, false);
 }
 
 test('the upgrade waits for a voter that never started, and for one of an older release', () => {
   const machine = begun(['a', 'b', 'c']);
   assertIgnored(machine);
-  begin(machine, 'd', 1, `${UPGRADED_NONCE_PREFIX}3f`);
+  begin(machine, 'd', 1, `${NONCE_MARKS.format2}3f`);
   assert.deepEqual(machine.upgrade.hostsBlockingUpgrade(), ['d']);
   assertIgnored(machine);
   begin(machine, 'd', 2, buildStartNonce('d', '2'));
@@ -42,13 +43,13 @@ test('the upgrade waits for a voter that never started, and for one of an older 
 test('the upgrade waits for a host that joined but never started, and for one that was downgraded', () => {
   const machine = begun(INITIAL_VOTERS);
   machine.apply({ type: 'join', host: 'e' });
-  begin(machine, 'b', 2, `${UPGRADED_NONCE_PREFIX}3f`);
+  begin(machine, 'b', 2, `${NONCE_MARKS.format2}3f`);
   assert.deepEqual(machine.upgrade.hostsBlockingUpgrade(), ['b', 'e']);
   assertIgnored(machine);
 });
 
 test('hosts that boot with the current nonce format pass the older check for document support', () => {
-  assert.deepEqual(begun(INITIAL_VOTERS).hostsPossiblyOnFirstRelease(), []);
+  assert.deepEqual(begun(INITIAL_VOTERS).votersBeforeFormat2(), []);
 });
 
 test('an upgrade on behalf of another host, or after the end of an era, is treated as an unknown command', () => {
@@ -72,13 +73,13 @@ test('the first cluster identity is kept, also across a snapshot, and a malforme
   assert.equal(copy.upgrade.identity, IDENTITY);
   assert.deepEqual(copy.encode(), machine.encode());
   copy.restore(before);
-  assert.equal(copy.hasReachedFormat3, false);
+  assert.equal(copy.format.hasIdentity, false);
 });
 
 test('after the upgrade a host cannot start with an older release or another data directory', () => {
   const machine = begun(INITIAL_VOTERS);
   machine.apply(UPGRADE);
-  assert.equal(begin(machine, 'a', 9, `${UPGRADED_NONCE_PREFIX}3f`), false);
+  assert.equal(begin(machine, 'a', 9, `${NONCE_MARKS.format2}3f`), false);
   assert.equal(begin(machine, 'a', 9, buildStartNonce('emptied', '9')), false);
   assert.equal(begin(machine, 'a', 2, buildStartNonce('a', '2')), true);
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec } from '../../../src/ports/domains.ts';
 import type { StoredSpec } from '../../../src/ports/vms.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
 import {
   CheckDiskWriters,

@@ -4,7 +4,7 @@ import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
 import type { RunEnding } from '../../../src/ports/ownership/wanted.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/upgrade.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
@@ -244,7 +244,7 @@ test('the log accepts desired states only once every host supports data format 4
   const takes = () => log.supportsCommand({ type: 'waits', vm: 'x', host: 'a', obstacle: '' });
   assert.ok(begin('a', 1, latest) && begin('b', 1, older) && log.apply(UPGRADE).ok);
   assert.deepEqual(
-    [log.hasReachedFormat3, takes(), log.upgrade.hostsBlockingUpgrade()],
+    [log.format.hasIdentity, takes(), log.upgrade.hostsBlockingUpgrade()],
     [true, false, ['b']],
   );
   assert.ok(begin('b', 2, latest) && !takes());
@@ -255,7 +255,7 @@ test('the log accepts desired states only once every host supports data format 4
   );
 });
 
-test('autostart is refused while a host may run an older release', () => {
+test('autostart is refused until the cluster keeps the histories of VMs', () => {
   const define = new Define('x', SPEC, new Scene().known, true);
   define.step(BEGIN);
   assert.equal(shown(define.step(DONE)), 'ERR_DWCP_UNSUPPORTED');

@@ -30,7 +30,7 @@ describe('a new cluster', () => {
     const upgraded: boolean[] = [];
     cluster
       .log('a')
-      .ownershipListeners.push(() => upgraded.push(cluster.log('a').machine.hasReachedFormat3));
+      .ownershipListeners.push(() => upgraded.push(cluster.log('a').machine.format.hasIdentity));
     assert.equal(cluster.register('a', 'vm1'), 'done');
     assert.deepEqual(upgraded, [true]);
   });

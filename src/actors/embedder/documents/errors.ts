@@ -65,13 +65,6 @@ export function queueFullError(what: string): DwcpError {
   });
 }
 
-export function olderReleaseError(hosts: readonly string[]): DwcpError {
-  const what = `documents are not available while a release before 0.2.0 runs on ${hosts.join(', ')}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
-  });
-}
-
 export function timeoutError(what: string, why: string, isWrite: boolean): DwcpError {
   const outcome = isWrite ? ', so the outcome is unknown' : '';
   return new DwcpError('ERR_DWCP_TIMEOUT', `the call to ${what} timed out${outcome}: ${why}`, {

@@ -21,7 +21,6 @@ import { changeRejectedError } from '../../consensus/change-errors.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../../host/system.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 import type { PeerEvent } from '../../router.ts';
-import { olderReleaseError } from './errors.ts';
 
 export interface DocumentCall extends QueuedCall {
   /** Called once this host has applied the call's batch. The result is null for a read. */
@@ -79,13 +78,13 @@ export class DocumentProposer {
     const { leader, problem } = ownership.group();
     if (leader === null) return problem ?? 'the cluster has no leader';
     if (ownership.hasCaughtUp?.() === false) return 'this host is still catching up with the log';
-    if (applied.machine.hasReachedFormat3) return null;
+    if (applied.machine.format.hasCollections) return null;
     const hosts = applied.machine.upgrade.hostsBlockingUpgrade().join(', ') || 'every host';
-    return `documents are not available until this release of dwcp has run on ${hosts}`;
+    return `documents are not available until dwcp 0.3.0 or later has run on ${hosts}`;
   }
 
   get #clusterSupportsLeases(): boolean {
-    return this.#dependencies.applied.machine.upgrade.areLeasesEnabled;
+    return this.#dependencies.applied.machine.format.hasLeases;
   }
 
   #propose(context: Context): void {
@@ -93,8 +92,6 @@ export class DocumentProposer {
       this.#phase = 'idle';
       return;
     }
-    const olderHosts = this.#hostsOnOlderRelease();
-    if (olderHosts.length > 0) return this.#fail(olderReleaseError(olderHosts), context);
     if (this.obstacle() !== null) return this.#retry(context);
     this.#phase = 'proposing';
     const { self: host, group, ownership } = this.#dependencies;
@@ -102,16 +99,6 @@ export class DocumentProposer {
     const command = { type: 'batch', host, bootCount: group.bootCount, sequence, writes } as const;
     const done = context.completion<OwnershipAnswer>((outcome) => ({ type: 'answered', outcome }));
     context.effect(() => ownership.propose(command, null, done));
-  }
-
-  /** A host that has never started is not among them: it may be starting now, so calls wait. */
-  #hostsOnOlderRelease(): readonly string[] {
-    const { ownership, applied } = this.#dependencies;
-    const { machine } = applied;
-    if (ownership.hasCaughtUp?.() === false || machine.hasReachedFormat3) return [];
-    return machine.upgrade
-      .hostsBlockingUpgrade()
-      .filter((host) => machine.lastBootOf(host) !== null);
   }
 
   #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: Context): void {

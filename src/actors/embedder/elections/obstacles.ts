@@ -1,5 +1,8 @@
 /** What keeps a host from proposing a change of a lease. */
+
 import { LEASE_LIMITS, type LeaseChange } from '../../../ports/ownership/collections.ts';
+import { FORMAT_5 } from '../../../protocols/ownership/formats.ts';
+import { formatPendingError } from '../../../protocols/ownership/upgrade.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
 
@@ -18,19 +21,19 @@ export function leaseChangeObstacle(
   if (ownership.hasCaughtUp?.() === false) return 'passing';
   if (machine.eraVoting.era.engine === 'pbft') return noLeasesUnderPbftError();
   const { leader, voters } = ownership.group();
-  if (!machine.upgrade.areLeasesEnabled) {
-    const hostsWithoutLeases = machine.upgrade.hostsWithoutLeaseSupport();
+  if (!machine.format.hasLeases) {
+    const hostsWithoutLeases = machine.upgrade.hostsWithout(FORMAT_5);
     if (hostsWithoutLeases.length > 0) {
       // The hosts of a new cluster start one after another, which is no fault.
       const isStarting = hostsWithoutLeases.every((host) => machine.lastBootOf(host) === null);
       return isStarting && clock.nowUs() < leaseWantedSinceUs + CLUSTER_STARTUP_GRACE_US
         ? 'passing'
-        : upgradeRequiredError(hostsWithoutLeases);
+        : formatPendingError('hold elections', hostsWithoutLeases);
     }
-    // A removed voter may run an older release, and must keep its links while its vote is needed.
+    // A removed voter may lack leases, and must keep its links while its vote is needed.
     const isReconfiguring = applied.status?.isReconfiguring === true;
     if (isReconfiguring || !voters.every((voter) => machine.hosts.has(voter))) return 'passing';
-    if (!machine.upgrade.hasReachedFormat4) return 'passing';
+    if (!machine.upgrade.canUse(FORMAT_5)) return 'passing';
   }
   if (change.type === 'acquire' && !machine.leases.hasCapacityFor(change.name))
     return tooManyLeasesError();
@@ -42,14 +45,6 @@ export function noLeasesUnderPbftError(): DwcpError {
   const what = `elections are not available under consensus "pbft": ${why}`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
     hint: 'Let every voter do the work and submit the same writes, or switch the cluster to Raft.',
-  });
-}
-
-function upgradeRequiredError(hosts: readonly string[]): DwcpError {
-  const what = `elections wait until this release of dwcp has run on ${hosts.join(', ')}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
-    hint: 'Upgrade and start the agents there, or remove a dead host with: dwcp group remove',
-    isRetryable: false,
   });
 }
 

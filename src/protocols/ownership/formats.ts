@@ -1,0 +1,79 @@
+/**
+ * The rules of the replicated log in each data format. Every replica must give the same answers, so
+ * a row never changes once it is released. A new rule needs a new row, and a mark in the nonce.
+ *
+ * The first rows stay although no peer is that old: every log begins in format 2, stored logs are
+ * applied again at each start, and a host that is down holds its cluster at the format that it knew.
+ */
+
+import { NONCE_MARKS } from '../compat/announcements.ts';
+import { directoryIdOf } from './start-nonce.ts';
+
+export interface DataFormat {
+  readonly number: number;
+  /** Whether the agent that logged this nonce at its start can apply these rules. */
+  readonly isSupportedBy: (nonce: string) => boolean;
+  /** Whether the cluster upgrades to it once every host supports it, or only at its first use. */
+  readonly isAutomatic: boolean;
+  /** Precedes the cluster's id in a snapshot. */
+  readonly snapshotMark: string | null;
+  /** The cluster has an id, binds each host to one data directory, and compares digests of its state. */
+  readonly hasIdentity: boolean;
+  /** The log records where each VM last ran, and which migrations copy its disks. */
+  readonly hasHistories: boolean;
+  /** The log holds the embedder's documents. */
+  readonly hasCollections: boolean;
+  /** The log records how each run of a VM ended, and so whether it should be restarted. */
+  readonly hasWantedStates: boolean;
+  /** The documents have the quotas of `quota.ts` in bytes, instead of a small one in characters. */
+  readonly hasByteQuotas: boolean;
+  /** Multiplies `OwnershipLimits.vms`. */
+  readonly vmLimitFactor: number;
+  readonly hasLeases: boolean;
+}
+
+/** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
+export const FORMAT_2: DataFormat = {
+  number: 2,
+  isSupportedBy: (nonce) => nonce.startsWith(NONCE_MARKS.format2),
+  isAutomatic: true,
+  snapshotMark: null,
+  hasIdentity: false,
+  hasHistories: false,
+  hasCollections: false,
+  hasWantedStates: false,
+  hasByteQuotas: false,
+  vmLimitFactor: 1,
+  hasLeases: false,
+};
+
+export const FORMAT_3: DataFormat = {
+  ...FORMAT_2,
+  number: 3,
+  isSupportedBy: (nonce) => directoryIdOf(nonce) !== null,
+  hasIdentity: true,
+  hasHistories: true,
+  hasCollections: true,
+};
+
+export const FORMAT_4: DataFormat = {
+  ...FORMAT_3,
+  number: 4,
+  isSupportedBy: (nonce) => nonce.endsWith(NONCE_MARKS.format4),
+  snapshotMark: '.v4',
+  hasWantedStates: true,
+  hasByteQuotas: true,
+  vmLimitFactor: 2,
+};
+
+export const FORMAT_5: DataFormat = {
+  ...FORMAT_4,
+  number: 5,
+  isSupportedBy: (nonce) => nonce.endsWith(NONCE_MARKS.format5 + NONCE_MARKS.format4),
+  isAutomatic: false,
+  snapshotMark: '.v5',
+  hasLeases: true,
+};
+
+export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5];
+export const LATEST_FORMAT: DataFormat = FORMAT_5;
