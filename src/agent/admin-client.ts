@@ -3,7 +3,7 @@
  * `DwcpError`.
  */
 
-import { Client, type ServiceError, status } from '@grpc/grpc-js';
+import { Client, type ServiceError } from '@grpc/grpc-js';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -158,7 +158,6 @@ export class AdminClient {
     return (await this.call('listLocalDomains', {})).names;
   }
 
-  /** Always empty from an older agent. */
   async unmanagedDomains(): Promise<readonly string[]> {
     return (await this.call('listLocalDomains', {})).unmanaged;
   }
@@ -265,8 +264,7 @@ export class AdminClient {
       if (order.type === 'restore')
         return (await uploadBackup(this.#client, order.text, deadline)) as never;
     } catch (error) {
-      const isOlderAgent = (error as ServiceError).code === status.UNIMPLEMENTED;
-      if (!isOlderAgent) throw fromGrpcError(error as ServiceError, this.#address);
+      throw fromGrpcError(error as ServiceError, this.#address);
     }
     const request = { json: JSON.stringify(order) };
     return JSON.parse((await this.call('orderRecovery', request, timeoutMs)).json);

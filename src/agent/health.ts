@@ -22,7 +22,7 @@ const WAITING_VMS_SHOWN_MAX = 20;
 export function healthOf(node: DwcpNode): Health {
   const { leader, problem, voters, cluster } = node.group();
   const members = node.groupMembers();
-  const clusterProblem = cluster?.problem ?? null;
+  const clusterProblem = cluster.problem;
   const isShuttingDown = members.some(({ host, record }) => host === node.id && record?.shutdown);
   const hostProblems = node.hostProblems?.() ?? [];
   const guestsWithUnknownOutcome = node.guests().filter(({ state }) => state === 'outcomeUnknown');

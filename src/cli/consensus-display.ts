@@ -2,9 +2,7 @@
 import type { GroupConsensus, HostRepute } from '../ports/group/group.ts';
 import type { ClusterView } from '../ports/group/ownership.ts';
 
-/** Returns no lines for an older agent that does not report its consensus state. */
-export function describeConsensus(consensus: GroupConsensus | undefined): readonly string[] {
-  if (consensus === undefined) return [];
+export function describeConsensus(consensus: GroupConsensus): readonly string[] {
   const { engine, era, sinceMs, why, motions: proposals, reputes } = consensus;
   const sinceSuffix = sinceMs === null ? '' : `, since ${new Date(sinceMs).toJSON()}`;
   const lines = [
@@ -23,14 +21,12 @@ export function describeConsensus(consensus: GroupConsensus | undefined): readon
   return lines.map((line) => line.replace(/\p{Cc}/gu, '?'));
 }
 
-/** Returns no lines for an older agent that does not report the cluster's identity. */
-export function describeCluster(cluster: ClusterView | undefined): readonly string[] {
-  if (cluster === undefined) return [];
+export function describeCluster(cluster: ClusterView): readonly string[] {
   const { identity, upgradeWaitsFor, disagreeing, problem } = cluster;
   const pendingUpgradeText =
     upgradeWaitsFor.length === 0
       ? 'cluster identity not known yet'
-      : `cluster ${identity ?? 'without an identity'}: the upgrade to data format ${identity === null ? 3 : 4} waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise upgrade each of these hosts to this release, or remove it`;
+      : `cluster ${identity ?? 'without an identity'}: the upgrade to data format ${identity === null ? 3 : 4} waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise start each of these hosts with dwcp 0.3.0 or later, or remove it`;
   return [
     identity === null || upgradeWaitsFor.length > 0 ? pendingUpgradeText : `cluster ${identity}`,
     ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),

@@ -118,7 +118,7 @@ export interface Flags {
   /**
    * Resolves when the order is in the replicated log. Rejects with `ERR_DWCP_USAGE` if the terms
    * are invalid or the rollout's phase does not allow the order, `ERR_DWCP_NO_QUORUM`,
-   * `ERR_DWCP_UNSUPPORTED` until all hosts are upgraded, and `ERR_DWCP_CONSENT` until enough voters
+   * `ERR_DWCP_UNSUPPORTED` until every initial voter has started, and `ERR_DWCP_CONSENT` until enough voters
    * of a `pbft` cluster were given the same order.
    */
   order(order: RolloutOrder, operator: string): Promise<void>;

@@ -17,7 +17,7 @@ export interface Vms {
    * Resolves once the definition is in the replicated log; null removes the definition. A running
    * VM is not affected. Rejects with `ERR_DWCP_USAGE`, `ERR_DWCP_LOCAL_DISK` for an undeclared
    * writable disk, or `ERR_DWCP_NO_QUORUM`, after which the definition may still be committed.
-   * `ERR_DWCP_UNSUPPORTED` names hosts that need an upgrade first, and `ERR_DWCP_CONSENT` says how
+   * `ERR_DWCP_UNSUPPORTED` names hosts that must start first, and `ERR_DWCP_CONSENT` says how
    * many more voters of a `pbft` cluster must submit the same definition.
    */
   define(vm: string, definition: VmSpec | null, options?: DefineOptions): Promise<void>;

@@ -2,6 +2,7 @@
  * A fake node whose figures the test sets, so that every exported value can be traced to its
  * source.
  */
+
 import { Subject } from 'rxjs';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
 import type {
@@ -27,6 +28,7 @@ import type { Flags } from '../../src/ports/rollout.ts';
 import type { HostPort } from '../../src/ports/transport.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { PendingCalls } from '../../src/util/pending-calls.ts';
+import { HEALTHY_RAFT_CLUSTER } from '../util/group-view.ts';
 import { FORECASTS, MODE_CHANGE, PLAN, RECEIPT, RULES, STATUS, VERDICT } from './samples.ts';
 
 export class FakeNode implements DwcpNode {
@@ -107,6 +109,7 @@ export class FakeNode implements DwcpNode {
     },
   ];
   groupView: GroupView = {
+    ...HEALTHY_RAFT_CLUSTER,
     voters: ['a', 'b', 'c'],
     leader: 'b',
     term: 4,

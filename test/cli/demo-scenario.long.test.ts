@@ -49,6 +49,7 @@ function clusterOf({
       waitingMoves: 0,
       heldMigrations: [],
       warnings: [],
+      health: { hasQuorum: true, isReady: true, problems: [], warnings: [] },
       dirtyTracking: 'rehash',
       owners: [
         { vm: 'demo', owner: hasMigrated ? log : 'a', epoch: hasMigrated ? 2 : 1, movingTo: null },

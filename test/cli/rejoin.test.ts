@@ -6,7 +6,11 @@ import { awaitRejoined } from '../../src/cli/recovery/rejoin.ts';
 /** The agent reports one applied index in each wait, and has rejoined in the wait after the last. */
 function rejoinAfter(...indexes: number[]): Promise<void> {
   return awaitRejoined('a', (isReady) => {
-    const group = { leader: indexes.length === 0 ? 'b' : null, appliedIndex: indexes.shift() ?? 0 };
+    const group = {
+      cluster: {},
+      leader: indexes.length === 0 ? 'b' : null,
+      appliedIndex: indexes.shift() ?? 0,
+    };
     const client = { status: async () => ({ group }), recovery: async () => {} };
     return isReady(client as unknown as AdminClient);
   });

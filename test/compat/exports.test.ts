@@ -1,7 +1,4 @@
-/**
- * Checks the package exports that programs have used since release 3fe6deb, and that release's
- * embedding example.
- */
+/** Checks package exports that programs of 0.3.0 use, and an embedding example that they may follow. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 
@@ -21,7 +18,7 @@ const EXPORTS = {
 } as const;
 
 for (const [name, wanted] of Object.entries(EXPORTS)) {
-  test(`${name} still has all exports of the earlier release`, async () => {
+  test(`${name} still has all exports of 0.3.0`, async () => {
     const module = (await import(name)) as Record<string, unknown>;
     assert.deepEqual(
       wanted.filter((each) => module[each] === undefined),
@@ -30,7 +27,7 @@ for (const [name, wanted] of Object.entries(EXPORTS)) {
   });
 }
 
-test("a single-node Raft cluster commits a proposal, as in the earlier release's embedding example", async () => {
+test('a single-node Raft cluster commits a proposal', async () => {
   const { createRaft, founder } = await import('dwcp/raft');
   type Input = Parameters<ReturnType<typeof createRaft>['step']>[0];
   const raft = createRaft({ id: 1, restored: founder([1]), random: { below: () => 0 } });

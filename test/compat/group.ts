@@ -2,9 +2,10 @@
  * Three agents run as operators run them, through configuration files and the command line. A test
  * may embed one of the hosts instead.
  */
+import assert from 'node:assert/strict';
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -12,16 +13,16 @@ import { fileURLToPath } from 'node:url';
 import { parse, stringify } from 'yaml';
 import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
 import { identityFiles } from '../../src/identity/files.ts';
-import { type DwcpNode, type StartNodeOptions, startNode } from '../../src/index.ts';
+import type { DwcpNode } from '../../src/index.ts';
 import { freePorts } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
-import { codeOf, SavedAdmin } from './admin.ts';
 
 export const HOSTS = ['host-a', 'host-b', 'host-c'] as const;
 export type Host = (typeof HOSTS)[number];
 
 const SAVED = fileURLToPath(new URL('../../../test/compat/saved/', import.meta.url));
-const DWCP = fileURLToPath(new URL('../../../bin/dwcp.js', import.meta.url));
+const THIS_RELEASE = fileURLToPath(new URL('../../../', import.meta.url));
+const DWCP = 'bin/dwcp.js';
 const PORTS_EACH = 4;
 const ENDED_WITHIN_MS = 120_000;
 
@@ -30,11 +31,6 @@ export interface Reply {
   readonly status: number;
   readonly stderr: string;
   readonly documents: readonly unknown[];
-}
-
-export interface GuestOptions {
-  readonly memoryBytes?: number;
-  readonly zeroShare?: number;
 }
 
 export class Group {
@@ -50,7 +46,7 @@ export class Group {
   }
 
   /**
-   * Creates a cluster on data directories that the old release wrote, with certificates reissued by
+   * Creates a cluster on data directories that release 0.1.0 wrote, with certificates reissued by
    * its CA.
    */
   static async onSaved(archive: string, more: object = {}): Promise<Group> {
@@ -70,33 +66,40 @@ export class Group {
 
   /** Runs dwcp in the cluster's directory, which contains the CA's. Never rejects. */
   dwcp(...args: readonly string[]): Promise<Reply> {
-    return this.run(DWCP, args);
-  }
-
-  run(program: string, args: readonly string[]): Promise<Reply> {
     const options = { cwd: this.directory, timeout: ENDED_WITHIN_MS, env: environment() };
     return new Promise((resolve) => {
-      execFile(process.execPath, [program, ...args, '--json'], options, (error, stdout, stderr) => {
-        const documents = stdout.split('\n').flatMap((line) => {
-          return line.startsWith('{') || line.startsWith('[') ? [JSON.parse(line) as unknown] : [];
-        });
-        // A command that was killed, for example at the timeout, has no exit code.
-        resolve({ status: error === null ? 0 : Number(error.code ?? -1), stderr, documents });
-      });
+      execFile(
+        process.execPath,
+        [join(THIS_RELEASE, DWCP), ...withFlags(args, '--json')],
+        options,
+        (error, stdout, stderr) => {
+          const documents = stdout.split('\n').flatMap((line) => {
+            return line.startsWith('{') || line.startsWith('[')
+              ? [JSON.parse(line) as unknown]
+              : [];
+          });
+          // A command that was killed, for example at the timeout, has no exit code.
+          resolve({ status: error === null ? 0 : Number(error.code ?? -1), stderr, documents });
+        },
+      );
     });
   }
 
   /** Runs a dwcp command against the agent of `host`. */
   ask(host: Host, ...args: readonly string[]): Promise<Reply> {
-    return this.dwcp(...args, '--config', `${host}.yaml`);
+    return this.dwcp(...withFlags(args, '--config', `${host}.yaml`));
   }
 
-  /**
-   * Resolves with what the agent printed once it was ready. `program` may be the old release's
-   * dwcp.
-   */
-  async start(host: Host, program: string = DWCP): Promise<unknown> {
-    const args = [program, 'agent', '--json', '--config', `${host}.yaml`];
+  /** Like `ask`, for a command that must succeed. Resolves with its last JSON document. */
+  async must(host: Host, ...args: readonly string[]): Promise<unknown> {
+    const { status, stderr, documents } = await this.ask(host, ...args);
+    assert.equal(status, 0, `dwcp ${args.join(' ')}: ${stderr}${JSON.stringify(documents.at(-1))}`);
+    return documents.at(-1);
+  }
+
+  /** Resolves once the agent is ready. `release` is the directory of a built checkout. */
+  async start(host: Host, release: string = THIS_RELEASE): Promise<void> {
+    const args = [join(release, DWCP), 'agent', '--json', '--config', `${host}.yaml`];
     const stdio = ['ignore', 'pipe', 'inherit'] as const;
     const agent = spawn(process.execPath, args, {
       cwd: this.directory,
@@ -105,12 +108,13 @@ export class Group {
     });
     this.#agents.set(host, agent);
     const lines = createInterface({ input: agent.stdout ?? process.stdin });
-    const [line] = (await once(lines, 'line')) as [string];
-    return JSON.parse(line);
+    await once(lines, 'line');
   }
 
-  /** Starts `id` as a node of this checkout in this process, as a host agent would. */
-  embed(id: Host, more: Partial<StartNodeOptions> = {}): Promise<DwcpNode> {
+  /** Starts `id` as a node in this process, as a host agent would. */
+  async embed(id: Host, release: string = THIS_RELEASE): Promise<DwcpNode> {
+    const library = join(release, 'dist/src/index.js');
+    const { startNode } = (await import(library)) as typeof import('../../src/index.ts');
     const addressOf = (host: Host) => ({ host: '127.0.0.1', port: this.port(host, 'control') });
     return startNode({
       id,
@@ -119,13 +123,7 @@ export class Group {
       group: { voters: HOSTS, electionMs: 2000 },
       dataDir: join(this.directory, 'data', id),
       identity: identityFiles(join(this.directory, 'dwcp-keys', id), id),
-      ...more,
     });
-  }
-
-  /** Runs an agent that is expected to end by itself. */
-  refusedStart(host: Host, program: string): Promise<Reply> {
-    return this.run(program, ['agent', '--config', `${host}.yaml`]);
   }
 
   async status(host: Host): Promise<AgentStatus> {
@@ -134,34 +132,12 @@ export class Group {
     return documents[0] as AgentStatus;
   }
 
-  admin(host: Host): SavedAdmin {
-    const directory = join(this.directory, 'dwcp-keys/operator');
-    return new SavedAdmin({ directory, agent: host, port: this.port(host, 'admin') });
-  }
-
-  /** Starts a self-checking memory guest. Resolves with its process id once it runs. */
-  guest(host: Host, name: string, wanted: GuestOptions = {}): Promise<number> {
-    const plain = { memoryBytes: 16 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
-    return this.startGuest(host, 'memory', name, { ...plain, ...wanted });
-  }
-
-  async startGuest(host: Host, kind: string, name: string, wanted: object): Promise<number> {
-    const admin = this.admin(host);
-    try {
-      const options = JSON.stringify(wanted);
-      // Retry, because an election may still be in progress.
-      const { pid } = await until(
-        () =>
-          admin.ask('StartGuest', { kind, name, options_json: options }).catch((error) => {
-            if (codeOf(error) === 'ERR_DWCP_NO_QUORUM') return null;
-            throw error;
-          }),
-        `${name} starts on ${host}`,
-      );
-      return Number(pid);
-    } finally {
-      admin.close();
-    }
+  /** Finds the files with this name in the run directories of all QEMUs. */
+  runFiles(name: string): readonly string[] {
+    return HOSTS.flatMap((host) => {
+      const guests = join(this.directory, 'data', host, 'qemu-guests');
+      return existsSync(guests) ? readdirSync(guests).map((run) => join(guests, run, name)) : [];
+    }).filter(existsSync);
   }
 
   /** Waits until every agent knows a leader and is connected to the others. */
@@ -174,20 +150,13 @@ export class Group {
     }
   }
 
-  signal(host: Host, signal: NodeJS.Signals): void {
-    this.#agents.get(host)?.kill(signal);
-  }
-
-  /** Stops the agent and returns its exit status. */
-  async stop(host: Host): Promise<number | null> {
+  async stop(host: Host): Promise<void> {
     const agent = this.#agents.get(host);
-    if (agent === undefined) return null;
     this.#agents.delete(host);
-    if (agent.exitCode !== null) return agent.exitCode;
+    if (agent === undefined || agent.exitCode !== null) return;
     const ended = once(agent, 'exit');
     agent.kill('SIGTERM');
     await ended;
-    return agent.exitCode;
   }
 
   async close(): Promise<void> {
@@ -205,7 +174,7 @@ export class Group {
   }
 
   /**
-   * Writes the old release's example configuration, with all its keys, using local paths and ports
+   * Writes release 0.1.0's example configuration, with all its keys, using local paths and ports
    * plus the settings in `more`.
    */
   #configure(host: Host, more: object): void {
@@ -242,6 +211,12 @@ export class Group {
     };
     writeFileSync(join(this.directory, `${host}.yaml`), stringify(settings));
   }
+}
+
+/** Adds flags before QEMU's arguments, if there are any. */
+function withFlags(args: readonly string[], ...flags: readonly string[]): readonly string[] {
+  const end = args.includes('--') ? args.indexOf('--') : args.length;
+  return [...args.slice(0, end), ...flags, ...args.slice(end)];
 }
 
 /** Drops inherited DWCP_ variables, which would change the agents' behaviour. */

@@ -1,5 +1,5 @@
 /**
- * Programs written against release 3fe6deb, using all its options and fields. They are compiled
+ * Programs that use options and fields which 0.3.0 documents. They are compiled
  * with the tests but never run, so removing a field or changing its type breaks the build.
  */
 import {

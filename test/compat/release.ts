@@ -1,18 +1,18 @@
-/** Builds an earlier release once from the git history, so that tests can run it. */
+/** Builds the previous release once from the git history, so that tests can run it. */
 import { spawnSync } from 'node:child_process';
-import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 
+const RELEASE_0_3_0 = '311fc38e';
 const SCRIPT = fileURLToPath(new URL('../../../scripts/release.mjs', import.meta.url));
 /** The build script's exit status when the clone lacks the release's commit. */
 const EXIT_UNKNOWN = 3;
 
-/** Returns the path of the release's `dwcp`, or the reason why it is unavailable. */
-export function releaseProgram(release: string = '3fe6deb'): string | { readonly whyNot: string } {
-  const { status, stdout, stderr } = spawnSync(process.execPath, [SCRIPT, release], {
+/** Returns the directory of a built checkout of 0.3.0, or the reason why there is none. */
+export function previousRelease(): string | { readonly whyNot: string } {
+  const { status, stdout, stderr } = spawnSync(process.execPath, [SCRIPT, RELEASE_0_3_0], {
     encoding: 'utf8',
   });
   if (status === EXIT_UNKNOWN) return { whyNot: stderr.trim() };
-  if (status !== 0) throw new Error(`release ${release} was not built: ${stderr}`);
-  return join(stdout.trim(), 'bin/dwcp.js');
+  if (status !== 0) throw new Error(`release ${RELEASE_0_3_0} was not built: ${stderr}`);
+  return stdout.trim();
 }

@@ -100,7 +100,7 @@ test('a host that cannot store a bulk transfer receives the Raft snapshot in chu
   });
 });
 
-test('a host without bulk transfers, like the first release, receives the Raft snapshot in chunks', async (context) => {
+test('a host without bulk transfers receives the Raft snapshot in chunks', async (context) => {
   const published = context.mock.method(SharedStateFacade.prototype, 'publish');
   context.mock.method(StateSnapshotCarrier.prototype, 'serving', (open: OpenRaftLog) => open);
   await fleet.start('e');

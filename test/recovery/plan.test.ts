@@ -222,7 +222,7 @@ it('outside a membership change, recovery is refused exactly when most voters ar
   }
 });
 
-it("recovery counts hosts of an earlier release toward a quorum, even if a lagging host's voter list omits them", () => {
+it("recovery counts hosts that report no replica toward a quorum, even if a lagging host's voter list omits them", () => {
   const nonVoter = survivor('f', { lastTerm: 0, appliedIndex: 10, lastIndex: 10 });
   const outdated = { ...voter('b', founder([1, 2, 3])), appliedIndex: 5, lastIndex: 5 };
   assert.match(
@@ -231,7 +231,7 @@ it("recovery counts hosts of an earlier release toward a quorum, even if a laggi
   );
 });
 
-it('recovery is refused if a removed voter that runs an earlier release completes a quorum', () => {
+it('recovery is refused if a removed voter that reports no replica completes a quorum', () => {
   const machine = logOf(
     { type: 'dismiss', host: 'e', isFenced: false },
     { type: 'dismiss', host: 'c', isFenced: false },

@@ -55,9 +55,10 @@ export class CoreFixture extends LogFixture {
     this.accepts({ type: 'ran', ...this.run, images: [] });
     this.log.wantedVmStates.forget(vm);
     this.log.histories.onHostStarted(this.log.histories.get(vm)?.claimedFrom ?? '');
-    const { cluster: _, ...group } = real.group();
+    const group = real.group();
+    const cluster = { ...group.cluster, isOutvoted: false };
     const consensus = { ...group.consensus, engine: this.log.eraVoting.era.engine };
-    this.group = { ...group, leader: SELF, consensus } as GroupView;
+    this.group = { ...group, leader: SELF, consensus, cluster };
     this.cluster = this.clusterOf({ [SELF]: [], [THIRD]: [] });
     this.known = {
       self: SELF,
@@ -111,7 +112,7 @@ export class CoreFixture extends LogFixture {
     const hosts = Object.entries(vmsByHost)
       .sort(([a], [b]) => (a < b ? -1 : 1))
       .map(([name, vms]) => {
-        const limits = { memoryBytes: 8 * GIB, movesMax: 8, canHold: true };
+        const limits = { memoryBytes: 8 * GIB, movesMax: 8 };
         return { ...EMPTY_HOST, ...limits, name, vms: vms.map(factsOf) };
       });
     return { hosts, unresponsiveHosts: [], rules: new Map() };

@@ -1,13 +1,12 @@
 /** Loads what a node has stored: its VMs and migrations, its peers and its cluster's log. */
 
-import { FORMAT_4 } from '../../protocols/ownership/formats.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
+import { mayHaveUnrecordedStops, upgradeDataDirectory } from '../compat/data-directory.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
 import { PeerAddressBook, readLearnedPeers } from '../membership/peer-address-book.ts';
 import { VmEndReports } from '../node/custody/end-reports.ts';
 import { type RecoveredNodeState, recover } from '../node/recovery.ts';
-import { upgradeDataDirectory } from '../node/upgrade.ts';
 import { peerOptionsFor } from './link-options.ts';
 import type { SpawnNodeDependencies, SpawnNodeOptions } from './spawn.ts';
 
@@ -44,7 +43,7 @@ export function loadNodeState(
       const opened: Completion<OpenedGroup> = (group) => {
         if (!group.ok) return done(group);
         const { bootCount, cluster } = group.value.boot;
-        if (bootCount > 1 && !FORMAT_4.isSupportedBy(cluster.history.at(-2)?.nonce ?? ''))
+        if (mayHaveUnrecordedStops(bootCount, cluster.history))
           endReports?.markAllEndsUnexplained();
         done(succeeded({ recovery: recovered.value, group: group.value, peers, endReports }));
       };

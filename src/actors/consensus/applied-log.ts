@@ -202,7 +202,7 @@ export class AppliedLog {
     return status === null || status.isReconfiguring === true || status.voters.includes(host);
   }
 
-  group(): GroupView {
+  group(): Omit<GroupView, 'consensus' | 'cluster'> {
     const { status, appliedIndex: hookAppliedIndex, machine } = this.#currentState;
     const appliedIndex = Math.max(hookAppliedIndex, status?.appliedIndex ?? 0);
     return {

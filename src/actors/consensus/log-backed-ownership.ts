@@ -18,6 +18,11 @@ import type { EngineDependencies } from './engine.ts';
 import type { OwnerMessage } from './owner.ts';
 import type { PeerAdmission } from './peer-admission.ts';
 
+/** Ownership within one era. What orders the commands is known only to the layer above. */
+export interface EraOwnership extends Omit<Ownership, 'group'> {
+  group(): Omit<GroupView, 'consensus'>;
+}
+
 export type ClusterGate = Pick<
   PeerAdmission,
   'identity' | 'hasSentIntroduction' | 'refusalToStartVm'
@@ -29,7 +34,7 @@ export interface LogBackedOwnershipDependencies extends Pick<EngineDependencies,
   readonly gate?: ClusterGate;
 }
 
-export class LogBackedOwnership implements Ownership {
+export class LogBackedOwnership implements EraOwnership {
   readonly #dependencies: LogBackedOwnershipDependencies;
   readonly #log: AppliedLog;
 
@@ -99,7 +104,7 @@ export class LogBackedOwnership implements Ownership {
     return this.#log.machine.highestUnregisteredVmEpoch;
   }
 
-  group(): GroupView {
+  group(): Omit<GroupView, 'consensus'> {
     return { ...this.#log.group(), cluster: this.#clusterView() };
   }
 

@@ -41,7 +41,7 @@ export interface StoredMembership {
   readonly isJoined: boolean;
   /**
    * The log position at which this host joined. Null for an initial voter, and if the host joined
-   * under an older release, which did not store it.
+   * before that was stored.
    */
   readonly joinedAt: EraLogPosition | null;
   /**
@@ -85,8 +85,8 @@ const EXCLUDED_KEY = 'owner/excluded';
 export const REJOIN_KEY = 'owner/rejoin';
 const BOOT_KEY = 'owner/life';
 /**
- * The markers stored in the `voters` field instead of the list of initial voters. Older releases
- * cannot parse them, so they refuse to start on this data directory.
+ * The markers stored in the `voters` field instead of the list of initial voters. A release that
+ * lacks the format cannot parse its marker, and so refuses the data directory.
  */
 const FORMAT_BY_MARKER: ReadonlyMap<unknown, number> = new Map([
   ['data format 3', 3],
@@ -159,7 +159,7 @@ export function storeInitialVoters(
   storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord({ voters, isHeard: true }), done);
 }
 
-/** Makes a record unreadable for older releases, so that they refuse to start instead of misreading the log. */
+/** Marks the data directory, so that a release without this format refuses it instead of misreading the log. */
 export function storeDataFormat(storage: Storage, format: number, done: Completion<void>): void {
   storage.list(INITIAL_VOTERS_KEY, (listing) => {
     if (!listing.ok) return done(listing);

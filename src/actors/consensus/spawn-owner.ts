@@ -1,8 +1,3 @@
-/**
- * Sets up this host's copy of the replicated log that records which host owns each VM: the state
- * machine, the consensus replica, and the actor that submits this host's commands.
- */
-import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
@@ -10,7 +5,7 @@ import type { ActorRef, Spawner } from '../host/system.ts';
 import { AppliedLog, type EraStart, type ReplicaHooks } from './applied-log.ts';
 import { type DepartureMessage, type DepartureOptions, departureActor } from './departure.ts';
 import type { EngineDependencies } from './engine.ts';
-import { type ClusterGate, LogBackedOwnership } from './log-backed-ownership.ts';
+import { type ClusterGate, type EraOwnership, LogBackedOwnership } from './log-backed-ownership.ts';
 import type { ReplicaCommand } from './messages.ts';
 import { type OwnerMessage, ownerActor } from './owner.ts';
 import {
@@ -58,7 +53,7 @@ export interface SpawnOwnerOptions extends Pick<EngineDependencies, 'flags'> {
 }
 
 export interface SpawnedOwner {
-  readonly ownership: Ownership;
+  readonly ownership: EraOwnership;
   readonly replica: ActorRef<ReplicaCommand>;
   readonly log: AppliedLog;
   readonly actor: ActorRef<OwnerMessage>;

@@ -41,7 +41,7 @@ export interface Definition {
   readonly autostart?: boolean | undefined;
   /** Why the VM starts only after `dwcp vm confirm`. */
   readonly unconfirmed?: UnconfirmedReason | undefined;
-  /** The backing files that the disks had. Absent if there were none, or an older release defined the VM. */
+  /** The backing files that the disks had. Absent if there were none, or none were recorded. */
   readonly templates?: readonly BackingFileFingerprint[] | undefined;
 }
 

@@ -66,7 +66,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
       send: (peer, envelope) => {
         if (!mayVote() || (log.divergedAt !== null && carriesReplicatedState(envelope))) return;
         // Append the era number to the address, so that only the peer's engine for the same log
-        // gets the message. Era 1 has no suffix, for compatibility with older releases.
+        // gets the message. Era 1 has no suffix.
         send(peer, era === 1 ? envelope : { ...envelope, to: `${envelope.to}/${era}` });
       },
     });

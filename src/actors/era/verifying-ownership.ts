@@ -15,6 +15,7 @@ import type {
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
+import type { EraOwnership } from '../consensus/log-backed-ownership.ts';
 import { describeProposal } from './proposals.ts';
 
 /** How many frozen migrations are remembered. This is far more than a host runs at once. */
@@ -31,7 +32,7 @@ export class VerifyingOwnership implements Ownership {
   reputes: readonly HostRepute[] = [];
   readonly runAttestations: RunAttestations | undefined;
   readonly #self: string;
-  readonly #inner: Ownership;
+  readonly #inner: EraOwnership;
   readonly #log: AppliedLog;
   /**
    * Migrations whose VM is frozen but whose `fence` entry has not been proposed. Raft needs no such
@@ -44,7 +45,12 @@ export class VerifyingOwnership implements Ownership {
    */
   readonly #waitingCommits = new Set<WaitingCommit>();
 
-  constructor(self: string, inner: Ownership, log: AppliedLog, runAttestations?: RunAttestations) {
+  constructor(
+    self: string,
+    inner: EraOwnership,
+    log: AppliedLog,
+    runAttestations?: RunAttestations,
+  ) {
     this.runAttestations = runAttestations;
     this.#self = self;
     this.#inner = inner;

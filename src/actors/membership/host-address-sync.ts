@@ -29,7 +29,7 @@ export class HostAddressSync {
   /**
    * Updates the known peer addresses from the log, and proposes this host's address if it changed.
    * Does nothing while the cluster has only its initial hosts: they know each other from their
-   * configuration, and the first dwcp release could not decode the proposal.
+   * configuration.
    */
   syncAddresses(): void {
     const { self, log, ownership, peers } = this.#dependencies;

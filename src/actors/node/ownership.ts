@@ -19,6 +19,7 @@ import {
 } from '../../protocols/ownership/custody.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { guestName } from '../../util/input/name.ts';
+import { predatesLogRecordKey } from '../compat/data-directory.ts';
 import type { GuestTable } from './guests.ts';
 import type {
   MigrateCommand,
@@ -30,7 +31,6 @@ import type {
 import type { SessionTable } from './migrations/sessions.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { killUnresponsiveGuest } from './search.ts';
-import { predatesLogRecordKey } from './upgrade.ts';
 
 /** The delay before a command that the replicated log refused is proposed again. */
 const PROPOSAL_RETRY_DELAY_US = 1_000_000;

@@ -44,7 +44,7 @@ export class MigrationOrderExecutor {
     this.#dependencies = dependencies;
     this.#orderHandler = new MigrationOrderHandler({
       self,
-      trustsPeers: () => ownership.group().consensus?.engine !== 'pbft',
+      trustsPeers: () => ownership.group().consensus.engine !== 'pbft',
       ownershipOf: (vm) => ownership.get(vm),
       guest: (vm) => view.guests.get(vm),
       heldMigrationOf: (vm) => {

@@ -58,7 +58,6 @@ export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: num
       Math.min(measuredBytes, limits.memoryBytes || measuredBytes) - sumBytes(heldBytesByVm),
     ),
     heldCopies: heldBytesByVm,
-    canHold: true,
     plans: plans.running(),
     moves: [...dependencies.history.list(nowUs), ...plans.waitingMigrations()],
     links: dependencies.rates.list(nowUs),
@@ -139,7 +138,7 @@ export function requiredHostProperties(
   host: HostCapacity['machine'],
 ): Readonly<Record<string, string>> {
   const processor = host['processor']?.[0];
-  // Hosts of earlier releases list no CPU features, so a VM with a passed-through CPU also requires
+  // A host may fail to list its CPU features, so a VM with a passed-through CPU also requires
   // the same processor model.
   const isCpuPassthrough = /^(?:host|max)-/.test(cpu) && processor !== undefined;
   return {

@@ -172,7 +172,7 @@ class PlacementActor {
       drains,
       isShuttingDown: (host) => options.view.hostRecordOf(host)?.shutdown !== undefined,
       ownerOf: (vm) => options.ownership.get(vm)?.owner ?? null,
-      reputes: () => options.ownership.group().consensus?.reputes ?? [],
+      reputes: () => options.ownership.group().consensus.reputes,
       query: (peer) => this.#send(peer, { type: 'hostQuery' }),
     });
     this.#migrationOrderExecutor = new MigrationOrderExecutor(options);

@@ -94,7 +94,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
   onDryRunRequest(planner: string, order: DryRunRequest, context: Context<M>): void {
     const { self, node, ownership, random } = this.#dependencies;
     const messageFields = { type: 'migrationChecked', planner, order } as const;
-    if (planner !== self && ownership.group().consensus?.engine === 'pbft') {
+    if (planner !== self && ownership.group().consensus.engine === 'pbft') {
       const report = { type: 'refused', problem: refusedUnderPbftProblem(self) } as const;
       return this.receive({ ...messageFields, report }, context);
     }

@@ -144,7 +144,6 @@ const wireHostReplySchema = z.object({
   links: listOf(linkRateSchema),
   moves: listOf(migrationFactsSchema),
   heldCopies: z.record(text, amount),
-  canHold: z.boolean(),
 });
 
 export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = wireHostReplySchema.transform(

@@ -2,6 +2,7 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
+import { HOST_FACTS_FOR_0_3_0 } from '../../protocols/compat/announcements.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
 import type {
@@ -105,6 +106,7 @@ function hostReplyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Proper
   const { vms, links, moves: migrations, machine, plans, cpuFeatures = {} } = facts;
   return {
     ...facts,
+    ...HOST_FACTS_FOR_0_3_0,
     vms: vms.map((vm) => ({ ...vm, ...cpuToWire(vm.cpu, cpuFeatures) })),
     links: [...links],
     moves: [...migrations],

@@ -38,7 +38,7 @@ export interface BackupContent {
 }
 
 const BACKUP_FORMAT = 'dwcp backup 1';
-/** Older releases refuse this format. They would read the first one, and drop its documents. */
+/** A reader that knows only the first format refuses this one, instead of dropping its documents. */
 const FORMAT_WITH_DOCUMENTS = 'dwcp backup 2';
 
 /** The file, its content and the list of VMs. Each VM is below these levels of the JSON. */

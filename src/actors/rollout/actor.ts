@@ -23,7 +23,7 @@ export function rolloutActor(
   { self, ownership, log }: ProtocolDependencies,
 ): SpawnOptions<RolloutCore, RolloutMessage> {
   // Under PBFT, roll-outs do not advance automatically: a faulty host could fake any measurement.
-  const trustsPeers = (): boolean => ownership.group().consensus?.engine !== 'pbft';
+  const trustsPeers = (): boolean => ownership.group().consensus.engine !== 'pbft';
   const review = (core: RolloutCore, flag: Flag, nowUs: number): void => {
     const rollout = rollouts.getWithMigrationResults(flag);
     const revision = rollouts.document(flag)?.revision ?? 0;

@@ -1,6 +1,6 @@
 /**
  * Carries a backup file between the command and the agent in parts. As one message, a large file
- * would hold up the agent's event loop. Older releases know only that way, in `recovery.ts`.
+ * would hold up the agent's event loop.
  */
 import { Readable, type Writable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';

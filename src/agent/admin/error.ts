@@ -92,7 +92,7 @@ export function fromGrpcError(error: ServiceError, address: string): DwcpError {
     });
   }
   if (error.code === status.UNIMPLEMENTED) {
-    const what = `the agent at ${address} runs an older release, which lacks this command or option`;
+    const what = `the agent at ${address} lacks this command or option`;
     return new DwcpError('ERR_DWCP_PROTOCOL', what, { hint: 'Upgrade that agent.', cause: error });
   }
   if (error.code === status.RESOURCE_EXHAUSTED) {

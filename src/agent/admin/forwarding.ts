@@ -115,10 +115,9 @@ export class MigrationForwarder {
     );
   }
 
-  /** Whether agents take each other's requests. Older releases do not. */
+  /** Whether agents take each other's requests. Under PBFT, none trusts another. */
   get #isForwardingEnabled(): boolean {
-    const { consensus, cluster } = this.#node.group();
-    return consensus?.engine === 'raft' && Boolean(cluster?.identity);
+    return this.#node.group().consensus.engine === 'raft';
   }
 
   /** Null if the request is for this host. */
@@ -128,7 +127,7 @@ export class MigrationForwarder {
     if (owner === node.id || node.guests().some((guest) => guest.name === name)) return null;
     if (this.#isForwardingEnabled) return owner;
     throw new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no VM "${name}" on this host`, {
-      hint: `Run the command on ${owner}, which has the VM. Agents pass requests on only under Raft, and once all hosts are upgraded.`,
+      hint: `Run the command on ${owner}, which has the VM. Agents pass requests on only under Raft.`,
     });
   }
 

@@ -2,12 +2,18 @@
  * Converts cluster members, membership changes and consensus state to and from admin service
  * messages.
  */
-import type { admin } from '#wire';
+import { type admin, dwcp } from '#wire';
 import { recordFromWire, recordToWire } from '../../actors/sync/record-wire.ts';
 import type { GroupChange, GroupMember, GroupView } from '../../api.ts';
 import type { GroupConsensus } from '../../ports/group/group.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { type Encodable, emptyAsNull, narrowToUnions, omitEmpty } from './messages.ts';
+import {
+  defaultMessage,
+  type Encodable,
+  emptyAsNull,
+  narrowToUnions,
+  omitEmpty,
+} from './messages.ts';
 
 export function membersToWire(members: readonly GroupMember[]): Encodable<admin.GroupMembers> {
   return {
@@ -47,8 +53,8 @@ export function changeFromWire(request: admin.ChangeGroupRequest): GroupChange {
 export function groupFromWire({ consensus, cluster, ...wire }: admin.Group): GroupView {
   return {
     ...emptyAsNull(wire, 'leader', 'problem'),
-    ...(consensus && { consensus: consensusFromWire(consensus) }),
-    ...(cluster && { cluster: emptyAsNull(cluster, 'identity', 'problem') }),
+    consensus: consensusFromWire(consensus ?? defaultMessage(dwcp.AdminConsensus)),
+    cluster: emptyAsNull(cluster ?? defaultMessage(dwcp.AdminCluster), 'identity', 'problem'),
   };
 }
 

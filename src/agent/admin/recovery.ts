@@ -55,7 +55,7 @@ export async function answerRecovery(
     case 'addWitness':
       return node.recovery.addWitness(order.host);
     case 'rejoin':
-      if (!node.group().cluster?.problem || rejoin === undefined) throw stillMemberError(node.id);
+      if (!node.group().cluster.problem || rejoin === undefined) throw stillMemberError(node.id);
       rejoin();
       return null;
     default:

@@ -22,7 +22,7 @@ import { adminMethods, type MethodName } from './methods.ts';
 import { AdminServerCredentials } from './tls.ts';
 
 /**
- * The command of an older release sends a backup as one request. And an oversized VM definition so
+ * `OrderRecovery` takes a whole backup in one request. And an oversized VM definition so
  * reaches the validation that reports its real limit.
  */
 const REQUEST_BYTES_MAX = 128 * 2 ** 20;

@@ -43,8 +43,7 @@ export interface AgentStatus {
   readonly waitingMoves: number;
   /** The migrations from and to this host that wait for their cutover, or are in it. */
   readonly heldMigrations: readonly MigrationStatus[];
-  /** Absent from an agent of an older release. */
-  readonly health?: Health;
+  readonly health: Health;
 }
 
 export function statusToWire(status: AgentStatus): Encodable<admin.Status> {
@@ -53,12 +52,13 @@ export function statusToWire(status: AgentStatus): Encodable<admin.Status> {
 
 export function statusFromWire(wire: admin.Status): AgentStatus {
   return {
-    ...omitEmpty(wire, 'health'),
+    ...wire,
+    health: wire.health ?? defaultMessage(dwcp.AdminHealth),
     guests: wire.guests.map(guestFromWire),
     peers: wire.peers.map(peerFromWire),
     group: groupFromWire(wire.group ?? defaultMessage(dwcp.AdminGroup)),
     owners: wire.owners.map((owner) => emptyAsNull(owner, 'movingTo')),
-    dirtyTracking: narrowToUnions(wire.dirtyTracking || 'rehash'),
+    dirtyTracking: narrowToUnions(wire.dirtyTracking),
     heldMigrations: wire.heldMigrations.map(migrationFromWire),
   };
 }

@@ -20,29 +20,29 @@ export function addByzantineFaultSeries(registry: Registry, node: Pick<DwcpNode,
   addGroupGauge(
     'dwcp_group_tolerated_liars',
     'Byzantine voters that the cluster tolerates; 0 under Raft.',
-    (group) => (group.consensus?.engine === 'pbft' ? faultyReplicasMax(group.voters.length) : 0),
+    (group) => (group.consensus.engine === 'pbft' ? faultyReplicasMax(group.voters.length) : 0),
   );
   addGroupGauge(
     'dwcp_group_convicted_voters',
     'Voters that provably lied.',
     ({ voters, consensus }) => {
-      const convicted = consensus?.reputes.filter(({ convictedOf }) => convictedOf !== null) ?? [];
+      const convicted = consensus.reputes.filter(({ convictedOf }) => convictedOf !== null);
       return convicted.filter(({ host }) => voters.includes(host)).length;
     },
   );
   addGroupGauge(
     'dwcp_group_state_mismatches',
     'Hosts whose replicated state differs from that of this host.',
-    ({ cluster }) => cluster?.disagreeing.length ?? 0,
+    ({ cluster }) => cluster.disagreeing.length,
   );
   addGroupGauge(
     'dwcp_group_outvoted',
     "1 if this host's state differs from that of most voters.",
-    ({ cluster }) => Number(cluster?.isOutvoted === true),
+    ({ cluster }) => Number(cluster.isOutvoted),
   );
   const addHostGauge = (name: string, help: string, value: (reputation: HostRepute) => number) =>
     gauge(registry, name, help, ['host'], (series) => {
-      for (const reputation of node.group().consensus?.reputes ?? []) {
+      for (const reputation of node.group().consensus.reputes) {
         series.set({ host: reputation.host }, value(reputation));
       }
     });

@@ -154,7 +154,7 @@ async function changeAndShowConsensus(
   });
   printResult(
     options,
-    group.consensus ?? { engine: 'raft' },
+    group.consensus,
     describeConsensus(group.consensus).join('\n') || 'consensus raft',
   );
 }
@@ -172,7 +172,7 @@ export function formatMemberTable(members: readonly GroupMember[]): string {
     ({ host, vote, address, connected, health, vms, isOlder, isWitness }) => [
       host,
       isWitness ? `${vote}, witness` : vote,
-      isOlder ? `${health}, older release` : health,
+      isOlder ? `${health}, not upgraded` : health,
       address ?? '-',
       connected === null ? 'this host' : connected ? 'connected' : 'down',
       vms.join(', ') || '-',

@@ -90,7 +90,7 @@ function hostRow({
       ...(isDrained ? ['drained'] : []),
       ...(record?.shutdown ? ['shutdown announced'] : []),
       ...(isWitness ? ['witness'] : []),
-      ...(isOlder ? ['older release'] : []),
+      ...(isOlder ? ['not upgraded'] : []),
     ].join(', '),
     listenAddress ?? '-',
     `${vms.length}`,

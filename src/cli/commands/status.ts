@@ -1,5 +1,4 @@
 import type { Command } from 'commander';
-import type { AgentStatus } from '../../agent/admin/status-wire.ts';
 import type { Health } from '../../agent/health.ts';
 import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../../api.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
@@ -18,7 +17,7 @@ export function addStatusCommand(program: Command): void {
   ).option('--check', 'print only what is wrong, and exit with 1 if anything is broken');
   addConnectionOptions(command).action(async (options: ConnectionOptions & { check?: true }) => {
     const status = await withAgent(options, (client) => client.status());
-    const health = status.health ?? healthOfOlderAgent(status);
+    const { health } = status;
     if (options.check) return printHealthCheck(options, health);
     const peerRows = status.peers.map((peer) => [
       peer.id,
@@ -63,12 +62,6 @@ export function addStatusCommand(program: Command): void {
     ].join('\n');
     printResult(options, status, text);
   });
-}
-
-function healthOfOlderAgent({ group, warnings }: AgentStatus): Health {
-  const hasQuorum = group.leader !== null;
-  const problems = hasQuorum ? [] : [group.problem ?? 'the cluster has no quorum'];
-  return { hasQuorum, isReady: hasQuorum, problems, warnings };
 }
 
 function printHealthCheck(options: ConnectionOptions, health: Health): void {

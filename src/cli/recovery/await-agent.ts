@@ -27,7 +27,7 @@ export async function awaitAgent(
 /** Whether the agent is a member of a cluster that has a quorum. */
 export async function canCommit(client: AdminClient): Promise<boolean> {
   const { leader, cluster } = (await client.status()).group;
-  if (leader === null || cluster?.problem) return false;
+  if (leader === null || cluster.problem) return false;
   // Confirming no VM changes nothing, but takes a commit, which only a member gets.
   await client.recovery({ type: 'confirm', vms: [] });
   return true;

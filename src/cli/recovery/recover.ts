@@ -17,7 +17,7 @@ export async function recoverCluster(options: ConnectionOptions, isDryRun: boole
     isDryRun ||
     (await awaitAgent(options, AGENT_RESTART_TIMEOUT_MS, async (client) => {
       const { leader, cluster } = (await client.status()).group;
-      return leader !== null && cluster?.identity === report.identity;
+      return leader !== null && cluster.identity === report.identity;
     }));
   if (isClusterReady || !options.json) printResult(options, report, describeRecovery(report));
   if (isClusterReady) return;

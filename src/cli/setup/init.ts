@@ -36,7 +36,7 @@ export async function initCluster(hosts: readonly string[], options: InitOptions
     reportStep(`keeping ${config}, which exists already`);
   } else await createFirstHost(files, options, untilMs);
   await refuseSecondCluster(config, isNewCluster);
-  await startAgent(config, ({ group }) => group.leader !== null && !!group.cluster?.identity);
+  await startAgent(config, ({ group }) => group.leader !== null && !!group.cluster.identity);
   reportStep(`the CA's key is in ${directory}: back it up, because hosts cannot join without it`);
   const members = await withAgent({ config }, (client) => client.groupMembers());
   const hostsToInvite = hosts.filter((name) => !members.some((member) => member.host === name));

@@ -24,7 +24,7 @@ export interface GroupMember {
   readonly connected: boolean | null;
   /** The member's health according to the gossip protocol. */
   readonly health: HostHealth;
-  /** Present if the member is known to run an older release of dwcp than this host. */
+  /** Present if the member is known to run a lower version of dwcp than this host. */
   readonly isOlder?: true;
   /** The VMs that the member owns or is receiving. */
   readonly vms: readonly string[];

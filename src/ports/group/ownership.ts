@@ -38,7 +38,7 @@ export interface Ownership {
   list(): readonly VmOwnership[];
   /**
    * The VM's history as applied on this host, even if the VM has stopped. Null while the cluster
-   * keeps no histories, which it does only once all hosts run a release that supports them.
+   * keeps no histories, which it does from data format 3 on.
    */
   history(vm: string): VmHistory | null;
   /** The listener runs for each change of a VM, in log order, including changes from a snapshot. */
@@ -81,17 +81,15 @@ export interface GroupView {
   readonly appliedIndex: number;
   /** A human-readable reason why no leader is known, or null. */
   readonly problem: string | null;
-  /** Absent when the view comes from an agent before 0.1.1. */
-  readonly consensus?: GroupConsensus;
-  /** Absent when the view comes from an agent before 0.2.0. */
-  readonly cluster?: ClusterView;
+  readonly consensus: GroupConsensus;
+  readonly cluster: ClusterView;
 }
 
 /** Which cluster this host is in, and whether it holds the same state as the others. */
 export interface ClusterView {
   /**
-   * The cluster's unique id. Null until every host runs a release that supports version 3 of the
-   * replicated data format.
+   * The cluster's unique id. It is null until every host has started, and the cluster has reached
+   * data format 3.
    */
   readonly identity: string | null;
   /** The hosts that have not yet started a release that supports the cluster's next data format. */

@@ -17,6 +17,9 @@ export const FEATURES_FOR_0_3_0: readonly string[] = [
 /** Without this field, 0.3.0 takes the refusal of a stream to mean that headers are unsupported. */
 export const STREAM_FAILURE_FOR_0_3_0 = { sawHeader: true } as const;
 
+/** Without this field, a plan of 0.3.0 holds no migration from this host. */
+export const HOST_FACTS_FOR_0_3_0 = { canHold: true } as const;
+
 /**
  * An agent logs these marks in the nonce of each start, to say which data formats it supports. A
  * replica that does not know a mark stores it all the same. 0.3.0 wants those of formats 2 and 3 at

@@ -28,7 +28,7 @@ export type DepartureDecision =
 
 /**
  * How long a removed voter that knows no leader waits for a peer to confirm that it may shut down.
- * Older releases never confirm. This is shorter than the timeout of `host leave`.
+ * This is shorter than the timeout of `host leave`.
  */
 export const DEPARTURE_CONFIRM_TIMEOUT_US = 15_000_000;
 

@@ -123,7 +123,7 @@ function isInOtherCluster(host: IntroducedHost, hostWithLongerLog: ClusterIntrod
 
 /**
  * Whether an agent start happened on a data directory other than `directoryId`. False if either id
- * is unknown, as for a start recorded by an older release.
+ * is unknown, as for a start recorded before data format 3.
  */
 export function isStartOnOtherDirectory(
   start: KnownAgentStart | null,

@@ -74,10 +74,7 @@ const CONSENSUS_ROLES: readonly ConsensusRole[] = ['none', 'learner', 'voter'];
 
 const OWNERSHIP_ORIGINS = ['registered', 'migrated', 'claimed'] as const;
 const OK_ANSWER_BYTE = 255;
-/**
- * This byte is appended to a `prepare` command if the migration copies disks. Older releases
- * neither write nor read it.
- */
+/** Appended to a `prepare` command if the migration copies disks, from data format 3 on. */
 const COPIES_DISKS_FLAG_BYTE = 1;
 
 export function encodeCommand(command: OwnershipCommand): Uint8Array {

@@ -24,9 +24,7 @@ export interface HostFacts extends HostLimits {
    * is unknown.
    */
   readonly machine: Readonly<Record<string, readonly string[]>>;
-  /**
-   * The CPU features that this host can offer to VMs. Absent or empty if it runs an older release.
-   */
+  /** The CPU features that this host can offer to VMs. Absent or empty if they are unknown. */
   readonly cpuFeatures?: QemuCapabilities['cpuFeatures'];
   /** The plans that this host is executing. */
   readonly plans: readonly RunningPlan[];
@@ -37,8 +35,6 @@ export interface HostFacts extends HostLimits {
   readonly moves: readonly MigrationFacts[];
   /** The memory that held migrations have reserved here, by VM. `memoryBytes` excludes it. */
   readonly heldCopies?: Readonly<Record<string, number>>;
-  /** False or absent for an older release, which would switch over at once if ordered to hold. */
-  readonly canHold?: boolean;
 }
 
 export interface LinkRate {
@@ -76,7 +72,7 @@ export interface VmFacts {
    * unknown.
    */
   readonly cpu?: CpuNeeds;
-  /** Its host runs dry runs for plans. Absent for the test VM, and on an older release. */
+  /** Its host runs dry runs for plans. Absent for the test VM. */
   readonly canCheck?: boolean;
   /** From dry runs: why hosts would refuse the VM, and the used size of the disks to copy. */
   readonly refusedBy?: ReadonlyMap<string, string> | undefined;

@@ -38,8 +38,8 @@ export function findReachableQuorum(
 }
 
 /**
- * A host may report no state for the current log: it has no replica yet, is still in an earlier
- * era, or runs an older release. It then counts as undamaged, and as having the voters of the
+ * A host may report no state for the current log: it has no replica yet, or is still in an
+ * earlier era. It then counts as undamaged, and as having the voters of the
  * newest log that was reported. If there is none, or its own log is newer, the host table must do.
  */
 function electorsOf(

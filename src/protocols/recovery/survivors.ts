@@ -21,7 +21,7 @@ export interface Survivor {
   /** The end of the host's log, committed or not. A host without a log has the term 0. */
   readonly lastTerm: number;
   readonly lastIndex: number;
-  /** Absent if the host has no Raft replica, or runs an older release. */
+  /** Absent if the host has no Raft replica. */
   readonly election?: ElectionState | undefined;
   readonly leader: string | null;
   readonly linked: readonly string[];

@@ -58,9 +58,7 @@ export class HostSearch {
     assert(answer.type === 'admitted' || answer.type === 'refused', 'a host admits or refuses');
     if (answer.type === 'admitted' && answer.hasNoWarnings)
       return succeeded({ host, wasAskedToAdmit: true });
-    // An older release rejects the question itself.
-    if (answer.type === 'admitted' || answer.error.code === 'ERR_DWCP_USAGE')
-      this.#hostsUnsureOfAdmission.add(host);
+    if (answer.type === 'admitted') this.#hostsUnsureOfAdmission.add(host);
     else {
       this.#hostsUnsureOfAdmission.delete(host);
       this.#refusalByHost.set(host, answer.error);

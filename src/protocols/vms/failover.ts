@@ -50,8 +50,8 @@ export class Failover extends Procedure<Phase, void> {
   }
 
   /**
-   * A host reports only when it is told to take over that it cannot fence, or, in an older release,
-   * that it lacks a mount. Under Raft, a host whose command failed has already asked the others.
+   * A host reports only when it is told to take over that it cannot fence, or that it
+   * has lost a mount. Under Raft, a host whose command failed has already asked the others.
    */
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.#search === null) return super.step(input);

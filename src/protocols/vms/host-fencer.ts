@@ -129,7 +129,7 @@ export class HostFencer<Asker> {
     // so this host may be the one that is cut off; or this host's state differs from the quorum's,
     // so it cannot tell who owns which VM.
     const { leader, cluster } = group();
-    const cannotJudgeDeaths = !hasFencing(this.#settings) || leader === null || cluster?.isOutvoted;
+    const cannotJudgeDeaths = !hasFencing(this.#settings) || leader === null || cluster.isOutvoted;
     const dead = cannotJudgeDeaths ? [] : deadHosts();
     const effects = [...this.#deadHosts.values()]
       .filter(

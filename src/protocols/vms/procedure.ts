@@ -84,7 +84,7 @@ export interface VmPlacementNeeds {
 interface RequestEpochGuard {
   /**
    * The VM's ownership epoch when the operator gave the command, so that a delayed request cannot
-   * affect a later run of the VM. Older releases neither send nor check it.
+   * affect a later run of the VM.
    */
   readonly epoch?: number | undefined;
 }
@@ -300,5 +300,5 @@ export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'ne
  * peer may be malicious.
  */
 export function trustsPeers({ group }: HostKnowledge): boolean {
-  return group().consensus?.engine === 'raft';
+  return group().consensus.engine === 'raft';
 }

@@ -1,4 +1,5 @@
 /** A source and a destination share one log, which applies commands only when the test says so. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/dependencies.ts';
@@ -7,6 +8,7 @@ import { VerifyingOwnership } from '../../../src/actors/era/verifying-ownership.
 import type { Ownership } from '../../../src/ports/group/ownership.ts';
 import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { succeeded } from '../../../src/util/errors.ts';
+import { HEALTHY_RAFT_CLUSTER } from '../../util/group-view.ts';
 
 const initialVoters = [...'abcd'];
 const MIGRATION = { vm: 'vm1', epoch: 1, migrationId: 'm1' } as const;
@@ -21,7 +23,7 @@ function prepared(engine: EngineName) {
     highestRetiredEpoch: () => 0,
     list: () => log.machine.list(),
     onChange: (listener) => log.ownershipListeners.push(listener),
-    group: () => log.group(),
+    group: () => ({ ...HEALTHY_RAFT_CLUSTER, ...log.group() }),
   };
   log.machine.apply({ type: 'register', vm: 'vm1', host: 'a' });
   log.machine.apply({ type: 'prepare', ...MIGRATION, from: 'a', to: 'b' });

@@ -3,6 +3,7 @@
  * of the {@link Ownership} port. Commands are applied through `defer`, in the order they were
  * proposed.
  */
+
 import type { GroupView, Ownership } from '../../../src/ports/group/ownership.ts';
 import type {
   OwnershipAnswer,
@@ -13,6 +14,7 @@ import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/co
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { HEALTHY_RAFT_CLUSTER } from '../../util/group-view.ts';
 
 export interface InstantOwnershipOptions {
   readonly hosts: readonly string[];
@@ -104,6 +106,7 @@ export class InstantOwnership {
 
   #group(): GroupView {
     return {
+      ...HEALTHY_RAFT_CLUSTER,
       voters: this.#hosts,
       leader: this.#hasQuorum ? (this.#hosts[0] ?? null) : null,
       term: 1,

@@ -1,7 +1,7 @@
 /** A restarted node finds the guests and VM names that its previous process left. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { upgradeDataDirectory } from '../../../src/actors/node/upgrade.ts';
+import { upgradeDataDirectory } from '../../../src/actors/compat/data-directory.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { until } from '../../util/until.ts';

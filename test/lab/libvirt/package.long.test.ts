@@ -8,7 +8,7 @@ import { type LabHost, LOCAL_IMAGES } from '../../../bench/libvirt/cluster/host.
 import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 import { debianPackage } from '../../../bench/libvirt/cluster/software.ts';
 import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-install.ts';
-import { releaseProgram } from '../../compat/release.ts';
+import { previousRelease } from '../../compat/release.ts';
 
 const HOOK = '/etc/libvirt/hooks/qemu.d/dwcp';
 const [WEB, DB] = [`${LOCAL_IMAGES}/web.qcow2`, `${LOCAL_IMAGES}/db.qcow2`];
@@ -19,10 +19,10 @@ test('lintian reports no error and no warning', async () => {
   assert.equal(status, 0, error?.message ?? stdout);
 });
 
-test('the package built from commit 5b17db69 is upgraded host by host while domains keep running and migrating', async (t) => {
-  const program = releaseProgram('5b17db69');
-  if (typeof program !== 'string') return t.skip(program.whyNot);
-  const script = join(program, '../../scripts/package.mjs');
+test('the package of 0.3.0 is upgraded host by host while domains keep running and migrating', async (t) => {
+  const release = previousRelease();
+  if (typeof release !== 'string') return t.skip(release.whyNot);
+  const script = join(release, 'scripts/package.mjs');
   const old = execFileSync(process.execPath, [script], { encoding: 'utf8' }).trim();
   await withLibvirtCluster({ dwcp: 'none' }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];

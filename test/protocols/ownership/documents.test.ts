@@ -49,7 +49,7 @@ test('until every initial voter is upgraded, the log treats a document write as 
   assert.deepEqual(machine.encode(), before);
 });
 
-test('while a member still runs the first dwcp release, no other host can be removed', () => {
+test('while a member last started in data format 1, no other host can be removed', () => {
   const machine = bootstrapped('raft', ['a', 'b', 'c']);
   machine.apply({ type: 'begin', host: 'd', bootCount: 1, nonce: 'c0ffee' });
   const dismiss = (host: string) => ({ type: 'dismiss', host, isFenced: false }) as const;

@@ -17,8 +17,8 @@ class Evacuation {
   destination = host('b', 2);
   #nowUs = 0;
 
-  constructor(canHold = true) {
-    this.#source = host('a', 9, { vms: [vm('v1', 1), vm('v2', 1)], canHold });
+  constructor() {
+    this.#source = host('a', 9, { vms: [vm('v1', 1), vm('v2', 1)] });
     const goal = { type: 'evacuate', subject: 'a', hold: true } as const;
     this.run = PlanRun.begin(planned(cluster([this.#source, this.destination]), goal), 'ann');
   }
@@ -52,7 +52,7 @@ test('a plan copies VMs one at a time, holds them all before switchover, then sw
   assert.equal(plan.beat(), 'v2 cutover');
 });
 
-test('a VM whose migration cannot be held, or whose host runs an older release, starts migrating only at the cutover', () => {
+test('a VM whose migration cannot be held starts migrating only at the cutover', () => {
   const plan = new Evacuation();
   plan.beat();
   plan.report('v1', {
@@ -65,11 +65,6 @@ test('a VM whose migration cannot be held, or whose host runs an older release, 
   assert.equal(plan.beat(), 'v2 cutover');
   plan.report('v2', { type: 'moved' });
   assert.equal(plan.beat(), 'v1 cutover');
-
-  const older = new Evacuation(false);
-  assert.deepEqual([older.beat(), older.beat(), older.run.displayedPlan.isHolding], ['', '', true]);
-  older.run.step({ type: 'cutover' });
-  assert.equal(older.beat(), 'v1 cutover');
 });
 
 test('stopping a held plan cancels its migrations', () => {

@@ -67,7 +67,7 @@ test('a sole voter also goes quiescent', () => {
   assert.notEqual(network.leader, null);
 });
 
-test('a reachable replica of an earlier release prevents the cluster from going quiescent', () => {
+test('a reachable replica that never rests prevents the cluster from going quiescent', () => {
   for (const old of [1, 2, 3]) {
     const { network, leader, first, second, term } = resting({ mutate: withOld(old) });
     const other = first === old ? second : first;

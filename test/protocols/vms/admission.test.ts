@@ -8,7 +8,6 @@ import { DwcpError } from '../../../src/util/errors.ts';
 import { ADMITTED, BEGIN, DONE, Scene, steps, surveyed } from './scene.ts';
 
 const UNFIT: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_INCOMPATIBLE', 'no br7') };
-const OLDER: VmInput = { type: 'refused', error: new DwcpError('ERR_DWCP_USAGE', 'invalid') };
 const UNCERTAIN: VmInput = { type: 'admitted', hasNoWarnings: false };
 const SURVEY = surveyed({ a: [], c: [] });
 
@@ -16,7 +15,6 @@ for (const [name, answers, host] of [
   ['skip a host that refuses the VM', [UNFIT, ADMITTED], 'c'],
   ['prefer a host that is certain it can run the VM', [UNCERTAIN, ADMITTED], 'c'],
   ['fall back to a host whose hook may make the VM runnable', [UNCERTAIN, UNFIT], 'a'],
-  ['use the best-ranked host if all run an older release', [OLDER, OLDER], 'a'],
 ] as const) {
   it(`when choosing a host, both a VM start and a failover ${name}`, () => {
     const { known } = new Scene();

@@ -13,7 +13,7 @@ type Bug = readonly [rule: string, code: string, mistake?: string];
 const BUGS: Record<string, readonly Bug[]> = {
   'fencing protocols/vms/host-fencer': [
     ['fencing-waits', 'fencingDueUs: this.#nextAttemptUs()', 'fencingDueUs: 0'],
-    ['fencing-spares', 'cluster?.isOutvoted'],
+    ['fencing-spares', 'cluster.isOutvoted'],
     ['a-return-ends-fencing', 'log().lastBootOf(host)?.bootCount !== bootCount'],
     ['only-success-is-proof', 'if (!outcome.ok)', 'if (false)'],
     ['a-proof-covers-one-run', '.filter((entry) => entry.owner === owner)', ''],

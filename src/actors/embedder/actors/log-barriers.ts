@@ -35,7 +35,7 @@ export class LogBarriers {
     this.#lastProposedBarrier += 1;
     ownership.propose({ type: 'barrier', host: self }, BARRIER_TIMEOUT_MS, (outcome) => {
       this.#isProposing = false;
-      // A barrier that the log refuses, as it does beside the first release, was applied too.
+      // A barrier that the log refuses, as it does until every initial voter has started, was applied too.
       if (!outcome.ok) return;
       this.#lastAppliedBarrier = this.#lastProposedBarrier;
       this.#onApplied();

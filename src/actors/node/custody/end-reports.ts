@@ -53,10 +53,7 @@ export class VmEndReports {
     this.#store(vm, { host: this.#host, epoch, ending, bootId }, done);
   }
 
-  /**
-   * For the first start after an upgrade. An older release kept no stops, so a VM that has ended
-   * since it ran may have been stopped. As under that release, only autostart starts it.
-   */
+  /** Leaves it to autostart alone to start the VMs that have ended. */
   markAllEndsUnexplained(): void {
     for (const [vm, end] of this.#unloggedEndByVm)
       this.#store(vm, { ...end, ending: 'unexplained' }, () => {});

@@ -17,7 +17,7 @@ function drawMembers(members) {
       member.health,
       member.isDrained && 'drained',
       member.isWitness && 'witness',
-      member.isOlder && 'older release',
+      member.isOlder && 'not upgraded',
       member.record?.isStale && 'record stale',
     ];
     return html`<span class=${isHealthy(member) ? 'good' : 'bad'}>${words.filter(Boolean).join(', ')}</span>`;

@@ -100,7 +100,7 @@ function drawHosts(hosts, { leader }) {
   const state = (host) => {
     if (host.isDrained) return isUp(host) ? 'drained' : 'drained, off';
     return isUp(host)
-      ? html`<span class="good">${host.isOlder ? 'up, older release' : 'up'}</span>`
+      ? html`<span class="good">${host.isOlder ? 'up, not upgraded' : 'up'}</span>`
       : html`<span class="bad">unreachable</span>`;
   };
   const role = ({ host, vote, isWitness }) => {

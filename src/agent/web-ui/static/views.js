@@ -101,7 +101,7 @@ function drawGroup([group]) {
   const facts = [
     ['Leader', leader ?? html`<span class="bad">${problem ?? 'none'}</span>`],
     ['Voters', voters.join(', ')],
-    ...(group.consensus === undefined ? [] : consensusFacts(group.consensus)),
+    ...consensusFacts(group.consensus),
     ['Term', term],
     ['Log', `${commitIndex} entries, ${commitIndex - appliedIndex} of them not yet applied here`],
     ['Warnings', warnings.length === 0 ? 'none' : warnings.join('; ')],

@@ -87,17 +87,10 @@ export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Pr
   };
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
-    if (plan.goal.disks !== goal.disks) throw agentTooOldForDisksError();
     printResult(options, { plan }, describePlan(plan, now));
     checkPlanMeetsDeadline(plan);
     if (options.dryRun === true) throwIfMigrationsRefused(plan);
     else await runAndFollowPlan(client, options, plan.id);
-  });
-}
-
-function agentTooOldForDisksError(): DwcpError {
-  return new DwcpError('ERR_DWCP_FEATURE', "this agent's plans cannot copy disks", {
-    hint: 'Upgrade dwcp on this host, or migrate each VM with: dwcp migrate VM --disks auto',
   });
 }
 

@@ -35,7 +35,7 @@ export function writeBatch(writer: ByteWriter, batch: BatchCommand): ByteWriter 
     );
   });
   if (!hasLeaseGuard(batch)) return writer;
-  // An older release refuses a command with trailing bytes, so it never applies a write without its guard.
+  // The guards come last, so that a batch without any has the bytes of data format 3.
   for (const { ifHeld = null } of batch.writes) {
     writer.optional(ifHeld, (each) => writer.name(each.name).number(each.token).name(each.cluster));
   }

@@ -277,13 +277,6 @@ export class PlanRun {
     { vm, from, to, problem: lastProblem }: PlannedMove,
     cluster: Cluster,
   ): boolean {
-    if (awaitsCutover(this.#plan) && findHostFacts(cluster, from)?.canHold !== true) {
-      const problem = deferredToCutoverProblem(
-        `"${from}" runs a release before 0.2.0, which cannot hold a migration; upgrade dwcp there`,
-      );
-      this.#updateMigration(vm, { problem });
-      return false;
-    }
     const check = new PlanStepChecker(this.#plan, cluster);
     const refusingHosts = this.#refusingHostsByVm.get(vm) ?? [];
     const isPlanStalled = this.#nowUs - (this.#lastActiveUs ?? 0) >= RETRY_DELAY_US;

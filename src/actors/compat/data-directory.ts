@@ -1,10 +1,11 @@
 /**
- * Upgrades a data directory from a release without the replicated log. It is refused if it has
- * unfinished migrations, which only that release can finish. Its VMs are marked, because the log
- * does not know them yet.
+ * Upgrades the records of a data directory that an older release wrote, as an agent starts on it.
+ * The log and its snapshots are not rewritten: see `protocols/ownership/formats.ts`.
  */
 
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
+import type { PastAgentStart } from '../../protocols/consensus/start-verdict.ts';
+import { FORMAT_4 } from '../../protocols/ownership/formats.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 
@@ -21,8 +22,9 @@ export function predatesLogRecordKey(guestName: string): string {
 }
 
 /**
- * Upgrades a data directory that predates the replicated log. This must run before any other read
- * of the directory. If it refuses (`ERR_DWCP_STORAGE`), nothing was changed.
+ * Upgrades a data directory that predates the replicated log, by marking its VMs as unknown to the
+ * log. This must run before any other read of the directory. If it has unfinished migrations, which
+ * only that release can finish, it is refused (`ERR_DWCP_STORAGE`) and nothing is changed.
  */
 export function upgradeDataDirectory(
   storage: Storage,
@@ -30,6 +32,17 @@ export function upgradeDataDirectory(
   done: Completion<void>,
 ): void {
   runStepsWithoutClock(upgradeSteps(storage, dataDir), done);
+}
+
+/**
+ * Whether this is the first start after a release that recorded no stops. A VM that has ended since
+ * it ran may then have been stopped, so only autostart may start it, as under that release.
+ */
+export function mayHaveUnrecordedStops(
+  bootCount: number,
+  starts: readonly PastAgentStart[],
+): boolean {
+  return bootCount > 1 && !FORMAT_4.isSupportedBy(starts.at(-2)?.nonce ?? '');
 }
 
 function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {
