@@ -31,40 +31,46 @@ export function fetched(name, wanted, needed, hint, suite = null) {
 
 function madeOnce(name, wanted, needed, suite) {
   const tree = join(cache, name);
-  if (existsSync(join(tree, 'complete'))) return tree;
+  if (isComplete(tree)) return tree;
   return locked(() => {
-    if (existsSync(join(tree, 'complete'))) return tree;
+    if (isComplete(tree)) return tree;
     console.error(`dwcp: fetching ${wanted} into ${cache} (once)`);
     updateLists(suite);
     const archives = join(cache, `${name}-archives`);
     mkdirSync(join(archives, 'partial'), { recursive: true });
-    const release = suite === null ? [] : ['-t', suite];
-    // A kernel's metapackage is empty, and apt would skip the image if this machine has it installed.
-    const images = runApt('apt-cache', [...release, 'depends', wanted]).match(
-      /(?<=: )linux-image-\d\S+/g,
-    );
-    runApt('apt-get', [
-      ...['-o', `Dir::Cache::archives=${archives}/`, '-y', '-d', '--no-install-recommends'],
-      ...[
-        ...release,
-        '--reinstall',
-        'install',
-        wanted,
-        ...(images ?? []),
-        ...needed.filter((item) => item !== wanted),
-      ],
-    ]);
+    const files = downloadInto(archives, wanted, needed, suite);
     const unpacking = `${tree}.${process.pid}`;
     mkdirSync(unpacking, { recursive: true });
-    for (const file of readdirSync(archives).filter((item) => item.endsWith('.deb'))) {
-      run('dpkg-deb', ['-x', join(archives, file), unpacking]);
-    }
+    for (const file of files) run('dpkg-deb', ['-x', join(archives, file), unpacking]);
     writeFileSync(join(unpacking, 'complete'), '');
     rmSync(tree, { recursive: true, force: true });
     renameSync(unpacking, tree);
     rmSync(archives, { recursive: true, force: true });
     return tree;
   });
+}
+
+/** A tree that holds nothing but its mark was a failed download. */
+function isComplete(tree) {
+  return existsSync(join(tree, 'complete')) && readdirSync(tree).length > 1;
+}
+
+/** Returns the names of the downloaded files. */
+function downloadInto(archives, wanted, needed, suite) {
+  const release = suite === null ? [] : ['-t', suite];
+  // A kernel's metapackage is empty, and apt would skip the image if this machine has it installed.
+  const images = runApt('apt-cache', [...release, 'depends', wanted]).match(
+    /(?<=: )linux-image-\d\S+/g,
+  );
+  const named = [...new Set([wanted, ...(images ?? []), ...needed])];
+  const into = ['-o', `Dir::Cache::archives=${archives}/`, '-y', '-d', '--no-install-recommends'];
+  runApt('apt-get', [...into, ...release, 'install', ...named]);
+  // `install` leaves out what this machine has, or is installing at this moment.
+  runApt('apt-get', [...release, 'download', ...named], archives);
+  const files = readdirSync(archives).filter((file) => file.endsWith('.deb'));
+  const missing = named.filter((name) => !files.some((file) => file.startsWith(`${name}_`)));
+  if (missing.length > 0) throw new Error(`apt did not download ${missing.join(', ')}`);
+  return files;
 }
 
 /** The record of each package in Debian's archive, as text. */
@@ -99,7 +105,7 @@ function updateLists(wantedSuite) {
   runApt('apt-get', ['-o', 'APT::Update::Error-Mode=any', 'update']);
 }
 
-function runApt(program, args) {
+function runApt(program, args, cwd) {
   const settings = {
     'Dir::Etc::sourcelist': join(apt, 'sources.list'),
     'Dir::Etc::sourceparts': '-',
@@ -113,11 +119,11 @@ function runApt(program, args) {
     'Acquire::http::Timeout': '30',
   };
   const options = Object.entries(settings).flatMap(([key, value]) => ['-o', `${key}=${value}`]);
-  return run(program, ['-q', ...options, ...args]);
+  return run(program, ['-q', ...options, ...args], cwd);
 }
 
-function run(command, args) {
-  const result = download(command, args, { timeout: 600_000 });
+function run(command, args, cwd) {
+  const result = download(command, args, { cwd, timeout: 600_000 });
   if (result.status === 0) return result.stdout;
   const said = `${result.error?.message ?? ''}${result.stderr ?? ''}`.trim().slice(-800);
   throw new Error(`${command} failed: ${said}`);
