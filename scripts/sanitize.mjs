@@ -1,6 +1,7 @@
 // Builds the engine and its fuzzers with sanitizers and runs them for a bounded time each.
-// Usage: node scripts/sanitize.mjs [--seconds N] [--build-only | --no-build] [NAME-PART...]
-import { execFile } from 'node:child_process';
+// Usage: node scripts/sanitize.mjs [--seconds N] [NAME-PART...]
+// They start from the commit's seed, or from DWCP_SEED.
+import { execFile, execFileSync } from 'node:child_process';
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
@@ -17,13 +18,10 @@ let idle = availableParallelism();
 const queue = [];
 /** The promise of each object file's path, by source file and sanitizer. */
 const objects = new Map();
-const isBuildOnly = process.argv.includes('--build-only');
-const isBuilt = process.argv.includes('--no-build');
-const options = process.argv
-  .slice(2)
-  .filter((arg) => !['--build-only', '--no-build'].includes(arg));
+const options = process.argv.slice(2);
 const secondsAt = options.indexOf('--seconds');
 const seconds = secondsAt < 0 ? null : Number(options.splice(secondsAt, 2)[1]);
+const seed = execFileSync(join(root, '.ci/seed'), { encoding: 'utf8' }).trim();
 
 const flags = ['-std=c++17', '-g', '-O1', '-fno-omit-frame-pointer', '-Wall', '-Wextra', '-Werror'];
 const common = [...flags, '-fno-sanitize-recover=all', '-pthread', '-Inative'];
@@ -53,14 +51,14 @@ const runs = [
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/frame_fuzz.cc', 'native/engine/frame.cc', 'native/memory/page_kernels.cc'],
     seconds: 20,
-    args: (time) => [`-max_total_time=${time}`, '-max_len=40000', `-artifact_prefix=${out}/`],
+    args: (time) => fuzzing(time, 40000),
   },
   {
     name: 'link_core_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/link_core_fuzz.cc', 'native/core/link_core.cc'],
     seconds: 10,
-    args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
+    args: (time) => fuzzing(time, 4096),
   },
   {
     name: 'staging_target_property',
@@ -92,7 +90,7 @@ const runs = [
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/ring_window_fuzz.cc'],
     seconds: 10,
-    args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
+    args: (time) => fuzzing(time, 4096),
   },
   {
     name: 'qemu_stream_fuzz',
@@ -109,33 +107,28 @@ const runs = [
     sanitize,
     files: ['native/fuzz/qemu_relay_faults.cc', ...relay],
     seconds: 10,
-    args: (time) => [String(time)],
+    args: (time) => [String(time), seed],
   })),
   {
     name: 'codec_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/codec_fuzz.cc', 'native/engine/frame.cc', ...codec, ...memory],
     seconds: 20,
-    args: (time) => [`-max_total_time=${time}`, '-max_len=40000', `-artifact_prefix=${out}/`],
+    args: (time) => fuzzing(time, 40000),
   },
   {
     name: 'cache_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/cache_fuzz.cc', 'native/engine/content_exchange.cc', ...cache, ...memory],
     seconds: 10,
-    args: (time) => [`-max_total_time=${time}`, '-max_len=4096', `-artifact_prefix=${out}/`],
+    args: (time) => fuzzing(time, 4096),
   },
   {
     name: 'transcoder_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/transcoder_fuzz.cc', ...transcoder],
     seconds: 10,
-    args: (time) => [
-      `-max_total_time=${time}`,
-      '-max_len=600',
-      '-len_control=0',
-      `-artifact_prefix=${out}/`,
-    ],
+    args: (time) => [...fuzzing(time, 600), '-len_control=0'],
   },
   {
     name: 'transcoder_stream_fuzz',
@@ -149,7 +142,7 @@ const runs = [
     sanitize: 'address,undefined',
     files: ['native/fuzz/codec_property.cc', 'native/engine/frame.cc', ...codec, ...memory],
     seconds: 10,
-    args: (time) => [String(time)],
+    args: (time) => [String(time), seed],
   },
   {
     name: 'engine_timers',
@@ -163,14 +156,14 @@ const runs = [
     sanitize: 'address,undefined',
     files: ['native/fuzz/engine_faults.cc', ...engine],
     seconds: 15,
-    args: (time) => [String(time)],
+    args: (time) => [String(time), seed],
   },
   {
     name: 'engine_races',
     sanitize: 'thread',
     files: ['native/fuzz/engine_faults.cc', ...engine],
     seconds: 15,
-    args: (time) => [String(time)],
+    args: (time) => [String(time), seed],
   },
 ];
 
@@ -201,8 +194,7 @@ await Promise.all(Array.from({ length: availableParallelism() }, worker));
 process.exit(failed === 0 ? 0 : 1);
 
 async function sanitize(run) {
-  const binary = isBuilt ? join(out, run.name) : await build(run);
-  if (isBuildOnly) return true;
+  const binary = await build(run);
   const time = seconds ?? run.seconds;
   let { status, output } = await start(binary, run.args(time), time);
   // This compiler's ThreadSanitizer fails with the high ASLR entropy of some kernels, so retry
@@ -235,11 +227,16 @@ function start(command, args, time) {
   });
 }
 
+function fuzzing(time, inputBytesMax) {
+  const limits = [`-max_total_time=${time}`, `-max_len=${inputBytesMax}`];
+  return [...limits, `-seed=${seed}`, `-artifact_prefix=${out}/`];
+}
+
 /** The arguments for a fuzzer whose seed corpus is streams captured from a real QEMU. */
 function fromRealStreams(folder, time) {
   const corpus = join(out, folder);
   unpackStreams(corpus);
-  return [`-max_total_time=${time}`, '-max_len=60000', `-artifact_prefix=${out}/`, corpus];
+  return [...fuzzing(time, 60000), corpus];
 }
 
 /**

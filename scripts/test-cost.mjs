@@ -1,4 +1,4 @@
-// scripts/test.mjs loads this module into each test file's process, to record the file's processor time at exit.
+// scripts/test.mjs loads this module into each test file's process, to record the file's times at exit.
 import { appendFileSync, readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 
@@ -14,7 +14,11 @@ if (list !== undefined && /\.test\.m?js$/.test(file)) {
       .replace(/^.*\) /s, '')
       .split(' ');
     const ticks = fields.slice(11, 15).reduce((sum, field) => sum + Number(field), 0);
-    const cost = { file: relative(process.cwd(), file), seconds: ticks / TICKS_PER_SECOND };
+    const cost = {
+      file: relative(process.cwd(), file),
+      seconds: ticks / TICKS_PER_SECOND,
+      wallSeconds: process.uptime(),
+    };
     appendFileSync(list, `${JSON.stringify(cost)}\n`);
   });
 }

@@ -3,9 +3,10 @@
 // `--shard I/N` runs every N-th file, starting with the I-th.
 // `--except A,B` leaves out the files whose path contains A or B. `--except-listed FILE` and `--only-listed FILE` take
 // a JSON object whose keys are source paths. `--list` prints the selected files and runs nothing.
-// Tests that need a lab or libvirt run only when named: `npm run test:rdma`, `test:kvm`, `test:libvirt`.
+// Tests that need a lab or libvirt run only when named or listed, and never with `--no-labs`.
+// Random tests start from the commit's seed, or from DWCP_SEED.
 // When DWCP_ALLOWED_SKIPS names a list, a skipped test that is not in it fails the run: see test-skips.mjs.
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
@@ -26,6 +27,7 @@ const take = (flag, count = 1) => {
 const name = take('--name', 2);
 const isQuick = take('--quick') !== null;
 const isLong = take('--long') !== null;
+const isWithoutLabs = take('--no-labs') !== null;
 const isListing = take('--list') !== null;
 const except = take('--except', 2)?.split(',') ?? [];
 const exceptListed = filesListedIn(take('--except-listed', 2));
@@ -41,14 +43,14 @@ const ON_DEMAND = [
   'dist/test/lab/libvirt/',
   'dist/test/qemu-matrix/',
 ];
+const mayUseLabs = !isWithoutLabs && (wanted.length > 0 || onlyListed !== null);
 const files = readdirSync(join(root, 'dist/test'), { recursive: true })
   // The compiler leaves the output of deleted sources behind.
   .filter((name) => existsSync(join(root, 'test', name.replace(/\.js$/, '.ts'))))
   .filter((name) => name.endsWith('.test.js'))
   .map((name) => `dist/test/${name}`)
-  .filter((path) =>
-    wanted.length === 0 ? !isOnDemand(path) : wanted.some((part) => path.includes(compiled(part))),
-  )
+  .filter((path) => wanted.length === 0 || wanted.some((part) => path.includes(compiled(part))))
+  .filter((path) => mayUseLabs || !isOnDemand(path))
   .filter((path) => (isLongFile(path) ? !isQuick : !isLong))
   .filter((path) => !except.some((part) => path.includes(part)))
   .filter((path) => !exceptListed?.includes(path) && (onlyListed?.includes(path) ?? true))
@@ -71,6 +73,7 @@ const usesEmulatedHost =
 const limitMs = usesEmulatedHost ? 3_600_000 : 1_200_000;
 // Node 20 parses these at the start of every process, and no quick test downloads with Node.
 if (isQuick) delete process.env['NODE_EXTRA_CA_CERTS'];
+const seed = execFileSync(join(root, '.ci/seed'), { encoding: 'utf8' }).trim();
 const programs = isQuick ? groupByProcess(root, files, folder) : files;
 const result = spawnSync(
   process.execPath,
@@ -85,9 +88,10 @@ const result = spawnSync(
     ...(name === null ? [] : [`--test-name-pattern=${literally(name)}`]),
     ...[`--test-timeout=${limitMs}`, ...programs],
   ],
-  { stdio: 'inherit', cwd: root, env: { ...process.env, DWCP_TEST_COSTS: costs } },
+  { stdio: 'inherit', cwd: root, env: { ...process.env, DWCP_TEST_COSTS: costs, DWCP_SEED: seed } },
 );
 reportCosts();
+if (result.status !== 0) console.error(`to repeat the same random cases, set DWCP_SEED=${seed}`);
 const unlistedSkips = allowedSkips ? countUnlistedSkips(skips, allowedSkips) : 0;
 rmSync(folder, { recursive: true });
 process.exit(result.status === 0 && unlistedSkips === 0 ? 0 : result.status || 1);
@@ -95,11 +99,15 @@ process.exit(result.status === 0 && unlistedSkips === 0 ? 0 : result.status || 1
 function filesListedIn(listPath) {
   if (listPath === null) return null;
   const sources = Object.keys(JSON.parse(readFileSync(listPath, 'utf8')));
-  return sources.map((path) => `dist/${path.replace(/\.ts$/, '.js')}`);
+  return sources.map((path) => `dist/${compiled(path)}`);
 }
 
 function compiled(path) {
   return path.replace(/\.ts$/, '.js');
+}
+
+function sourceOf(path) {
+  return path.replace(/^dist\//, '').replace(/\.js$/, '.ts');
 }
 
 function isOnDemand(path) {
@@ -110,18 +118,20 @@ function isLongFile(path) {
   return path.endsWith('.long.test.js');
 }
 
-/** Prints the most expensive files, and the quick files that exceed their budget. */
+/** Prints each file's time in CI and otherwise that of the slowest, and the quick files that exceed their budget. */
 function reportCosts() {
   const lines = existsSync(costs) ? readFileSync(costs, 'utf8').trim().split('\n') : [];
-  const measured = lines.map((line) => JSON.parse(line)).sort((a, b) => b.seconds - a.seconds);
+  const measured = lines.map((line) => JSON.parse(line));
+  measured.sort((a, b) => b.wallSeconds - a.wallSeconds);
+  const row = (wall, processor, what) => `${wall.padStart(8)} ${processor.padStart(10)}  ${what}`;
+  console.log(row('time, s', 'processor', 'file'));
+  const shown = process.env['DWCP_CI'] === undefined ? measured.slice(0, 5) : measured;
+  for (const { file, seconds, wallSeconds } of shown) {
+    const what = files.includes(file) ? sourceOf(file) : basename(file);
+    console.log(row(wallSeconds.toFixed(1), seconds.toFixed(1), what));
+  }
   const sum = measured.reduce((total, { seconds }) => total + seconds, 0);
-  const dearest = measured
-    .slice(0, 5)
-    .map(
-      ({ file, seconds }) =>
-        `${seconds.toFixed(0)} s ${files.includes(file) ? file : basename(file)}`,
-    );
-  console.log(`processor time: ${sum.toFixed(0)} s; most in ${dearest.join(', ')}`);
+  console.log(row(process.uptime().toFixed(1), sum.toFixed(1), `all ${measured.length}`));
   const long = measured.filter(
     ({ file, seconds }) =>
       files.includes(file) &&
@@ -130,7 +140,7 @@ function reportCosts() {
       seconds > QUICK_SECONDS_MAX * SLOW_MACHINE,
   );
   for (const { file, seconds } of long) {
-    const path = file.replace(/^dist\//, '').replace(/\.js$/, '.ts');
+    const path = sourceOf(file);
     console.error(
       `${path} took ${seconds.toFixed(0)} s of processor time, and npm test has ${QUICK_SECONDS_MAX} for a file: ` +
         `speed it up, or name it ${path.replace(/\.test\.ts$/, '.long.test.ts')}`,

@@ -1,4 +1,4 @@
-/** Streams die at random moments; `DWCP_STREAM_KILLS_SEED` replays a run. */
+/** Streams die at random moments; `DWCP_SEED` replays a run. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,9 +15,9 @@ import {
   pairUp,
   transferPages,
 } from '../transports/bulk-pair.ts';
+import { seed } from '../util/seed.ts';
 import { tcpProxy } from './tcp-proxy.ts';
 
-const seed = Number(process.env['DWCP_STREAM_KILLS_SEED'] ?? Date.now() % 1_000_000);
 const REPETITIONS = 60;
 
 /**

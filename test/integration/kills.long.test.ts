@@ -3,16 +3,15 @@
  * connection is cut at a named step. The same guest is used throughout, so a lost or repeated
  * operation stays visible to the end. A run picks half of the steps for the memory guest and a
  * quarter for QEMU. The gate picks half as many, because its seeds also strike at these steps.
- * `DWCP_KILLS_SEED` replays a run, and `DWCP_KILLS` sets the number of migrations per guest.
+ * `DWCP_SEED` replays a run, and `DWCP_KILLS` sets the number of migrations per guest.
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seed } from '../util/seed.ts';
 import { type Arm, memoryArm, qemuArm } from './faults/arms.ts';
 import { Draw } from './faults/draw.ts';
 import { FaultyMigrations } from './faults/faulty-migrations.ts';
 import { type Scenario, scenarios } from './faults/scenarios.ts';
-
-const seed = Number(process.env['DWCP_KILLS_SEED'] ?? Date.now() % 1_000_000);
 
 function outlives(make: () => Arm, share: number): void {
   const count = Number(process.env['DWCP_KILLS'] ?? Math.ceil(scenarios.length * share));

@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { cellsOf, FAULTS, GUESTS, VICTIMS } from '../soak/cells.ts';
 import { type SoakReport, soak } from '../soak/soak.ts';
 import { migrationSteps } from '../soak/steps.ts';
+import { seed } from '../util/seed.ts';
 import { Draw } from './faults/draw.ts';
 
 /** Longer than every timeout of a source whose guest is frozen. */
@@ -39,7 +40,6 @@ test('a source that is cut off from the quorum does not resume its frozen VM, ev
 
 for (const guest of GUESTS) {
   test(`a ${guest} VM runs on exactly one host despite faults at random steps of its migrations`, async (t) => {
-    const seed = Number(process.env['DWCP_SOAK_SEED'] ?? Date.now() % 1_000_000);
     t.diagnostic(`seed ${seed}`);
     const all = cellsOf({ ...everything, guests: [guest] });
     const cells = new Draw(seed).shuffled(all).slice(0, RUNS);

@@ -1,15 +1,7 @@
 /** Tests the CI script itself: any step that fails, or fails to run, must fail CI. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join, parse } from 'node:path';
 import { after, test } from 'node:test';
@@ -59,33 +51,29 @@ function gate(failing: string, ...argv: readonly string[]) {
 }
 
 function stages(script: string) {
-  return run(checkout, [
-    'bash',
-    '-c',
-    `set -euo pipefail; source .ci/stages.sh; ${script}; finish`,
-  ]);
+  return run(checkout, ['bash', '-c', `set -euo pipefail; source .ci/stage.sh; ${script}; finish`]);
 }
 
 test('the CI gate runs npm test with the list of allowed skips, and passes when all stages pass', () => {
   const { status, said: output } = gate('nothing');
   assert.equal(status, 0, output);
   assert.match(output, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
-  assert.match(output, /0 of 9 stages failed/);
+  assert.match(output, /0 of 6 stages failed/);
 });
 
 test('a failing stage fails the CI gate, is not retried, and does not prevent later stages from running', () => {
-  const { status, said: output } = gate('*scripts/planted.mjs');
+  const { status, said: output } = gate('scripts/check.mjs*');
   assert.equal(status, 1);
-  assert.equal(output.match(/^ran scripts\/planted/gm)?.length, 1);
-  assert.match(output, /planted faults: FAILED with status 3/);
-  assert.match(output, /sanitizers: passed/);
-  assert.match(output, /1 of 9 stages failed/);
+  assert.equal(output.match(/^ran scripts\/check/gm)?.length, 1);
+  assert.match(output, /lint and types: FAILED with status 3/);
+  assert.match(output, /long tests of the promise: passed/);
+  assert.match(output, /1 of 6 stages failed/);
 });
 
 test('a stage that fails in the background fails the CI gate', () => {
-  const { status, said: output } = gate('scripts/release.mjs*');
+  const { status, said: output } = gate('*run?raft*');
   assert.equal(status, 1);
-  assert.match(output, /earlier releases: FAILED with status 3/);
+  assert.match(output, /seeds: FAILED with status 1/);
 });
 
 test('without usable KVM, the CI gate runs the firmware test in the KVM lab', () => {
@@ -121,29 +109,37 @@ test('the full CI run includes every command of the CI gate, or a more thorough 
   const inFull = commandsOf(full.said);
   const larger: Readonly<Record<string, RegExp>> = {
     'scripts/test.mjs test/kvm/firmware': /^run test:kvm-firmware$/,
-    'bin/dwcp.js sim run operations --seeds 1..100': /sim run operations --seeds 1\.\.[2-9]\d\d/,
-    'scripts/sanitize.mjs --no-build': /^scripts\/sanitize\.mjs$/,
   };
-  // The gate builds these in advance, and the full run when a test needs them.
-  const prepared = /--dwcp none true$|^scripts\/release\.mjs|--build-only$/;
+  // The gate builds these in advance, and the full run when a test needs them. Seeds have their own test.
+  const prepared = /--dwcp none true$|^scripts\/release\.mjs| sim run /;
   const missing = commandsOf(gate('nothing').said)
     .filter((command) => !prepared.test(command))
     .filter((command) => !inFull.some((each) => each === command || larger[command]?.test(each)));
   assert.deepEqual(missing, []);
 });
 
-test('the CI stage for simulation seeds runs every scenario, and fails when one of them fails', () => {
-  const { status, said: output } = gate('*run?raft*', 'full', 'seeds');
-  assert.equal(status, 1);
+test('the gate and the full run have seeds of every scenario, and fail when one of them fails', () => {
   const scenarios = readdirSync(join(checkout, 'sim/scenarios')).map((name) => parse(name).name);
-  assert.deepEqual(output.match(/(?<=^ran .* sim run )\S+/gm)?.sort(), scenarios.sort());
+  for (const { status, said } of [gate('*run?raft*'), gate('*run?raft*', 'full', 'seeds')]) {
+    assert.equal(status, 1);
+    assert.deepEqual(said.match(/(?<=^ran .* sim run )\S+/gm)?.sort(), scenarios.sort());
+  }
 });
 
-/** A clean clone with the fake stages a, b and c. Stage b fails while build/broken exists. */
+/** A clean clone with the fake stages a to d. Stage b fails while build/broken exists. */
 function clone() {
   const root = checkoutWith({
     '.gitignore': 'build/\n',
-    '.ci/full-stages': 'a node a\nb node b && test ! -e build/broken\nc node c && eval "$ALSO"\n',
+    '.ci/stages': [
+      'a node a',
+      'b node b && test ! -e build/broken',
+      '  covers src/b native',
+      'c node c && eval "$ALSO"',
+      '  covers native',
+      'd .ci/long test/d/ --except test/d/e/\n',
+    ].join('\n'),
+    'sim/museum/bugs/x.patch':
+      'story: X.\ntest: test/x.test.ts\n\n--- a/src/x.ts\n+++ b/src/x.ts\n',
     'bin/node': '#!/bin/sh\necho "ran $* in $DWCP_CI"\n',
     'bin/npm': '#!/bin/sh\necho "ran $* in $DWCP_CI"\n',
   });
@@ -171,9 +167,9 @@ test('a full CI run can be completed over several invocations, and passes only w
   assert.match(listed.said, /a: not run\n.* b: passed \([0-9a-f]{8}, .*\n.* c: not run/);
   const rest = full();
   assert.deepEqual([rest.status, rest.ran], [0, 'ac']);
-  assert.match(rest.said, /3 of 3 stages passed/);
+  assert.match(rest.said, /4 of 4 stages passed/);
   assert.equal(full(['--list']).status, 0);
-  const unknown = full(['a', 'd']);
+  const unknown = full(['a', 'z']);
   assert.deepEqual([unknown.status, unknown.ran], [2, '']);
 });
 
@@ -196,7 +192,7 @@ test('saved CI results stay valid after a commit that changes only docs, but not
   commit('touch README.md bin/notes.md docs/picture.png');
   assert.equal(full(['--list']).status, 0);
   commit('touch bin/md');
-  assert.match(full(['--list']).said, /0 of 3 stages passed, 0 failed, 3 not run/);
+  assert.match(full(['--list']).said, /0 of 4 stages passed, 0 failed, 4 not run/);
 });
 
 test('with uncommitted changes, saved CI results are neither read nor written', () => {
@@ -210,16 +206,51 @@ test('with uncommitted changes, saved CI results are neither read nor written', 
   assert.equal(changed.status, 1);
   assert.match(changed.said, /the tree changed while c ran/);
   shell('rm untracked');
-  assert.match(full(['--list']).said, /1 of 3 stages passed, 0 failed, 2 not run/);
+  assert.match(full(['--list']).said, /1 of 4 stages passed, 0 failed, 3 not run/);
+});
+
+test('a change runs the stages that cover it and the bugs that name its files, and nothing else', () => {
+  const { root, shell, commit } = clone();
+  const calledFor = (path: string) => {
+    shell(`mkdir -p ${dirname(path)}; echo changed >> ${path}`);
+    const { said } = run(root, ['.ci/run', 'changed', 'HEAD', '--list']);
+    commit('true');
+    return said.match(/\S+(?=: not run$)/gm) ?? [];
+  };
+  assert.deepEqual(calledFor('src/b/file.ts'), ['b']);
+  assert.deepEqual(calledFor('src/bb.ts'), []);
+  assert.deepEqual(calledFor('test/d/one.long.test.ts'), ['d']);
+  for (const path of ['src/x.ts', 'test/x.test.ts', 'sim/museum/bugs/x.patch']) {
+    assert.deepEqual(calledFor(path), ['bug-x']);
+  }
+  commit('mkdir native; touch native/a.cc build/broken');
+  const { status, said } = run(root, ['.ci/run', 'changed', 'HEAD~2']);
+  assert.equal(status, 1);
+  assert.deepEqual(said.match(/(?<=^ran )(?:[abc]|bin.*)(?= in changed$)/gm), [
+    'b',
+    'c',
+    'bin/dwcp.js sim museum --range 1 --bug-seconds 900 --only x',
+  ]);
+  assert.equal(run(root, ['.ci/run', 'changed', 'no-such-commit']).status, 2);
+});
+
+test("the gate's seeds change with the code, and neither with the docs nor from run to run", () => {
+  const { root, commit } = clone();
+  const seeds = () => run(root, ['.ci/seeds', 'gate']).said;
+  const first = seeds();
+  commit('touch docs/page.md');
+  assert.equal(seeds(), first);
+  commit('touch code.ts');
+  assert.notEqual(seeds(), first);
 });
 
 test('the CI gate runs every stage, regardless of the saved results of a full run', () => {
   const { root, commit, full } = clone();
-  commit(`cp '${join(checkout, '.ci/full-stages')}' .ci`);
+  commit(`cp '${join(checkout, '.ci/stages')}' .ci`);
   assert.equal(full(['quick']).status, 0);
   const { said: output } = run(root, ['.ci/run']);
   assert.match(output, /^ran test in gate$/m);
-  assert.match(output, /0 of 9 stages failed/);
+  assert.match(output, /0 of 6 stages failed/);
 });
 
 test('a skipped test fails the run unless the list of allowed skips has its name, its skip message and a reason', () => {
@@ -263,19 +294,4 @@ test('quick simulator tests share a process unless they use it, and a failure am
   const { status, said: output } = run(root, [process.execPath, 'scripts/test.mjs', '--quick']);
   assert.equal(status, 1);
   for (const result of [/✖ loaded a /, /✔ loaded ab /, /✔ loaded c /]) assert.match(output, result);
-});
-
-test('every long test runs in the CI gate, unless full-only.json assigns it to the full run', () => {
-  const listed = (...argv: readonly string[]): readonly string[] =>
-    run(checkout, [process.execPath, 'scripts/test.mjs', '--list', ...argv])
-      .said.trim()
-      .split('\n');
-  const list = '.ci/full-only.json';
-  const reasons = Object.values(JSON.parse(readFileSync(join(checkout, list), 'utf8')) as object);
-  const [inGate, inFull] = [
-    listed('--long', '--except-listed', list),
-    listed('--only-listed', list),
-  ];
-  assert.deepEqual([...inGate, ...inFull].sort(), listed('--long'));
-  assert.equal(inFull.length, reasons.filter(Boolean).length, 'each entry is a file with a reason');
 });

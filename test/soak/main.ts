@@ -38,7 +38,7 @@ const program = new Command('soak')
     (list: string) => list.split(',').map(Number),
     [300, 1500, 11_500],
   )
-  .option('--seed <n>', 'of order and destinations', Number, Date.now() % 1_000_000)
+  .option('--seed <n>', 'of order and destinations', Number, 1)
   .option('--seconds <n>', 'begin no run after this long', Number)
   .option(
     '--hours <n>',

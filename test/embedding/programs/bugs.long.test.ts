@@ -11,7 +11,11 @@ import { BUGS, type Bug, IMAGES, USAGE } from './bugs.ts';
 
 const DIST = fileURLToPath(new URL('../../../', import.meta.url));
 const PLANS = arbitraries.faultPlan({ hosts: 3, clients: 0, durationUs: 5_000_000 });
-const SEARCH = { seed: Number(process.env['DWCP_SEED'] ?? 1), numRuns: 300, endOnFailure: true };
+const SEARCH = {
+  seed: Number(process.env['DWCP_SEARCH_SEED'] ?? 1),
+  numRuns: 300,
+  endOnFailure: true,
+};
 
 /** The copy lies inside the package, so that it can import dwcp by name. */
 async function plant(

@@ -20,7 +20,7 @@ interface Options {
 
 const program: Command = new Command('npm run soak:hosts --')
   .option('--minutes <n>', 'begin no step after this long', Number, 120)
-  .option('--seed <n>', 'of the steps', Number, Date.now() % 1_000_000)
+  .option('--seed <n>', 'of the steps', Number, 1)
   .option('--fence-after <sec>', 'fencing.afterMs in seconds, at least 45', Number, 120)
   .exitOverride(({ exitCode }) => process.exit(exitCode === 0 ? 0 : 2))
   .parse();
