@@ -12,6 +12,8 @@ export interface MachineFacts {
   readonly kernel: string;
   /** The first CPU's cache sizes, such as `L2 1024K, L3 32768K`. Absent in older documents. */
   readonly caches?: string | undefined;
+  /** The version of Node, such as `v24.16.0`. Absent in older documents. */
+  readonly node?: string | undefined;
 }
 
 export interface BenchResult {
@@ -79,6 +81,4 @@ export interface BenchRunOptions {
   readonly onProgress: (line: string) => void;
   /** The settings from `dwcp bench NAME --set KEY=VALUE`. A bench refuses unknown keys. */
   readonly settings?: ReadonlyMap<string, string>;
-  /** Reports the progress, from 0 to 1, of a step that takes minutes. */
-  readonly onShare?: (what: string, share: number) => void;
 }

@@ -1,7 +1,7 @@
 /** The inputs for codecs, by name. Each corpus consists of whole pages. */
 import { readFileSync } from 'node:fs';
 import { gzipSync } from 'node:zlib';
-import { randomOf, realFiles } from './wan/guest-content.ts';
+import { randomOf, realFiles } from './headline/key-value/guest-content.ts';
 
 export interface Corpus {
   readonly name: string;

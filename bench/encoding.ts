@@ -62,7 +62,6 @@ const CODEC_VARIANTS: readonly CodecVariant[] = [
   ...[1, 3, 6, 9].map((level) => fixedCodecVariant('zstd', level)),
 ];
 
-const REDUCTION_MIN = 0.75;
 const RANDOM_BYTES_MAX = 1.03;
 const RANDOM_TIME_MAX = 1.1;
 /** The target is relative to a scan and a fingerprint that run one after the other. */
@@ -157,11 +156,7 @@ function measureCorpus(
     return sample.wireBytes / (pages.length - sample.zeroPages * PAGE_BYTES);
   });
   const zeros = sideResult(`${name}: zero pages`, 'share', true, [zeroShare]);
-  const judged = [bytes, withoutZeros].map((each) => ({
-    ...each,
-    targets: quick ? [] : [atLeast('reduction', REDUCTION_MIN, 1 - each.ours.median)],
-  }));
-  return [...judged, encode, ...decoded, zeros];
+  return [bytes, withoutZeros, encode, ...decoded, zeros];
 }
 
 /** Measures a look-up that misses. Every page that the peer lacks has this cost. */

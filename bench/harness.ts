@@ -33,7 +33,7 @@ export interface CaseOptions {
   readonly floor: Floor | null;
   readonly repetitions: number;
   readonly warmups: number;
-  readonly targets: (ours: Summary, peers: readonly PeerResult[]) => readonly Target[];
+  readonly targets?: (ours: Summary, peers: readonly PeerResult[]) => readonly Target[];
   readonly onProgress: BenchRunOptions['onProgress'];
 }
 
@@ -56,7 +56,7 @@ export async function measureCase(options: CaseOptions): Promise<BenchResult> {
   const ours = summarize(mine);
   const peers = options.peers.map((peer, index) => pairwise(peer.name, mine, theirs[index] ?? []));
   const { unit, higherIsBetter, floor } = options;
-  const targets = options.targets(ours, peers);
+  const targets = options.targets?.(ours, peers) ?? [];
   return { case: options.case, unit, higherIsBetter, ours, peers, targets, floor };
 }
 
@@ -82,7 +82,7 @@ export function benchDocument(name: string, results: readonly BenchResult[]): Be
 export function machineFacts(): MachineFacts {
   const all = cpus();
   const cpu = all[0]?.model.trim() ?? 'unknown';
-  return { cpu, cores: all.length, kernel: release(), caches: cacheSizes() };
+  return { cpu, cores: all.length, kernel: release(), caches: cacheSizes(), node: process.version };
 }
 
 /**

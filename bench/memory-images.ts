@@ -10,11 +10,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { freePort } from '../src/lab/free-ports.ts';
 import { prepareLinuxVm } from '../src/lab/linux-guest.ts';
 import { assert } from '../src/util/assert.ts';
+import { LoadProcess } from './headline/key-value/guest.ts';
+import { GuestClient } from './headline/key-value/guest-client.ts';
+import type { LoadPlan } from './headline/key-value/guest-load.ts';
 import { killVm, launchVm, type SavedVm, type VmHandle } from './migration/qemu-vm.ts';
 import { until } from './until.ts';
-import { LoadProcess } from './wan/guest.ts';
-import { GuestClient } from './wan/guest-client.ts';
-import type { LoadPlan } from './wan/guest-load.ts';
 
 export type ImageKind = 'idle' | 'key-value server under load' | 'compiler run';
 

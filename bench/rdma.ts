@@ -194,7 +194,6 @@ async function measureLatency(plan: Plan, bytes: number): Promise<BenchResult> {
     warmups: 0,
     repetitions,
     floor: null,
-    targets: () => [],
     ours: { name: 'dwcp', run: () => runChannelLatency(end, bytes) },
     peers: [
       {

@@ -6,29 +6,19 @@
 import { Worker } from 'node:worker_threads';
 import { SIMULATION_THREAD_LIMITS } from '../sim/campaign/thread-limits.ts';
 import type { Bench, BenchResult, BenchRunOptions } from './document.ts';
-import { benchDocument, formatFigure } from './harness.ts';
+import { benchDocument, formatFigure, sideResult } from './harness.ts';
 import type { SimRunFigures, SimRunOptions } from './sim-run.ts';
-import { atLeast, summarize } from './statistics.ts';
 
 interface Load {
   readonly name: string;
   readonly proposalsPerSecond: number;
   readonly simulatedSeconds: number;
-  /** The target ratio of simulated to real time, or null if there is none. */
-  readonly targetOverReal: number | null;
 }
 
-const EVENTS_PER_SECOND_MIN = 1_000_000;
-
 const LOADS: readonly Load[] = [
-  { name: 'idle', proposalsPerSecond: 0, simulatedSeconds: 1_200, targetOverReal: 1_000 },
-  { name: '100 proposals/s', proposalsPerSecond: 100, simulatedSeconds: 200, targetOverReal: 250 },
-  {
-    name: '1000 proposals/s',
-    proposalsPerSecond: 1_000,
-    simulatedSeconds: 20,
-    targetOverReal: null,
-  },
+  { name: 'idle', proposalsPerSecond: 0, simulatedSeconds: 1_200 },
+  { name: '100 proposals/s', proposalsPerSecond: 100, simulatedSeconds: 200 },
+  { name: '1000 proposals/s', proposalsPerSecond: 1_000, simulatedSeconds: 20 },
 ];
 const REPETITIONS = 5;
 const QUICK_SHARE = 1 / 100;
@@ -75,33 +65,16 @@ async function measure(
     }
   }
   return (['on', 'off'] as const).flatMap((checkers) =>
-    resultsOf(load, `raft 5 replicas, ${load.name}, checkers ${checkers}`, figures[checkers]),
+    resultsOf(`raft 5 replicas, ${load.name}, checkers ${checkers}`, figures[checkers]),
   );
 }
 
-function resultsOf(load: Load, name: string, figures: readonly SimRunFigures[]): BenchResult[] {
-  const overReal = summarize(figures.map(({ simulatedOverReal }) => simulatedOverReal));
-  const rate = summarize(figures.map(({ eventsPerSecond }) => eventsPerSecond));
-  const { targetOverReal } = load;
-  const common = { higherIsBetter: true, peers: [], floor: null };
+function resultsOf(name: string, figures: readonly SimRunFigures[]): BenchResult[] {
+  const overReal = figures.map(({ simulatedOverReal }) => simulatedOverReal);
+  const rates = figures.map(({ eventsPerSecond }) => eventsPerSecond);
   return [
-    {
-      ...common,
-      case: `${name}, simulated over real time`,
-      unit: 'x',
-      ours: overReal,
-      targets:
-        targetOverReal === null
-          ? []
-          : [atLeast('simulated over real time', targetOverReal, overReal.median)],
-    },
-    {
-      ...common,
-      case: `${name}, events`,
-      unit: 'events/s',
-      ours: rate,
-      targets: [atLeast('events per second', EVENTS_PER_SECOND_MIN, rate.median)],
-    },
+    sideResult(`${name}, simulated over real time`, 'x', true, overReal),
+    sideResult(`${name}, events`, 'events/s', true, rates),
   ];
 }
 

@@ -106,8 +106,8 @@ function figureTable(total) {
   ];
 }
 
-function circumstances({ cpu, cores, kernel }, commit) {
-  return `${cpu}, ${cores} cores, kernel ${kernel}; commit ${commit.slice(0, 7)}.`;
+function circumstances({ cpu, cores, kernel, node = 'version not recorded' }, commit) {
+  return `${cpu}, ${cores} cores, kernel ${kernel}, Node ${node}; commit ${commit.slice(0, 7)}.`;
 }
 
 function row(cells) {

@@ -306,7 +306,7 @@ function buildVerbs(program, binary) {
  * Installs missing tools if allowed, and otherwise prints the exact command to run. A tool is
  * detected by its name on PATH, or by its shell test in `present`.
  */
-export function ensureTools(tools, { mayInstall, mayLack = false } = { mayInstall: true }) {
+function ensureTools(tools, { mayInstall, mayLack = false } = { mayInstall: true }) {
   const missing = tools.filter(({ name, present }) => !answers(present ?? `command -v ${name}`));
   if (missing.length === 0) return;
   const names = missing.map(({ name }) => name).join(', ');

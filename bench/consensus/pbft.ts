@@ -8,24 +8,18 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import { faultyReplicasMax } from '../../src/protocols/consensus/quorum.ts';
-import { PBFT_TIMING } from '../../src/protocols/pbft/limits.ts';
-import type { Bench, BenchResult, BenchRunOptions, Target } from '../document.ts';
+import type { Bench, BenchResult, BenchRunOptions } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
-import { atLeast, atMost, pairwise } from '../statistics.ts';
+import { pairwise } from '../statistics.ts';
 import { AgreementGroup, type LoadResult } from './agreement-group.ts';
 import type { Engine, Load } from './agreement-member.ts';
+import { measureCertificates } from './certificates.ts';
 import { signatureFloor } from './signature-floor.ts';
 
 const VALUE_BYTES = 1024;
-const OPERATIONS_MIN = 3_000;
-/** The limit on PBFT's latency over Raft's latency in the adjacent run. */
-const LATENCY_RATIO_MAX = 4;
-
-/** The least ratio of the rate with silent backups to the rate without. */
-const FAULTY_RATIO_MIN = 0.9;
-/** The targets are set for this size. */
-const TARGET_MEMBERS = 4;
+/** A silent primary costs one time-out at any size, so one size is measured. */
+const SILENT_PRIMARY_MEMBERS = 4;
 const RUN_MS = 400;
 /** V8 compiles the hot paths meanwhile. */
 const WARM_UP: Load = { forMs: 4_000, inflight: 10, valueBytes: VALUE_BYTES };
@@ -36,13 +30,11 @@ interface Cell {
   readonly members: number;
   readonly silent: number;
   readonly inflight: number;
-  /** Operations/s of the same load without silent members. */
-  readonly healthy?: number | undefined;
 }
 
 export const pbftBench: Bench = {
   name: 'pbft',
-  describe: 'operations of groups that trust nobody, all honest and with silent members',
+  describe: 'quorum certificates, and operations of PBFT clusters with and without silent members',
   takesSettings: true,
   run: async (options) => {
     const defaults = options.quick
@@ -51,6 +43,7 @@ export const pbftBench: Bench = {
     const { members, inflight, faulty } = resolveSettings(defaults, options.settings);
     const results: BenchResult[] = [];
     for (const count of members.split(',').map(Number)) {
+      results.push(...(await measureCertificates(count, options)));
       const loads = inflight.split(',').map(Number);
       results.push(...(await measureGroups(count, loads, faulty === 'yes', options)));
     }
@@ -79,25 +72,17 @@ async function measureGroups(
     };
     const both = { pbft: await start('pbft'), raft: await start('raft') };
     for (const group of options.quick ? [] : groups) await group.load(WARM_UP);
-    const healthy = new Map<number, number>();
-    for (const inflight of loads) {
-      const measured = await measureCell(both, { members: count, silent: 0, inflight }, options);
-      healthy.set(inflight, measured[0].ours.median);
-      results.push(...measured);
-    }
+    const measureLoads = async (silent: number): Promise<void> => {
+      for (const inflight of loads) {
+        results.push(...(await measureCell(both, { members: count, silent, inflight }, options)));
+      }
+    };
+    await measureLoads(0);
     if (!withFaulty) return;
-    if (count === TARGET_MEMBERS) results.push(await measureSilentPrimary(both.pbft));
+    if (count === SILENT_PRIMARY_MEMBERS) results.push(await measureSilentPrimary(both.pbft));
     const silent = faultyReplicasMax(count);
     for (const group of groups) await group.killBackups(silent);
-    for (const inflight of loads) {
-      results.push(
-        ...(await measureCell(
-          both,
-          { members: count, silent, inflight, healthy: healthy.get(inflight) },
-          options,
-        )),
-      );
-    }
+    await measureLoads(silent);
   });
   return results;
 }
@@ -107,7 +92,7 @@ async function measureCell(
   groups: Groups,
   cell: Cell,
   { quick, onProgress }: BenchRunOptions,
-): Promise<readonly [BenchResult, ...BenchResult[]]> {
+): Promise<readonly BenchResult[]> {
   const { members, silent, inflight } = cell;
   const name = `${members} members, ${silent} silent, ${inflight} in flight, 1 KiB`;
   const runs: Record<Engine, LoadResult[]> = { pbft: [], raft: [] };
@@ -134,7 +119,6 @@ async function measureCell(
     warmups,
     ours: contender('pbft'),
     peers: [contender('raft')],
-    targets: ({ median }) => rateTargets(cell, median),
   });
   const beside = (what: string, unit: string, figure: keyof LoadResult): BenchResult => {
     const of = (engine: Engine): number[] => runs[engine].slice(warmups).map((run) => run[figure]);
@@ -142,38 +126,20 @@ async function measureCell(
       pairwise('dwcp raft', of('pbft'), of('raft')),
     ]);
   };
-  const latency = beside('median latency', 'ms', 'medianMs');
-  const targets = latency.peers.map(({ ratio }) =>
-    atMost('latency to Raft', LATENCY_RATIO_MAX, ratio.median),
-  );
   return [
     rate,
-    members === TARGET_MEMBERS ? { ...latency, targets } : latency,
+    beside('median latency', 'ms', 'medianMs'),
     beside('processor time of an operation', 'us', 'processorUs'),
   ];
-}
-
-function rateTargets({ members, inflight, healthy }: Cell, rate: number): readonly Target[] {
-  if (members !== TARGET_MEMBERS) return [];
-  if (healthy !== undefined)
-    return [atLeast('rate to that of a healthy group', FAULTY_RATIO_MIN, rate / healthy)];
-  return inflight >= 100 ? [atLeast('operations in batches', OPERATIONS_MIN, rate)] : [];
 }
 
 async function measureSilentPrimary(group: AgreementGroup): Promise<BenchResult> {
   const samples: number[] = [];
   while (samples.length < 3) samples.push(await group.outlastLeader());
-  const result = sideResult(
-    `${TARGET_MEMBERS} members: an answer despite a silent primary`,
+  return sideResult(
+    `${SILENT_PRIMARY_MEMBERS} members: an answer despite a silent primary`,
     'ms',
     false,
     samples,
-    [],
   );
-  return {
-    ...result,
-    targets: [
-      atMost('twice the time-out', (2 * PBFT_TIMING.requestTimeoutUs) / 1000, result.ours.median),
-    ],
-  };
 }

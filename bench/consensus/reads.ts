@@ -1,24 +1,18 @@
 /**
- * Reads under the three guarantees, in a group of three whose keys hold 1 KiB each: inside the leader's
+ * Reads under the three guarantees, in a cluster of three whose keys hold 1 KiB each: inside the leader's
  * process, and by a client over gRPC beside etcd, whose linearizable and serializable Range they match.
  * A read that finds nothing fails the run.
  */
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
-import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { ReadGuarantee } from '../../src/protocols/raft/types.ts';
-import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../document.ts';
-import { benchDocument } from '../harness.ts';
-import { EtcdGroup } from '../peers/etcd.ts';
+import type { BenchResult } from '../document.ts';
+import type { EtcdGroup } from '../peers/etcd.ts';
 import type { LoadFigures } from './kv/load.ts';
 import { allKeys } from './kv/load.ts';
-import { LoadClient } from './kv/load-client.ts';
+import type { LoadClient } from './kv/load-client.ts';
 import type { ClientPlan } from './kv/load-end.ts';
-import { RaftGroup } from './raft-group.ts';
-import { type LoadContender, resultOfFigure, runInterleaved, type Turns } from './runs.ts';
+import type { RaftGroup } from './raft-group.ts';
+import { type LoadContender, resultOfFigure, runInterleaved, type Scale } from './runs.ts';
 
-const MEMBERS = 3;
 const VALUE_BYTES = 1024;
 /** Far more than the clocks of two machines ever differ in their rate. */
 const MAX_DRIFT_PPM = 1000;
@@ -28,43 +22,23 @@ const GUARANTEES: readonly ReadGuarantee[] = [
   { kind: 'stale' },
 ];
 
-export const readsBench: Bench = {
-  name: 'reads',
-  describe: 'linearizable, lease and stale reads of three members, against etcd',
-  run: (options) => runReadsBench(options),
-};
-
 interface Testbed {
   readonly group: RaftGroup;
   readonly etcd: EtcdGroup;
   readonly client: LoadClient;
 }
 
-async function runReadsBench(options: BenchRunOptions): Promise<BenchDocument> {
-  const { quick, onProgress } = options;
-  const turns = { repetitions: quick ? 2 : 5, warmups: quick ? 0 : 1, onProgress };
-  const directory = mkdtempSync(join(tmpdir(), 'dwcp-bench-reads-'));
-  const stop: (() => void)[] = [];
-  const cleanUp = (): void => {
-    for (const each of stop) each();
-    rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
-  };
-  return withCleanUp(cleanUp, async () => {
-    const group = await RaftGroup.start(join(directory, 'dwcp'), MEMBERS);
-    stop.push(() => group.stop());
-    const etcd = await EtcdGroup.start(join(directory, 'etcd'));
-    stop.push(() => etcd.stop());
-    const client = new LoadClient();
-    stop.push(() => client.close());
-    const testbed = { group, etcd, client };
-    await fill(testbed);
-    const results: BenchResult[] = [];
-    for (const inflight of quick ? [16] : [1, 64]) {
-      results.push(...(await measureEmbedded(testbed, inflight, quick ? 0.2 : 1, turns)));
-      results.push(...(await measureClients(testbed, inflight, quick ? 0.2 : 1, turns)));
-    }
-    return benchDocument('reads', results);
-  });
+export async function measureReads(
+  testbed: Testbed,
+  scale: Scale,
+): Promise<readonly BenchResult[]> {
+  await fill(testbed);
+  const results: BenchResult[] = [];
+  for (const inflight of scale.inflight) {
+    results.push(...(await measureEmbedded(testbed, inflight, scale)));
+    results.push(...(await measureClients(testbed, inflight, scale)));
+  }
+  return results;
 }
 
 /** Every key, on both sides. */
@@ -81,20 +55,19 @@ async function fill({ group, etcd, client }: Testbed): Promise<void> {
 async function measureEmbedded(
   { group }: Testbed,
   inflight: number,
-  seconds: number,
-  turns: Turns,
+  scale: Scale,
 ): Promise<readonly BenchResult[]> {
   const what = `embedded in-flight=${inflight}`;
   const contenders = GUARANTEES.map(
     (guarantee): LoadContender => ({
       name: guarantee.kind,
       run: async () => {
-        const plan = { ...group.plan(inflight, seconds, VALUE_BYTES), first: 0 };
+        const plan = { ...group.plan(inflight, scale.seconds, VALUE_BYTES), first: 0 };
         return group.reads(await group.leader(), plan, guarantee);
       },
     }),
   );
-  const figures = await runInterleaved(what, contenders, turns);
+  const figures = await runInterleaved(what, contenders, scale);
   return GUARANTEES.flatMap(({ kind }, index) =>
     both(`${kind} ${what}`, figures[index] ?? [], null),
   );
@@ -103,11 +76,10 @@ async function measureEmbedded(
 async function measureClients(
   { group, etcd, client }: Testbed,
   inflight: number,
-  seconds: number,
-  turns: Turns,
+  scale: Scale,
 ): Promise<readonly BenchResult[]> {
   const results: BenchResult[] = [];
-  const plan = { inflight, seconds, first: 0, valueBytes: VALUE_BYTES };
+  const plan = { inflight, seconds: scale.seconds, first: 0, valueBytes: VALUE_BYTES };
   for (const [kind, operation] of [
     ['linearizable', 'linearizableRange'],
     ['stale', 'serializableRange'],
@@ -117,7 +89,7 @@ async function measureClients(
       client.run({ ...plan, address, operation } satisfies ClientPlan);
     const ours = { name: 'dwcp', run: async () => run(group.addressOf(await group.leader())) };
     const peer = { name: etcd.name, run: async () => run(await etcd.leaderAddress()) };
-    const [mine = [], theirs = []] = await runInterleaved(what, [ours, peer], turns);
+    const [mine = [], theirs = []] = await runInterleaved(what, [ours, peer], scale);
     results.push(...both(what, mine, { name: peer.name, figures: theirs }));
   }
   return results;
@@ -128,7 +100,7 @@ function both(
   ours: readonly LoadFigures[],
   peer: { readonly name: string; readonly figures: readonly LoadFigures[] } | null,
 ): readonly BenchResult[] {
-  const p50 = { case: `${name}: p50`, unit: 'us', higherIsBetter: false };
+  const p50 = { case: `${name}: read p50`, unit: 'us', higherIsBetter: false };
   const rate = { case: `${name}: reads`, unit: 'reads/s', higherIsBetter: true };
   return [
     resultOfFigure({ ...p50, take: ({ p50Us }) => p50Us }, ours, peer),

@@ -1,5 +1,5 @@
 /** Loads in turns (A B A B), and their figures as results of a bench. */
-import type { BenchResult, BenchRunOptions, Floor, PeerResult, Target } from '../document.ts';
+import type { BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { formatFigure } from '../harness.ts';
 import { assertAboveFloor, pairwise, summarize } from '../statistics.ts';
 import type { LoadFigures } from './kv/load.ts';
@@ -9,7 +9,13 @@ export interface LoadContender {
   readonly run: () => Promise<LoadFigures>;
 }
 
-export interface Turns {
+export interface Scale {
+  /** How often the leader is killed, and how often it hands over. */
+  readonly elections: number;
+  readonly valueBytes: readonly number[];
+  readonly inflight: readonly number[];
+  /** The length of one load. */
+  readonly seconds: number;
   readonly repetitions: number;
   readonly warmups: number;
   readonly onProgress: BenchRunOptions['onProgress'];
@@ -19,7 +25,7 @@ export interface Turns {
 export async function runInterleaved(
   what: string,
   contenders: readonly LoadContender[],
-  { repetitions, warmups, onProgress }: Turns,
+  { repetitions, warmups, onProgress }: Scale,
 ): Promise<readonly (readonly LoadFigures[])[]> {
   const figures = contenders.map((): LoadFigures[] => []);
   for (let run = -warmups; run < repetitions; run += 1) {
@@ -41,39 +47,25 @@ export interface FigureSpec {
   readonly unit: string;
   readonly higherIsBetter: boolean;
   readonly take: (figures: LoadFigures) => number;
-  readonly targets?: (peer: PeerResult | null, ours: number) => readonly Target[];
   readonly floor?: Floor;
 }
 
 /** One figure of ours, beside that of the peer that ran in turns with it. */
 export function resultOfFigure(
-  { case: name, unit, higherIsBetter, take, targets, floor = undefined }: FigureSpec,
+  { case: name, unit, higherIsBetter, take, floor }: FigureSpec,
   ours: readonly LoadFigures[],
   peer: { readonly name: string; readonly figures: readonly LoadFigures[] } | null,
 ): BenchResult {
   const ourSamples = ours.map(take);
   const peerResult = peer === null ? null : pairwise(peer.name, ourSamples, peer.figures.map(take));
   assertAboveFloor(name, ourSamples, higherIsBetter, floor ?? null);
-  const summary = summarize(ourSamples);
   return {
     case: name,
     unit,
     higherIsBetter,
-    ours: summary,
+    ours: summarize(ourSamples),
     floor: floor ?? null,
     peers: peerResult === null ? [] : [peerResult],
-    targets: targets?.(peerResult, summary.median) ?? [],
+    targets: [],
   };
-}
-
-export function reportTargets(
-  results: readonly BenchResult[],
-  onProgress: BenchRunOptions['onProgress'],
-): void {
-  for (const { case: name, targets } of results) {
-    for (const { what, target, measured, met } of targets) {
-      const verdict = met ? 'meets' : 'MISSES';
-      onProgress(`${name}: ${what} ${formatFigure(measured)} ${verdict} ${target}`);
-    }
-  }
 }

@@ -37,7 +37,7 @@ const DAY_SECONDS = 86_400;
 export const fleetBench: Bench = {
   name: 'fleet',
   describe:
-    'messages, bytes and processor time per host in large groups; real agents that move guests',
+    'messages, bytes and processor time per host in large clusters; real agents that migrate VMs',
   takesSettings: true,
   async run({ quick, settings: asked, onProgress }) {
     const settings = resolveSettings(quick ? QUICK : FULL, asked);

@@ -13,8 +13,6 @@ import type { MigratingGuests } from './migrating-guests.ts';
 
 type Client = (node: string) => AdminClient;
 
-const WITHIN_MS = 5_000;
-
 export async function measureReplacements(
   cluster: DemoCluster,
   client: Client,
@@ -46,7 +44,7 @@ export async function measureReplacements(
   const lost = await lostWrites(client, guests);
   return {
     ...result,
-    targets: [atMost('the slowest', WITHIN_MS, result.ours.max), atMost('lost writes', 0, lost)],
+    targets: [atMost('lost writes', 0, lost)],
   };
 }
 

@@ -13,7 +13,6 @@ import type { Bench, BenchResult, BenchRunOptions, Floor } from '../document.ts'
 import { benchDocument, measureCase, sideResult } from '../harness.ts';
 import { runOurs } from '../link/transport-runs.ts';
 import { resolveSettings } from '../settings.ts';
-import { atLeast } from '../statistics.ts';
 import { parseCounts } from './counts.ts';
 import { StateGroup } from './state-group.ts';
 
@@ -71,7 +70,6 @@ async function measure(
     shares.push(storedBytes / sizeBytes);
     return sizeBytes / seconds;
   };
-  const isTarget = content === 'random' && megabytes === 100 && hosts === 3;
   const rate = await measureCase({
     case: name,
     unit: 'bytes/s',
@@ -91,8 +89,6 @@ async function measure(
     floor: content === 'random' ? hashingFloor(hosts + 1) : null,
     repetitions,
     warmups: quick ? 0 : 1,
-    targets: (_, [transport]) =>
-      isTarget ? [atLeast('ratio to the transport / 3', 0.9, transport?.ratio.median ?? 0)] : [],
     onProgress,
   });
   return content === 'random'

@@ -11,11 +11,11 @@ import {
   withRamIn,
   writerVm,
 } from '../migration/qemu-vm.ts';
-import { clientObserver } from '../wan/client-observer.ts';
-import { keyValueVm, saveGuest } from '../wan/guest.ts';
-import { realFiles } from '../wan/guest-content.ts';
 import { FILL_PERCENT, type GuestName } from './cases.ts';
 import { cachedGuest, ingredientsOf, sourceOf, versionOf } from './guest-cache.ts';
+import { clientObserver } from './key-value/client-observer.ts';
+import { keyValueVm, saveGuest } from './key-value/guest.ts';
+import { realFiles } from './key-value/guest-content.ts';
 import {
   type Layout,
   type ServerFiles,
@@ -71,7 +71,7 @@ export async function keyValueGuests(
     KEY_VALUE_LOAD,
     realFiles(1).map(versionOf),
     ['guest', 'guest-load', 'guest-content'].map((name) =>
-      sourceOf(new URL(`../wan/${name}.js`, import.meta.url)),
+      sourceOf(new URL(`./key-value/${name}.js`, import.meta.url)),
     ),
   ];
   const stateDirectory = await cachedGuest(

@@ -8,12 +8,10 @@ import { byteAmount, integerInRange, keyword } from '../../src/util/input/number
 import { listOf, type Validator, validateInput } from '../../src/util/input/validator.ts';
 import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
-import { benchDocument, verdicts } from '../harness.ts';
-import { runLabProcess } from '../migration/lab-process.ts';
+import { benchDocument } from '../harness.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
 import { withVmDirectory } from '../migration/vm-directory.ts';
 import { resolveSettings } from '../settings.ts';
-import { withGuestLan } from '../wan/guest-lan.ts';
 import {
   CASE_NAMES,
   type Case,
@@ -25,7 +23,9 @@ import {
   type Workload,
 } from './cases.ts';
 import { domainResult } from './domain.ts';
+import { withGuestLan } from './key-value/guest-lan.ts';
 import type { HeadlinePlan, HeadlineReport, Measured } from './lab.ts';
+import { runLabProcess } from './lab-process.ts';
 import { caseResult } from './results.ts';
 import { describeMigration } from './run-text.ts';
 import { serverFiles } from './server.ts';
@@ -105,7 +105,6 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     const files = server ?? (await serverFiles());
     results.push(await domainResult(files, rounds, hasPeers, options.onProgress));
   }
-  for (const line of verdicts(results)) options.onProgress(line);
   return benchDocument('headline', results);
 }
 
@@ -141,7 +140,7 @@ async function measure(
   { onProgress }: BenchRunOptions,
 ): Promise<Measured> {
   const script = new URL('./lab.js', import.meta.url);
-  const lab = { script, enter: [...enterA, ...OWN_MOUNTS], plan, detached: true };
+  const lab = { script, enter: [...enterA, ...OWN_MOUNTS], plan };
   let measured: Measured | undefined;
   await runLabProcess<HeadlineReport>(lab, (report) => {
     if (report.type === 'note') onProgress(report.text);

@@ -8,7 +8,6 @@ import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { assert } from '../../src/util/assert.ts';
 import { linked, onTwoHosts } from '../cluster.ts';
-import { serveLabProcess } from '../migration/lab-process.ts';
 import { shapeLink, type TwoHosts } from '../migration/namespaces.ts';
 import { writeTlsKey } from '../migration/qemu-alone.ts';
 import {
@@ -31,6 +30,7 @@ import {
   type Workload,
 } from './cases.ts';
 import { type Guests, keyValueGuests, serverGuests, writerGuests } from './guests.ts';
+import { serveLabProcess } from './lab-process.ts';
 import { type RoundEvent, runInTurns, type Side, type SideRuns } from './rounds.ts';
 import type { ServerFiles } from './server.ts';
 import { withPoolGrowthPaused, withWarmMemory } from './warm-memory.ts';

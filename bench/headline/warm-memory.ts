@@ -11,7 +11,7 @@ import { rmSync, truncateSync } from 'node:fs';
 import { freemem } from 'node:os';
 import { promisify } from 'node:util';
 import { withCleanUp } from '../../src/lab/interruption.ts';
-import type { GuestObservation, GuestObserver } from '../migration/guest-observer.ts';
+import type { GuestObserver } from '../migration/guest-observer.ts';
 
 const HUGE_PAGE_BYTES = 2 * 2 ** 20;
 const BALANCE_EVERY_MS = 20;
@@ -24,9 +24,7 @@ let pendingGrowth: Promise<unknown> | null = null;
 let isTiming = false;
 
 /** Keeps the pool from growing while the observer watches, because that takes a core. */
-export function withPoolGrowthPaused<Seen extends GuestObservation>(
-  observer: GuestObserver<Seen>,
-): GuestObserver<Seen> {
+export function withPoolGrowthPaused(observer: GuestObserver): GuestObserver {
   return {
     before: async () => {
       await observer.before();

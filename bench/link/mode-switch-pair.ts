@@ -28,11 +28,6 @@ export interface SwitchSample {
   readonly stallMs: number | null;
 }
 
-export interface TransferDamage {
-  readonly lostBytes: number;
-  readonly doubledBytes: number;
-}
-
 type Finished = ModeEndReport & { type: 'finished' };
 
 const END = fileURLToPath(new URL('./mode-switch-end.js', import.meta.url));
@@ -80,18 +75,18 @@ export class ModePair {
     }
   }
 
-  /** Runs `work`, compares the bytes sent and received, and ends both processes. */
-  async measureDamageDuring(work: () => Promise<void>): Promise<TransferDamage> {
+  /** Runs `work`, fails unless every byte arrived once, and ends both processes. */
+  async verifyAfter(work: () => Promise<void>): Promise<void> {
     const kill = (): void => {
       this.#a.kill();
       this.#b.kill();
     };
-    return await withCleanUp(kill, async () => {
+    await withCleanUp(kill, async () => {
       await work();
       this.#a.order({ type: 'finish' });
       const sent = await this.#a.next('finished');
       this.#b.order({ type: 'finish' });
-      return this.#compare(sent, await this.#b.next('finished'));
+      this.#compare(sent, await this.#b.next('finished'));
     });
   }
 
@@ -122,30 +117,22 @@ export class ModePair {
     return (await this.#a.mode(isChangeAgreed)).change;
   }
 
-  get changes(): number {
-    return this.#a.lastChange;
-  }
-
-  /** The counters of the sender's link, available after {@link during}. */
+  /** The counters of the sender's link, available after {@link verifyAfter}. */
   get sent(): BulkLinkCounters {
     assert(this.#sent !== null, 'the sender has finished');
     return this.#sent;
   }
 
-  #compare(sent: Finished, received: Finished): TransferDamage {
+  #compare(sent: Finished, received: Finished): void {
     this.#sent = sent.counters;
     assert(sent.digest === received.digest, 'source and destination memory differ');
     const wanted = sent.passes * this.#settings.regionBytes;
     assert(sent.bytes === wanted, `${sent.bytes} bytes were acknowledged of ${wanted}`);
-    return {
-      lostBytes: Math.max(0, wanted - received.bytes),
-      doubledBytes: Math.max(0, received.bytes - wanted),
-    };
+    assert(received.bytes === wanted, `${received.bytes} bytes were received of ${wanted}`);
   }
 }
 
 class EndProcess {
-  lastChange = 0;
   readonly #child: ChildProcess;
   readonly #reports: ModeEndReport[] = [];
   #status: LinkModeStatus | null = null;
@@ -156,11 +143,8 @@ class EndProcess {
     const [first = '', ...rest] = [...enter, process.execPath, END, JSON.stringify(plan)];
     this.#child = spawn(first, rest, { stdio: ['ignore', 2, 2, 'ipc'] });
     this.#child.on('message', (report: ModeEndReport) => {
-      if (report.type === 'mode') {
-        this.#status = report.status;
-        const { change } = report.status;
-        if (change !== null && !change.forced) this.lastChange = change.number;
-      } else this.#reports.push(report);
+      if (report.type === 'mode') this.#status = report.status;
+      else this.#reports.push(report);
       this.#onReport();
     });
     this.#child.on('exit', (code) => {

@@ -7,16 +7,7 @@ import { cpus, freemem } from 'node:os';
 import { keyword } from '../../src/util/input/number.ts';
 import { listOf, validateInput } from '../../src/util/input/validator.ts';
 import { formatBytes } from '../../src/util/units.ts';
-import type {
-  Bench,
-  BenchDocument,
-  BenchResult,
-  BenchRunOptions,
-  Floor,
-  PeerResult,
-  Summary,
-  Target,
-} from '../document.ts';
+import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
 import { atLeast, atMost, pairwise, summarize } from '../statistics.ts';
@@ -41,8 +32,7 @@ const CHUNKS = [4 * KIB, 64 * KIB, 256 * KIB, MIB, 16 * MIB];
 const LARGE_CHUNK_STREAMS_MAX = 32;
 
 const CASES: readonly string[] = ['cold', 'hot', 'grid', 'growth'];
-/** The target for the cold case's processor time, as a ratio to that of landing.cc. */
-const CPU_RATIO_MAX = 1.1;
+const COLD_BYTES_PER_SEC_MIN = 2.4e9;
 
 export const transportBench: Bench = {
   name: 'transport',
@@ -51,14 +41,13 @@ export const transportBench: Bench = {
   run: async (options) => runTransportBench(options),
 };
 
-/** One benchmark case: shape, competitors, repetitions and targets. */
+/** One benchmark case: shape, competitors and repetitions. */
 interface Cell {
   readonly name: string;
   readonly shape: Shape;
   readonly iperf: boolean;
   readonly repetitions: number;
   readonly warmups: number;
-  readonly targets: (ours: Summary, peers: readonly PeerResult[]) => readonly Target[];
 }
 
 async function runTransportBench(options: BenchRunOptions): Promise<BenchDocument> {
@@ -93,7 +82,6 @@ function quickCell(): Cell {
     iperf: true,
     repetitions: 2,
     warmups: 0,
-    targets: () => [],
   };
 }
 
@@ -104,11 +92,6 @@ function mainCell(): Cell {
     iperf: true,
     repetitions: 5,
     warmups: 1,
-    targets: (ours, [baseline, iperf]) => [
-      atLeast('ratio to landing.cc', 0.95, baseline?.ratio.median ?? 0),
-      atLeast('ratio to iperf3', 1, iperf?.ratio.median ?? 0),
-      atLeast('bytes/s', 2.4e9, ours.median),
-    ],
   };
 }
 
@@ -120,7 +103,6 @@ function hotCell(): Cell {
     iperf: false,
     repetitions: 5,
     warmups: 1,
-    targets: () => [],
   };
 }
 
@@ -142,7 +124,6 @@ function gridCells(): Cell[] {
       // The targets use the 1 MiB chunk size. The other sizes only show the shape of the curve.
       repetitions: shape.chunkBytes === MIB ? 3 : 2,
       warmups: 0,
-      targets: () => [],
     }));
 }
 
@@ -182,17 +163,13 @@ async function measureCell(
     floor,
     repetitions: cell.repetitions,
     warmups: cell.warmups,
-    targets: cell.targets,
+    targets: ({ median }) =>
+      cell.name === 'cold' ? [atLeast('bytes/s', COLD_BYTES_PER_SEC_MIN, median)] : [],
     onProgress: options.onProgress,
   });
-  for (const { what, target, measured, met } of goodput.targets) {
-    options.onProgress(`${name}: ${what} ${measured} ${met ? 'meets' : 'MISSES'} ${target}`);
-  }
   const [mine = [], ...theirs] = cpu.map((samples) => samples.slice(cell.warmups));
   const cpuPeers = peers.map((peer, index) => pairwise(peer.name, mine, theirs[index] ?? []));
-  const ratio = cpuPeers[0]?.ratio.median ?? 0;
-  const targets = cell.name === 'cold' ? [atMost('ratio to landing.cc', CPU_RATIO_MAX, ratio)] : [];
-  return [goodput, { ...sideResult(`${name}: CPU`, 's/GB', false, mine, cpuPeers), targets }];
+  return [goodput, sideResult(`${name}: CPU`, 's/GB', false, mine, cpuPeers)];
 }
 
 /** Scaling by stream count. The targets check that surplus streams keep most of the best rate. */

@@ -11,11 +11,11 @@ export interface GuestObservation {
   readonly fault: string | null;
 }
 
-export interface GuestObserver<Seen extends GuestObservation = GuestObservation> {
+export interface GuestObserver {
   /** Resolves when the guest runs steadily. What happens from then on counts. */
   before(): Promise<void>;
   /** Called after the migration. Resolves when the guest has shown that it still works. */
-  after(): Promise<Seen>;
+  after(): Promise<GuestObservation>;
   close(): void;
 }
 

@@ -1,8 +1,7 @@
 /** The processor time and private memory of the processes that take part in one migration. */
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { parseStat } from '../../src/hypervisors/process-stat.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
-import { anonymousBytes } from '../endurance/growth.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;
 const SAMPLE_EVERY_MS = 50;
@@ -134,6 +133,11 @@ function sampleTime(metered: Metered): boolean {
   const cpuMs = cpuMsOf(metered.pid);
   metered.latestMs = cpuMs ?? metered.latestMs;
   return cpuMs !== null;
+}
+
+/** Counts anonymous memory only, which excludes the VM memory that the agent maps. */
+export function anonymousBytes(pid: number): number {
+  return 1024 * Number(/^RssAnon:\s+(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]);
 }
 
 export function totalCpuMs(times: CpuTimes): number {

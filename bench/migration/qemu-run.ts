@@ -13,7 +13,7 @@ import { DEFAULT_HOLD_INTERVAL_MS } from '../../src/ports/migration.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
-import type { GuestObservation, GuestObserver } from './guest-observer.ts';
+import type { GuestObserver } from './guest-observer.ts';
 import { type CpuTimes, type HostLoads, ProcessMeter } from './process-meter.ts';
 import { listen, type QemuTuning, tuneSource } from './qemu-alone.ts';
 import {
@@ -32,14 +32,10 @@ export interface VmMigration {
   readonly runningMs: number;
   /** Also includes ending the source, and for dwcp the comparison of memory, if there is one. */
   readonly wholeMs: number;
-  /** The time that the command takes. QEMU's finds its destination started and leaves its source. */
-  readonly totalMs: number;
   readonly downtimeMs: number;
   readonly wireBytes: number;
   /** The processor time during `runningMs`. */
   readonly cpuMs: CpuTimes;
-  /** The processor time during `wholeMs`. */
-  readonly wholeCpuMs: CpuTimes;
   /** The most private memory that either agent had. 0 without agents. */
   readonly agentBytes: number;
   readonly memoryBytes: number;
@@ -60,18 +56,16 @@ export interface VmHosts {
   readonly maxBandwidth?: number;
 }
 
-export interface VmRun<Seen extends GuestObservation = GuestObservation> {
+export interface VmRun {
   readonly vm: BenchVm;
   readonly hosts: VmHosts;
   readonly directory: string;
   readonly name: string;
   readonly maxDowntimeMs: number;
-  readonly createObserver: () => GuestObserver<Seen>;
-  /** Reports progress as the share of memory that is no longer outstanding, from 0 to 1. */
-  readonly onShare?: (share: number) => void;
+  readonly createObserver: () => GuestObserver;
 }
 
-export interface AgentsWay extends Pick<MigrateOptions, 'verify' | 'profile' | 'disks'> {
+export interface AgentsWay extends Pick<MigrateOptions, 'disks'> {
   /** The path that the migration must take. */
   readonly dataPath: MemoryPath['dataPath'];
   /** Makes the copy and holds it before the clock starts, which then times only the cutover. */
@@ -86,13 +80,9 @@ const POLL_MS = 250;
 /** Long enough for paced rounds to replace the first, large ones. */
 const HOLD_DURATION_MS = 2_000;
 
-export async function migrateWithQemu<Seen extends GuestObservation>(
-  run: VmRun<Seen>,
-  tuning: QemuTuning,
-): Promise<VmMigration & Seen> {
+export async function migrateWithQemu(run: VmRun, tuning: QemuTuning): Promise<VmMigration> {
   const { vm, hosts, directory, name, maxDowntimeMs } = run;
-  const sharesRam = tuning.capabilities.includes('x-ignore-shared');
-  return await withSource(run, sharesRam ? 'direct' : 'stream', async (source, observer) => {
+  return await withSource(run, 'stream', async (source, observer) => {
     const uri = `tcp:${hosts.addressB}:${await freePort()}`;
     await tuneSource(source.qmp, tuning, { bytesPerSec: 0, ...hosts, maxDowntimeMs });
     await observer.before();
@@ -101,15 +91,9 @@ export async function migrateWithQemu<Seen extends GuestObservation>(
     let target: VmHandle | null = null;
     try {
       const startedAt = performance.now();
-      target = await launchDestination(
-        vm,
-        directory,
-        name,
-        sharesRam ? source.running : hosts.enterB,
-      );
+      target = await launchDestination(vm, directory, name, hosts.enterB);
       meter.join('destinationQemu', target.running.process.pid);
       await listen(target.qmp, tuning, uri);
-      const commandAt = performance.now();
       firstPage.expect();
       await source.qmp.ask('migrate', { uri });
       const resumed = target.resumed.then((atMs) => ({
@@ -120,7 +104,6 @@ export async function migrateWithQemu<Seen extends GuestObservation>(
       const { ram } = await migrated(source.qmp, {
         withinMs: MIGRATION_TIMEOUT_MS,
         slowPolling: { everyMs: POLL_MS, until: resumed },
-        onInfo: (info) => info.ram && share(run, info.ram.remaining),
       });
       const { atMs, cpuMs, loads } = await resumed;
       await killVm(source.running);
@@ -130,15 +113,20 @@ export async function migrateWithQemu<Seen extends GuestObservation>(
         wholeMs,
         timeline: firstPage.timeline(runningMs, atMs - source.pausedAtMs(), wholeMs),
         loads,
-        totalMs: atMs - commandAt,
         cpuMs,
-        wholeCpuMs: meter.cpuMs(),
       };
       const seen = await observer.after();
       if (seen.fault !== null)
         throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU damaged the guest: ${seen.fault}`);
       const bytes = { wireBytes: ram?.transferred ?? 0, memoryBytes: vm.memoryBytes };
-      return { ...times, ...seen, ...bytes, agentBytes: 0, indexedBytes: 0, referencedBytes: 0 };
+      return {
+        ...times,
+        downtimeMs: seen.downtimeMs,
+        ...bytes,
+        agentBytes: 0,
+        indexedBytes: 0,
+        referencedBytes: 0,
+      };
     } finally {
       firstPage.close();
       meter.close();
@@ -148,11 +136,11 @@ export async function migrateWithQemu<Seen extends GuestObservation>(
   });
 }
 
-export async function migrateWithAgents<Seen extends GuestObservation>(
-  run: VmRun<Seen>,
+export async function migrateWithAgents(
+  run: VmRun,
   cluster: DemoCluster,
   way: AgentsWay,
-): Promise<VmMigration & Seen> {
+): Promise<VmMigration> {
   return await withSource(run, way.dataPath, async (source, observer) => {
     source.qmp.close(); // QEMU listens to one at a time, and from now on to the agent
     const adopted = { qmpPath: source.running.qmpPath, sharedDisks: run.vm.sharedDisks ?? [] };
@@ -168,7 +156,7 @@ export async function migrateWithAgents<Seen extends GuestObservation>(
       assert(guest?.state === 'running', `"${run.name}" runs on b`);
       const { wireBytes, indexedBytes, referencedBytes } = receipt;
       const bytes = { wireBytes, indexedBytes, referencedBytes, memoryBytes: run.vm.memoryBytes };
-      return { ...times, ...seen, ...bytes };
+      return { ...times, downtimeMs: seen.downtimeMs, ...bytes };
     } finally {
       await removeVm(cluster, run.name);
     }
@@ -230,37 +218,35 @@ async function timed(
   let arrival: ReturnType<typeof arrive> | undefined;
   let previous: MigrationPhase = 'preflight';
   try {
-    const receipt = await command(({ phase, remainingBytes }) => {
+    const receipt = await command(({ phase }) => {
       // A comparison before the commit is also called `verifying`, but the VM is paused then.
       if (phase === 'verifying' && previous === 'committing') arrival ??= arrive();
       if (phase !== 'preflight') firstPage.expect();
       previous = phase;
-      share(run, remainingBytes);
     });
     arrival ??= arrive();
     const wholeMs = performance.now() - startedAt;
-    const whole = { wholeMs, totalMs: wholeMs, wholeCpuMs: meter.cpuMs() };
     const timeline = firstPage.timeline(arrival.runningMs, receipt.stoppedMs, wholeMs);
-    return { ...arrival, ...whole, timeline, agentBytes: meter.agentBytes, receipt };
+    return { ...arrival, wholeMs, timeline, agentBytes: meter.agentBytes, receipt };
   } finally {
     firstPage.close();
     meter.close();
   }
 }
 
-function checkReceipt(receipt: MigrationReceipt, { dataPath, verify }: AgentsWay): void {
+function checkReceipt(receipt: MigrationReceipt, { dataPath }: AgentsWay): void {
   const { memory, memoryReason, verified, differentPages, unverifiedReason } = receipt;
   assert(memory === dataPath, `the migration used the planned data path: ${memoryReason}`);
   assert(
-    verified === (verify === 'off' ? null : true),
+    verified === true,
     `the memory arrived: ${unverifiedReason ?? `${differentPages} pages differ`}`,
   );
 }
 
-export async function withSource<Seen extends GuestObservation, Result>(
-  { vm, directory, name, createObserver: watch }: VmRun<Seen>,
+async function withSource<Result>(
+  { vm, directory, name, createObserver: watch }: VmRun,
   dataPath: MemoryPath['dataPath'],
-  work: (source: VmHandle, observer: GuestObserver<Seen>) => Promise<Result>,
+  work: (source: VmHandle, observer: GuestObserver) => Promise<Result>,
 ): Promise<Result> {
   const observer = watch();
   let source: VmHandle | null = null;
@@ -272,8 +258,4 @@ export async function withSource<Seen extends GuestObservation, Result>(
     source?.qmp.close();
     if (source !== null) await killVm(source.running);
   }
-}
-
-function share({ vm, onShare }: VmRun, remainingBytes: number): void {
-  onShare?.(1 - Math.min(1, remainingBytes / vm.memoryBytes));
 }

@@ -4,10 +4,7 @@ import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import { kill, readStartTicks } from '../../src/hypervisors/process-control.ts';
-import {
-  AgentOwnedRam,
-  type AgentOwnedRamOptions,
-} from '../../src/hypervisors/qemu/direct/own-ram.ts';
+import { AgentOwnedRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
 import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   launchQemu,
@@ -24,7 +21,6 @@ import { isMigrationOver } from '../../src/protocols/vmm/status.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { type MigrationInfo, queryMigration } from './query-migration.ts';
 
 export interface SavedVm {
   readonly qemu: QemuBinary;
@@ -45,8 +41,6 @@ export interface VmHandle {
   pausedAtMs(): number;
   /** Resolves when QEMU reports the end of a migration, which needs the capability `events`, or exits. */
   readonly migrationEnded: Promise<void>;
-  /** Resolves when QEMU waits with the VM paused, which needs `events` and `pause-before-switchover`. */
-  readonly awaitsSwitchover: Promise<void>;
 }
 
 const MIGRATED_WITHIN_MS = 300_000;
@@ -75,20 +69,6 @@ export interface BenchVm extends SavedVm {
 export async function writerVm(options: LinuxGuestOptions): Promise<Omit<SavedVm, 'statePath'>> {
   const { qemu, args } = await prepareDemoLinuxGuest(options);
   return { qemu, args: withOneSerialFile(args), memoryBytes: options.memoryBytes };
-}
-
-export async function benchVm(
-  directory: string,
-  options: LinuxGuestOptions & { readonly hasHugePages: boolean; readonly isSparse: boolean },
-): Promise<BenchVm> {
-  const { qemu, args: plain } = await writerVm(options);
-  const pages = options.hasHugePages ? ',hugetlb=on,hugetlbsize=2M' : '';
-  const args = plain.map((arg) => (arg.startsWith('memory-backend-memfd') ? arg + pages : arg));
-  const { memoryBytes, isSparse } = options;
-  const statePath = join(directory, `${memoryBytes}.state`);
-  const vm = { qemu, args, statePath, memoryBytes, isSparse };
-  if (!isSparse) await bootAndSave(options.hasHugePages ? vm : withPrivateRam(vm), directory);
-  return vm;
 }
 
 export function withOneSerialFile(args: readonly string[]): readonly string[] {
@@ -125,16 +105,15 @@ export async function bootAndSave(vm: SavedVm, directory: string): Promise<void>
 }
 
 /** Flushes the file, because its write-back would otherwise disturb the first migrations. */
-export async function saveVm(qmp: Qmp, statePath: string): Promise<MigrationInfo> {
+export async function saveVm(qmp: Qmp, statePath: string): Promise<void> {
   await qmp.ask('stop');
   await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 0 });
   await useFileFormat(qmp, true);
   await qmp.ask('migrate', { uri: `file:${statePath}` });
-  const info = await migrated(qmp);
+  await migrated(qmp);
   const fd = openSync(statePath, 'r');
   fsyncSync(fd);
   closeSync(fd);
-  return info;
 }
 
 /**
@@ -165,7 +144,7 @@ export async function launchVm(
   name: string,
   more: readonly string[],
   enter: readonly string[] = [],
-  ram: AgentOwnedRamOptions | null = null,
+  dataPath: MemoryPath['dataPath'] = 'stream',
 ): Promise<VmHandle> {
   const serial = serialPath(directory, name.replace(/^dest-/, ''));
   const args = [
@@ -176,8 +155,8 @@ export async function launchVm(
   const runDirectory = join(directory, name);
   const running = await (enter.length > 0
     ? launchOn(enter, vm.qemu, args, runDirectory)
-    : ram !== null
-      ? launchWithOwnRam(vm.qemu, new AgentOwnedRam(args, ram), runDirectory)
+    : dataPath === 'direct'
+      ? launchWithOwnRam(vm.qemu, new AgentOwnedRam(args, {}), runDirectory)
       : launchQemu(vm.qemu, args, runDirectory));
   let onResume = (_atMs: number): void => {};
   const resumed = new Promise<number>((resolve) => {
@@ -187,10 +166,6 @@ export async function launchVm(
   const migrationEnded = new Promise<void>((resolve) => {
     onEnd = resolve;
   });
-  let onSwitchover = (): void => {};
-  const awaitsSwitchover = new Promise<void>((resolve) => {
-    onSwitchover = resolve;
-  });
   let pausedAtMs = Number.NaN;
   const qmp = await openQmp({
     path: running.qmpPath,
@@ -198,11 +173,10 @@ export async function launchVm(
       if (name === 'STOP') pausedAtMs = performance.now();
       if (name === 'RESUME') onResume(performance.now());
       if (name === 'MIGRATION' && isMigrationOver({ status: String(data['status']) })) onEnd();
-      if (name === 'MIGRATION' && data['status'] === 'pre-switchover') onSwitchover();
     },
     onClose: () => onEnd(),
   });
-  return { running, qmp, resumed, migrationEnded, awaitsSwitchover, pausedAtMs: () => pausedAtMs };
+  return { running, qmp, resumed, migrationEnded, pausedAtMs: () => pausedAtMs };
 }
 
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */
@@ -248,14 +222,7 @@ async function restoreVm(
   name: string,
   dataPath: MemoryPath['dataPath'],
 ): Promise<VmHandle> {
-  const handle = await launchVm(
-    vm,
-    directory,
-    name,
-    ['-S', '-incoming', 'defer'],
-    [],
-    ramFor(dataPath),
-  );
+  const handle = await launchVm(vm, directory, name, ['-S', '-incoming', 'defer'], [], dataPath);
   const { qmp } = handle;
   await useFileFormat(qmp, true);
   await qmp.ask('migrate-incoming', { uri: `file:${vm.statePath}` });
@@ -286,34 +253,17 @@ export function startVm(
   dataPath: MemoryPath['dataPath'],
 ): Promise<VmHandle> {
   if (!vm.isSparse) return restoreVm(vm, directory, name, dataPath);
-  return launchVm(
-    dataPath === 'direct' ? vm : forStream(vm),
-    directory,
-    name,
-    [],
-    [],
-    ramFor(dataPath),
-  );
+  return launchVm(dataPath === 'direct' ? vm : forStream(vm), directory, name, [], [], dataPath);
 }
 
-/**
- * Starts the destination QEMU for QEMU's own migration. `place` is a command prefix that enters a
- * host, or a QEMU whose RAM it shares.
- */
+/** Starts the destination QEMU for QEMU's own migration, behind the command prefix `enter`. */
 export function launchDestination(
   vm: BenchVm,
   directory: string,
   name: string,
-  place: readonly string[] | RunningQemu,
+  enter: readonly string[],
 ): Promise<VmHandle> {
-  const [destination, more] = [`dest-${name}`, ['-incoming', 'defer']];
-  if ('process' in place)
-    return launchVm(vm, directory, destination, more, [], { former: place.process });
-  return launchVm(forStream(vm), directory, destination, more, place);
-}
-
-function ramFor(dataPath: MemoryPath['dataPath']): AgentOwnedRamOptions | null {
-  return dataPath === 'direct' ? {} : null;
+  return launchVm(forStream(vm), directory, `dest-${name}`, ['-incoming', 'defer'], enter);
 }
 
 function forStream(vm: BenchVm): SavedVm {
@@ -326,22 +276,27 @@ export async function killVm({ process }: RunningQemu): Promise<void> {
   while (existsSync(`/proc/${process.pid}`)) await delay(POLL_MS);
 }
 
+/** The result of `query-migrate`. Before the first migration it has no status. */
+export interface MigrationInfo {
+  readonly status?: string;
+  readonly 'error-desc'?: string;
+  readonly ram?: { readonly transferred: number };
+}
+
 interface MigratedOptions {
   readonly withinMs?: number;
   /** Polls less often until the promise resolves. */
   readonly slowPolling?: { readonly everyMs: number; readonly until: Promise<unknown> };
-  readonly onInfo?: (info: MigrationInfo) => void;
 }
 
 /**
  * Resolves with the result of `query-migrate` once the incoming or outgoing migration is complete.
  */
 export async function migrated(qmp: Qmp, options: MigratedOptions = {}): Promise<MigrationInfo> {
-  const { withinMs = MIGRATED_WITHIN_MS, slowPolling, onInfo } = options;
+  const { withinMs = MIGRATED_WITHIN_MS, slowPolling } = options;
   const deadlineMs = performance.now() + withinMs;
   for (;;) {
-    const info = await queryMigration(qmp);
-    onInfo?.(info);
+    const info = await qmp.ask<MigrationInfo>('query-migrate');
     if (info.status === 'completed') return info;
     if (info.status === 'failed' || performance.now() > deadlineMs) {
       const why = info['error-desc'] ?? 'no reason given';

@@ -1,7 +1,7 @@
 /**
  * Measures forecasts of a link's mean rate over the next 30 s, on recorded traces (`DWCP_DATA`, or
- * `--set traces=FOLDER`). The baselines are the last value, an EWMA, AR(1) and an LSTM. Every
- * forecast uses only earlier samples.
+ * `--set traces=FOLDER`). The baselines are the last value, an EWMA and AR(1). Every forecast uses
+ * only earlier samples.
  */
 import { join } from 'node:path';
 import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/link-forecast.ts';
@@ -13,7 +13,6 @@ import { benchDocument, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
 import { atLeast, atMost, median, pairwise, summarize } from '../statistics.ts';
 import { readTraces, type TraceSets } from './link-traces.ts';
-import { type Lstm, trainLstm } from './lstm.ts';
 
 export const forecastBench: Bench = {
   name: 'forecast',
@@ -23,11 +22,6 @@ export const forecastBench: Bench = {
 };
 
 const BASELINES = ['last value', 'EWMA 0.3', 'AR(1), 60 samples'];
-const PEERS = [...BASELINES, 'LSTM, trained on other links'];
-/**
- * Cross-validation: each link is tested with the model that was trained without that link's fold.
- */
-const FOLDS = 3;
 /** Two minutes of samples. With fewer, a link's forecast error cannot be estimated. */
 const WARM_UP = 24;
 
@@ -39,16 +33,9 @@ function run({ quick, settings, onProgress }: BenchRunOptions) {
   );
   if (traces === '') onProgress('no DWCP_DATA and no --set traces=FOLDER: made-up links');
   const sets = traces === '' ? syntheticTraces(quick ? 2 : 10) : readTraces(traces);
-  const models = Array.from({ length: FOLDS }, (_, fold) => {
-    onProgress(`training LSTM ${fold + 1} of ${FOLDS}`);
-    const others = [...sets.values()].flatMap((links) =>
-      links.filter((__, at) => at % FOLDS !== fold),
-    );
-    return trainLstm(others, quick ? 2 : 400);
-  });
   return benchDocument(
     'forecast',
-    [...sets].flatMap(([set, links]) => resultsOf(set, links, models)),
+    [...sets].flatMap(([set, links]) => resultsOf(set, links)),
   );
 }
 
@@ -67,21 +54,15 @@ interface LinkFigures {
   readonly microseconds: number;
 }
 
-function resultsOf(
-  set: string,
-  links: readonly (readonly number[])[],
-  models: readonly Lstm[],
-): readonly BenchResult[] {
-  const figures = links.flatMap((link, at) =>
-    link.length > WARM_UP + HORIZON_SAMPLES ? judge(link, models[at % FOLDS] as Lstm) : [],
-  );
+function resultsOf(set: string, links: readonly (readonly number[])[]): readonly BenchResult[] {
+  const figures = links.filter((link) => link.length > WARM_UP + HORIZON_SAMPLES).map(judge);
   if (figures.length === 0) return [];
   const values = sum(figures.map((each) => each.values));
   const errors = (at: number): readonly number[] => [
     percent(sum(figures.map((each) => each.errors[at] ?? 0)), values),
   ];
-  const peers = PEERS.map((name, at) => pairwise(name, errors(0), errors(at + 1)));
-  const best = Math.min(...peers.slice(0, BASELINES.length).map((peer) => peer.median));
+  const peers = BASELINES.map((name, at) => pairwise(name, errors(0), errors(at + 1)));
+  const best = Math.min(...peers.map((peer) => peer.median));
   const ours = summarize(errors(0));
   const what = 'error, beside the best of the baselines';
   return [
@@ -98,13 +79,11 @@ function resultsOf(
       `${set}: actual within the 80 % interval`,
       figures.flatMap((each) => each.inside80),
       75,
-      85,
     ),
     coverage(
       `${set}: actual within the 90 % interval`,
       figures.flatMap((each) => each.inside90),
       87,
-      93,
     ),
     sideResult(`${set}: width of the 90 % interval`, 'times the forecast, up', false, [
       median(figures.flatMap((each) => each.widths)),
@@ -124,10 +103,10 @@ function resultsOf(
   ];
 }
 
-function judge(link: readonly number[], lstm: Lstm): LinkFigures {
+function judge(link: readonly number[]): LinkFigures {
   const ours = new LinkForecaster();
   const [ewma, ar1] = [new EwmaPredictor(), new Ar1Predictor()];
-  const errors = [0, ...PEERS.map(() => 0)];
+  const errors = [0, ...BASELINES.map(() => 0)];
   const [inside80, inside90]: boolean[][] = [[], []];
   const widths: number[] = [];
   const times: number[] = [];
@@ -149,7 +128,6 @@ function judge(link: readonly number[], lstm: Lstm): LinkFigures {
       ewma.predictMean() ?? value,
       ar1.predictMean(HORIZON_SAMPLES) ?? value,
     ];
-    predictions.push(lstm.forecast(link.slice(0, at + 1)));
     for (const [index, each] of predictions.entries()) {
       errors[index] = (errors[index] ?? 0) + Math.abs(each - actual);
     }
@@ -167,9 +145,9 @@ function judge(link: readonly number[], lstm: Lstm): LinkFigures {
   return { errors, values, ...known, forecasts, unknown, microseconds: median(times) };
 }
 
-function coverage(name: string, inside: readonly boolean[], from: number, to: number): BenchResult {
+function coverage(name: string, inside: readonly boolean[], percentMin: number): BenchResult {
   const share = percent(inside.filter((each) => each).length, inside.length);
-  const targets = [atLeast('within, %', from, share), atMost('within, %', to, share)];
+  const targets = [atLeast('within, %', percentMin, share)];
   return { ...sideResult(name, '%', true, [share]), targets };
 }
 

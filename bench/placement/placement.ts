@@ -1,6 +1,6 @@
 /**
  * Runs the placement solver on Google's machine reassignment instances (`DWCP_DATA`, or `--set
- * instances=FOLDER`), against first-fit, best-fit, a DQN and, where feasible, an optimum proved by
+ * instances=FOLDER`), against first-fit, best-fit and, where feasible, an optimum proved by
  * HiGHS. Also times a plan for a large cluster.
  */
 import { join } from 'node:path';
@@ -18,12 +18,12 @@ import type { Bench, BenchDocument, BenchResult, BenchRunOptions } from '../docu
 import { benchDocument, sideResult } from '../harness.ts';
 import { resolveSettings } from '../settings.ts';
 import { atMost, pairwise, summarize } from '../statistics.ts';
-import { dqnCost } from './dqn.ts';
 import { type Reassignment, readReassignments } from './reassignment.ts';
 
 export const placementBench: Bench = {
   name: 'placement',
-  describe: 'where VMs go: costs beside first-fit, best-fit and proofs, and plans for large groups',
+  describe:
+    'where VMs go: costs beside first-fit, best-fit and proofs, and plans for large clusters',
   takesSettings: true,
   run,
 };
@@ -31,8 +31,6 @@ export const placementBench: Bench = {
 /** With more VMs, HiGHS cannot prove an optimum in reasonable time. */
 const PROOF_VMS_MAX = 200;
 const PROOF_SECONDS = 300;
-/** A DQN trains for this many decisions for each second that the search gets. */
-const DQN_STEPS_PER_SECOND = 1_000;
 const STEPS = 10_000;
 
 async function run({ quick, settings, onProgress }: BenchRunOptions): Promise<BenchDocument> {
@@ -73,11 +71,6 @@ async function measureInstance(
       'best-fit',
       costs,
       costs.map(() => greedyFitCost(problem, 'best')),
-    ),
-    pairwise(
-      'DQN',
-      costs,
-      costs.map((_, at) => dqnCost(problem, at + 1, seconds * DQN_STEPS_PER_SECOND)),
     ),
   ];
   if (problem.vms.length <= PROOF_VMS_MAX) {

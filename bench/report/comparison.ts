@@ -21,7 +21,7 @@ export interface CaseChange {
 export interface Comparison {
   /** The commit of the older report. */
   readonly commit: string;
-  /** False when processor, cores or `--quick` differ: the changes then say little about the code. */
+  /** False when processor, cores, Node or `--quick` differ: the changes then say little about the code. */
   readonly isAlike: boolean;
   /** One entry for each case that is in both reports. */
   readonly changes: readonly CaseChange[];
@@ -39,7 +39,7 @@ export function compare(old: Report, report: Report): Comparison {
     });
   });
   const setting = ({ quick, machine }: Report): string =>
-    `${quick} ${machine.cores} ${machine.cpu}`;
+    `${quick} ${machine.cores} ${machine.cpu} ${machine.node}`;
   return { commit: old.commit, isAlike: setting(old) === setting(report), changes };
 }
 

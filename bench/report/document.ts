@@ -13,7 +13,6 @@ export interface Report {
 
 /** One benchmark's part of a report. */
 export interface Section {
-  readonly group: string;
   readonly bench: string;
   readonly wallMs: number;
   readonly results: readonly BenchResult[];
@@ -36,7 +35,6 @@ const result = z.object({
 });
 const results = z.array(result);
 const section = z.object({
-  group: text,
   bench: text,
   wallMs: figure,
   results,
@@ -45,7 +43,13 @@ const section = z.object({
 const report = z.object({
   name: z.literal('report'),
   commit: text,
-  machine: z.object({ cpu: text, cores: figure, kernel: text, caches: text.optional() }),
+  machine: z.object({
+    cpu: text,
+    cores: figure,
+    kernel: text,
+    caches: text.optional(),
+    node: text.optional(),
+  }),
   quick: z.boolean(),
   sections: z.array(section),
 });

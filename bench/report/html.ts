@@ -42,9 +42,9 @@ function html(
 }
 
 export function reportHtml(report: Report, comparison: Comparison | null): string {
-  const rows = overview(report).map(([group = '', bench = '', ...counts]) => {
+  const rows = overview(report).map(([bench = '', ...counts]) => {
     const cells = counts.map((count) => html`<td>${count}</td>`);
-    return html`<tr><td>${group}</td><td><a href="#${bench}">${bench}</a></td>${cells}</tr>`;
+    return html`<tr><td><a href="#${bench}">${bench}</a></td>${cells}</tr>`;
   });
   return html`<!doctype html>
 <html lang="en">
@@ -60,7 +60,7 @@ ${report.sections.map((each) => section(each, comparison))}
 `.source;
 }
 
-function section({ group, bench, results, error }: Section, comparison: Comparison | null): Markup {
+function section({ bench, results, error }: Section, comparison: Comparison | null): Markup {
   const published = PUBLISHED.filter((figure) => figure.bench === bench).map(
     (figure) =>
       html`<p class="quiet">${publishedLine(figure)} (<a href="${figure.source}">source</a>)</p>`,
@@ -74,7 +74,7 @@ ${annotations(bench, result, comparison).map(renderAnnotation)}
   );
   const body =
     error === null ? cases : [renderAnnotation({ label: 'FAILED', tone: 'bad', text: error })];
-  return html`<h2 id="${bench}">${group} <small>dwcp bench ${bench}</small></h2>${published}${body}`;
+  return html`<h2 id="${bench}">dwcp bench ${bench}</h2>${published}${body}`;
 }
 
 function renderAnnotation({ label, tone, text }: Annotation): Markup {

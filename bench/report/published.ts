@@ -20,9 +20,9 @@ export const PUBLISHED: readonly PublishedFigure[] = [
       'https://knowledge.broadcom.com/external/article/323379/improving-performance-for-vmotion-when-u.html',
   },
   {
-    bench: 'migration',
+    bench: 'headline',
     product: 'Hyper-V 2012 R2',
-    figure: 'a move takes over 60 s by TCP, about 15 s compressed, at most 10 s by SMB Direct',
+    figure: 'a migration takes over 60 s by TCP, about 15 s compressed, at most 10 s by SMB Direct',
     source: 'https://cloud.watch.impress.co.jp/img/clw/docs/645/576/html/fig-1-7.jpg.html',
   },
 ];

@@ -9,34 +9,44 @@ import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
 import { currentGitCommit } from '../../src/system/commit.ts';
 import { checkout } from '../../src/util/checkout.ts';
-import type { BenchRunOptions } from '../document.ts';
 import { machineFacts } from '../harness.ts';
 import { parseOutput, type Report, type Section } from './document.ts';
-import type { Entry } from './groups.ts';
+
+export interface ReportRunOptions {
+  readonly quick: boolean;
+  readonly onProgress: (line: string) => void;
+  /** Reports the running benchmark's last line, and the share of the benchmarks that are done. */
+  readonly onShare: (line: string, share: number) => void;
+}
 
 export async function runReport(
-  entries: readonly Entry[],
-  options: BenchRunOptions,
+  names: readonly string[],
+  options: ReportRunOptions,
 ): Promise<Report> {
   const { quick, onProgress, onShare } = options;
   const sections: Section[] = [];
-  for (const [done, entry] of entries.entries()) {
-    onProgress(`[${done + 1}/${entries.length}] ${entry.group}: ${entry.bench}`);
-    const section = await runEntry(entry, quick, (line) => onShare?.(line, done / entries.length));
-    if (section.error !== null) onProgress(`${entry.bench} failed: ${section.error}`);
+  for (const [done, bench] of names.entries()) {
+    onProgress(`[${done + 1}/${names.length}] ${bench}`);
+    const section = await runSection(bench, quick, (line) => onShare(line, done / names.length));
+    if (section.error !== null) onProgress(`${bench} failed: ${section.error}`);
     sections.push(section);
   }
   return { name: 'report', commit: currentGitCommit(), machine: machineFacts(), quick, sections };
 }
 
-async function runEntry(
-  { group, bench, quickSettings = [] }: Entry,
+async function runSection(
+  bench: string,
   quick: boolean,
   onLine: (line: string) => void,
 ): Promise<Section> {
   const startedMs = performance.now();
-  const size = quick ? ['--quick', ...quickSettings.flatMap((arg) => ['--set', arg])] : [];
-  const args = [join(checkout, 'bin/dwcp.js'), 'bench', bench, '--json', ...size];
+  const args = [
+    join(checkout, 'bin/dwcp.js'),
+    'bench',
+    bench,
+    '--json',
+    ...(quick ? ['--quick'] : []),
+  ];
   const env = { ...process.env, DWCP_NO_SETUP: '1' };
   const child = spawn(process.execPath, args, { stdio: ['ignore', 'pipe', 'pipe'], env });
   let lastLine = '';
@@ -47,5 +57,5 @@ async function runEntry(
   const [output, [code, signal]] = await Promise.all([text(child.stdout), once(child, 'close')]);
   const crash = { results: [], error: `ended with ${signal ?? code} after: ${lastLine}` };
   const wallMs = Math.round(performance.now() - startedMs);
-  return { group, bench, wallMs, ...(parseOutput(output) ?? crash) };
+  return { bench, wallMs, ...(parseOutput(output) ?? crash) };
 }

@@ -58,7 +58,6 @@ export function publishedLine({ product, figure }: PublishedFigure): string {
 }
 
 export const OVERVIEW: readonly string[] = [
-  'group',
   'benchmark',
   'cases',
   'targets met',
@@ -68,12 +67,12 @@ export const OVERVIEW: readonly string[] = [
 
 /** A row for each benchmark, in the columns of {@link OVERVIEW}. */
 export function overview({ sections }: Report): readonly (readonly string[])[] {
-  return sections.map(({ group, bench, results, error, wallMs }) => {
+  return sections.map(({ bench, results, error, wallMs }) => {
     const targets = results.flatMap((result) => result.targets);
     const met = targets.filter((target) => target.met).length;
     const counts =
       error === null ? [results.length, met, targets.length - met] : ['FAILED', '', ''];
-    return [group, bench, ...counts, Math.round(wallMs / 1000)].map(String);
+    return [bench, ...counts, Math.round(wallMs / 1000)].map(String);
   });
 }
 
@@ -81,8 +80,10 @@ export function describeEnvironment(
   report: Report,
   comparison: Comparison | null,
 ): readonly string[] {
-  const { cpu, cores, kernel } = report.machine;
-  const lines = [`Commit ${report.commit} on ${cores} cores of ${cpu}, Linux ${kernel}.`];
+  const { cpu, cores, kernel, node = 'version not recorded' } = report.machine;
+  const lines = [
+    `Commit ${report.commit} on ${cores} cores of ${cpu}, Linux ${kernel}, Node ${node}.`,
+  ];
   if (report.quick)
     lines.push('Quick sizes show that each benchmark runs. Targets are set for the full sizes.');
   if (comparison === null) return lines;
@@ -90,6 +91,7 @@ export function describeEnvironment(
     (label) => `${comparison.changes.filter(({ verdict }) => verdict === label).length} ${label}`,
   );
   lines.push(`Cases beside commit ${comparison.commit}: ${counts.join(', ')}.`);
-  if (!comparison.isAlike) lines.push('The older report had another machine or other sizes.');
+  if (!comparison.isAlike)
+    lines.push('The older report had another machine, another Node or other sizes.');
   return lines;
 }

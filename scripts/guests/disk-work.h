@@ -12,25 +12,6 @@
 
 namespace dwcp::guest {
 
-// Prints the number of writes and their longest gap, about ten times a second, in microseconds.
-class WriteSpans {
- public:
-  void note_write() {
-    const unsigned long long now_us = now_ns() / 1000;
-    gap_us_ = std::max(gap_us_, now_us - last_us_);
-    last_us_ = now_us;
-    ++writes_;
-    if (now_us - began_us_ < kSpanUs) return;
-    say("wrote %llu in %llu gap %llu\n", writes_, now_us - began_us_, gap_us_);
-    began_us_ = now_us;
-    writes_ = gap_us_ = 0;
-  }
-
- private:
-  static constexpr uint64_t kSpanUs = 100'000;
-  unsigned long long began_us_ = now_ns() / 1000, last_us_ = began_us_, writes_ = 0, gap_us_ = 0;
-};
-
 class DiskWork {
  public:
   // Fills the blocks, then continues on a background thread. Prints `BAD disk ...` for each block
@@ -73,14 +54,11 @@ class DiskWork {
   [[noreturn]] void go_on() {
     uint64_t random = 88172645463325252;
     uint64_t due_ns = now_ns();
-    const bool tells_spans = number_after(text_of("/proc/cmdline"), "dwcp.disk-spans=", 0) != 0;
-    WriteSpans spans;
     for (uint64_t turn = 1;; ++turn) {
       random ^= random << 13, random ^= random >> 7, random ^= random << 17;
       check(turn % times_.size());
       check(random % times_.size());
       put(random % times_.size());
-      if (tells_spans) spans.note_write();
       if (turn % kWritesPerFlush == 0) fdatasync(file_);
       // Writes missed during a pause are skipped, so that no burst follows.
       due_ns = std::max(due_ns + pause_ns_, now_ns());

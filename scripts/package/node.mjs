@@ -28,8 +28,13 @@ export function copyNode(target) {
   if (process.env.DWCP_BUNDLE_THIS_NODE === '1') {
     return copyInstallation(dirname(dirname(realpathSync(process.execPath))), target);
   }
+  cpSync(pinnedRuntime(), target, { recursive: true });
+}
+
+/** The cached directory with `bin/node`, `lib` and `licenses`. */
+export function pinnedRuntime() {
   if (!existsSync(cached) && process.arch === 'x64') fillCache();
-  if (existsSync(cached)) return cpSync(cached, target, { recursive: true });
+  if (existsSync(cached)) return cached;
   throw new Error(
     `cannot download Node ${pin.version} for ${process.arch}. To bundle this machine's ${process.version} instead, set DWCP_BUNDLE_THIS_NODE=1.`,
   );

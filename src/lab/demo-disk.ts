@@ -17,16 +17,11 @@ const RANDOM_FILL_BYTES = 64 * MIB;
  */
 export const DISK_WORKLOAD_KERNEL_ARGS: string = `dwcp.disk=${4 * MIB} dwcp.disk-cached=${16 * MIB}`;
 
-/** Creates the image, and returns the QEMU arguments that attach it. */
+/** Creates the image, and returns the QEMU arguments that attach it as block node `disk0` and device `vda`. */
 export function createDemoDiskArguments(directory: string): readonly string[] {
   const filename = join(directory, 'disk.raw');
   writeFileSync(filename, randomBytes(RANDOM_FILL_BYTES), { flag: 'wx', mode: 0o600 });
   truncateSync(filename, DISK_BYTES);
-  return rawDiskArguments(filename);
-}
-
-/** QEMU arguments for a raw disk with the block node name `disk0` and the device id `vda`. */
-export function rawDiskArguments(filename: string): readonly string[] {
   const file = { driver: 'file', filename, discard: 'unmap' };
   const node = { driver: 'raw', 'node-name': 'disk0', discard: 'unmap', file };
   return ['-blockdev', JSON.stringify(node), '-device', 'virtio-blk-pci,drive=disk0,id=vda'];

@@ -22,12 +22,12 @@ const WORKLOAD: Workload = {
 
 function fakeMigration(runningMs: number, downtimeMs = 100, agentBytes = 0): VmMigration {
   const cpuMs = { sourceAgent: 1, destinationAgent: 1, sourceQemu: 1, destinationQemu: 1 };
-  const times = { runningMs, wholeMs: runningMs, totalMs: runningMs, downtimeMs };
+  const times = { runningMs, wholeMs: runningMs, downtimeMs };
   const timeline = { beforeFirstPageMs: 10, copyMs: runningMs - 30, pauseMs: 20, afterwardsMs: 0 };
   const load = { cpuMs: 3000, busiestThread: { name: 'agent main', cpuMs: 1000 } };
   const bytes = { wireBytes: 1, memoryBytes: 2e9, indexedBytes: 0, referencedBytes: 0, agentBytes };
   const loads = { source: load, destination: load };
-  return { ...times, ...bytes, timeline, loads, cpuMs, wholeCpuMs: cpuMs };
+  return { ...times, ...bytes, timeline, loads, cpuMs };
 }
 
 test("benchmark contenders run in turns, a competitor's fastest tuning is used, and a failed run is repeated", async () => {

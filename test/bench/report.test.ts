@@ -1,10 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { machineFacts, sideResult } from '../../bench/harness.ts';
-import { benches } from '../../bench/registry.ts';
 import { compare } from '../../bench/report/comparison.ts';
 import { parseOutput, parseReport, type Report } from '../../bench/report/document.ts';
-import { entriesOf } from '../../bench/report/groups.ts';
 import { reportHtml } from '../../bench/report/html.ts';
 import { runReport } from '../../bench/report/run.ts';
 import { atLeast, pairwise } from '../../bench/statistics.ts';
@@ -18,7 +16,6 @@ function reportOf(samples: readonly number[], higherIsBetter = true): Report {
     floor: { name: 'memcpy', value: 5e9 },
   };
   const section = {
-    group: 'transport',
     bench: 'transport',
     wallMs: 1,
     results: [result],
@@ -32,13 +29,6 @@ function reportOf(samples: readonly number[], higherIsBetter = true): Report {
     sections: [section],
   };
 }
-
-test('every entry of the report refers to an existing benchmark', () => {
-  assert.deepEqual(
-    entriesOf([]).filter(({ bench }) => !benches.has(bench)),
-    [],
-  );
-});
 
 test('a result counts as worse only if the change exceeds the tolerance and the spread of both runs', () => {
   const verdict = (samples: number[], higherIsBetter = true) =>
@@ -60,6 +50,7 @@ test('the text and HTML reports both show the result, competitor, floor, target 
     'MISSED',
     'WORSE',
     'other sizes',
+    `Node ${process.version}`,
     'not measured here',
   ];
   for (const text of [reportText(report, comparison), reportHtml(report, comparison)]) {
@@ -81,6 +72,10 @@ test('a saved report is parsed back unchanged, and other files are refused', () 
 });
 
 test('a benchmark that fails has its reason in the report', async () => {
-  const report = await runReport(entriesOf(['nothing']), { quick: true, onProgress: () => {} });
+  const report = await runReport(['nothing'], {
+    quick: true,
+    onProgress: () => {},
+    onShare: () => {},
+  });
   assert.match(reportText(report, null), /FAILED ERR_DWCP_USAGE: no benchmark "nothing"/);
 });

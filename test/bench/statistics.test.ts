@@ -106,7 +106,7 @@ describe('a benchmark case', () => {
   it('is stored in a result document that names the machine and the commit', () => {
     const document = benchDocument('planted', []);
     assert.deepEqual(Object.keys(document), ['name', 'commit', 'machine', 'results']);
-    assert.deepEqual(Object.keys(document.machine), ['cpu', 'cores', 'kernel', 'caches']);
+    assert.deepEqual(Object.keys(document.machine), ['cpu', 'cores', 'kernel', 'caches', 'node']);
     assert.ok(document.machine.cores > 0);
     assert.match(document.commit, /^[0-9a-f]{40}(?:-dirty)?$|^unknown$/);
   });

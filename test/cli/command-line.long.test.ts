@@ -27,7 +27,7 @@ test('a usage error exits with 2 and prints its error code to stderr only', () =
     ['limit', '--max-bandwidth', '1MiB/s'],
     ['limit', 'm1'],
     ['limit', 'm1', '--max-bandwidth', 'quick'],
-    ['bench', 'actors', '--set', 'size=1MiB'],
+    ['bench', 'raft', '--set', 'size=1MiB'],
   ]) {
     const result = dwcp(...args);
     assert.equal(result.status, 2, `dwcp ${args.join(' ')}: ${result.stderr}`);

@@ -20,8 +20,7 @@ it('on a slow link, uncompressed pages are sent in small chunks, even in datacen
       regionBytes: 8 * 2 ** 20,
       rules: { ...DEFAULT_MODE_THRESHOLDS, ...DEFAULT_MODE_CHANGE_LIMITS },
     });
-    const damage = await pair.measureDamageDuring(async () => {});
-    assert.deepEqual(damage, { lostBytes: 0, doubledBytes: 0 });
+    await pair.verifyAfter(async () => {});
     const { wireBytesSent, chunksSent } = pair.sent;
     const chunkBytes = wireBytesSent / chunksSent;
     assert.ok(chunkBytes < 256 * KIB, `${chunkBytes} bytes a chunk, where the mode has 1 MiB`);

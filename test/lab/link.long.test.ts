@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { measureLink, shapeMismatches } from '../../bench/lab/measure.ts';
 import {
   PROFILES,
   shapeWithDefaults,
@@ -8,6 +7,7 @@ import {
   type WanShape,
 } from '../../src/lab/wan/profiles.ts';
 import { type WanDirectionStats, withWan } from '../../src/lab/wan/wan.ts';
+import { measureLink, shapeMismatches } from './measure-link.ts';
 
 const needsRoot = process.getuid?.() === 0 ? false : 'network namespaces need root';
 /** Allows for three measurements, each with TCP timeouts on a lossy link. */

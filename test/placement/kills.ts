@@ -7,7 +7,6 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import { waitForPlanEnd } from '../../bench/placement/agents.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import type { Plan } from '../../src/ports/placement.ts';
@@ -66,7 +65,11 @@ async function run(cluster: DemoCluster, seed: number): Promise<string> {
   const running = seen.filter(({ state }) => state === 'running').map(({ vm }) => vm);
   assert.equal(new Set(running).size, running.length, 'no VM runs twice');
   await Promise.all((staysDown ? [planner] : [planner, 'b']).map(cluster.restart));
-  const plan = await waitForPlanEnd(client, id);
+  const plan = await until(
+    async () => (await client.plans()).find((each) => each.id === id && each.state === 'ended'),
+    `the end of plan ${id}`,
+    PATIENTLY,
+  );
   if (staysDown) await cluster.restart('b');
   await ready(cluster);
   await auditAndReturn(cluster, census, plan);

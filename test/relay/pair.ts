@@ -5,12 +5,12 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { RelayLine } from '../../bench/libvirt/relay-host.ts';
 import type { FetchAgentOwnership } from '../../src/actors/relay/gate.ts';
 import { type StartedRelay, startRelay } from '../../src/actors/relay/start.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import type { SocketAddress } from '../../src/ports/local-sockets.ts';
 import type { RelaySettings } from '../../src/protocols/relay/settings.ts';
+import type { RelayLine } from '../lab/libvirt/relay-host.ts';
 import { until } from '../util/until.ts';
 
 export interface Pair {

@@ -2,7 +2,7 @@
 import { execFileSync, spawn } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, readFileSync, realpathSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { checkout } from '../../../src/util/checkout.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
@@ -73,9 +73,19 @@ export function mountedPath(path: string): string {
   return join('/opt', basename(PROGRAM_ROOT), path.slice(PROGRAM_ROOT.length));
 }
 
+const NODE = realpathSync(process.execPath);
+/** The package's Node may bring its own libraries, and also looks for them in `lib` beside itself. */
+const NODE_LIBRARIES = join(NODE, '../../lib');
+const HAS_OWN_LIBRARIES = existsSync(
+  join(NODE_LIBRARIES, `libnode.so.${process.versions.modules}`),
+);
+
 export const CHECKOUT_MOUNTS: readonly Mount[] = [
   { from: PROGRAM_ROOT, to: mountedPath(PROGRAM_ROOT), mode: 'ro' },
-  { from: realpathSync(process.execPath), to: '/usr/local/bin/node', mode: 'ro' },
+  { from: NODE, to: '/usr/local/bin/node', mode: 'ro' },
+  ...(HAS_OWN_LIBRARIES
+    ? [{ from: NODE_LIBRARIES, to: '/usr/local/bin/lib', mode: 'ro' } as const]
+    : []),
 ];
 
 function script(name: string): string[] {

@@ -1,4 +1,4 @@
-/** Shows the progress of a benchmark on stderr: log lines, plus a progress bar on a terminal. */
+/** Shows the progress of a report on stderr: log lines, plus a progress bar on a terminal. */
 import { Presets, SingleBar } from 'cli-progress';
 
 export interface BenchDisplay {

@@ -27,7 +27,7 @@ export function overviewText(report: Report, comparison: Comparison | null): str
 }
 
 function sectionLines(section: Section, comparison: Comparison | null): readonly string[] {
-  const { group, bench, results, error } = section;
+  const { bench, results, error } = section;
   const line = (label: string, text: string): string => `    ${label.padEnd(8)}${text}`;
   const caseLines = results.flatMap((result) => [
     `  ${result.case}: ${measured(result)}`,
@@ -42,9 +42,5 @@ function sectionLines(section: Section, comparison: Comparison | null): readonly
   const publishedFigureLines = PUBLISHED.filter((figure) => figure.bench === bench).map(
     (figure) => `  ${publishedLine(figure)}\n${line('source', figure.source)}`,
   );
-  return [
-    `${group}: ${bench}`,
-    ...(error === null ? caseLines : [`  FAILED ${error}`]),
-    ...publishedFigureLines,
-  ];
+  return [bench, ...(error === null ? caseLines : [`  FAILED ${error}`]), ...publishedFigureLines];
 }

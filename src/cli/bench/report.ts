@@ -2,11 +2,9 @@
 
 import { compare } from '../../../bench/report/comparison.ts';
 import { parseReport, type Report } from '../../../bench/report/document.ts';
-import { entriesOf, GROUPS } from '../../../bench/report/groups.ts';
 import { reportHtml } from '../../../bench/report/html.ts';
 import { PUBLISHED } from '../../../bench/report/published.ts';
 import { runReport } from '../../../bench/report/run.ts';
-import { DwcpError } from '../../util/errors.ts';
 import { readText, writeText } from '../files.ts';
 import { type JsonOption, printResult } from '../output.ts';
 import { createBenchDisplay } from './display.ts';
@@ -36,17 +34,13 @@ export async function printReport(options: ReportOptions): Promise<void> {
 }
 
 async function runBenchmarks({ only, quick, html }: ReportOptions): Promise<Report> {
-  const { benches } = await import('../../../bench/registry.ts');
-  const entries = entriesOf(only?.split(',') ?? []);
-  const unknownEntry = entries.find(({ bench }) => !benches.has(bench));
-  if (unknownEntry !== undefined) {
-    throw new DwcpError('ERR_DWCP_USAGE', `no group or benchmark "${unknownEntry.bench}"`, {
-      hint: `The groups are: ${GROUPS.join(', ')}. "dwcp bench list" names the benchmarks.`,
-    });
-  }
+  const { benches, benchNamed } = await import('../../../bench/registry.ts');
+  // `rdma` runs only if it is named, because few machines have the device.
+  const names = only?.split(',') ?? [...benches.keys()].filter((name) => name !== 'rdma');
+  for (const name of names) benchNamed(name);
   if (html !== undefined) writeText(html, '', 'a');
-  const { printLine: onProgress, showProgress: onFractionDone, stop } = createBenchDisplay();
-  return runReport(entries, { quick: quick === true, onProgress, onShare: onFractionDone }).finally(
+  const { printLine: onProgress, showProgress: onShare, stop } = createBenchDisplay();
+  return runReport([...new Set(names)], { quick: quick === true, onProgress, onShare }).finally(
     stop,
   );
 }

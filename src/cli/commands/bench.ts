@@ -1,7 +1,6 @@
 /** `dwcp bench`: benchmarks live in `bench/` and are loaded only when asked for. */
 import { type Command, Option } from 'commander';
 import { DwcpError } from '../../util/errors.ts';
-import { createBenchDisplay } from '../bench/display.ts';
 import type { ReportOptions } from '../bench/report.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 
@@ -14,11 +13,11 @@ export function addBenchCommand(program: Command): void {
     program,
     'bench <name>',
     'run one benchmark; "bench list" lists them and "bench report" runs them all',
-    'dwcp bench actors --quick --json',
+    'dwcp bench raft --quick --json',
   )
     .option('--quick', 'small sizes and few repetitions')
     .option('--set <key=value...>', 'set a parameter of the benchmark, such as size=1GiB')
-    .option('--only <names>', 'report: only these groups or benchmarks, comma-separated')
+    .option('--only <names>', 'report: only these benchmarks, comma-separated')
     .option('--html <file>', 'report: write a page with plots')
     .option('--compare <file>', 'report: mark regressions against this earlier --json output')
     .addOption(
@@ -33,7 +32,7 @@ export function addBenchCommand(program: Command): void {
         const { printReport } = await import('../bench/report.ts');
         return printReport(options);
       }
-      const { benches } = await import('../../../bench/registry.ts');
+      const { benches, benchNamed } = await import('../../../bench/registry.ts');
       if (name === 'list') {
         const list = [...benches.values()].map((each) => ({
           name: each.name,
@@ -43,27 +42,17 @@ export function addBenchCommand(program: Command): void {
         printResult(options, list, formatTable(['NAME', 'MEASURES'], rows));
         return;
       }
-      const bench = benches.get(name);
-      if (bench === undefined) {
-        throw new DwcpError('ERR_DWCP_USAGE', `no benchmark "${name}"`, {
-          hint: `There are: ${[...benches.keys()].join(', ')}.`,
-        });
-      }
+      const bench = benchNamed(name);
       const settings = parseSettings(options.set ?? []);
       if (settings.size > 0 && bench.takesSettings !== true) {
         throw new DwcpError('ERR_DWCP_USAGE', `the benchmark "${name}" takes no --set`, {
           hint: 'Run it without --set.',
         });
       }
-      const display = createBenchDisplay();
-      const document = await bench
-        .run({
-          quick: options.quick === true,
-          onProgress: display.printLine,
-          onShare: display.showProgress,
-          settings,
-        })
-        .finally(display.stop);
+      const onProgress = (line: string): void => void process.stderr.write(`${line}\n`);
+      const document = await bench.run({ quick: options.quick === true, onProgress, settings });
+      const { verdicts } = await import('../../../bench/harness.ts');
+      for (const line of verdicts(document.results)) onProgress(line);
       printResult(options, document, JSON.stringify(document, null, 2));
     });
 }

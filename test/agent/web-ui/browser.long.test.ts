@@ -6,10 +6,10 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { Browser, hasBrowser } from '../../../bench/web-ui/browser.ts';
 import { type MetricsServer, startMetricsServer } from '../../../src/agent/metrics-server.ts';
 import { WebUiAccess } from '../../../src/agent/web-ui/access.ts';
 import type { MigrationStatus } from '../../../src/api.ts';
+import { Browser, hasBrowser } from '../../util/browser.ts';
 import { FakeNode } from '../fake-node.ts';
 import { CONSENSUS, RECEIPT, STATUS } from '../samples.ts';
 

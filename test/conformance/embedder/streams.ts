@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { PassThrough, type Readable, type Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished, pipeline } from 'node:stream/promises';
-import { checkContent, content, contentAt } from '../../../bench/embedder/stream-content.ts';
+import { checkContent, content, contentAt } from '../../../bench/embedding/stream-content.ts';
 import type { DwcpNode } from '../../../src/api.ts';
 import { STREAM_LIMITS } from '../../../src/protocols/streams/types.ts';
 import { until } from '../../util/until.ts';

@@ -4,7 +4,7 @@
  */
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
-import { content } from '../../../bench/embedder/stream-content.ts';
+import { content } from '../../../bench/embedding/stream-content.ts';
 import { createAuthority, issueNodeIdentity } from '../../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../../src/identity/files.ts';
 import { type DwcpNode, memoryGuest, startNode } from '../../../src/index.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { pipeline } from 'node:stream/promises';
 import { test } from 'node:test';
-import { checkContent, content } from '../../../bench/embedder/stream-content.ts';
+import { checkContent, content } from '../../../bench/embedding/stream-content.ts';
 import { type ClusterOptions, drawPlan, simulateCluster } from '../../../sim/index.ts';
 import type { FaultKind } from '../../../sim/world/fault-plan.ts';
 import { DwcpError } from '../../../src/index.ts';

@@ -7,7 +7,7 @@ import { finished, pipeline } from 'node:stream/promises';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { checkContent, content, contentAt } from '../../../bench/embedder/stream-content.ts';
+import { checkContent, content, contentAt } from '../../../bench/embedding/stream-content.ts';
 import { withVmDirectory } from '../../../bench/migration/vm-directory.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
 import type { Host } from '../../conformance/embedder/cluster.ts';

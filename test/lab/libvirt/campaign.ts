@@ -5,14 +5,9 @@
  */
 import assert from 'node:assert/strict';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { RelayHost } from '../../../bench/libvirt/relay-host.ts';
-import {
-  type MigrationResult,
-  type RelayLab,
-  SMALL_GUEST,
-  withRelayLab,
-} from '../../../bench/libvirt/relay-lab.ts';
-import { randomOf } from '../../../bench/wan/guest-content.ts';
+import { randomOf } from '../../../bench/headline/key-value/guest-content.ts';
+import type { RelayHost } from './relay-host.ts';
+import { type MigrationResult, type RelayLab, SMALL_GUEST, withRelayLab } from './relay-lab.ts';
 
 /** Post-copy is left out, because by design it loses the guest if a relay dies. */
 const MODES = [[], ['--parallel'], ['--copy-storage-synchronous-writes']];

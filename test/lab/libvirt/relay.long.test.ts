@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { closeSync, openSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
-import { imageOf, SMALL_GUEST, withRelayLab } from '../../../bench/libvirt/relay-lab.ts';
 import { until } from '../../util/until.ts';
+import { imageOf, SMALL_GUEST, withRelayLab } from './relay-lab.ts';
 
 const IN_THE_LAB = { withinMs: 300_000 };
 

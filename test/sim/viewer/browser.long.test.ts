@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { Browser, hasBrowser } from '../../../bench/web-ui/browser.ts';
 import { loadScenario, timelineHtml } from '../../../sim/tools.ts';
+import { Browser, hasBrowser } from '../../util/browser.ts';
 import { timelineOf } from './runs.ts';
 
 const DIRECTORY = new URL('../../../../build/page/', import.meta.url);

@@ -1,5 +1,5 @@
 /** What the agents use between two steps of the soak, and whether it grows in the second half. */
-import { countFiles, growthOf, RESOURCES, usedBytes } from '../../../bench/endurance/growth.ts';
+import { countFiles, growthOf, RESOURCES, usedBytes } from '../growth.ts';
 import type { Verdict } from './verdict.ts';
 
 const DATA_DIRECTORY = '/var/lib/dwcp';
