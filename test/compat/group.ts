@@ -1,8 +1,4 @@
-/**
- * Three agents run as operators run them, through configuration files and the command line. A test
- * may embed one of the hosts instead.
- */
-import assert from 'node:assert/strict';
+/** Three agents run from configuration files, as operators run them. A test may embed a host instead. */
 import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -10,9 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
 import { parse, stringify } from 'yaml';
 import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
-import { identityFiles } from '../../src/identity/files.ts';
+import { AdminClient } from '../../src/agent/admin-client.ts';
+import { identityFiles, loadNode } from '../../src/identity/files.ts';
 import type { DwcpNode } from '../../src/index.ts';
 import { freePorts } from '../../src/lab/free-ports.ts';
 import { until } from '../util/until.ts';
@@ -25,13 +23,6 @@ const THIS_RELEASE = fileURLToPath(new URL('../../../', import.meta.url));
 const DWCP = 'bin/dwcp.js';
 const PORTS_EACH = 4;
 const ENDED_WITHIN_MS = 120_000;
-
-/** The result of a command. `documents` holds the output lines that are JSON. */
-export interface Reply {
-  readonly status: number;
-  readonly stderr: string;
-  readonly documents: readonly unknown[];
-}
 
 export class Group {
   readonly directory: string = mkdtempSync(join(tmpdir(), 'dwcp-compat-'));
@@ -53,8 +44,8 @@ export class Group {
     const group = new Group();
     execFileSync('tar', ['-C', group.directory, '-xzf', join(SAVED, archive)]);
     group.#ports = await freePorts(HOSTS.length * PORTS_EACH);
-    for (const name of [...HOSTS, 'operator']) await group.dwcp('keys', 'issue', name);
-    await group.dwcp('keys', 'crl');
+    for (const name of [...HOSTS, 'operator']) await group.keys('issue', name);
+    await group.keys('crl');
     for (const host of HOSTS) group.#configure(host, more);
     return group;
   }
@@ -64,37 +55,28 @@ export class Group {
     return this.#ports[HOSTS.indexOf(host) * PORTS_EACH + at] ?? 0;
   }
 
-  /** Runs dwcp in the cluster's directory, which contains the CA's. Never rejects. */
-  dwcp(...args: readonly string[]): Promise<Reply> {
+  /** Runs `dwcp keys` in the cluster's directory, which contains the CA's. */
+  async keys(...args: readonly string[]): Promise<void> {
     const options = { cwd: this.directory, timeout: ENDED_WITHIN_MS, env: environment() };
-    return new Promise((resolve) => {
-      execFile(
-        process.execPath,
-        [join(THIS_RELEASE, DWCP), ...withFlags(args, '--json')],
-        options,
-        (error, stdout, stderr) => {
-          const documents = stdout.split('\n').flatMap((line) => {
-            return line.startsWith('{') || line.startsWith('[')
-              ? [JSON.parse(line) as unknown]
-              : [];
-          });
-          // A command that was killed, for example at the timeout, has no exit code.
-          resolve({ status: error === null ? 0 : Number(error.code ?? -1), stderr, documents });
-        },
-      );
+    await promisify(execFile)(
+      process.execPath,
+      [join(THIS_RELEASE, DWCP), 'keys', ...args],
+      options,
+    );
+  }
+
+  /** Calls the agent of `host` as an operator, on a new connection, because agents restart. */
+  async ask<T>(host: Host, call: (client: AdminClient) => Promise<T>): Promise<T> {
+    const client = new AdminClient({
+      address: { host: '127.0.0.1', port: this.port(host, 'admin') },
+      identity: loadNode(identityFiles(join(this.directory, 'dwcp-keys/operator'), 'operator')),
+      expectedNode: host,
     });
-  }
-
-  /** Runs a dwcp command against the agent of `host`. */
-  ask(host: Host, ...args: readonly string[]): Promise<Reply> {
-    return this.dwcp(...withFlags(args, '--config', `${host}.yaml`));
-  }
-
-  /** Like `ask`, for a command that must succeed. Resolves with its last JSON document. */
-  async must(host: Host, ...args: readonly string[]): Promise<unknown> {
-    const { status, stderr, documents } = await this.ask(host, ...args);
-    assert.equal(status, 0, `dwcp ${args.join(' ')}: ${stderr}${JSON.stringify(documents.at(-1))}`);
-    return documents.at(-1);
+    try {
+      return await call(client);
+    } finally {
+      client.close();
+    }
   }
 
   /** Resolves once the agent is ready. `release` is the directory of a built checkout. */
@@ -126,10 +108,8 @@ export class Group {
     });
   }
 
-  async status(host: Host): Promise<AgentStatus> {
-    const { documents, stderr } = await this.ask(host, 'status');
-    if (documents.length === 0) throw new Error(`${host} gave no status: ${stderr}`);
-    return documents[0] as AgentStatus;
+  status(host: Host): Promise<AgentStatus> {
+    return this.ask(host, (client) => client.status());
   }
 
   /** Finds the files with this name in the run directories of all QEMUs. */
@@ -211,12 +191,6 @@ export class Group {
     };
     writeFileSync(join(this.directory, `${host}.yaml`), stringify(settings));
   }
-}
-
-/** Adds flags before QEMU's arguments, if there are any. */
-function withFlags(args: readonly string[], ...flags: readonly string[]): readonly string[] {
-  const end = args.includes('--') ? args.indexOf('--') : args.length;
-  return [...args.slice(0, end), ...flags, ...args.slice(end)];
 }
 
 /** Drops inherited DWCP_ variables, which would change the agents' behaviour. */

@@ -5,32 +5,21 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import type { GroupView, PeerStatus, VmOwner } from '../../src/api.ts';
+import type { AgentStatus } from '../../src/agent/admin/status-wire.ts';
+import type { GroupView, VmOwner } from '../../src/api.ts';
 import { until } from '../util/until.ts';
-import { Group, type Host } from './group.ts';
-
-interface Status {
-  readonly group: GroupView;
-  readonly owners: readonly VmOwner[];
-  readonly peers: readonly PeerStatus[];
-}
+import { Group } from './group.ts';
 
 interface Saved {
   readonly owners: readonly VmOwner[];
   readonly log: GroupView;
 }
 
-async function statusOf(group: Group, host: Host): Promise<Status> {
-  const { documents, stderr } = await group.ask(host, 'status');
-  assert.ok(documents.length > 0, stderr);
-  return documents[0] as Status;
-}
-
 /**
  * Ignore the `last-` VMs. They were registered only to make sure that earlier entries reached every
  * log.
  */
-function told({ owners }: Status): readonly VmOwner[] {
+function told({ owners }: AgentStatus): readonly VmOwner[] {
   return owners.filter(({ vm }) => !vm.startsWith('last-'));
 }
 
@@ -43,7 +32,7 @@ test("three hosts started on an earlier release's data directories form a cluste
 
   await group.start('host-b');
   const alone = await until(async () => {
-    const status = await statusOf(group, 'host-b');
+    const status = await group.status('host-b');
     return told(status).length === 0 ? null : status;
   }, 'host-b reads its log');
   assert.deepEqual(told(alone), saved.owners, 'one host alone knows them from its own log');
@@ -52,7 +41,7 @@ test("three hosts started on an earlier release's data directories form a cluste
 
   await Promise.all([group.start('host-a'), group.start('host-c')]);
   const together = await until(async () => {
-    const status = await statusOf(group, 'host-a');
+    const status = await group.status('host-a');
     // A host that has just found its leader may not have applied its log yet.
     const hasApplied = status.group.appliedIndex >= saved.log.commitIndex;
     return hasApplied && status.peers.every(({ connected }) => connected) ? status : null;
@@ -66,10 +55,10 @@ test("three hosts started on an earlier release's data directories form a cluste
     );
   }
   // A link may come up before it has received its stored mode policy.
-  const isPinned = ({ peers }: Status): boolean =>
+  const isPinned = ({ peers }: AgentStatus): boolean =>
     peers.find(({ id }) => id === 'host-b')?.modePolicy === 'internet';
   await until(
-    async () => isPinned(together) || isPinned(await statusOf(group, 'host-a')) || null,
+    async () => isPinned(together) || isPinned(await group.status('host-a')) || null,
     'what an operator pinned stays',
   );
 });

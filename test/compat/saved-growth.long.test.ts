@@ -10,7 +10,7 @@ test("a cluster started on an earlier release's data directories admits a new ho
   const group = await Group.onSaved('group.tar.gz');
   context.after(() => group.close());
   await Promise.all(HOSTS.map((host) => group.start(host)));
-  await group.dwcp('keys', 'issue', 'host-d');
+  await group.keys('issue', 'host-d');
   const key = (name: string): string => join(group.directory, 'dwcp-keys/host-d', name);
   await using newcomer = await startNode({
     id: 'host-d',

@@ -1,8 +1,8 @@
 /** Three real agents of 0.3.0 are upgraded to this checkout one by one, while their VMs run. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { MigrationReceipt } from '../../src/api.ts';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
+import type { VmSpec } from '../../src/ports/vms.ts';
 import { countsOn, GUEST, qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 import { Group, type Host } from './group.ts';
@@ -14,11 +14,11 @@ const PRIVATE = GUEST.map((arg) =>
     .replace('@RUN@/serial', '@RUN@/private-serial'),
 );
 /** Each VM's definition, and the data path that every migration of it must take. */
-const VMS = {
-  shared: { definition: ['--', ...GUEST], memory: 'direct' },
-  private: { definition: ['--', ...PRIVATE], memory: 'stream' },
-  test: { definition: ['--memory-guest', '16MiB', '--dirty-rate', '1MiB/s'], memory: 'direct' },
-} as const;
+const VMS: Readonly<Record<string, readonly [VmSpec, string]>> = {
+  shared: [{ kind: 'qemu', args: GUEST, sharedDisks: [], localDisks: [] }, 'direct'],
+  private: [{ kind: 'qemu', args: PRIVATE, sharedDisks: [], localDisks: [] }, 'stream'],
+  test: [{ kind: 'memory', memoryBytes: 2 ** 24, dirtyBytesPerSec: 2 ** 20 }, 'direct'],
+};
 const NUMBERS = { parse: Number };
 const PATIENT = { timeoutMs: 60_000 };
 
@@ -45,9 +45,10 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   };
   /** `asked` passes each request on to the host that has the VM. */
   const migrateAll = async (asked: Host, to: Host): Promise<void> => {
-    for (const [vm, { memory }] of Object.entries(VMS)) {
-      const result = await group.must(asked, 'migrate', vm, '--to', to, '--max-downtime', '5000');
-      const { receipt } = result as { readonly receipt: MigrationReceipt };
+    for (const [vm, [, memory]] of Object.entries(VMS)) {
+      const receipt = await group.ask(asked, (client) =>
+        client.migrate(vm, { to, maxDowntimeMs: 5000 }, () => {}),
+      );
       assert.deepEqual([vm, receipt.verified, receipt.memory], [vm, true, memory]);
     }
     await Promise.all(watches.map((watch) => countsOn(watch, 3)));
@@ -60,9 +61,9 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   await writer.stop();
   await group.start('host-c', old);
   await group.gathered();
-  for (const [vm, { definition }] of Object.entries(VMS)) {
-    await group.must('host-a', 'vm', 'define', vm, ...definition);
-    await group.must('host-a', 'vm', 'start', vm, '--on', 'host-a');
+  for (const [vm, [spec]] of Object.entries(VMS)) {
+    await group.ask('host-a', (client) => client.defineVm(vm, spec));
+    await group.ask('host-a', (client) => client.startVm(vm, 'host-a'));
   }
   await Promise.all(watches.map((watch) => watch.ready()));
 
