@@ -10,14 +10,6 @@
 namespace dwcp {
 namespace {
 
-// Reads the arguments (pid, address, ramPages), from `first` on.
-qemu::RamPlace RamPlaceOf(const Napi::CallbackInfo& info, size_t first) {
-  bool is_lossless = false;
-  return {info[first].As<Napi::Number>().Int32Value(),
-          info[first + 1].As<Napi::BigInt>().Uint64Value(&is_lossless),
-          static_cast<uint64_t>(info[first + 2].As<Napi::Number>().Int64Value())};
-}
-
 std::vector<std::string> StringsOf(const Napi::Value& value) {
   const auto array = value.As<Napi::Array>();
   std::vector<std::string> strings;
@@ -28,11 +20,9 @@ std::vector<std::string> StringsOf(const Napi::Value& value) {
 std::optional<qemu::BlockChoice> BlockChoiceOf(const Napi::Value& value) {
   if (value.IsNull()) return std::nullopt;
   const auto choice = value.As<Napi::Object>();
-  const auto bytes = [&](const char* name) {
-    return static_cast<uint64_t>(choice.Get(name).As<Napi::Number>().Int64Value());
-  };
-  return qemu::BlockChoice{bytes("blockBytesMin"), StringsOf(choice.Get("leadingRamBlocks")),
-                           bytes("stagingBytes")};
+  const int64_t bytes_min = choice.Get("blockBytesMin").As<Napi::Number>().Int64Value();
+  return qemu::BlockChoice{static_cast<uint64_t>(bytes_min),
+                           StringsOf(choice.Get("leadingRamBlocks"))};
 }
 
 qemu::RescannedBlocks RescannedBlocksOf(const Napi::Value& value) {
@@ -88,7 +78,6 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
                       InstanceMethod<&QemuTargetWrap::LastSequence>("lastSequence"),
                       InstanceMethod<&QemuTargetWrap::Finish>("finish"),
                       InstanceMethod<&QemuTargetWrap::Replace>("replace"),
-                      InstanceMethod<&QemuTargetWrap::TakeConnection>("takeConnection"),
                       InstanceMethod<&QemuTargetWrap::Fed>("fed"),
                       InstanceMethod<&QemuTargetWrap::Close>("close")});
 }
@@ -139,16 +128,6 @@ Napi::Value QemuTargetWrap::Replace(const Napi::CallbackInfo& info) {
   const pid_t pid = info[1].As<Napi::Number>().Int32Value();
   return WithNativeErrors(info.Env(), [&]() -> Napi::Value {
     return Napi::Boolean::New(info.Env(), target_ && target_->Replace(qemu_path, pid));
-  });
-}
-
-// takeConnection(fd, pid, address, ramPages)
-void QemuTargetWrap::TakeConnection(const Napi::CallbackInfo& info) {
-  if (!target_) return;
-  const qemu::RamPlace ram = RamPlaceOf(info, 1);
-  WithNativeErrors(info.Env(), [&]() -> Napi::Value {
-    target_->TakeConnection(info[0].As<Napi::Number>().Int32Value(), ram);
-    return info.Env().Undefined();
   });
 }
 

@@ -37,7 +37,6 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
   void Finish(const Napi::CallbackInfo& info);
   Napi::Value Fed(const Napi::CallbackInfo& info);
   Napi::Value Replace(const Napi::CallbackInfo& info);
-  void TakeConnection(const Napi::CallbackInfo& info);
   void Close(const Napi::CallbackInfo& info);
 
   RunningRelay<qemu::Target> target_;

@@ -1,9 +1,7 @@
 #include "binding/socket_binding.h"
 
 #include <linux/if_tun.h>
-#include <linux/tcp.h>
 #include <net/if.h>
-#include <netinet/in.h>
 #include <sys/ioctl.h>
 #include <sys/socket.h>
 #include <sys/un.h>
@@ -46,20 +44,6 @@ Napi::Value SendDatagram(const Napi::CallbackInfo& info) {
   return Napi::Boolean::New(info.Env(), sent >= 0);
 }
 
-// shutDownSocket(fd): ends the connection for every process that has it open.
-void ShutDownSocket(const Napi::CallbackInfo& info) { shutdown(Descriptor(info[0]), SHUT_RDWR); }
-
-// socketCounters(fd): the kernel's figures for what was sent on a TCP socket, or zeros.
-Napi::Value SocketCounters(const Napi::CallbackInfo& info) {
-  tcp_info tcp{};
-  socklen_t size = sizeof tcp;
-  getsockopt(Descriptor(info[0]), IPPROTO_TCP, TCP_INFO, &tcp, &size);
-  Napi::Object out = Napi::Object::New(info.Env());
-  out.Set("ackedBytes", static_cast<double>(tcp.tcpi_bytes_acked));
-  out.Set("networkUs", static_cast<double>(tcp.tcpi_busy_time - tcp.tcpi_rwnd_limited));
-  return out;
-}
-
 // attachTap(fd, name, isMultiqueue, hasVnetHeader): makes a descriptor of /dev/net/tun a queue of
 // that tap, which is created unless it exists. Returns the name, in which the kernel replaces %d.
 Napi::Value AttachTap(const Napi::CallbackInfo& info) {
@@ -80,9 +64,7 @@ Napi::Value AttachTap(const Napi::CallbackInfo& info) {
 void RegisterSockets(Napi::Env env, Napi::Object exports) {
   exports.Set("sendDescriptor", Napi::Function::New<SendDescriptor>(env));
   exports.Set("sendDatagram", Napi::Function::New<SendDatagram>(env));
-  exports.Set("shutDownSocket", Napi::Function::New<ShutDownSocket>(env));
   exports.Set("attachTap", Napi::Function::New<AttachTap>(env));
-  exports.Set("socketCounters", Napi::Function::New<SocketCounters>(env));
 }
 
 }  // namespace dwcp

@@ -1,13 +1,10 @@
 // libFuzzer target for the QEMU stream parsers. Any input, split in any way, must serialize from
 // its tokens to the same bytes, and every token must be in bounds. See scripts/sanitize.mjs.
-#include <unistd.h>
-
 #include <algorithm>
 #include <cstdlib>
 #include <cstring>
 
 #include "qemu/multifd_parser.h"
-#include "qemu/pages/page_placer.h"
 #include "qemu/pages/stream_tap.h"
 #include "qemu/stream_parser.h"
 #include "qemu/stream_writer.h"
@@ -72,19 +69,6 @@ void Tap(const uint8_t* data, size_t bytes, size_t piece_bytes,
   }
 }
 
-// The kernel does the placer's writes, so no sanitizer sees them. The pages around the RAM do.
-void Place(const uint8_t* data, size_t bytes, size_t piece_bytes) {
-  constexpr size_t kPage = dwcp::qemu::kTargetPageBytes;
-  std::vector<uint8_t> memory(3 * kPage, 0xa5), rest;
-  dwcp::qemu::PagePlacer placer({getpid(), reinterpret_cast<uint64_t>(&memory[kPage]), 1});
-  for (size_t at = 0; at < bytes; at += piece_bytes) {
-    if (!placer.Feed(data + at, std::min(piece_bytes, bytes - at), &rest)) break;
-  }
-  Require(rest.size() <= bytes);
-  for (size_t at = 0; at < kPage; at++)
-    Require(memory[at] == 0xa5 && memory[2 * kPage + at] == 0xa5);
-}
-
 }  // namespace
 
 extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
@@ -97,7 +81,6 @@ extern "C" int LLVMFuzzerTestOneInput(const uint8_t* data, size_t bytes) {
     RoundTrip<dwcp::qemu::StreamParser>(data + 1, bytes - 1, piece_bytes);
     Tap(data + 1, bytes - 1, piece_bytes, {});
     Tap(data + 1, bytes - 1, piece_bytes, {"absent", "pc.ram", "pc.ram"});
-    Place(data + 1, bytes - 1, piece_bytes);
   }
   return 0;
 }

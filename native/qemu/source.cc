@@ -193,9 +193,9 @@ void Source::SendParsed() {
 // destination waits for that chunk, which saves a round trip of downtime.
 void Source::EndRam() {
   const std::optional<uint64_t> last_sequence = queue_->LastSequence();
-  if (!last_sequence || (is_staged() && !queue_->IsAcknowledged())) return;
+  if (!last_sequence) return;
   ByteOutput awaited;
-  if (!is_staged()) awaited.Be64(*last_sequence);
+  awaited.Be64(*last_sequence);
   Frame(kControlRamEnded, awaited.bytes.data(), awaited.bytes.size());
   mode_ = Mode::kDevices;
   SendUnframed();
@@ -241,7 +241,7 @@ std::vector<size_t> Source::ChosenBlocks() const {
   };
   std::vector<size_t> chosen;
   for (size_t i = 0; i < blocks.size(); i++) {
-    const bool is_large = is_staged() || blocks[i].bytes >= choice_.bytes_min;
+    const bool is_large = blocks[i].bytes >= choice_.bytes_min;
     if (is_large || rank(i) != choice_.first.end()) chosen.push_back(i);
   }
   std::stable_sort(chosen.begin(), chosen.end(),
@@ -265,13 +265,13 @@ void Source::Decide() {
     layout.Str8(block.name);
     layout.Be64(block.bytes);
   }
-  if (pages == 0 || pages > (is_staged() ? choice_.staging_bytes / kPageBytes : kLayoutPagesMax))
+  if (pages == 0 || pages > kLayoutPagesMax)
     return PassThrough("the VM's RAM blocks are too small or too large");
   auto queue = std::make_shared<PageQueue>(pages);
   if (queue->reader_wakeup().fd() < 0 || queue->sender_wakeup().fd() < 0)
     return PassThrough("the agent is out of file descriptors");
   mode_ = Mode::kPages;
-  if (!is_staged()) FrameWritten();
+  FrameWritten();
   Frame(kControlLayout, layout.bytes.data(), layout.bytes.size());
   {
     std::lock_guard<std::mutex> lock(queue_mutex_);
@@ -293,9 +293,6 @@ void Source::OnToken(const Token& token) {
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kGuestAddress) {
     PassThrough("the VM's RAM is shared and is not in the migration stream");
   }
-  if (mode_ == Mode::kUndecided && token.kind == TokenKind::kSideSection && is_staged()) {
-    PassThrough("the destination's release expects no device before the end of the RAM");
-  }
   if (mode_ == Mode::kUndecided && token.kind == TokenKind::kOpaque) PassThrough(token.text);
   if (mode_ == Mode::kPages) return RamToken(token);
   if (mode_ != Mode::kFailed) writer_.OnToken(token);
@@ -312,7 +309,6 @@ void Source::RamToken(const Token& token) {
       return PageToken(token);
     case TokenKind::kSectionEnd:
       reads_to_end_ = true;  // QEMU writes this section only for a paused VM
-      if (is_staged()) unwritten_section_ = token;
       [[fallthrough]];
     case TokenKind::kCommand:
     case TokenKind::kSideSection:

@@ -23,9 +23,6 @@ namespace dwcp::qemu {
 struct BlockChoice {
   uint64_t bytes_min;
   std::vector<std::string> first;  // these too, and their pages are numbered first
-  // For a destination up to release 35eca741, which buffers the pages of all blocks and writes the
-  // RAM's sections itself: the size of its buffer. Otherwise 0.
-  uint64_t staging_bytes = 0;
 };
 
 class Source final : public Relay, private TokenSink {
@@ -65,7 +62,6 @@ class Source final : public Relay, private TokenSink {
   void EndRam();
   void SendUnframed();
   void SeekEnd();
-  bool is_staged() const { return choice_.staging_bytes > 0; }
   bool is_draining() const { return is_drain_requested_ || passes_.needs_drain(); }
   bool MayRead();
   void Fail(const std::string& message);

@@ -1,7 +1,6 @@
 #include "qemu/target.h"
 
 #include <errno.h>
-#include <fcntl.h>
 #include <unistd.h>
 
 #include <system_error>
@@ -57,19 +56,7 @@ Target::~Target() {
     close(listen_fd_);
     unlink(listen_path_.c_str());
   }
-  if (offered_fd_ >= 0) close(offered_fd_);
   if (replacement_fd_ >= 0) close(replacement_fd_);
-}
-
-void Target::TakeConnection(int fd, RamPlace ram) {
-  const int copy = fcntl(fd, F_DUPFD_CLOEXEC, 3);
-  if (copy < 0) throw std::system_error(errno, std::generic_category(), "a dedicated connection");
-  {
-    std::lock_guard<std::mutex> lock(mutex_);
-    offered_fd_ = copy;
-    offered_ram_ = ram;
-  }
-  Wake();
 }
 
 bool Target::Replace(const std::string& qemu_path, pid_t pid) {
@@ -89,8 +76,6 @@ void Target::TakeReplacement(bool begins) {
   std::lock_guard<std::mutex> lock(mutex_);
   has_begun_ = begins;
   if (replacement_fd_ < 0) return;
-  // The connection's pages would go to the dead process.
-  connection_.Close();
   qemu_.Close();
   qemu_.Adopt(std::exchange(replacement_fd_, -1));
   pid_ = replacement_pid_;
@@ -120,17 +105,6 @@ bool Target::MayReadControl() {
          mode_ == Mode::kDevices;
 }
 
-bool Target::MayReadConnection() {
-  if (mode_ == Mode::kUndecided && !placer_) {
-    std::lock_guard<std::mutex> lock(mutex_);
-    if (offered_fd_ < 0) return false;
-    connection_.Adopt(std::exchange(offered_fd_, -1));
-    placer_.emplace(offered_ram_);
-  }
-  const bool is_wanted = mode_ == Mode::kUndecided || mode_ == Mode::kDedicated;
-  return is_wanted && connection_.open() && qemu_.open() && !qemu_.full();
-}
-
 void Target::Prepare(std::vector<pollfd>* wanted) {
   if (mode_ == Mode::kUndecided) TakeReplacement(/*begins=*/false);
   if (mode_ == Mode::kFinding && qemu_.IsAllRead()) FindBlocks();
@@ -150,7 +124,6 @@ void Target::Prepare(std::vector<pollfd>* wanted) {
     if (control_.queued_bytes() > 0) events |= POLLOUT;
     if (events != 0) wanted->push_back({control_.fd(), events, 0});
   }
-  if (MayReadConnection()) wanted->push_back({connection_.fd(), POLLIN, 0});
   if (qemu_.open()) {
     short events = control_.open() && !control_.full() ? POLLIN : 0;
     if (qemu_.queued_bytes() > 0) events |= POLLOUT;
@@ -173,21 +146,6 @@ void Target::Turn(const std::vector<pollfd>& ready) {
     if (got < 0) QemuGone();
   }
   if (EventsOf(ready, control_.fd()) != 0 && MayReadControl()) ReadControl();
-  if (EventsOf(ready, connection_.fd()) != 0 && MayReadConnection()) ReadConnection();
-}
-
-void Target::ReadConnection() {
-  const ssize_t got = connection_.Read(piece_.data(), piece_.size());
-  // QEMU keeps waiting after a broken connection. The source notices too, and decides what follows.
-  if (got < 0) connection_.Close();
-  if (got <= 0) return;
-  if (std::exchange(mode_, Mode::kDedicated) == Mode::kUndecided) {
-    TakeReplacement(/*begins=*/true);
-    Emit("dedicated");
-  }
-  const auto count = static_cast<size_t>(got);
-  tap_.Feed(piece_.data(), count);
-  if (!placer_->Feed(piece_.data(), count, &qemu_.queue())) Fail("unplaced", placer_->error());
 }
 
 void Target::ReadControl() {
@@ -291,7 +249,6 @@ void Target::QemuGone() {
     control_.EndAfterQueue();
     return;
   }
-  connection_.Close();
   if (mode_ != Mode::kUndecided) mode_ = Mode::kLost;
   Emit("lost");
 }

@@ -1,15 +1,13 @@
 // The destination's relay, which writes the migration stream that QEMU reads and forwards QEMU's
-// return path. The first byte decides which of three forms the source's stream has:
+// return path. The first byte decides which of two forms the source's stream has:
 // - A control stream. The pages of its large RAM blocks travel separately, and the engine writes
 //   them into QEMU's memory (`ram`). The device state is held back until they have all arrived.
 // - QEMU's stream, unchanged, in place of the control stream.
-// - QEMU's stream, unchanged, over a dedicated connection.
 #pragma once
 #include <memory>
 #include <optional>
 
 #include "qemu/pages/block_finder.h"
-#include "qemu/pages/page_placer.h"
 #include "qemu/pages/process_ram.h"
 #include "qemu/pages/stream_tap.h"
 #include "qemu/relay.h"
@@ -45,9 +43,6 @@ class Target final : public Relay {
   // Switches to another QEMU, after the first died. Returns false if the source's stream has begun,
   // which cannot be repeated. Throws std::system_error.
   bool Replace(const std::string& qemu_path, pid_t pid);
-  // Takes a copy of the socket `fd`, over which the source QEMU may send its stream. The pages in
-  // it are written straight to `ram`. Call it at most once. Throws std::system_error.
-  void TakeConnection(int fd, RamPlace ram);
   TargetState state();
   const FedPages& fed() const { return fed_; }
 
@@ -55,7 +50,6 @@ class Target final : public Relay {
   enum class Mode {
     kUndecided,
     kPassThrough,
-    kDedicated,
     kControl,
     kFinding,
     kAwaitFinish,
@@ -69,8 +63,6 @@ class Target final : public Relay {
   void Turn(const std::vector<pollfd>& ready) override;
   bool MayReadControl();
   void ReadControl();
-  bool MayReadConnection();
-  void ReadConnection();
   bool ReadFrame();
   void TakeLayout(const uint8_t* bytes, size_t count);
   void FindBlocks();
@@ -93,8 +85,6 @@ class Target final : public Relay {
   pid_t pid_;
   std::vector<uint8_t> unread_;  // unparsed control stream: at most a piece and a frame
   StreamTap tap_;
-  Peer connection_;
-  std::optional<PagePlacer> placer_;
   bool control_ended_ = false;
   std::optional<BlockFinder> finder_;  // null before the layout
   int finder_steps_ = 0;
@@ -104,8 +94,6 @@ class Target final : public Relay {
   bool has_begun_ = false;
   int replacement_fd_ = -1;  // from Replace, until the relay thread adopts it
   pid_t replacement_pid_ = 0;
-  int offered_fd_ = -1;  // from TakeConnection, until the relay thread adopts it
-  RamPlace offered_ram_{};
 };
 
 }  // namespace dwcp::qemu

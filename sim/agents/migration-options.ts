@@ -21,8 +21,8 @@ export interface MigrationOptions extends Partial<AgentOptions> {
    */
   readonly hasBadRecords?: boolean;
   /**
-   * No link is encrypted, so QEMU's stream may take a dedicated connection. It applies only to worlds
-   * with neither a local disk nor shared RAM. Default false; `drawn` is every second of those.
+   * No link is encrypted. It applies only to worlds with neither a local disk nor shared RAM.
+   * Default false; `drawn` is every second of those.
    */
   readonly hasTrustedNetwork?: boolean | 'drawn';
   /** QEMU and its monitor misbehave until the healing. Default false. */

@@ -16,10 +16,6 @@ export function checkReceipt(world: World, outcome: Outcome<MigrationReceipt>): 
   world.sometimes('a QEMU arrived by the direct path', isDirect);
   world.sometimes('a disk went along on the direct path', isDirect && receipt.disks.length > 0);
   const carried = receipt?.memoryReason ?? '';
-  world.sometimes(
-    'a QEMU arrived over a dedicated connection',
-    carried.endsWith('over a dedicated connection'),
-  );
   world.sometimes('a QEMU arrived after its copy started over', carried.includes('started over'));
   world.sometimes('a QEMU arrived by post-copy', receipt?.postcopy === true);
   world.sometimes('memory was compared', receipt?.verified === true);

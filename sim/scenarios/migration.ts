@@ -40,9 +40,9 @@ const SHARED_RAM_PROBES = [
   'pages arrived before their QEMU started',
 ];
 
-const DEDICATED_PROBES = [
-  'a QEMU arrived over a dedicated connection',
-  'a dedicated connection broke',
+const QEMU_FAULT_PROBES = [
+  ...Object.values(QEMU_FAULTS),
+  'a loaded QEMU was silent',
   'a QEMU arrived after its copy started over',
 ];
 
@@ -127,9 +127,8 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasDisk && change.hasSharedRam ? DIRECT_DISK_PROBES : []),
       ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
       ...(change.hasHolds ? HOLD_PROBES : []),
-      ...(change.hasTrustedNetwork ? DEDICATED_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
-      ...(change.hasQemuFaults ? [...Object.values(QEMU_FAULTS), 'a loaded QEMU was silent'] : []),
+      ...(change.hasQemuFaults ? QEMU_FAULT_PROBES : []),
       ...(change.hasBadRecords ? ['one record alone failed'] : []),
     ],
   };

@@ -6,14 +6,12 @@ import type {
   BulkStreamEvent,
   BulkTransport,
   CongestionControl,
-  DedicatedConnection,
   TcpInfo,
 } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import type { SimHost } from '../world/host.ts';
 import { type LinkContext, SimBulkLink } from './bulk/bulk-link.ts';
-import { SimDedicated } from './bulk/dedicated.ts';
 import {
   ENCRYPTION_OVERHEAD_BYTES,
   type EncryptionStamp,
@@ -21,7 +19,6 @@ import {
 } from './bulk/encryption.ts';
 import { type ChunkName, damaged, tagOfFrame } from './bulk/frame.ts';
 import type { Carrier } from './bulk/link-state.ts';
-import type { LocalSockets } from './bulk/local-socket.ts';
 import type { Ack } from './bulk/sending.ts';
 import type { SimTcp } from './tcp.ts';
 import type { TcpEnd, TcpEvent } from './tcp-end.ts';
@@ -72,7 +69,7 @@ export function simBulk(given: SimBulkOptions): BulkTransport {
   let count = 0;
   const add = (remote: string, congestionControl: CongestionControl): SimBulkStream => {
     count += 1;
-    const stream = new SimBulkStream(host, sockets, count, remote, congestionControl);
+    const stream = new SimBulkStream(host, count, remote, congestionControl);
     streams.add(stream);
     return stream;
   };
@@ -114,10 +111,7 @@ class SimBulkStream implements BulkStream, Carrier {
   ackedBytes = 0;
   congestionControl: CongestionControl;
   readonly #host: SimHost;
-  readonly #sockets: LocalSockets;
   #end: TcpEnd | null = null;
-  /** Has the connection once the stream is released. */
-  #dedicated: SimDedicated | null = null;
   #cancelDial: () => void = () => {};
   #challenge: Uint8Array = new Uint8Array(0);
   #isDialler = false;
@@ -132,15 +126,8 @@ class SimBulkStream implements BulkStream, Carrier {
   #bytesSent = 0;
   #bytesReceived = 0;
 
-  constructor(
-    host: SimHost,
-    sockets: LocalSockets,
-    id: number,
-    remote: string,
-    congestionControl: CongestionControl,
-  ) {
+  constructor(host: SimHost, id: number, remote: string, congestionControl: CongestionControl) {
     this.#host = host;
-    this.#sockets = sockets;
     this.id = id;
     this.remote = remote;
     this.congestionControl = congestionControl;
@@ -200,13 +187,6 @@ class SimBulkStream implements BulkStream, Carrier {
     this.#later(() => {
       for (const event of this.#unread.splice(0)) this.#onTcpEvent(event);
     });
-  }
-
-  release(): DedicatedConnection | null {
-    if (this.#isClosed || this.#end === null) return null;
-    this.#dedicated = new SimDedicated(this.#host, this.#sockets, this.#end);
-    this.#finish(null);
-    return this.#dedicated.connection;
   }
 
   info(): TcpInfo | null {
@@ -285,7 +265,7 @@ class SimBulkStream implements BulkStream, Carrier {
   }
 
   #onTcpEvent(event: TcpEvent): void {
-    if (this.#isClosed) return this.#dedicated?.take(event);
+    if (this.#isClosed) return;
     if (event.type === 'writable') return this.#link?.outbound.kick();
     const waits = this.#unread.length > 0 && this.#link === null;
     if (event.type === 'data' && (waits || this.#isBeforeAttach(event.data as Frame))) {

@@ -119,8 +119,7 @@ export interface MigrationReceipt extends PageClasses {
   readonly memory: MemoryPath['dataPath'] | null;
   /**
    * Why dwcp did not copy the VM's shared RAM itself (`memory` is not `direct`); null if it did.
-   * On an unencrypted link it also says whether QEMU had a dedicated connection. If the copy
-   * started over, it says why.
+   * If the copy started over, it says why.
    */
   readonly memoryReason: string | null;
   /**

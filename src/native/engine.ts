@@ -59,8 +59,6 @@ export interface NativeEngine {
   attach(stream: number, link: number): void;
   streamInfo(stream: number): TcpInfo | null;
   setCongestion(stream: number, name: string): void;
-  /** Ends a stream that was not attached, and returns its socket. Null if it is closed already. */
-  releaseStream(stream: number): number | null;
   closeStream(stream: number): void;
   openLink(windowBytes: number, chunkBytes: number, isTcpZeroCopy: boolean): number;
   /**

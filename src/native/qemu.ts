@@ -106,8 +106,6 @@ interface SplitBlocks {
   readonly blockBytesMin: number;
   /** The blocks whose pages are numbered first, whatever their size. */
   readonly leadingRamBlocks: readonly string[];
-  /** As `StreamPathOffer.stagingBytes`, or 0. */
-  readonly stagingBytes: number;
 }
 
 export function openQemuSource(
@@ -123,22 +121,14 @@ export function openQemuSource(
 export interface QemuTargetEvent {
   /**
    * The event types:
-   * - `passThrough`, `dedicated`: the stream comes unchanged, through the link or over the
-   *   connection from `takeConnection`.
+   * - `passThrough`: the stream comes unchanged.
    * - `pages`: QEMU's RAM blocks are found, and can take the pages.
    * - `ramEnded`: `finish` is due once chunk `lastSequence` is written.
    * - `lost`: QEMU is gone before the end of the RAM.
    * - `unplaced`: pages could not be written into QEMU's memory.
    * - `failed`: the source's stream is malformed.
    */
-  readonly type:
-    | 'passThrough'
-    | 'dedicated'
-    | 'pages'
-    | 'ramEnded'
-    | 'lost'
-    | 'unplaced'
-    | 'failed';
+  readonly type: 'passThrough' | 'pages' | 'ramEnded' | 'lost' | 'unplaced' | 'failed';
   readonly message: string;
 }
 
@@ -151,11 +141,6 @@ export interface NativeQemuFeeder {
   finish(): void;
   /** See {@link replaceTargetQemu}. */
   replace(qemuSocketPath: string, pid: number): boolean;
-  /**
-   * Reads the source QEMU's stream from a copy of the socket `fd`, if it comes that way. The pages
-   * of the RAM block that has `ramPages` pages are written straight to `address` in process `pid`.
-   */
-  takeConnection(fd: number, pid: number, address: bigint, ramPages: number): void;
   /**
    * The page digests of the guest's memory, as an unchanged stream gave it to QEMU. A page that was never
    * written has a digest of all ones. Null before the last page, after `close`, and if the stream
@@ -189,15 +174,6 @@ export function replaceTargetQemu(
   pid: number | null,
 ): boolean {
   return callNative(() => target.replace(qemuSocketPath, pid ?? 0));
-}
-
-/** Lets `target` read the stream from the socket `fd`, and write its pages into QEMU's `ram`. */
-export function attachStreamSocket(
-  target: NativeQemuFeeder,
-  fd: number,
-  ram: { readonly pid: number; readonly address: bigint; readonly memoryBytes: number },
-): void {
-  callNative(() => target.takeConnection(fd, ram.pid, ram.address, ram.memoryBytes / 4096));
 }
 
 /** Throws if no QEMU listens at `qemuSocketPath`. */

@@ -1,5 +1,4 @@
 /** Socket and tap calls that Node lacks; see `native/binding/socket_binding.cc`. */
-import type { DedicatedCounters } from '../ports/transport.ts';
 import { addon } from './addon.ts';
 
 export interface SocketAddon {
@@ -7,9 +6,6 @@ export interface SocketAddon {
   sendDescriptor(socket: number, byte: number, fd: number): boolean;
   /** Sends to a Unix datagram socket, and returns whether that worked. */
   sendDatagram(path: string, text: string): boolean;
-  /** Ends the connection for every process that has it open. */
-  shutDownSocket(fd: number): void;
-  socketCounters(fd: number): DedicatedCounters;
   /** Makes a descriptor of `/dev/net/tun` a queue of a tap, and returns the tap's name. Throws on failure. */
   attachTap(fd: number, name: string, isMultiqueue: boolean, hasVnetHeader: boolean): string;
 }

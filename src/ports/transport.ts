@@ -12,7 +12,6 @@ import type { ContentCacheCounters } from './content-cache.ts';
 import type { Region } from './memory.ts';
 import type { BulkRdmaCounters, RdmaPolicy } from './rdma.ts';
 import type { HostPort, RefusedConnections } from './transport/control.ts';
-import type { DedicatedConnection, DedicatedConnections } from './transport/dedicated.ts';
 import type { PipeListener, PipeOptions, PipeReader, PipeWriter } from './transport/pipes.ts';
 import type { SharedStorage } from './transport/storage.ts';
 import type {
@@ -31,7 +30,6 @@ import type {
 } from './transport/transfers.ts';
 
 export type * from './transport/control.ts';
-export type * from './transport/dedicated.ts';
 export type * from './transport/pipes.ts';
 export type * from './transport/storage.ts';
 export type * from './transport/transfers.ts';
@@ -99,8 +97,6 @@ export interface BulkStream {
   setCongestionControl(name: CongestionControl): void;
   /** Ends the handshake. From now on this connection carries data chunks of `link`. */
   attach(link: BulkLink): void;
-  /** Ends the handshake in place of `attach`, and hands the socket over. Null if it is closed. */
-  release(): DedicatedConnection | null;
   /** Kernel's view of the connection, or null once it is closed. */
   info(): TcpInfo | null;
   close(): void;
@@ -176,8 +172,6 @@ export interface BulkKeys {
 /** All bulk transfers to and from one peer, over any number of attached streams. */
 export interface BulkLink {
   readonly peer: string;
-  /** Set by the link's actor while it has a session over unencrypted TCP, and only then. */
-  dedicated?: DedicatedConnections | null;
   /**
    * Chooses whether RDMA queue pairs carry the streams attached from now on. Both sides must pass
    * the same `policy`. A stream without a queue pair falls back to TCP and is counted, or is closed
@@ -256,14 +250,7 @@ export type CodecPolicy =
       readonly baselineBytes?: number;
       /** The lower of the network's rate and the bandwidth limit. Absent if neither is known. */
       readonly wireBytesPerSec?: number;
-      readonly reason?: EncodingReason;
     };
-
-/**
- * Why a link encodes: its network is slow, its mode says so, a migration does not converge, or only
- * because of a bandwidth limit.
- */
-export type EncodingReason = 'network' | 'mode' | 'convergence' | 'limit';
 
 /** See {@link BulkLink.probe}. */
 export interface BandwidthProbe {

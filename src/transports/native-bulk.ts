@@ -12,7 +12,6 @@ import type {
   BulkStreamEvent,
   BulkTransport,
   CongestionControl,
-  DedicatedConnection,
   HostPort,
   RefusedConnections,
   TcpInfo,
@@ -21,7 +20,6 @@ import { BYTE_COMPRESSION_FEATURE, TCP_ZERO_COPY_FEATURE } from '../ports/transp
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
-import { wrapDedicatedSocket } from './dedicated-socket.ts';
 import { lastResolvedAddressOf } from './host-names.ts';
 import { engineEventError } from './native-errors.ts';
 import { checkChunkBytes, type Listener, NativeBulkLink } from './native-link.ts';
@@ -249,11 +247,6 @@ class NativeBulkStream implements BulkStream {
   attach(link: BulkLink): void {
     assert(link instanceof NativeBulkLink, 'a native stream attaches to a native link');
     this.#engine.attach(this.id, link.id);
-  }
-
-  release(): DedicatedConnection | null {
-    const fd = this.#engine.releaseStream(this.id);
-    return fd === null ? null : wrapDedicatedSocket(fd);
   }
 
   info(): TcpInfo | null {

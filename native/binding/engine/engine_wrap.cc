@@ -62,7 +62,6 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::Attach>("attach"),
                       InstanceMethod<&EngineWrap::StreamInfo>("streamInfo"),
                       InstanceMethod<&EngineWrap::SetCongestion>("setCongestion"),
-                      InstanceMethod<&EngineWrap::ReleaseStream>("releaseStream"),
                       InstanceMethod<&EngineWrap::CloseStream>("closeStream"),
                       InstanceMethod<&EngineWrap::OpenLink>("openLink"),
                       InstanceMethod<&EngineWrap::SetKeys>("setKeys"),

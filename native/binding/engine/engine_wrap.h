@@ -23,7 +23,6 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   void Attach(const Napi::CallbackInfo& info);
   Napi::Value StreamInfo(const Napi::CallbackInfo& info);
   void SetCongestion(const Napi::CallbackInfo& info);
-  Napi::Value ReleaseStream(const Napi::CallbackInfo& info);
   void CloseStream(const Napi::CallbackInfo& info);
   Napi::Value OpenLink(const Napi::CallbackInfo& info);
   Napi::Value SetKeys(const Napi::CallbackInfo& info);

@@ -3,11 +3,10 @@
  * stay in the stream here, but are lost with their QEMU as those in its memory are.
  */
 
-import type { ByteReceiver, DedicatedConnection } from '../../../src/ports/transport.ts';
+import type { ByteReceiver } from '../../../src/ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
-import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { SimMemory } from '../memory.ts';
@@ -29,10 +28,6 @@ export class SimFeeder implements MigrationStreamFeeder {
   #source: Socket | null = null;
   /** Null while waiting for a replacement QEMU. */
   #qemu: Socket | null;
-  #dedicated: (Socket & { readonly connection: DedicatedConnection }) | null = null;
-  /** The stream comes over the dedicated connection. */
-  #isDedicated = false;
-  #isQemuLost = false;
   #hasRamEnded = false;
   #isClosed = false;
 
@@ -60,16 +55,8 @@ export class SimFeeder implements MigrationStreamFeeder {
   }
 
   get canFeedReplacement(): boolean {
-    const isKept = (this.acceptsSeparatePages && !this.#isDedicated) || this.#records.length === 0;
+    const isKept = this.acceptsSeparatePages || this.#records.length === 0;
     return !this.#isClosed && isKept && !this.#hasRamEnded;
-  }
-
-  allowDedicatedConnection(): (connection: DedicatedConnection) => void {
-    return (connection) => {
-      const end = this.#guests.sockets.connect(descriptorPath(connection.fd()), 'agent');
-      if (this.#isQemuLost || end === null) return connection.close();
-      this.#dedicated = { ...this.#watch(end), connection };
-    };
   }
 
   sendToSource(bytes: Uint8Array): void {
@@ -83,7 +70,6 @@ export class SimFeeder implements MigrationStreamFeeder {
   }
 
   replace(qemuPath: string): void {
-    this.#dropConnection();
     this.#qemu?.end.close();
     this.#qemu = null;
     if (this.#records.length > 0)
@@ -107,7 +93,6 @@ export class SimFeeder implements MigrationStreamFeeder {
     this.#isClosed = true;
     this.#receiver.close();
     this.#source?.end.close();
-    this.#dedicated?.end.close();
     this.#qemu?.end.close();
   }
 
@@ -138,9 +123,7 @@ export class SimFeeder implements MigrationStreamFeeder {
   }
 
   #read(source: Socket): Frame | null {
-    const dedicated = this.#dedicated?.channel.readRecord() ?? null;
-    this.#isDedicated ||= dedicated !== null;
-    const next = this.#isDedicated ? dedicated : source.channel.readRecord();
+    const next = source.channel.readRecord();
     if (next === null) return null;
     this.#records.push(next);
     this.#hasRamEnded ||= next.type === RECORD.devices || next.type === RECORD.postcopyRun;
@@ -151,13 +134,6 @@ export class SimFeeder implements MigrationStreamFeeder {
     qemu.end.close();
     this.#qemu = null;
     if (!this.canFeedReplacement) return source.end.close();
-    this.#dropConnection();
     this.#options.onLost();
-  }
-
-  #dropConnection(): void {
-    this.#isQemuLost = true;
-    this.#dedicated?.connection.close();
-    this.#dedicated = null;
   }
 }

@@ -1,8 +1,6 @@
 /** The QMP commands of the model, apart from the block layer's. */
 
-import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
-import { descriptorPath } from '../../transport/bulk/dedicated.ts';
 import { refusal } from '../disk/block-node.ts';
 import { type Commands, socketPathOf } from './command.ts';
 import { lockDisks, unlockDisks } from './disk-locks.ts';
@@ -61,13 +59,8 @@ function migrationCommands(qemu: SimQemu): Commands {
     },
     'migrate-set-parameters': (args) => settings.setParameters(args),
     'query-migrate': () => (qemu.sending ?? qemu.receiving)?.info() ?? {},
-    getfd: ({ fdname }) => {
-      if (qemu.receivedFd < 0) throw refusal('No file descriptor supplied via SCM_RIGHTS');
-      qemu.descriptors.set(String(fdname), qemu.receivedFd);
-      qemu.receivedFd = -1;
-    },
     migrate: (args) => {
-      const path = namedDescriptor(qemu, args) ?? socketPathOf(args);
+      const path = socketPathOf(args);
       refuseWhileSending();
       if (qemu.runState === 'inmigrate') {
         throw refusal('Guest is waiting for an incoming migration');
@@ -105,16 +98,6 @@ function migrationCommands(qemu: SimQemu): Commands {
       qemu.receiving.listen();
     },
   };
-}
-
-/** The local socket behind a `uri` of the form `fd:NAME`. The migration uses the name up. */
-function namedDescriptor(qemu: SimQemu, { uri }: QmpArguments): string | null {
-  const name = /^fd:(.+)$/.exec(String(uri))?.[1];
-  if (name === undefined) return null;
-  const fd = qemu.descriptors.get(name);
-  if (fd === undefined) throw refusal(`File descriptor named '${name}' has not been found`);
-  qemu.descriptors.delete(name);
-  return descriptorPath(fd);
 }
 
 /**

@@ -4,7 +4,6 @@
 
 import type { GuestReference } from '../../../src/ports/hypervisor.ts';
 import type { HandoverStorageControl } from '../../../src/ports/storage-handover.ts';
-import type { DedicatedConnection } from '../../../src/ports/transport.ts';
 import type {
   PauseCause,
   QemuProcess,
@@ -50,11 +49,6 @@ export class SimQemuProcess implements QemuProcess {
     }
     this.#connection ??= this.#connect();
     this.#connection.execute(command, args, done);
-  }
-
-  passConnectionFd(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
-    this.qemu.receivedFd = connection.fd();
-    this.execute('getfd', { fdname: name }, done);
   }
 
   onEvent(listener: (event: QmpEvent) => void): () => void {

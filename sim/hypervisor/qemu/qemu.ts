@@ -28,9 +28,6 @@ export class SimQemu extends GuestProcess {
   readonly monitor: Monitor = new Monitor(this);
   readonly settings: MigrationSettings = new MigrationSettings();
   readonly threadThrottle: SimThreadThrottle = new SimThreadThrottle(this);
-  /** The descriptor that came last over the monitor's socket, and those that `getfd` has named. */
-  receivedFd = -1;
-  readonly descriptors: Map<string, number> = new Map();
   /** The latest migration in each direction. */
   sending: Sending | null = null;
   receiving: Receiving | null = null;

@@ -98,7 +98,6 @@ export class LinkSession {
    */
   close(context: LinkContext | null): void {
     if (context !== null) this.established?.streams.stop(context);
-    this.established?.streams.closeDedicatedConnections();
     this.channel.close();
     // Wipe the secret: a closed session authenticates no more streams and derives no more keys.
     this.channel.secret.fill(0);

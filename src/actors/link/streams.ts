@@ -19,9 +19,7 @@ import {
   verifyJoinRequest,
 } from '../../protocols/link/stream-join.ts';
 import type { ActorRef } from '../host/system.ts';
-import { DedicatedConnectionBroker, isDedicatedStreamIndex } from './dedicated.ts';
 import type { LinkContext, StreamJoin } from './messages.ts';
-import { negotiatedRdmaSettings } from './rdma.ts';
 import type { LinksOptions, PeerOptions } from './spawn.ts';
 import {
   acceptedStreamActor,
@@ -61,7 +59,6 @@ export class LinkStreams {
   #streamCountTuner: StreamCountTuner | null;
   #settings: LinkSettings;
   readonly #meter: LaneMeter;
-  readonly #dedicatedConnections: DedicatedConnectionBroker;
   #lastLaneNumber = 0;
   /** Whether we have already warned that the kernel lacks the congestion control algorithm. */
   #hasWarnedOfCongestionControl = false;
@@ -71,20 +68,10 @@ export class LinkStreams {
     this.#meter = new LaneMeter(nowUs);
     this.#settings = options.settings;
     this.#streamCountTuner = streamCountTunerFor(options.settings);
-    const { links, peer, key } = options;
-    this.#dedicatedConnections = new DedicatedConnectionBroker({
-      nodeId: links.nodeId,
-      peer: peer.id,
-      key,
-      dial: () => links.bulk.dial(this.#dialOptions()),
-      randomBytes: (count) => links.random.bytes(count),
-    });
   }
 
   start(context: LinkContext): void {
-    const { isDialler, links, peer, bulk, agreement } = this.#options;
-    const isTcp = negotiatedRdmaSettings(links.rdma ?? null, peer.id, agreement).policy === 'off';
-    bulk.dedicated = isTcp && bulk.counters().keyBits === 0 ? this.#dedicatedConnections : null;
+    const { isDialler } = this.#options;
     for (let index = 0; isDialler && index < this.#settings.streams.start; index += 1)
       this.#dial(index, context);
   }
@@ -106,11 +93,8 @@ export class LinkStreams {
     const outcome = verifyJoinRequest(key, peer.id, challenge, message);
     if (!outcome.ok) return inbox.stream.close();
     const { nonce, streamIndex } = outcome.value;
-    const answer = encodeJoinAccept(key, challenge, nonce);
-    if (isDedicatedStreamIndex(streamIndex))
-      return this.#dedicatedConnections.accept(streamIndex, inbox.stream, answer);
     if (isDialler || this.#lanes.size >= STREAMS_MAX) return inbox.stream.close();
-    inbox.stream.sendJoin(answer);
+    inbox.stream.sendJoin(encodeJoinAccept(key, challenge, nonce));
     const { congestionControl } = this.#settings;
     const options = { ...this.#commonStreamOptions(context), inbox, congestionControl };
     this.#registerLane(context.spawn(acceptedStreamActor(options)), streamIndex, context);
@@ -143,12 +127,6 @@ export class LinkStreams {
 
   stop(context: LinkContext): void {
     for (const { ref } of this.#lanes.values()) context.stop(ref as ActorRef<never>);
-  }
-
-  closeDedicatedConnections(): void {
-    const { bulk } = this.#options;
-    if (bulk.dedicated === this.#dedicatedConnections) bulk.dedicated = null;
-    this.#dedicatedConnections.close();
   }
 
   /**

@@ -46,7 +46,7 @@ export function buildOutgoingOptions(
   options: SourceSessionOptions,
   parameters: MigrationParameters,
 ): Omit<OutgoingOptions, 'link' | 'endpoint' | 'digestKey' | 'onWritten' | 'onFailure'> {
-  const { asked, maxBandwidth } = options;
+  const { asked } = options;
   const { transferId, epoch, migrationId, maxDowntimeMs, memoryBytes, disks = [] } = parameters;
   return {
     transferId,
@@ -54,7 +54,6 @@ export function buildOutgoingOptions(
     migrationId,
     maxDowntimeMs,
     maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? maxDowntimeMs,
-    maxBandwidth,
     memoryBytes,
     disks,
     mayThrottle: (asked?.throttlePercentMax ?? 0) > 0,

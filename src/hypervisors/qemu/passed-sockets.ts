@@ -116,7 +116,7 @@ export class SocketPassingQmp {
 
 function passSocket(qmp: Qmp, socket: Socket | Server): Promise<unknown> {
   socket.on('error', () => {});
-  return qmp.passConnectionFd(PASSED_FD_NAME, { fd: () => descriptorOf(socket) });
+  return qmp.passDescriptor(PASSED_FD_NAME, descriptorOf(socket));
 }
 
 /** If QEMU refuses the command, it must close the descriptor, or the other end would wait for it. */

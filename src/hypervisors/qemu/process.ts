@@ -4,7 +4,6 @@
 
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { HandoverStorageControl } from '../../ports/storage-handover.ts';
-import type { DedicatedConnection } from '../../ports/transport.ts';
 import type {
   PauseCause,
   QemuProcess,
@@ -106,10 +105,6 @@ export class RealQemuProcess implements QemuProcess {
       },
       (error: unknown) => done(failed(toDwcpError(error))),
     );
-  }
-
-  passConnectionFd(name: string, connection: DedicatedConnection, done: Completion<unknown>): void {
-    completeFromPromise(async () => (await this.qmp()).passConnectionFd(name, connection), done);
   }
 
   onEvent(listener: (event: QmpEvent) => void): () => void {

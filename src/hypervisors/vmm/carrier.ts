@@ -1,9 +1,9 @@
 /**
- * A carrier transports QEMU's migration stream to the destination. This file has the carriers that
- * leave the stream unparsed, and the stream's flow control windows.
+ * A carrier transports QEMU's migration stream to the destination. This file has the carrier that
+ * leaves the stream unparsed, and the stream's flow control windows.
  */
 
-import type { ByteSendEvent, DedicatedConnection } from '../../ports/transport.ts';
+import type { ByteSendEvent } from '../../ports/transport.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 
 /**
@@ -36,36 +36,11 @@ export function passThroughCarrier(
   };
   const sender = link.sendBytes({ transferId, epoch, listenPath, windowBytes }, onEvent);
   return {
-    ...unbufferedFlowControl(defer),
+    // Nothing is buffered, so there is no backlog to wait for: a full window blocks QEMU's writes.
+    drain: defer,
+    readToEnd: () => {},
     counters: () => ({ ...sender.counters(), pages: null, waitingBytes: 0 }),
     writeReturn: (bytes) => sender.writeReturn(bytes),
     close: () => sender.close(),
   };
-}
-
-/** Creates a carrier for a stream that QEMU writes to `connection` by itself. */
-export function dedicatedConnectionCarrier(
-  connection: DedicatedConnection,
-  defer: (run: () => void) => void,
-): MigrationStreamCarrier {
-  return {
-    ...unbufferedFlowControl(defer),
-    counters: () => {
-      const { ackedBytes } = connection.counters();
-      return { pages: null, wireBytes: ackedBytes, ackedBytes, waitingBytes: 0 };
-    },
-    // Without post-copy, the source QEMU needs no reply.
-    writeReturn: () => {},
-    close: () => connection.close(),
-  };
-}
-
-/**
- * The stream is not buffered, so there is never a backlog to wait for: when the flow control window
- * is full, QEMU's writes block.
- */
-function unbufferedFlowControl(
-  defer: (run: () => void) => void,
-): Omit<MigrationStreamCarrier, 'counters' | 'writeReturn' | 'close'> {
-  return { drain: defer, readToEnd: () => {} };
 }

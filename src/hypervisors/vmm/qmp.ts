@@ -5,7 +5,6 @@
  */
 import { connect, type Socket } from 'node:net';
 import { sockets } from '../../native.ts';
-import type { DedicatedConnection } from '../../ports/transport.ts';
 import type { QmpEvent } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
@@ -137,14 +136,13 @@ export class Qmp {
   }
 
   /**
-   * Gives QEMU a copy of the connection's socket. The descriptor travels with a space between two
+   * Gives QEMU a copy of `fd`. The descriptor travels with a space between two
    * commands, and QEMU keeps it for the `getfd` that follows.
    */
-  passConnectionFd(fdname: string, connection: Pick<DedicatedConnection, 'fd'>): Promise<unknown> {
+  passDescriptor(fdname: string, fd: number): Promise<unknown> {
     const { socket } = this;
     const isSent =
-      socket.writableLength === 0 &&
-      sockets.sendDescriptor(descriptorOf(socket), SPACE_BYTE, connection.fd());
+      socket.writableLength === 0 && sockets.sendDescriptor(descriptorOf(socket), SPACE_BYTE, fd);
     if (!isSent) return Promise.reject(socketPassingError(this.path));
     return toPromise((done) => this.execute('getfd', { fdname }, done));
   }

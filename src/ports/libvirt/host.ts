@@ -26,7 +26,7 @@ import type { XmlElement } from './xml.ts';
 /** A domain's QEMU, as far as libvirtd lets the agent reach it. */
 export type DomainQemu = Omit<
   QemuProcess,
-  'storage' | 'passConnectionFd' | 'logTail' | 'pauseCause' | 'recordPauseCause'
+  'storage' | 'logTail' | 'pauseCause' | 'recordPauseCause'
 >;
 
 export interface LibvirtDriverHost {

@@ -46,8 +46,6 @@ export interface CarrierOptions extends TransferIdentity {
   /** As `RamDigestsWithCoverage.blocks`. The destination's digests then cover the same blocks. */
   readonly ramBlocks?: readonly string[] | undefined;
   readonly rescan?: RamRescan | undefined;
-  /** The size of the buffer in which an old destination collects the pages. Default 0, for none. */
-  readonly stagingBytes?: number;
   readonly windowBytes?: number;
   /**
    * Called when QEMU has written its whole stream. Never called if the stream is forwarded

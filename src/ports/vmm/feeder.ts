@@ -2,7 +2,7 @@
 
 import type { IncomingOptions } from '../hypervisor.ts';
 import type { DigestTable } from '../memory.ts';
-import type { ByteReceiveEvent, DedicatedConnection } from '../transport.ts';
+import type { ByteReceiveEvent } from '../transport.ts';
 
 export interface QemuFeederOptions {
   readonly incoming: IncomingOptions;
@@ -21,11 +21,6 @@ export interface MigrationStreamFeeder {
   readonly canFeedReplacement: boolean;
   /** Part of the stream may be lost with QEMU, so that only a new stream can replace it. */
   readonly hasBegun?: boolean;
-  /**
-   * Prepares to read the stream from a dedicated connection instead, if the source sends it that
-   * way. Returns the function that takes the connection, or null if this host cannot do that.
-   */
-  allowDedicatedConnection?(): ((connection: DedicatedConnection) => void) | null;
   /** Sends the destination QEMU's replies (its return path) to the source. */
   sendToSource(bytes: Uint8Array): void;
   /** Directs the stream to a replacement QEMU. Throws if none listens, or the stream has begun. */

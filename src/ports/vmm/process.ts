@@ -6,7 +6,6 @@
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { GuestReference } from '../hypervisor.ts';
 import type { HandoverStorageControl } from '../storage-handover.ts';
-import type { DedicatedConnection } from '../transport.ts';
 
 export type QmpArguments = Readonly<Record<string, unknown>>;
 
@@ -52,8 +51,6 @@ export interface QemuProcess {
    * QEMU refused the command. After any other error the command may still run.
    */
   execute(command: string, args: QmpArguments, done: Completion<unknown>): void;
-  /** Gives QEMU a copy of the connection's socket under `name` (`getfd`), in place of an earlier one. */
-  passConnectionFd(name: string, connection: DedicatedConnection, done: Completion<unknown>): void;
   /**
    * Subscribes to QMP events, and returns a function that unsubscribes. Events that occur while QMP
    * is disconnected are lost.

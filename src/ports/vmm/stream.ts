@@ -8,8 +8,6 @@ import type { Completion } from '../../util/errors.ts';
 export interface StreamSourceOptions {
   /** Both ends get ready for post-copy; default false. */
   readonly mayPostcopy?: boolean;
-  /** The link's current bandwidth limit in bytes per second. 0 or absent is unlimited. */
-  readonly maxBandwidth?: () => number;
   /** Why the previous attempt at this migration failed with `StartOverError`, if it did. */
   readonly startOverReason?: string;
   /**

@@ -4,7 +4,7 @@
  * chunk's codec (`native/codec/chooser.h`).
  */
 import type { LinkMode } from '../../ports/link-mode.ts';
-import type { CodecPolicy, EncodingReason } from '../../ports/transport.ts';
+import type { CodecPolicy } from '../../ports/transport.ts';
 
 /** Both are in bytes per second, and 0 is unlimited. */
 export interface LinkBandwidthLimit {
@@ -36,13 +36,12 @@ export function isSlowerThanEncoder(bytesPerSec: number): boolean {
 }
 
 export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
-  const reason = reasonToEncode(facts);
-  if (reason === null) return { kind: 'raw' };
+  if (!shouldEncode(facts)) return { kind: 'raw' };
   const wireRate = Math.min(
     facts.networkBytesPerSec ?? Infinity,
     facts.limitBytesPerSec || Infinity,
   );
-  return { kind: 'adaptive', reason, ...(wireRate < Infinity && { wireBytesPerSec: wireRate }) };
+  return { kind: 'adaptive', ...(wireRate < Infinity && { wireBytesPerSec: wireRate }) };
 }
 
 /**
@@ -57,14 +56,12 @@ export function isBandwidthProbeUseful({
   return mode === 'datacenter' && !isModePinned && !isLimitBelowEncoderRate(limitBytesPerSec);
 }
 
-function reasonToEncode(facts: EncodingFacts): EncodingReason | null {
+function shouldEncode(facts: EncodingFacts): boolean {
   const { mode, networkBytesPerSec: network } = facts;
-  if (facts.isEncodingForced) return 'convergence';
-  if (mode === 'internet') return 'mode';
-  if (mode === 'datacenter' && facts.isModePinned) return null;
-  if (network === null && mode === 'hybrid') return 'mode';
-  if (network !== null && isSlowerThanEncoder(network)) return 'network';
-  return isLimitBelowEncoderRate(facts.limitBytesPerSec) ? 'limit' : null;
+  if (facts.isEncodingForced || mode === 'internet') return true;
+  if (mode === 'datacenter' && facts.isModePinned) return false;
+  const isNetworkSlow = network === null ? mode === 'hybrid' : isSlowerThanEncoder(network);
+  return isNetworkSlow || isLimitBelowEncoderRate(facts.limitBytesPerSec);
 }
 
 function isLimitBelowEncoderRate(limitBytesPerSec: number): boolean {

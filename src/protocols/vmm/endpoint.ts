@@ -1,5 +1,5 @@
 /**
- * A destination QEMU's answer to its source: how memory may be sent. Older releases use the same
+ * A destination QEMU's answer to its source: how memory may be sent. Release 0.3.0 uses the same
  * wire keys, so they must not change.
  */
 import type { IncomingEndpoint } from '../../ports/hypervisor.ts';
@@ -30,15 +30,8 @@ export interface StreamPathOffer {
   readonly path: 'stream';
   /** The pages may be sent separately from the stream. Otherwise it must be sent unparsed. */
   readonly takesPages: boolean;
-  /** An earlier release takes pages into a buffer of this size instead. */
-  readonly stagingBytes?: number;
-  /**
-   * Why the destination chose QEMU's migration stream over a direct copy of the RAM. Null if it
-   * runs an earlier release.
-   */
+  /** Why the destination chose QEMU's migration stream over a direct copy of the RAM, if it says. */
   readonly reason: string | null;
-  /** Admits a dedicated connection for the stream. Absent if the destination takes none. */
-  readonly ticket?: number;
 }
 
 const REASON_LENGTH_MAX = 200;
@@ -53,12 +46,11 @@ export function encodeQemuEndpoint({ memory, keptDisks }: QemuEndpoint): Incomin
     const flags = { ...(holdsPages ? { holdsPages } : {}), ...(isStarting ? { isStarting } : {}) };
     return { keptDisks, memory: 'direct', isEmpty, ...flags };
   }
-  const { takesPages, reason, ticket } = memory;
+  const { takesPages, reason } = memory;
   return {
     keptDisks,
     ...(takesPages ? { takesPages } : {}),
     ...(reason === null ? {} : { reason }),
-    ...(ticket === undefined ? {} : { ticket }),
   };
 }
 
@@ -67,7 +59,7 @@ export function encodeQemuEndpoint({ memory, keptDisks }: QemuEndpoint): Incomin
  * which always means the slower and safe choice.
  */
 export function decodeQemuEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
-  const { memory, isEmpty, holdsPages, takesPages, stagingBytes, reason, ticket } = endpoint;
+  const { memory, isEmpty, holdsPages, takesPages, reason } = endpoint;
   const keptDisks = stringPropertiesOf(endpoint['keptDisks']);
   if (memory === 'direct') {
     const offer = { isEmpty: isEmpty === true, holdsPages: holdsPages === true };
@@ -75,9 +67,7 @@ export function decodeQemuEndpoint(endpoint: IncomingEndpoint): QemuEndpoint {
   }
   const offer = {
     takesPages: takesPages === true,
-    ...(Number.isSafeInteger(stagingBytes) ? { stagingBytes: Number(stagingBytes) } : {}),
     reason: typeof reason === 'string' && isShortPrintableAscii(reason) ? reason : null,
-    ...(typeof ticket === 'number' && ticket === ticket >>> 0 ? { ticket } : {}),
   };
   return { memory: { path: 'stream', ...offer }, keptDisks };
 }

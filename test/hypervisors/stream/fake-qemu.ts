@@ -89,9 +89,9 @@ export class Loader {
     return new Map([...this.blocks].map(([name, region]) => [name, read(region)]));
   }
 
-  addBlock(name: string, sizeBytes: number): NativeRegion {
-    const region = this.blocks.get(name) ?? createRegion({ name: 'ram', sizeBytes });
-    if (this.#oldByte !== 0 && !this.blocks.has(name))
+  #addBlock(name: string, sizeBytes: number): NativeRegion {
+    const region = createRegion({ name: 'ram', sizeBytes });
+    if (this.#oldByte !== 0)
       writeSync(region.fd, Buffer.alloc(sizeBytes, this.#oldByte), 0, sizeBytes, 0);
     this.blocks.set(name, region);
     return region;
@@ -115,7 +115,7 @@ export class Loader {
     while (!this.bytes.includes(RAM_START)) yield;
     this.#at = this.bytes.indexOf(RAM_START) + RAM_START.length;
     for (let left = (yield* this.#word()) - RAM_SIZE; left > 0; ) {
-      left -= this.addBlock(yield* this.#text(), yield* this.#word()).sizeBytes;
+      left -= this.#addBlock(yield* this.#text(), yield* this.#word()).sizeBytes;
     }
     let block = '';
     for (let type = 1; ; ) {

@@ -3,31 +3,20 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { EventEmitter, once } from 'node:events';
-import { closeSync, existsSync, writeSync } from 'node:fs';
-import { Socket } from 'node:net';
+import { existsSync, writeSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import fc from 'fast-check';
-import { createPageSet, createRegion, digestPages, socketPair } from '../../../src/native.ts';
+import { createPageSet, createRegion, digestPages } from '../../../src/native.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
 import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { pagesTransferId } from '../../../src/protocols/vmm/transfer-ids.ts';
-import { wrapDedicatedSocket } from '../../../src/transports/dedicated-socket.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
 import { changed, hiddenChanges } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
 import { dial, NO_BYTES, openFeeder, TRANSFER } from './ends.ts';
-import {
-  DEVICES,
-  headOf,
-  Loader,
-  record,
-  startFakeQemu,
-  streamOf,
-  text,
-  word,
-} from './fake-qemu.ts';
+import { DEVICES, headOf, record, startFakeQemu, streamOf, text, word } from './fake-qemu.ts';
 
 const [FED, LATE] = [randomBytes(PAGE_BYTES), randomBytes(PAGE_BYTES)];
 
@@ -192,62 +181,3 @@ for (const [what, stream] of Object.entries({
     assert.equal(await passWhole(t, stream), undefined);
   });
 }
-
-const PAGES = 331;
-const BLOCKS = { ram: PAGES, rom: 1 };
-
-/** Sends `stream` over a dedicated connection, to a destination whose RAM is full of old data. */
-async function overConnection(t: TestContext, stream: Buffer) {
-  const qemu = startFakeQemu(t, { oldByte: 0xee });
-  const ram = qemu.loader.addBlock('ram', PAGES * PAGE_BYTES);
-  const { feeder, events } = openFeeder(t, qemu, PAGES, NO_BYTES);
-  const [near, far] = socketPair();
-  const take = feeder.allowDedicatedConnection() ?? assert.fail('the RAM was not found');
-  take(wrapDedicatedSocket(near));
-  closeSync(near);
-  const source = new Socket({ fd: far }).on('error', () => {});
-  t.after(() => source.destroy());
-  source.write(stream);
-  const { loader } = qemu;
-  await until(() => loader.bytes.includes(DEVICES) || events.length > 0, 'the stream has ended');
-  return { ram, feeder, events, loader };
-}
-
-test('on a dedicated connection, the last version of each page is written to RAM, and QEMU gets all other records', async (t) => {
-  const records: Buffer[] = [];
-  const rom = record('rom', 0, randomBytes(PAGE_BYTES));
-  // Three passes give every order of data and zeros. Many pages are split across two reads.
-  for (let page = 0; page < PAGES; page += 1) {
-    for (const pass of [1, 2, 4]) {
-      records.push(record('ram', page, (page & pass) === 0 ? undefined : randomBytes(PAGE_BYTES)));
-    }
-    if (page === 100) records.push(rom);
-  }
-  const stream = streamOf(BLOCKS, records);
-  const { ram, feeder, events, loader } = await overConnection(t, stream);
-  assert.deepEqual(events, []);
-  assert.ok(
-    loader
-      .ram()
-      .get('ram')
-      ?.equals(new Loader(t).push(stream).ram().get('ram') ?? FED),
-  );
-  assert.ok(loader.bytes.equals(streamOf(BLOCKS, [rom])));
-  const digests = Buffer.from(digestPages(ram, 0, PAGES, DIGEST_KEY));
-  assert.deepEqual(Buffer.from(expandDigests(feeder.fedPageDigests()?.(0, PAGES) ?? [])), digests);
-  assert.equal(feeder.canFeedReplacement, false);
-});
-
-test('on a dedicated connection, a page outside the RAM fails the stream before QEMU gets the device state', async (t) => {
-  const stream = streamOf(BLOCKS, [record('ram', 0), record('ram', PAGES)]);
-  const { events, loader } = await overConnection(t, stream);
-  assert.match(events.join(), /a page is outside every RAM block/);
-  assert.ok(!loader.bytes.includes(DEVICES));
-});
-
-test('on a dedicated connection, a stream whose first page cannot be parsed is forwarded unchanged', async (t) => {
-  const stream = streamOf(BLOCKS, [word(0x800), record('ram', 0, FED)]);
-  const { events, loader } = await overConnection(t, stream);
-  assert.deepEqual(events, []);
-  assert.ok(loader.bytes.equals(stream));
-});

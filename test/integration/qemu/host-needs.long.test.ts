@@ -107,7 +107,7 @@ test('a QEMU started as an unprivileged user keeps that user, its groups and its
   for (const { warnings } of [checked, first]) {
     assert.match(String(warnings), /without -D .*without -trace .*lacks elevateprivileges=deny/);
   }
-  assert.match(first.memoryReason ?? '', /over a dedicated connection$/);
+  assert.deepEqual([first.memory, first.verified], ['stream', true]);
   await arrived('b');
   const hurried = { maxDowntimeMs: 1, maxBandwidth: 2_000_000, allowPostcopy: true };
   // A starved guest may converge without post-copy, but QEMU needs its userfaultfd either way.
@@ -135,9 +135,7 @@ test('a QEMU in a chroot migrates with its local disk there and back, with an ag
   await adopt('jailed', [...confined, `${drive},auto-read-only=off`]);
   await on('a').checkMove('jailed', { to: 'b', disks: 'auto' });
   assert.ok(!fs.existsSync(cluster.host('b').file('jail')));
-  // A bandwidth limit rules out a dedicated connection.
-  const limited = { to: 'b', disks: 'auto', maxBandwidth: 500_000_000 } as const;
-  assert.equal((await migrate('a', 'jailed', limited)).memory, 'stream');
+  assert.equal((await migrate('a', 'jailed', { to: 'b', disks: 'auto' })).memory, 'stream');
   process.kill(cluster.pid('b'), 'SIGKILL');
   await cluster.waitForExit('b');
   await cluster.restart('b');

@@ -95,10 +95,6 @@ test("an emulated VM with virtio-mem takes dwcp's pipeline, which finds missed w
       );
       const receipt = await hosts.a.migrate('vm', { to: 'b', maxDowntimeMs: 30_000 }, () => {});
       assert.deepEqual([receipt.verified, receipt.comparedPages], [true, PAGES]);
-      assert.match(
-        receipt.memoryReason ?? '',
-        /no dedicated connection, because this QEMU misses writes/,
-      );
       assert.ok(receipt.zeroPages > 0, 'dwcp sent the pages');
       await countsOn(hosts.watch, 2);
     },

@@ -91,13 +91,8 @@ test("with the direct-memory and encoding-v3 feature flags off, a VM migrates th
     assert.match(receipt.memoryReason ?? '', /direct-memory/);
   }));
 
-/** QEMU then writes its stream to a dedicated connection. */
-function overTrustedNetwork(work: Parameters<typeof withHosts>[0]): Promise<void> {
-  return withHosts(work, 'datacenter', 2000, 'off');
-}
-
 test("RAM sent in QEMU's unmodified stream is verified before the resume if the downtime limit allows, else afterwards", () =>
-  overTrustedNetwork(async (hosts) => {
+  withHosts(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
     await start(hosts, [...MACHINE, ...unshared, ...COUNTER]);
     for (const [from, to, maxDowntimeMs, isBefore] of [
@@ -105,9 +100,9 @@ test("RAM sent in QEMU's unmodified stream is verified before the resume if the 
       [hosts.b, 'a', 250, false],
     ] as const) {
       const reports: string[] = [];
-      const receipt = await from.migrate('vm', { to, maxDowntimeMs }, (now) =>
-        reports.push(now.reason),
-      );
+      // With post-copy allowed, the stream is not parsed.
+      const options = { to, maxDowntimeMs, allowPostcopy: true };
+      const receipt = await from.migrate('vm', options, (now) => reports.push(now.reason));
       assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
       assert.equal(reports.includes('verifying memory before the VM resumes'), isBefore);
       await countsOn(hosts.watch, 10);

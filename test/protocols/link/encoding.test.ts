@@ -14,39 +14,39 @@ const FRESH: EncodingFacts = {
   isEncodingForced: false,
 };
 
-/** `raw`, or the reason to encode and the wire's rate in MB/s. */
+/** `raw`, or the wire's rate in MB/s. */
 function chosen(facts: Partial<EncodingFacts>): string {
   const policy = chooseEncoding({ ...FRESH, ...facts });
   if (policy.kind !== 'adaptive') return policy.kind;
-  const { reason, wireBytesPerSec: wire } = policy;
-  return `${reason} at ${wire === undefined ? 'any rate' : wire / 1e6}`;
+  const { wireBytesPerSec: wire } = policy;
+  return `encoded at ${wire === undefined ? 'any rate' : wire / 1e6}`;
 }
 
 test('pages are encoded instead of sent raw if the network or a bandwidth limit is slower than encoding', () => {
   assert.equal(chosen({}), 'raw');
   assert.equal(chosen({ networkBytesPerSec: 1180e6 }), 'raw');
-  assert.equal(chosen({ networkBytesPerSec: 118e6 }), 'network at 118');
+  assert.equal(chosen({ networkBytesPerSec: 118e6 }), 'encoded at 118');
   assert.equal(chosen({ limitBytesPerSec: 500e6 }), 'raw');
-  assert.equal(chosen({ limitBytesPerSec: 30e6 }), 'limit at 30');
-  assert.equal(chosen({ networkBytesPerSec: 1180e6, limitBytesPerSec: 30e6 }), 'limit at 30');
-  assert.equal(chosen({ networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 }), 'network at 30');
-  assert.equal(chosen({ networkBytesPerSec: 12e6, limitBytesPerSec: 30e6 }), 'network at 12');
+  assert.equal(chosen({ limitBytesPerSec: 30e6 }), 'encoded at 30');
+  assert.equal(chosen({ networkBytesPerSec: 1180e6, limitBytesPerSec: 30e6 }), 'encoded at 30');
+  assert.equal(chosen({ networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 }), 'encoded at 30');
+  assert.equal(chosen({ networkBytesPerSec: 12e6, limitBytesPerSec: 30e6 }), 'encoded at 12');
 });
 
 test('a link in hybrid mode encodes pages until a high network rate has been measured', () => {
   for (const isPinned of [false, true]) {
     const hybrid = { mode: 'hybrid', isModePinned: isPinned } as const;
-    assert.equal(chosen(hybrid), 'mode at any rate');
-    assert.equal(chosen({ ...hybrid, networkBytesPerSec: 300e6 }), 'network at 300');
+    assert.equal(chosen(hybrid), 'encoded at any rate');
+    assert.equal(chosen({ ...hybrid, networkBytesPerSec: 300e6 }), 'encoded at 300');
     assert.equal(chosen({ ...hybrid, networkBytesPerSec: 1180e6 }), 'raw');
   }
 });
 
 test('an internet link always encodes pages, and a pinned datacenter link only to help convergence', () => {
-  assert.equal(chosen({ mode: 'internet', networkBytesPerSec: 1180e6 }), 'mode at 1180');
+  assert.equal(chosen({ mode: 'internet', networkBytesPerSec: 1180e6 }), 'encoded at 1180');
   const pinned = { isModePinned: true, networkBytesPerSec: 118e6, limitBytesPerSec: 30e6 };
   assert.equal(chosen(pinned), 'raw');
-  assert.equal(chosen({ ...pinned, isEncodingForced: true }), 'convergence at 30');
+  assert.equal(chosen({ ...pinned, isEncodingForced: true }), 'encoded at 30');
 });
 
 test('the network is probed only if its rate could change whether pages are encoded', () => {

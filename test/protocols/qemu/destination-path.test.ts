@@ -9,13 +9,11 @@ test('the destination chooses the fastest data path that both sides support', ()
     const dataPathOptions = {
       isDirectOffered: true,
       mayPostcopy: false,
-      hasDigestKey: true,
       ...changes,
     };
     const abilities = { hasSharedRam: true, ...changes };
     return chooseDestinationDataPath(dataPathOptions, abilities).kind;
   };
-  assert.equal(choose({ hasDigestKey: false }), 'direct');
   assert.equal(choose({ mayPostcopy: true }), 'stream');
   assert.equal(choose({ hasSharedRam: false }), 'stream');
   assert.equal(choose({ isDirectOffered: false }), 'stream');

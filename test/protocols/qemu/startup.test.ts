@@ -7,7 +7,7 @@ import {
 } from '../../../src/protocols/qemu/destination/startup.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
-const dataPathOptions = { isDirectOffered: true, mayPostcopy: false, hasDigestKey: true };
+const dataPathOptions = { isDirectOffered: true, mayPostcopy: false };
 const PREPARES = ['launch', 'configure'];
 const WAITS = ['connectNetworks', 'waiting'];
 

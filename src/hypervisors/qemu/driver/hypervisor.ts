@@ -110,14 +110,14 @@ export class QemuHypervisor implements Hypervisor {
     done: Completion<IncomingQemu>,
   ): void {
     const { launcher, clock } = this.#dependencies;
-    const { former, mayPostcopy = false, digestKey, onStarted } = options;
+    const { former, mayPostcopy = false, onStarted } = options;
     // Reserve RAM before the QEMU of an earlier attempt is killed. The reservation takes over that
     // QEMU's RAM with the pages already received, which would otherwise be freed with the process.
     const reserved = attempt(() => launcher.reserve(options));
     if (!reserved.ok) return launcher.defer(() => done(reserved));
     const slot = reserved.value;
     const { isDirectOffered, mayFillRamBeforeLaunch } = slot;
-    const dataPathOptions = { isDirectOffered, mayPostcopy, hasDigestKey: digestKey !== null };
+    const dataPathOptions = { isDirectOffered, mayPostcopy };
     const dependencies = { clock, launcher, slot, dataPathOptions, options };
     const needsQemuAtOnce = former !== undefined || hasDisks || onStarted === undefined;
     if (

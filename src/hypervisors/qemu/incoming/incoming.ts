@@ -98,7 +98,6 @@ export class QemuIncoming implements IncomingQemu {
     this.#transfers = new IncomingTransfers({
       slot,
       path,
-      dataPathOptions: dependencies.dataPathOptions,
       incoming: options,
       qemuSocketPath: qemu?.streamPath ?? null,
       onEvent: (event) => this.#onReceiveEvent(event),

@@ -6,15 +6,10 @@
 import type { IncomingEndpoint, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { Digests, DigestTable } from '../../../ports/memory.ts';
 import type { DestinationSlot, DiskDeduplicationOffer } from '../../../ports/qemu/launch.ts';
-import type { ExpectedConnection } from '../../../ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
-import {
-  acceptsDedicatedConnection,
-  type DataPathOptions,
-  type DestinationDataPath,
-} from '../../../protocols/qemu/destination/data-path.ts';
+import type { DestinationDataPath } from '../../../protocols/qemu/destination/data-path.ts';
 import { encodeQemuEndpoint, type QemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -26,7 +21,6 @@ export interface TransferDependencies extends Omit<QemuFeederOptions, 'qemuSocke
   readonly qemuSocketPath: string | null;
   readonly slot: DestinationSlot;
   readonly path: DestinationDataPath;
-  readonly dataPathOptions: DataPathOptions;
 }
 
 export class IncomingTransfers {
@@ -40,7 +34,6 @@ export class IncomingTransfers {
    */
   readonly #arrivingMemory: ArrivingMemory | null;
   readonly #sharedDisksOffer: DiskDeduplicationOffer;
-  readonly #dedicatedConnection: ExpectedConnection | null;
   #hasSavedDigests = false;
   /**
    * The page digests saved by `savePageDigests` for verification after the VM resumes. Freed once
@@ -69,19 +62,10 @@ export class IncomingTransfers {
       throw error;
     }
     this.#sharedDisksOffer = sharedDisksOffer;
-    this.#dedicatedConnection = acceptsDedicatedConnection(path, dependencies.dataPathOptions)
-      ? this.#expectDedicatedConnection()
-      : null;
     this.endpoint = encodeQemuEndpoint({
       memory: this.#buildMemoryOffer(dependencies),
       keptDisks: sharedDisksOffer.secrets,
     });
-  }
-
-  #expectDedicatedConnection(): ExpectedConnection | null {
-    const { dedicated = null } = this.#options.link;
-    const acceptConnection = dedicated && this.feeder.allowDedicatedConnection?.();
-    return acceptConnection ? dedicated.expect(acceptConnection) : null;
   }
 
   #buildMemoryOffer({
@@ -98,14 +82,7 @@ export class IncomingTransfers {
         isStarting: qemuSocketPath === null,
       };
     }
-    const ticket =
-      this.#dedicatedConnection === null ? {} : { ticket: this.#dedicatedConnection.ticket };
-    return {
-      path: 'stream',
-      takesPages: this.feeder.acceptsSeparatePages === true,
-      reason,
-      ...ticket,
-    };
+    return { path: 'stream', takesPages: this.feeder.acceptsSeparatePages === true, reason };
   }
 
   /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */
@@ -162,7 +139,6 @@ export class IncomingTransfers {
 
   close(): void {
     this.feeder.close();
-    this.#dedicatedConnection?.close();
     this.#arrivingMemory?.close();
     this.#ramDigests?.close();
     this.#sharedDisksOffer.close();

@@ -4,7 +4,6 @@
  */
 
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
-import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { RamDigestsWithCoverage, TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
@@ -16,10 +15,7 @@ import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { needsSwitchoverAck, UNLIMITED_DOWNTIME_MS } from '../../../protocols/vmm/settings.ts';
 import {
   chooseDataPath,
-  type DataPath,
   type DataPathFacts,
-  type PreparedDestinationFacts,
-  stagingBytesFor,
   waitsForSwitchoverAck,
 } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart } from '../../../protocols/vmm/source/nesting.ts';
@@ -34,7 +30,6 @@ import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { call, runSteps, type Steps, startCall } from '../../../util/steps.ts';
 import { refuseUndetectableMissedWrites } from '../../vmm/missed-writes.ts';
 import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
-import { linkEncodingState, openDedicatedConnection } from './dedicated.ts';
 import { DirectOutgoing } from './direct.ts';
 import type { SourceDependencies, SourceVm } from './runner.ts';
 import { StreamOutgoing } from './stream.ts';
@@ -114,56 +109,24 @@ function* openStream(
     vm.description.machine['machine'] ?? '',
     vm.inspector.commandLine(),
   );
-  const prepared = {
-    offer,
-    ...linkEncodingState(options),
-    isPlainTcp: Boolean(options.link.dedicated),
-    isBenchmarkBaseline: options.profile === 'v1',
-    copiesDisks: hasDisks,
-    needsRescan: digests.rescan !== undefined,
-    stagingBytes: stagingBytesFor(offer, options.digestKey),
-    awaitsSwitchover,
-    previousFailure:
-      startOverReason === undefined ? null : `the copy started over, because ${startOverReason}`,
-  };
-  const { path, connection } = yield* openRoute(context, {
+  const path = chooseDataPath({
     ...inspectedSource,
     mayPostcopy,
-    prepared,
+    prepared: { offer, startOverReason },
   });
-  try {
-    if (options.verifies && path.route !== 'pages') refuseUndetectableMissedWrites(digests);
-    const controlsSwitchover = path.route !== 'whole';
-    const features = { controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
-    yield* qmpSequenceSteps(vm.process, prepareStreamMigration(settings, features));
-    yield* qmpSequenceSteps(
-      vm.process,
-      enableBitmapMigration(settings, parseCarriedBitmaps(options.launch), false),
-    );
-    const dependencies = yield* checkAndRecordRunState(
-      context,
-      awaitsSwitchover && needsSwitchoverAck(features),
-    );
-    return new StreamOutgoing(dependencies, path, digests, connection);
-  } catch (error) {
-    connection?.close();
-    throw error;
-  }
-}
-
-/** Chooses again if the route needs a dedicated connection that cannot be opened. */
-function* openRoute(
-  { vm, options }: OpenOutgoingContext,
-  facts: DataPathFacts & { readonly prepared: PreparedDestinationFacts },
-): Steps<{ readonly path: DataPath; readonly connection: DedicatedConnection | null }> {
-  const path = chooseDataPath(facts);
-  const { dedicated } = options.link;
-  if (!dedicated || path.ticket === undefined) return { path, connection: null };
-  const opened = yield* openDedicatedConnection(vm.process, dedicated, path.ticket);
-  if (opened.ok) return { path, connection: opened.value };
-  const previousFailure = `no dedicated connection: ${opened.error.message}`;
-  const prepared = { ...facts.prepared, previousFailure };
-  return { path: chooseDataPath({ ...facts, prepared }), connection: null };
+  if (options.verifies && path.route !== 'pages') refuseUndetectableMissedWrites(digests);
+  const controlsSwitchover = path.route === 'pages';
+  const features = { controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
+  yield* qmpSequenceSteps(vm.process, prepareStreamMigration(settings, features));
+  yield* qmpSequenceSteps(
+    vm.process,
+    enableBitmapMigration(settings, parseCarriedBitmaps(options.launch), false),
+  );
+  const dependencies = yield* checkAndRecordRunState(
+    context,
+    awaitsSwitchover && needsSwitchoverAck(features),
+  );
+  return new StreamOutgoing(dependencies, path, digests);
 }
 
 function* openDirect(

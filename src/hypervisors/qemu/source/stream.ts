@@ -10,7 +10,6 @@ import type {
   TransferProgress,
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
-import type { DedicatedConnection } from '../../../ports/transport.ts';
 import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
 import { StartOverError } from '../../../protocols/migration/errors.ts';
@@ -26,10 +25,9 @@ import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { streamProgress } from '../../../protocols/vmm/source/stream-progress.ts';
 import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
-import { dedicatedConnectionCarrier, POSTCOPY_UNACKED_WINDOW_BYTES } from '../../vmm/carrier.ts';
+import { POSTCOPY_UNACKED_WINDOW_BYTES } from '../../vmm/carrier.ts';
 import { mayMissWrites, withMissedWritesInReport } from '../../vmm/missed-writes.ts';
 import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
-import { linkEncodingState } from './dedicated.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
@@ -39,16 +37,14 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly mayMissWrites: boolean;
   readonly #dependencies: SourceDependencies;
   readonly #digests: RamDigestsWithCoverage;
-  readonly #connection: DedicatedConnection | null;
   readonly #streamCarrier: MigrationStreamCarrier;
   readonly #machine: StreamSource;
   readonly #runner: SourceRunner<StreamTag, StreamInput, StreamTransportEffect>;
 
   constructor(
     dependencies: SourceDependencies,
-    { memory, route, stagingBytes = 0 }: DataPath,
+    { memory, route }: DataPath,
     digests: RamDigestsWithCoverage,
-    connection: DedicatedConnection | null,
   ) {
     const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
     this.memory = memory;
@@ -57,8 +53,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.mayMissWrites = mayMissWrites(digests);
     this.#dependencies = dependencies;
     this.#digests = digests;
-    this.#connection = connection;
-    this.#streamCarrier = this.#openCarrier(route, stagingBytes);
+    this.#streamCarrier = this.#openCarrier(route);
     const stateMachineOptions = { socketPath, route, waitsForPause };
     this.#machine = new StreamSource(vm.description.name, isPausedByOperator, stateMachineOptions);
     this.#runner = new SourceRunner(dependencies, this.#machine, (effect) => this.#perform(effect));
@@ -140,10 +135,8 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.send({ type: 'carrierFailed', error });
   }
 
-  #openCarrier(route: StreamRoute, stagingBytes: number): MigrationStreamCarrier {
+  #openCarrier(route: StreamRoute): MigrationStreamCarrier {
     const { vm, options, socketPath: listenPath } = this.#dependencies;
-    const defer = (run: () => void): void => vm.memory.host.later(run);
-    if (this.#connection !== null) return dedicatedConnectionCarrier(this.#connection, defer);
     const { link, transferId, epoch, profile, onWritten } = options;
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
@@ -152,10 +145,7 @@ export class StreamOutgoing implements OutgoingMigration {
     if (route === 'pages') {
       const { digestKey } = options;
       const ramBlocks = readMemoryBlocks(this.#dependencies.options.launch);
-      return vm.memory.openPageCarrier(
-        { ...carrierOptions, ramBlocks, rescan, stagingBytes },
-        digestKey,
-      );
+      return vm.memory.openPageCarrier({ ...carrierOptions, ramBlocks, rescan }, digestKey);
     }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_UNACKED_WINDOW_BYTES } : {};
     return vm.memory.openByteCarrier({ ...carrierOptions, ...window, rescan });
@@ -175,11 +165,6 @@ export class StreamOutgoing implements OutgoingMigration {
           type: 'measured',
           measurement: { nowUs, undeliveredBytes: waitingBytes },
         });
-      }
-      case 'checkLink': {
-        const sent = this.#connection?.counters();
-        const link = linkEncodingState(this.#dependencies.options);
-        return this.#runner.send({ type: 'linkChecked', link, sent });
       }
     }
   }

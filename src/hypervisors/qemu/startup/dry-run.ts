@@ -62,7 +62,6 @@ export async function checkDestination(
     const dataPathOptions = {
       isDirectOffered: slot.isDirectOffered,
       mayPostcopy,
-      hasDigestKey: true,
     };
     const { guest } = await toPromise<WaitingQemu>((done) =>
       startDestination({ slot, dataPathOptions }, done),

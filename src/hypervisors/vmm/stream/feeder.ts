@@ -1,11 +1,10 @@
 /**
- * The destination side of QEMU's migration stream. Pages that the source sends separately, or over a
- * dedicated connection, are written straight into the waiting QEMU's memory. A stream that the
- * source forwards unparsed goes to QEMU as it arrives. In all cases each page is digested on its way.
+ * The destination side of QEMU's migration stream. Pages that the source sends separately are
+ * written straight into the waiting QEMU's memory. A stream that the source forwards unparsed goes
+ * to QEMU as it arrives. In both cases each page is digested on its way.
  */
 
 import {
-  attachStreamSocket,
   digestTableOf,
   type NativeQemuFeeder,
   type NativeRegion,
@@ -15,12 +14,7 @@ import {
 } from '../../../native.ts';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { DigestTable } from '../../../ports/memory.ts';
-import type {
-  ByteReceiveEvent,
-  ByteReceiver,
-  DedicatedConnection,
-  PageReceiver,
-} from '../../../ports/transport.ts';
+import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
@@ -28,7 +22,7 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
-import { canAccessProcessMemory, ramAddress } from '../digests/ram-digests.ts';
+import { canAccessProcessMemory } from '../digests/ram-digests.ts';
 
 /**
  * How often to check whether the final pages have arrived. It is short, because the VM is paused
@@ -53,8 +47,6 @@ export class QemuFeeder implements MigrationStreamFeeder {
   #separatePages: SeparatePageTransfer | null = null;
   #isStreamUnparsed = false;
   #hasRamEnded = false;
-  #isQemuLost = false;
-  #dedicatedConnection: DedicatedConnection | null = null;
   #fedDigestTable: DigestTable | null = null;
   #isClosed = false;
 
@@ -92,20 +84,6 @@ export class QemuFeeder implements MigrationStreamFeeder {
     }
   }
 
-  allowDedicatedConnection(): ((connection: DedicatedConnection) => void) | null {
-    const { memoryBytes } = this.#options.incoming.description;
-    const pid = this.#pid();
-    const address = ramAddress(pid, memoryBytes);
-    if (address === null) return null;
-    return (connection) =>
-      this.#runOrFailTransfer(() => {
-        // The address is of no use in a replacement QEMU. The source then starts over.
-        if (this.#isQemuLost) return connection.close();
-        this.#dedicatedConnection = connection;
-        attachStreamSocket(this.#qemuTarget, connection.fd(), { pid, address, memoryBytes });
-      });
-  }
-
   sendToSource(bytes: Uint8Array): void {
     this.#options.incoming.onReturnPathBytes(bytes);
   }
@@ -119,7 +97,6 @@ export class QemuFeeder implements MigrationStreamFeeder {
   }
 
   replace(qemuSocketPath: string): void {
-    this.#markQemuLost();
     if (
       replaceTargetQemu(
         this.#qemuTarget,
@@ -171,7 +148,6 @@ export class QemuFeeder implements MigrationStreamFeeder {
   #onTargetEvent(event: QemuTargetEvent): void {
     switch (event.type) {
       case 'passThrough':
-      case 'dedicated':
         this.#isStreamUnparsed = true;
         return;
       case 'pages':
@@ -180,7 +156,6 @@ export class QemuFeeder implements MigrationStreamFeeder {
         this.#hasRamEnded = true;
         return this.#awaitLastPages();
       case 'lost':
-        this.#markQemuLost();
         return this.#options.onLost();
       case 'unplaced':
         throw pageWriteError(event.message);
@@ -222,11 +197,6 @@ export class QemuFeeder implements MigrationStreamFeeder {
     // A page that arrives from now on no longer reaches QEMU.
     const table = receiver.digestTable({ isFinal: true });
     this.#fedDigestTable = (firstPage, pageCount) => table(firstRamPage + firstPage, pageCount);
-  }
-
-  #markQemuLost(): void {
-    this.#isQemuLost = true;
-    this.#dedicatedConnection?.close();
   }
 }
 

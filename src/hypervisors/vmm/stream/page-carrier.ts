@@ -46,7 +46,7 @@ export class PageCarrier implements MigrationStreamCarrier {
   #isClosed = false;
 
   constructor(options: CarrierOptions, qemu: SourceQemu, digestKey: DigestKey) {
-    const { link, transferId, epoch, listenPath, ramBlocks = [], stagingBytes = 0 } = options;
+    const { link, transferId, epoch, listenPath, ramBlocks = [] } = options;
     this.#options = options;
     this.#qemu = qemu;
     this.#digestKey = digestKey;
@@ -63,7 +63,7 @@ export class PageCarrier implements MigrationStreamCarrier {
         {
           listenPath,
           nonPageStreamPath,
-          splitBlocks: { blockBytesMin, leadingRamBlocks: ramBlocks, stagingBytes },
+          splitBlocks: { blockBytesMin, leadingRamBlocks: ramBlocks },
           rescan: options.rescan,
         },
         (event) => this.#onSourceEvent(event),
@@ -91,10 +91,7 @@ export class PageCarrier implements MigrationStreamCarrier {
   }
 
   writeReturn(bytes: Uint8Array): void {
-    if (this.#isClosed) return;
-    const isReturnPathFramed = this.#pageSender !== null && this.#options.stagingBytes;
-    for (const reply of isReturnPathFramed ? extractQemuReplies(bytes) : [bytes])
-      this.#controlStream.writeReturn(reply);
+    if (!this.#isClosed) this.#controlStream.writeReturn(bytes);
   }
 
   drain(done: () => void): void {
@@ -167,19 +164,6 @@ export class PageCarrier implements MigrationStreamCarrier {
 
   #reportFailure(error: DwcpError): void {
     if (!this.#isClosed) this.#options.onFailure(error);
-  }
-}
-
-/**
- * A destination that buffers pages sends whole frames: u8 kind, be16 length, data. Kind 0 holds
- * QEMU's replies, and the others report on the buffer.
- */
-function* extractQemuReplies(frames: Uint8Array): Iterable<Uint8Array> {
-  for (let rest = frames; rest.length > 0; ) {
-    const [kind, high = 0, low = 0] = rest;
-    const end = 3 + high * 256 + low;
-    if (kind === 0) yield rest.subarray(3, end);
-    rest = rest.subarray(end);
   }
 }
 

@@ -130,8 +130,7 @@ function canSurviveAgentRestart({ phase, options }: SourceState): boolean {
 /**
  * Whether the broken link to the destination caused `error`; if so, marks the transfer as lost. The
  * error code alone does not tell, because QEMU may report its broken migration stream first. The
- * loss of a dedicated connection or of the destination QEMU starts the copy over, whether or not the
- * link is down too.
+ * loss of the destination QEMU starts the copy over, whether or not the link is down too.
  */
 export function tryRecoverFromTransferError(state: SourceState, error: DwcpError): boolean {
   // A late report from the transfer that is being closed to make way for a new one.

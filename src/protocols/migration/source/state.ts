@@ -71,7 +71,7 @@ export class SourceState {
   readonly convergenceLadder: ConvergenceLadder;
   /** Null unless the migration was started to wait for a cutover. */
   readonly hold: HeldMigrationState | null;
-  /** Why the copy started over, after which it uses no dedicated connection. */
+  /** Why the copy started over, for the receipt. */
   startOverReason: string | null = null;
   startOverCount = 0;
   remainingBytes = 0;

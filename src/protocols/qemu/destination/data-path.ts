@@ -4,8 +4,6 @@
 export interface DataPathOptions {
   readonly isDirectOffered: boolean;
   readonly mayPostcopy: boolean;
-  /** Whether the source sent a key for page digests. Older releases send none. */
-  readonly hasDigestKey: boolean;
 }
 
 /** What the launched QEMU can do. */
@@ -18,17 +16,6 @@ export type DestinationDataPath =
   | { readonly kind: 'direct'; readonly reason: null }
   /** The RAM comes in QEMU's migration stream. */
   | { readonly kind: 'stream'; readonly reason: string };
-
-/**
- * Whether the source may also send QEMU's stream over a dedicated connection. In post-copy QEMU must
- * load each page itself, to know which it has. A source without a digest key is too old to do it.
- */
-export function acceptsDedicatedConnection(
-  path: DestinationDataPath,
-  dataPathOptions: DataPathOptions,
-): boolean {
-  return path.kind !== 'direct' && !dataPathOptions.mayPostcopy && dataPathOptions.hasDigestKey;
-}
 
 /** What is known of an incoming VM before its QEMU starts. */
 export interface PrelaunchFacts {

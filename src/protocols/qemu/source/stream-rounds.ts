@@ -7,7 +7,6 @@ import type { DwcpError, Outcome } from '../../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
 import { execute, type QemuProcessEffect } from '../../vmm/machine.ts';
 import type { StreamRoute } from '../../vmm/source/data-path.ts';
-import { STREAM_FD_NAME } from '../../vmm/source/dedicated.ts';
 import type { DrainEffect } from '../../vmm/source/drain.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../../vmm/status.ts';
@@ -27,9 +26,7 @@ export type RoundsTag = 'migrate' | 'roundCounts';
 export type StreamTransportEffect =
   | DrainEffect
   /** Asks the stream's transport how much is still unsent. Answered with `measured`. */
-  | { readonly type: 'measure' }
-  /** Asks for the state of the link and any dedicated connection. Answered with `linkChecked`. */
-  | { readonly type: 'checkLink' };
+  | { readonly type: 'measure' };
 
 export interface TransportMeasurement {
   readonly nowUs: number;
@@ -82,13 +79,13 @@ export class StreamRounds {
     this.#phases.enter('copying');
     // Choose the QEMU pass number at which this round ends. QEMU announces pass 1 when the
     // migration starts, so the first round is over when pass 2 begins.
-    const copiesBetweenRounds = route !== 'whole';
+    const copiesBetweenRounds = route === 'pages';
     this.#passThatEndsRound = Math.max(
       this.#roundsDone + 2,
       copiesBetweenRounds ? this.#currentPass + 1 : 0,
     );
     this.#roundStartUs = nowUs;
-    const uri = route === 'dedicated' ? `fd:${STREAM_FD_NAME}` : `unix:${socketPath}`;
+    const uri = `unix:${socketPath}`;
     return isFirst ? [execute('migrate', 'migrate', { uri })] : this.#drainIfRoundDue();
   }
 

@@ -4,14 +4,10 @@
  * each input to the code for pre-copy rounds, switchover or post-copy.
  */
 
-import type { DedicatedCounters } from '../../../ports/transport.ts';
 import type { QmpEvent } from '../../../ports/vmm/process.ts';
 import { assert, unreachable } from '../../../util/assert.ts';
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { StartOverError } from '../../migration/errors.ts';
 import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
-import type { StreamRoute } from '../../vmm/source/data-path.ts';
-import { type LinkEncodingState, reasonToUseBulkTransport } from '../../vmm/source/dedicated.ts';
 import {
   migrationStatus,
   qemuMigrationFailedError,
@@ -57,11 +53,6 @@ export type StreamInput =
         | 'close';
     }
   | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
-  | {
-      readonly type: 'linkChecked';
-      readonly link: LinkEncodingState;
-      readonly sent: DedicatedCounters | undefined;
-    }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
 type Effects = readonly (
@@ -81,7 +72,6 @@ export class StreamSource {
   readonly #rounds: StreamRounds;
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
-  readonly #route: StreamRoute;
   #pauseRequestedUs = 0;
   #isProgressQueryPending = false;
   /** QEMU's passes over the memory since the VM was paused. Null unless that pause was seen. */
@@ -95,7 +85,6 @@ export class StreamSource {
   #isClosed = false;
 
   constructor(vm: string, isPausedByOperator: boolean, options: StreamRoundsOptions) {
-    this.#route = options.route;
     this.#rounds = new StreamRounds(options);
     this.#switchover = new StreamSwitchover(vm, isPausedByOperator, options.waitsForPause ?? false);
   }
@@ -131,12 +120,9 @@ export class StreamSource {
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.requestSwitch();
-        if (this.#route !== 'dedicated') return this.#pollProgress();
-        return [...this.#pollProgress(), { type: 'checkLink' }];
+        return this.#pollProgress();
       case 'event':
         return this.#onQmpEvent(input.event);
-      case 'linkChecked':
-        return this.#startOverIfBulkNeeded(input.link, input.sent);
       case 'carrierFailed':
         return this.#fail(input.error);
       case 'exited':
@@ -168,33 +154,13 @@ export class StreamSource {
       case 'unchanged':
         return this.#switchover.onCheckDone(outcome);
       case 'whyEnded':
-        return this.#onMigrationFailed(
-          qemuMigrationFailedError(this.#finalMigrationStatus, outcome),
-        );
+        return this.#fail(qemuMigrationFailedError(this.#finalMigrationStatus, outcome));
       case 'startPostcopy':
       case 'postcopyStatus':
         return this.#postcopy.onReply(tag, outcome);
       default:
         return tag === this.#switchover.phase ? this.#switchover.onReply(outcome) : [];
     }
-  }
-
-  /** Only a round is given up: once the VM is paused, finishing takes less than starting over. */
-  #startOverIfBulkNeeded(
-    link: LinkEncodingState,
-    dedicatedCounters: DedicatedCounters | undefined,
-  ): Effects {
-    const startOverReason = reasonToUseBulkTransport(link, dedicatedCounters);
-    return startOverReason !== null && this.#rounds.isInRound
-      ? this.#fail(new StartOverError(startOverReason))
-      : [];
-  }
-
-  /** QEMU does not say whether its connection is at fault, so any failure gets a second attempt. */
-  #onMigrationFailed(error: DwcpError): Effects {
-    if (this.#route !== 'dedicated' || this.#finalMigrationStatus !== 'failed')
-      return this.#fail(error);
-    return this.#fail(new StartOverError(`the dedicated connection broke (${error.message})`));
   }
 
   #onMeasurement(measurement: TransportMeasurement): Effects {

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { StartOverError } from '../../../../src/protocols/migration/errors.ts';
 import {
   type StreamInput,
   StreamSource,
@@ -180,48 +179,6 @@ test('the stream is read to its end once the switchover begins, whoever begins i
   assert.equal(readsToEnd(betweenRounds), false);
   assert.equal(readsToEnd(betweenRounds.send(STOP_AND_COPY)), true);
   assert.equal(readsToEnd(copying().event('STOP').status('finish-migrate')), true);
-});
-
-function dedicated(): Stream {
-  const options = { socketPath: '/out', route: 'dedicated' as const };
-  return new Bench<StreamTag, StreamInput>(new StreamSource('vm', false, options));
-}
-
-function startsOver(bench: Stream): string | null {
-  const outcome = bench.effects.at(-1)?.outcome;
-  return outcome?.ok === false && outcome.error instanceof StartOverError
-    ? outcome.error.message
-    : null;
-}
-
-test('a copy over a dedicated connection restarts if the link turns slow, gets a bandwidth limit or starts compressing', () => {
-  const check = (link: object, ackedBytes = 0, networkUs = 0): StreamInput => ({
-    type: 'linkChecked',
-    link: { sendsUnencodedPages: true, hasBandwidthLimit: false, ...link },
-    sent: { ackedBytes, networkUs },
-  });
-  const after = (input: StreamInput): string | null =>
-    startsOver(dedicated().send({ type: 'round', nowUs: 0 }).send(input));
-  assert.equal(after(check({})), null);
-  assert.equal(after(check({}, 1e6, 100_000)), null, 'too short to tell');
-  assert.equal(after(check({}, 4e9, 4e6)), null);
-  assert.equal(after(check({}, 48e6, 4e6)), 'the network carried only 11.4 MiB/s');
-  assert.equal(after(check({ hasBandwidthLimit: true })), 'the link has a bandwidth limit');
-  assert.equal(after(check({ sendsUnencodedPages: false })), 'the link compresses');
-  const pausing = dedicated().send(STOP_AND_COPY);
-  assert.deepEqual(pausing.send(check({ hasBandwidthLimit: true })).results, []);
-});
-
-test("a broken dedicated connection restarts the copy, but an operator's cancel does not", () => {
-  const after = (status: string): string | null =>
-    startsOver(
-      dedicated()
-        .send({ type: 'round', nowUs: 0 })
-        .event('MIGRATION', { status })
-        .answer('query-migrate', { status, 'error-desc': 'Broken pipe' }),
-    );
-  assert.match(after('failed') ?? '', /^the dedicated connection broke .*Broken pipe/);
-  assert.equal(after('cancelled'), null);
 });
 
 test("a STOP event followed by two MIGRATION_PASS events is recorded as an operator's pause", () => {
