@@ -16,7 +16,7 @@ Baselines::Baselines(uint64_t page_count, uint64_t bytes_max, PageDigester diges
       slot_of_(page_count),
       slots_(size_t{slots_per_stripe_} * kStripes),
       duplicates_(page_count) {
-  DWCP_CHECK(digester_.keyed(), "deltas and duplicate pages require keyed digests");
+  DWCP_CHECK(digester_.is_secret(), "deltas and duplicate pages require a secret key");
   for (size_t i = 0; i < kStripes; i++) {
     stripes_[i].first = static_cast<uint32_t>(i) * slots_per_stripe_;
   }

@@ -109,9 +109,7 @@ class Link {
   bool is_zero_copy() const { return is_zero_copy_; }
   // Encryption rules out zero-copy writes, because the CPU must encrypt every page.
   bool MayUseZeroCopy() const { return is_zero_copy_ && keys_ == nullptr; }
-  // Declares that both hosts know zero-copy chunks over TCP.
-  void AllowZeroCopyOverTcp() { is_tcp_zero_copy_ = true; }
-  bool MayUseZeroCopyOverTcp() const { return is_tcp_zero_copy_ && keys_ == nullptr; }
+  bool MayUseZeroCopyOverTcp() const { return keys_ == nullptr; }
   // Records why a transfer's pages are copied through the RDMA ring buffers instead of zero-copy.
   void ZeroCopyFellBack(const std::string& why) { zero_copy_fallback_ = why; }
   void PeerRefusedZeroCopy(const std::string& why) { zero_copy_refusal_ = "the peer says: " + why; }
@@ -210,7 +208,6 @@ class Link {
   uint64_t rdma_fallbacks_ = 0;
   RdmaCounters closed_rdma_counters_;
   bool is_zero_copy_ = false;
-  bool is_tcp_zero_copy_ = false;
   std::string zero_copy_fallback_;
   std::string zero_copy_refusal_;
   HeldPaths<RdmaToken> held_paths_;

@@ -172,7 +172,7 @@ class Round {
     name_ = {seed_, 1};
     page_count_ = pages;
     const auto digester =
-        random_() % 8 == 0 ? dwcp::PageDigester::Unkeyed() : dwcp::PageDigester::Random();
+        random_() % 8 == 0 ? dwcp::PageDigester::Public() : dwcp::PageDigester::Random();
     const dwcp::PageReceiver* receiver_end;
     {
       Engine::Guard guard(target.get());
@@ -323,9 +323,7 @@ class Round {
   }
   static int Open(Side& side, uint64_t window_bytes, uint32_t chunk_bytes) {
     Engine::Guard guard(side.get());
-    dwcp::Link* link = side->OpenLink(window_bytes, chunk_bytes);
-    link->AllowZeroCopyOverTcp();
-    return link->id();
+    return side->OpenLink(window_bytes, chunk_bytes)->id();
   }
   static void ShareContent(Side& side, int link, Cache& cache) {
     Engine::Guard guard(side.get());

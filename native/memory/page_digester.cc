@@ -103,11 +103,17 @@ PageDigest Fold(const Key& key, const Sums& sums) {
 
 }  // namespace
 
-PageDigester::PageDigester(std::shared_ptr<const Key> key) : key_(std::move(key)) {
+PageDigester::PageDigester(std::shared_ptr<const Key> key, bool is_secret)
+    : key_(std::move(key)), is_secret_(is_secret) {
   zero_page_digest_ = Digest(kZeroPage);
 }
 
-PageDigester PageDigester::Keyed(const uint8_t* key) { return PageDigester(Expand(key)); }
+PageDigester PageDigester::Keyed(const uint8_t* key) { return PageDigester(Expand(key), true); }
+
+PageDigester PageDigester::Public() {
+  const uint8_t key[kDigestKeyBytes] = {};
+  return PageDigester(Expand(key), false);
+}
 
 PageDigester PageDigester::Random() {
   uint8_t key[kDigestKeyBytes];
@@ -116,7 +122,6 @@ PageDigester PageDigester::Random() {
 }
 
 PageDigest PageDigester::Digest(const void* page) const {
-  if (!keyed()) return CrcOfPage(page);
 #if defined(__x86_64__)
   if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2<false>(*key_, page, nullptr));
 #endif
@@ -125,15 +130,14 @@ PageDigest PageDigester::Digest(const void* page) const {
 
 PageDigest PageDigester::CopyAndDigest(void* target, const void* page) const {
 #if defined(__x86_64__)
-  if (keyed() && __builtin_cpu_supports("avx2"))
-    return Fold(*key_, SumAvx2<true>(*key_, page, target));
+  if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2<true>(*key_, page, target));
 #endif
   std::memcpy(target, page, kPageBytes);
   return Digest(page);
 }
 
 PageDigest PageDigester::DigestScalar(const void* page) const {
-  return keyed() ? Fold(*key_, SumScalar(*key_, page)) : scalar::CrcOfPage(page);
+  return Fold(*key_, SumScalar(*key_, page));
 }
 
 }  // namespace dwcp

@@ -25,10 +25,11 @@ class PageDigester {
   static PageDigester Keyed(const uint8_t* key);
   // For digests that never leave this process.
   static PageDigester Random();
-  // Uses the page's CRC as its digest, for peers that do not support keyed digests.
-  static PageDigester Unkeyed() { return PageDigester(nullptr); }
+  // Uses a key of zeros, where the hosts share none. Equal digests then prove nothing, because
+  // anybody can make pages that collide.
+  static PageDigester Public();
 
-  bool keyed() const { return key_ != nullptr; }
+  bool is_secret() const { return is_secret_; }
   PageDigest Digest(const void* page) const;
   // Copies `page`, which must not change meanwhile, and returns its digest. Reads it only once.
   PageDigest CopyAndDigest(void* target, const void* page) const;
@@ -39,9 +40,10 @@ class PageDigester {
   struct Key;
 
  private:
-  explicit PageDigester(std::shared_ptr<const Key> key);
+  PageDigester(std::shared_ptr<const Key> key, bool is_secret);
 
   std::shared_ptr<const Key> key_;
+  bool is_secret_;
   PageDigest zero_page_digest_;
 };
 

@@ -74,7 +74,7 @@ export class SimMemory {
     this.#written.fill(1);
   }
 
-  digest(page: number, key: DigestKey, into: Uint8Array, at: number): void {
+  digest(page: number, key: DigestKey | undefined, into: Uint8Array, at: number): void {
     const digest = pageKernels.digestPage(this.page(page), false, digestKeyBytes(key));
     new DataView(into.buffer, into.byteOffset).setBigUint64(at, digest, true);
   }
@@ -87,7 +87,7 @@ export class SimMemory {
     return hashes;
   }
 
-  digests(firstPage: number, pageCount: number, key: DigestKey): Uint8Array {
+  digests(firstPage: number, pageCount: number, key?: DigestKey): Uint8Array {
     const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
     for (let index = 0; index < pageCount; index += 1) {
       this.digest(firstPage + index, key, digests, index * PAGE_DIGEST_BYTES);

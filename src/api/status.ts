@@ -128,11 +128,8 @@ export interface MigrationReceipt extends PageClasses {
    */
   readonly verified: boolean | null;
   readonly unverifiedReason: string | null;
-  /**
-   * The digest with which pages were compared; null if none were. The weaker `crc32c` is used if
-   * one host runs a release before 0.2.0. It misses a change to data that ends with its own CRC32C.
-   */
-  readonly comparison: 'keyed' | 'crc32c' | null;
+  /** How pages were compared: by a hash with a secret key. Null if none were. */
+  readonly comparison: 'keyed' | null;
   /** The disks that were copied with the VM. */
   readonly disks: readonly MovedDisk[];
   /** What the VM had at its source, and does not have in the same way at its destination. */

@@ -98,7 +98,7 @@ export type ImageLocation =
 export class DiskImage {
   readonly #handle: ImageHandle;
 
-  constructor(sizeBytes: number, digestKey: DigestKey, ...location: ImageLocation) {
+  constructor(sizeBytes: number, digestKey: DigestKey | undefined, ...location: ImageLocation) {
     this.#handle = callNative(
       () => new addon.DiskImage(sizeBytes, digestKeyBytes(digestKey), ...location),
     );

@@ -60,7 +60,7 @@ export interface NativeEngine {
   streamInfo(stream: number): TcpInfo | null;
   setCongestion(stream: number, name: string): void;
   closeStream(stream: number): void;
-  openLink(windowBytes: number, chunkBytes: number, isTcpZeroCopy: boolean): number;
+  openLink(windowBytes: number, chunkBytes: number): number;
   /**
    * With `cipherKeyBytes` 0, frames are unencrypted and carry a CRC. Returns false if open
    * transfers prevent the change.

@@ -241,9 +241,9 @@ function isBackendUsable(backend: KernelTrackingBackend): boolean {
   }
 }
 
-/** Converts a digest key from hex to the bytes that the addon takes. */
-export function digestKeyBytes(key: DigestKey): Uint8Array | null {
-  return key === null ? null : Buffer.from(key, 'hex');
+/** Converts a digest key from hex to the bytes that the addon takes. Null selects a public key. */
+export function digestKeyBytes(key?: DigestKey): Uint8Array | null {
+  return key === undefined ? null : Buffer.from(key, 'hex');
 }
 
 /** Returns a little-endian digest of `PAGE_DIGEST_BYTES` for each page's current content. */
@@ -251,7 +251,7 @@ export function digestPages(
   region: Region,
   firstPage: number,
   pageCount: number,
-  key: DigestKey = null,
+  key?: DigestKey,
   holePolicy: HolePolicy = 'read',
 ): Uint8Array {
   return callNative(() =>

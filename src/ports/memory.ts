@@ -71,10 +71,9 @@ export interface DirtyScan {
 
 /**
  * The secret key, in hex, with which both hosts of a migration digest its pages; see
- * `native/memory/page_digester.h`. Null selects CRC32C, the only digest that older releases
- * support.
+ * `native/memory/page_digester.h`.
  */
-export type DigestKey = string | null;
+export type DigestKey = string;
 export const DIGEST_KEY_BYTES = 16;
 
 export const PAGE_DIGEST_BYTES = 8;

@@ -34,11 +34,6 @@ export type * from './transport/pipes.ts';
 export type * from './transport/storage.ts';
 export type * from './transport/transfers.ts';
 
-/** Links can be opened with `isTcpZeroCopy`. */
-export const TCP_ZERO_COPY_FEATURE = 'tcp-direct';
-/** Links can be opened with `compressesBytes`. */
-export const BYTE_COMPRESSION_FEATURE = 'compressed-bytes';
-
 export interface BulkTransport {
   /** What a link's handshake offers for this transport. Default none. */
   readonly features?: readonly string[];
@@ -144,13 +139,6 @@ export interface BulkLinkOptions {
   readonly chunkBytes: number;
   /** Without keys, frames carry only a checksum and guest memory is readable on the wire. */
   readonly keys?: BulkKeys | null;
-  /**
-   * Both sides support zero-copy chunks over TCP. Such chunks also need an unencrypted link and a
-   * transfer that allows them at both ends.
-   */
-  readonly isTcpZeroCopy?: boolean;
-  /** Both sides support compressed chunks in a byte stream. */
-  readonly compressesBytes?: boolean;
 }
 
 /**

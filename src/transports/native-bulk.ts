@@ -16,7 +16,6 @@ import type {
   RefusedConnections,
   TcpInfo,
 } from '../ports/transport.ts';
-import { BYTE_COMPRESSION_FEATURE, TCP_ZERO_COPY_FEATURE } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';
@@ -58,7 +57,8 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
 }
 
 class NativeBulkTransport implements BulkTransport {
-  readonly features: readonly string[] = [TCP_ZERO_COPY_FEATURE, BYTE_COMPRESSION_FEATURE];
+  /** Without these, a host of 0.3.0 neither sends zero-copy over TCP nor compresses byte streams. */
+  readonly features: readonly string[] = ['tcp-direct', 'compressed-bytes'];
   readonly #engine: NativeEngine;
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();
@@ -126,8 +126,8 @@ class NativeBulkTransport implements BulkTransport {
   openLink(options: BulkLinkOptions): BulkLink {
     checkChunkBytes(options.chunkBytes);
     assertSafeInteger(options.windowBytes, 'windowBytes');
-    const { windowBytes, chunkBytes, isTcpZeroCopy = false } = options;
-    const id = this.#engine.openLink(windowBytes, chunkBytes, isTcpZeroCopy);
+    const { windowBytes, chunkBytes } = options;
+    const id = this.#engine.openLink(windowBytes, chunkBytes);
     const link = new NativeBulkLink(
       this.#engine,
       this.#transferListeners,

@@ -83,7 +83,6 @@ export class NativeBulkLink implements BulkLink {
   readonly #engine: NativeEngine;
   readonly #transferListeners: Map<number, Listener<EngineEvent>>;
   readonly #cache: NativeContentCache | null;
-  readonly #compressesBytes: boolean;
   #lastCounters: BulkLinkCounters = NO_LINK_COUNTERS;
   #codecPolicy: CodecPolicy = { kind: 'raw' };
 
@@ -92,14 +91,13 @@ export class NativeBulkLink implements BulkLink {
     transferListeners: Map<number, Listener<EngineEvent>>,
     cache: NativeContentCache | null,
     id: number,
-    { peer, compressesBytes = false }: BulkLinkOptions,
+    { peer }: BulkLinkOptions,
   ) {
     this.#engine = engine;
     this.#transferListeners = transferListeners;
     this.#cache = cache;
     this.id = id;
     this.peer = peer;
-    this.#compressesBytes = compressesBytes;
   }
 
   setRdma(policy: RdmaPolicy, why: string, isZeroCopy = false): void {
@@ -170,7 +168,7 @@ export class NativeBulkLink implements BulkLink {
 
   sendPages(options: PageSendOptions, listener: Listener<SendEvent>): PageSender {
     const { transferId, epoch, region, profile = 'v3', isZeroCopy = false } = options;
-    const key = digestKeyBytes(options.digestKey ?? null);
+    const key = digestKeyBytes(options.digestKey);
     const handle = this.#requireHandle(
       this.#engine.sendPages(this.id, transferId, epoch, region, profile, isZeroCopy, key),
     );
@@ -222,7 +220,7 @@ export class NativeBulkLink implements BulkLink {
   }
 
   receivePages(options: PageReceiveOptions, listener: Listener<ReceiveEvent>): PageReceiver {
-    const { transferId, epoch, region, isZeroCopy = false, digestKey = null } = options;
+    const { transferId, epoch, region, isZeroCopy = false, digestKey } = options;
     const handle = this.#requireHandle(
       this.#engine.receivePages(
         this.id,
@@ -277,7 +275,7 @@ export class NativeBulkLink implements BulkLink {
 
   sendBytes(options: ByteSendOptions, listener: Listener<ByteSendEvent>): ByteSender {
     const { transferId, epoch, listenPath, windowBytes } = options;
-    const mayCompress = this.#compressesBytes && !options.isAlreadyEncoded;
+    const mayCompress = !options.isAlreadyEncoded;
     const handle = this.#requireHandle(
       this.#engine.sendBytes(this.id, transferId, epoch, listenPath, windowBytes, mayCompress),
       listenPath,

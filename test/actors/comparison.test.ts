@@ -8,8 +8,6 @@ import {
   MigrationOrderExecutor,
 } from '../../src/actors/placement/order-executor.ts';
 import { NodeView } from '../../src/actors/view/view.ts';
-import { adminMethods } from '../../src/agent/admin/methods.ts';
-import { receiptFromWire } from '../../src/agent/admin/migration-wire.ts';
 import { runAndFollowPlan } from '../../src/cli/follow-plan.ts';
 import { PlanRun } from '../../src/protocols/placement/plans/plan-run.ts';
 import { systemRandom } from '../../src/system/random.ts';
@@ -20,12 +18,10 @@ const EQUAL = {
   comparedPages: 8,
   differentPages: 0,
   complete: true,
-  usesKeyedDigests: true,
   earlyEndReason: null,
   disks: [],
 };
-const compare = (found: object) =>
-  summarizeVerification({ verify: 'after' } as never, { ...EQUAL, ...found }, false);
+const compare = (found: object) => summarizeVerification({ ...EQUAL, ...found }, false);
 
 test('an interrupted memory comparison is reported as unverified, with the reason, and not as a mismatch', () => {
   const result = compare({ complete: false, earlyEndReason: 'the link broke' });
@@ -40,20 +36,12 @@ test('a mismatch is reported even if the memory comparison was interrupted', () 
   assert.equal(mismatchErrorOf({ ...RECEIPT, ...result })?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
 });
 
-test('the migration receipt names the comparison method: keyed hash, CRC-32C or none', () => {
-  const used = [{}, { usesKeyedDigests: false }, { comparedPages: 0, complete: false }];
+test('the migration receipt names the comparison method: keyed hash, or none', () => {
+  const used = [{}, { comparedPages: 0, complete: false }];
   assert.deepEqual(
     used.map((found) => compare(found).comparison),
-    ['keyed', 'crc32c', null],
+    ['keyed', null],
   );
-});
-
-test("an older agent's receipt is read as a CRC comparison, with an unknown result if that was interrupted", () => {
-  const { responseSerialize: write, responseDeserialize: read } = adminMethods.migrate;
-  const { receipt } = read(write({ receipt: { verified: false, comparedPages: 8 } }));
-  assert.ok(receipt);
-  const { verified, comparison } = receiptFromWire(receipt);
-  assert.deepEqual([verified, comparison], [null, 'crc32c']);
 });
 
 test("running a plan fails if a migrated VM's memory differs from the source", async () => {

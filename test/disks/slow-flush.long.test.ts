@@ -33,7 +33,7 @@ async function serve(t: TestContext) {
   t.after(() => qmp.close());
   await qmp.ask('nbd-server-start', { addr: { type: 'unix', data: { path } } });
   await qmp.ask('block-export-add', { type: 'nbd', id: 'e', 'node-name': 'disk', writable: true });
-  const image = new DiskImage(SIZE_BYTES, null, path, 'disk');
+  const image = new DiskImage(SIZE_BYTES, undefined, path, 'disk');
   t.after(() => image.close({ flushes: false }).catch(() => {}));
   const io = (line: string) =>
     qmp.ask('human-monitor-command', { 'command-line': `qemu-io d "${line}"` });

@@ -20,6 +20,7 @@ export const FRAME_TYPE = {
   pathAsk: 16,
   pathGone: 17,
   chunkDirect: 18,
+  windowRequest: 19,
 } as const;
 
 export interface FrameFields {

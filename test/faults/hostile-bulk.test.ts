@@ -151,8 +151,11 @@ const FROM_PEERS: ReadonlyMap<string, readonly [Uint8Array, RegExp]> = new Map([
   ['a doorbell with too few digests', [doorbell({ encodedBytes: 8 }), /PROTOCOL: .*length/]],
   ['a doorbell that is compressed', [doorbell({ flags: 16 }), /PROTOCOL: .*type/]],
   [
-    'memory for our card where there is none',
-    [grant(24), /PROTOCOL: .*not enabled on this stream/],
+    'a request for an RDMA window over TCP',
+    [
+      frame({ type: FRAME_TYPE.windowRequest, ...good }, Buffer.alloc(8)),
+      /PROTOCOL: .*not enabled on this stream/,
+    ],
   ],
   ['half a grant', [grant(12), /PROTOCOL: .*length/]],
   ['a question about a queue pair', [path(FRAME_TYPE.pathAsk), /PROTOCOL: .*was not negotiated/]],

@@ -1,7 +1,4 @@
-/**
- * Refused pages, with one side played by hand. The receiver has no digest key, as for a source of an
- * older release.
- */
+/** Refused pages, with one side played by hand. The receiver has no digest key. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -25,12 +22,15 @@ const KIND = { whole: 0, known: 1, delta: 2, copy: 3 } as const;
 const FIRST = Buffer.alloc(PAGE_BYTES, 'first');
 const SECOND = changed(FIRST, { offset: 8, bytes: Uint8Array.of(1) });
 const THIRD = changed(SECOND, { offset: 800, bytes: Uint8Array.of(1) });
-const SAME_CRC = Buffer.from(BigUint64Array.of(pageKernels.crcOfPage(FIRST, false)).buffer);
 const UNKNOWN_CONTENT = Buffer.alloc(32);
+
+function digestOf(page: Buffer): Buffer {
+  return Buffer.from(BigUint64Array.of(pageKernels.digestPage(page, false, null)).buffer);
+}
 
 function deltaRecord(base: Buffer, result: Buffer): Buffer {
   const runs = pageDeltaCodec.encodeDelta(base, result) ?? assert.fail('no delta');
-  return Buffer.concat([SAME_CRC, SAME_CRC, Buffer.of(runs.length, 0), runs]);
+  return Buffer.concat([digestOf(base), digestOf(result), Buffer.of(runs.length, 0), runs]);
 }
 
 async function openReceiver(t: TestContext) {
@@ -70,15 +70,15 @@ test("a page delta is applied if the receiver accepted the page's previous versi
   await send(2, 0, KIND.delta, deltaRecord(THIRD, FIRST));
   assert.ok(firstPage().equals(FIRST));
   await send(3, 0, KIND.known, UNKNOWN_CONTENT);
-  await send(4, 0, KIND.delta, deltaRecord(SECOND, THIRD));
+  await send(4, 0, KIND.delta, deltaRecord(FIRST, SECOND));
   assert.ok(firstPage().equals(FIRST));
   assert.equal(receiver.counters().refusedPages, 2);
 });
 
-test('without a digest key, a page sent as a copy of another is refused, because equal CRCs do not prove equality', async (t) => {
+test('without a digest key, a page sent as a copy of another is refused, because equal digests then prove nothing', async (t) => {
   const { receiver, send } = await openReceiver(t);
   await send(1, 0, KIND.whole, FIRST);
-  await send(2, 1, KIND.copy, Buffer.concat([Buffer.alloc(4), SAME_CRC]));
+  await send(2, 1, KIND.copy, Buffer.concat([Buffer.alloc(4), digestOf(FIRST)]));
   assert.equal(receiver.counters().refusedPages, 1);
 });
 

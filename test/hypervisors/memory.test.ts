@@ -70,7 +70,7 @@ for (const afterMs of [0, 1, 5]) {
         {
           transferId: 1,
           epoch: 2,
-          digestKey: null,
+          digestKey: '5a'.repeat(16),
           migrationId: 'm1',
           maxDowntimeMs: 300,
           profile: 'v3',

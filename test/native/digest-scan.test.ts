@@ -49,18 +49,16 @@ test('files are digested as if every page were read, and their holes stay holes'
   const allocated = (): readonly number[] => files.map((file) => fstatSync(file.fd).blocks);
   const before = allocated();
   const scans = regions.flatMap((region) =>
-    [DIGEST_KEY, null].flatMap((key) =>
-      [0, 2].map((first) => ({ region, key, first, count: region.sizeBytes / PAGE_BYTES - first })),
-    ),
+    [0, 2].map((first) => ({ region, first, count: region.sizeBytes / PAGE_BYTES - first })),
   );
   const found = await Promise.all(
-    scans.map((scan) => scanDigests({ region: scan.region }, scan.first, scan.count, scan.key)),
+    scans.map((scan) => scanDigests({ region: scan.region }, scan.first, scan.count, DIGEST_KEY)),
   );
   assert.deepEqual(allocated(), before);
-  for (const [at, { region, key, first, count }] of scans.entries()) {
-    assert.deepEqual(expandDigests(found[at] ?? []), digestPages(region, first, count, key));
+  for (const [at, { region, first, count }] of scans.entries()) {
+    assert.deepEqual(expandDigests(found[at] ?? []), digestPages(region, first, count, DIGEST_KEY));
     // Now that the holes are filled, all threads have work.
-    const again = await scanDigests({ region }, first, count, key);
+    const again = await scanDigests({ region }, first, count, DIGEST_KEY);
     assert.deepEqual(differences(again, found[at] ?? []), []);
   }
   for (const region of [...regions, ...files]) region.close();

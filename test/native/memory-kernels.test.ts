@@ -42,13 +42,6 @@ test('every accelerated page kernel gives the same result as its scalar implemen
   }
 });
 
-test('an unkeyed digest holds the CRC of each half, low word first, as older releases expect', () => {
-  const page = randomBytes(PAGE_BYTES);
-  const low = pageKernels.crc32c(0, page.subarray(0, 2048), true);
-  const high = pageKernels.crc32c(0, page.subarray(2048), true);
-  assert.equal(pageKernels.digestPage(page, false, null), BigInt(low) | (BigInt(high) << 32n));
-});
-
 test('combining per-page CRCs gives the same result as one CRC over all the bytes', () => {
   const head = randomBytes(77);
   const pages = [randomBytes(PAGE_BYTES), Buffer.alloc(PAGE_BYTES), randomBytes(PAGE_BYTES)];
@@ -124,7 +117,7 @@ test("mapping part of a region's file descriptor gives a second view of the same
   });
   fillRegionWithTestPages(region, 7, 4);
   assert.deepEqual(digestPages(second, 0, 32), digestPages(region, 32, 32));
-  const zero = pageKernels.crcOfPage(Buffer.alloc(PAGE_BYTES), true);
+  const zero = pageKernels.digestPage(Buffer.alloc(PAGE_BYTES), true, null);
   const view = new DataView(digestPages(region, 0, 64).buffer);
   for (let page = 0; page < 64; page += 1) {
     assert.equal(view.getBigUint64(page * 8, true) === zero, page % 4 === 0, `page ${page}`);

@@ -37,6 +37,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceStateMachine
     pageBytes: 4096,
     maxDowntimeMs: 1,
     launchJson: '{}',
+    digestKey: '5a'.repeat(16),
   } as MigrationParameters;
   const facts = {
     self: 'a',

@@ -46,7 +46,6 @@ describe('disks that are copied with a migration', () => {
           assert.deepEqual(runMigration(verify, order).verification, {
             comparedPages: ALL_PAGES,
             differentPages: 0,
-            usesKeyedDigests: true,
             earlyEndReason: null,
             complete: true,
             disks: [

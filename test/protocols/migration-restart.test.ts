@@ -217,14 +217,8 @@ describe('a memory copy that restarts from the beginning', () => {
   }
 
   it('gets a transfer id that no chunk of the abandoned copy has', () => {
-    const { listensAt, sendsTo } = secondAttempt({ ...PARAMETERS, digestKey: '00'.repeat(32) });
+    const { listensAt, sendsTo } = secondAttempt(PARAMETERS);
     assert.equal(sendsTo, listensAt);
     assert.notEqual(listensAt, PARAMETERS.transferId);
-  });
-
-  it('keeps its transfer id for a source of an older release', () => {
-    const { digestKey: _, ...unkeyed } = PARAMETERS;
-    const { transferId } = PARAMETERS;
-    assert.deepEqual(secondAttempt(unkeyed), { listensAt: transferId, sendsTo: transferId });
   });
 });

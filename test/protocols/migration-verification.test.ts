@@ -1,12 +1,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
+import { encodeMessage } from '../../src/actors/migration/wire.ts';
+import { decodeMessage } from '../../src/actors/migration/wire-decode.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
 import { perPageDigestRun, totalPageCount } from '../../src/protocols/migration/digest-runs.ts';
 import {
-  DIGEST_BLOCK_PAGES,
   DIGEST_BLOCKS_IN_FLIGHT_MAX,
   HEAD_START_US,
+  type MigrationMessage,
 } from '../../src/protocols/migration/types.ts';
 import { succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMigrated } from './migration-scenes.ts';
@@ -60,7 +62,7 @@ const PAGES = 1_000_000;
 const HOLE = new Uint8Array(PAGE_DIGEST_BYTES);
 
 /** Verifies a memory whose first `dataPages` are listed, and returns the blocks that were sent. */
-function verified(dataPages: number, damagedPage: number, isOlder = false): readonly Digests[] {
+function verified(dataPages: number, damagedPage: number): readonly Digests[] {
   const blocks: Digests[] = [];
   const notes: string[] = [];
   let answers = 0;
@@ -78,10 +80,6 @@ function verified(dataPages: number, damagedPage: number, isOlder = false): read
     },
     tamperInput: (input) => {
       if (input.type === 'message' && input.message.type === 'verifyResult') answers += 1;
-      if (isOlder && input.type === 'message' && input.message.type === 'prepareReply') {
-        const { takesDigestRuns: _, ...message } = input.message;
-        return { ...input, message };
-      }
       if (input.type !== 'digests' || !input.outcome.ok) return input;
       const all = totalPageCount(input.outcome.value);
       const data = Math.max(0, Math.min(all, dataPages - input.firstPage));
@@ -106,14 +104,6 @@ test('sparse memory needs few digest blocks, and a difference is found in data, 
     assert.ok(verified(100_000, page).length <= 21);
 });
 
-test('a destination of an older release gets one digest per page, in the block layout that it supports', () => {
-  const blocks = verified(100_000, 500_000, true);
-  assert.equal(blocks.length, Math.ceil(PAGES / DIGEST_BLOCK_PAGES));
-  for (const block of blocks)
-    assert.deepEqual(Object.keys(encodeDigests(block)), ['digests', 'runs']);
-  assert.ok(blocks.every((block) => block.length === 1));
-});
-
 test('memory that is only partly readable is not reported as verified', () => {
   const notes: string[] = [];
   const world = new MigrationWorld({
@@ -132,4 +122,37 @@ test('memory that is only partly readable is not reported as verified', () => {
   assert.equal(world.settledBy, 'moved');
   assert.notEqual(world.verification?.complete, true);
   assert.match(notes.join('\n'), /cannot be read for verification/);
+});
+
+/** Runs a migration whose first messages cross the wire, where `field` is lost. Returns why it ended. */
+function migrateWithout(field: string): string {
+  const errors: string[] = [];
+  const cross = (message: MigrationMessage): MigrationMessage => {
+    const envelope = encodeMessage('m1', message);
+    const payload = envelope.prepareRequest ?? envelope.prepareReply;
+    if (!payload) return message;
+    Reflect.deleteProperty(payload, field);
+    const decoded = decodeMessage('m1', envelope);
+    assert.ok(decoded.ok && decoded.value !== null);
+    return decoded.value;
+  };
+  const world = new MigrationWorld({
+    verify: 'after',
+    pageCount: 64,
+    tamper: (effect) => {
+      if (effect.type === 'finished' && 'error' in effect.result)
+        errors.push(effect.result.error.message);
+      return [effect.type === 'send' ? { ...effect, message: cross(effect.message) } : effect];
+    },
+    tamperInput: (input) =>
+      input.type === 'message' ? { ...input, message: cross(input.message) } : input,
+  });
+  while (world.advance(0));
+  return `${world.settledBy}: ${errors.join()}`;
+}
+
+test('a host that does not offer keyed digests in runs is refused, and the VM stays', () => {
+  assert.equal(migrateWithout('nothing'), 'moved: ');
+  for (const field of ['digestKey', 'usesDigestKey', 'takesDigestRuns', 'takesDiskRuns'])
+    assert.match(migrateWithout(field), /^stayed: .*cannot compare pages/, field);
 });

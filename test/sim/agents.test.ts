@@ -192,10 +192,7 @@ describe('bulk streams', () => {
       const sender = sending.sendPages({ ...name, region: new SimRegion(source) }, (event) => {
         assert.equal(event.type, 'batchAcked');
         acked += 1;
-        assert.deepEqual(
-          expandDigests(receiver.digestTable()(0, 200)),
-          source.digests(0, 200, null),
-        );
+        assert.deepEqual(expandDigests(receiver.digestTable()(0, 200)), source.digests(0, 200));
       });
       const all = new SimPageSet(200);
       all.addAll();

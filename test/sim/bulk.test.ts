@@ -25,7 +25,7 @@ const SIM_MEMORY: Pick<Ground, 'region' | 'pageSet' | 'digests'> = {
     return new SimRegion(memory);
   },
   pageSet: (count) => new SimPageSet(count),
-  digests: (region, count) => (region as SimRegion).memory.digests(0, count, null),
+  digests: (region, count) => (region as SimRegion).memory.digests(0, count),
 };
 
 /** Advances simulated time in the background while a test waits. */

@@ -56,8 +56,6 @@ export interface PairOptions {
   /** Allows zero-copy RDMA writes from region to region. */
   readonly rdmaZeroCopy?: boolean;
   /** Allows zero-copy chunks over TCP. */
-  readonly tcpZeroCopy?: boolean;
-  readonly compressesBytes?: boolean;
   /** The source's keys. The target gets them with send and receive swapped. */
   readonly keys?: BulkKeys | null;
   /** Content caches of source and target. */
@@ -100,8 +98,7 @@ export async function pairUp(options: PairOptions): Promise<Pair> {
   const { ground = nativeGround(threads, caches) } = options;
   const { listening, dialling } = ground;
   const { host = ground.host } = options;
-  const { tcpZeroCopy: isTcpZeroCopy = false, compressesBytes = false } = options;
-  const shared = { windowBytes, chunkBytes, isTcpZeroCopy, compressesBytes };
+  const shared = { windowBytes, chunkBytes };
   const target = listening.openLink({ ...shared, peer: 'a', keys: turned(keys) });
   const source = dialling.openLink({ ...shared, peer: 'b', keys });
   target.setRdma(rdma, '', options.rdmaZeroCopy);

@@ -30,7 +30,7 @@ interface Tunnel {
 }
 
 async function openTunnel(t: TestContext, options: Partial<PairOptions> = {}): Promise<Tunnel> {
-  const pair = await pairUp({ streams: 4, chunkBytes: 65_536, compressesBytes: true, ...options });
+  const pair = await pairUp({ streams: 4, chunkBytes: 65_536, ...options });
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-bytes-'));
   const connectPath = join(directory, 'target');
   const server = createServer().listen(connectPath);
@@ -71,10 +71,9 @@ test('a link that encodes compresses a byte stream, except for its random bytes'
   }
 });
 
-test('a byte stream is not compressed on a raw link, for an older peer, or if it is already encoded', async (t) => {
+test('a byte stream is not compressed on a raw link or if it is already encoded', async (t) => {
   for (const { wireBytes } of [
     await send(await openTunnel(t), { kind: 'raw' }),
-    await send(await openTunnel(t, { compressesBytes: false }), ADAPTIVE),
     await send(await openTunnel(t), ADAPTIVE, true),
   ])
     assert.ok(wireBytes > BYTES.length);

@@ -42,7 +42,7 @@ test('pages are written to a file that may end inside the last page, and zero pa
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegionWithTestPages(from, 3, 2);
   const fd = openSync(path, 'r+');
-  const to = new DiskImage(sizeBytes, null, fd).writeRegion();
+  const to = new DiskImage(sizeBytes, undefined, fd).writeRegion();
   const failures: DwcpError[] = [];
   const receiver = pair.target.receivePages({ ...NAME, region: to }, (e) => failures.push(e.error));
   let isAcked = false;
@@ -59,7 +59,7 @@ test('pages are written to a file that may end inside the last page, and zero pa
     sent.equals(expandDigests(receiver.digestTable()(0, PAGES))),
     'what landed is what was sent',
   );
-  const image = new DiskImage(sizeBytes, null, fd);
+  const image = new DiskImage(sizeBytes, undefined, fd);
   await image.scan(0, PAGES);
   const found = expandDigests(await image.digests(0, PAGES - 1));
   assert.ok(sent.subarray(0, (PAGES - 1) * 8).equals(found), 'the file holds what landed');
@@ -73,7 +73,7 @@ test('pages are written to a file that may end inside the last page, and zero pa
 
 test('a full disk fails the transfer, and no unwritten data is acknowledged', async () => {
   const fd = openSync('/dev/full', 'r+');
-  const image = new DiskImage(4 * MIB, null, fd);
+  const image = new DiskImage(4 * MIB, undefined, fd);
   const to = image.writeRegion();
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegionWithTestPages(from, 4, 0);
@@ -99,7 +99,7 @@ test('nothing is written to a closed image, even while its transfer is still ope
   const path = join(directory, 'closed');
   writeFileSync(path, '');
   const fd = openSync(path, 'r+');
-  const image = new DiskImage(4 * MIB, null, fd);
+  const image = new DiskImage(4 * MIB, undefined, fd);
   closeSync(fd);
   const from = createRegion({ name: 'disk', sizeBytes: 4 * MIB });
   fillRegionWithTestPages(from, 5, 0);

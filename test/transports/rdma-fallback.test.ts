@@ -65,17 +65,9 @@ test('transport auto uses RDMA if both hosts have it, and falls back without a w
   const plan = rdmaPlan({}, () => null);
   assert.deepEqual(rdmaFeatures(plan), ['rdma', 'rdma-windows']);
   assert.deepEqual(requiredRdmaFeatures(plan), []);
-  const off = { policy: 'off', fallbackReason: '', isZeroCopy: false };
-  const ring = { policy: 'prefer', fallbackReason: '', isZeroCopy: false };
-  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', AGREEMENT), ring);
-  const zeroCopyAgreement = { features: ['rdma', 'rdma-windows'] } as unknown as LinkAgreement;
-  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', zeroCopyAgreement), {
-    ...ring,
-    isZeroCopy: true,
-  });
-  // An earlier release would expect the whole region to be registered.
-  const earlier = { features: ['rdma', 'rdma-direct'] } as unknown as LinkAgreement;
-  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', earlier), ring);
+  const off = { policy: 'off', fallbackReason: '' };
+  const on = { policy: 'prefer', fallbackReason: '' };
+  assert.deepEqual(negotiatedRdmaSettings(plan, 'b', AGREEMENT), on);
   assert.deepEqual(negotiatedRdmaSettings(plan, 'b', WITHOUT), off);
   const bare = rdmaPlan({}, () => 'no device');
   assert.deepEqual(rdmaFeatures(bare), []);

@@ -26,7 +26,7 @@ const somePage = fc.nat(PAGES - 1);
 
 interface Setting {
   readonly policy: CodecPolicy;
-  readonly digestKey: DigestKey;
+  readonly digestKey?: DigestKey;
   readonly isEncrypted?: boolean;
   readonly hasHugePages?: boolean;
 }
@@ -40,7 +40,7 @@ async function openTransfer(t: TestContext, setting: Setting) {
   const to = createRegion({ name: 'to', sizeBytes: PAGES * PAGE_BYTES });
   fillRegionWithTestPages(from, 1, 0);
   const events = new EventEmitter();
-  const name = { transferId: 1, epoch: 1, digestKey };
+  const name = { transferId: 1, epoch: 1, ...(digestKey && { digestKey }) };
   const receiver = pair.target.receivePages({ ...name, region: to }, ({ error }) =>
     events.emit('error', error),
   );
@@ -76,8 +76,8 @@ const SETTINGS: Record<string, Setting> = {
   encrypted: { policy: RAW, digestKey: DIGEST_KEY, isEncrypted: true },
   encoded: { policy: ENCODED, digestKey: DIGEST_KEY },
   'on huge pages': { policy: RAW, digestKey: DIGEST_KEY, hasHugePages: true },
-  'on huge pages to an older host': { policy: RAW, digestKey: null, hasHugePages: true },
-  'encoded for an older host': { policy: ENCODED, digestKey: null },
+  'on huge pages without a key': { policy: RAW, hasHugePages: true },
+  'encoded without a key': { policy: ENCODED },
 };
 
 for (const [name, setting] of Object.entries(SETTINGS)) {
@@ -129,11 +129,8 @@ test('a page copy is rejected when its original has changed but has the same CRC
   assert.ok(receiver.counters().refusedPages > 0);
 });
 
-test('an older host, which verifies only by CRC, is sent no deltas or page copies', async (t) => {
-  const { from, sender, send, bytesOf } = await openTransfer(t, {
-    policy: ENCODED,
-    digestKey: null,
-  });
+test('a transfer without a key has no deltas or page copies', async (t) => {
+  const { from, sender, send, bytesOf } = await openTransfer(t, { policy: ENCODED });
   writeSync(from.fd, bytesOf(from), 0, 64 * PAGE_BYTES, 64 * PAGE_BYTES);
   await send(ALL);
   const { deltaPages, duplicatePages } = sender.counters();

@@ -12,7 +12,6 @@ import {
   fillRegionWithTestPages,
   joinRegions,
 } from '../../src/native.ts';
-import type { DigestKey } from '../../src/ports/memory.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { until } from '../util/until.ts';
@@ -57,20 +56,26 @@ class Relay {
 }
 
 interface Setting extends Partial<PairOptions> {
-  readonly digestKey?: DigestKey;
+  readonly hasKey?: boolean;
   readonly isEmpty?: boolean;
 }
 
 /** Opens a transfer without streams. Every fourth page of the source is zero. */
 async function openTransfer(t: TestContext, setting: Setting = {}) {
-  const { digestKey = DIGEST_KEY, isEmpty = false } = setting;
-  const pair = await pairUp({ streams: 0, chunkBytes: CHUNK_BYTES, tcpZeroCopy: true, ...setting });
+  const { hasKey = true, isEmpty = false } = setting;
+  const pair = await pairUp({ streams: 0, chunkBytes: CHUNK_BYTES, ...setting });
   const from = createRegion({ name: 'from', sizeBytes: SIZE_BYTES });
   const to = createRegion({ name: 'to', sizeBytes: SIZE_BYTES });
   fillRegionWithTestPages(from, 1, 4);
   if (!isEmpty) fillRegionWithTestPages(to, 2, 0);
   const events = new EventEmitter();
-  const name = { transferId: 1, epoch: 1, digestKey, isZeroCopy: true };
+  const key = hasKey ? { digestKey: DIGEST_KEY } : {};
+  const name = {
+    transferId: 1,
+    epoch: 1,
+    ...key,
+    isZeroCopy: true,
+  };
   const receiver = pair.target.receivePages({ ...name, region: to, isEmpty }, ({ error }) =>
     events.emit('error', error),
   );
@@ -81,7 +86,6 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   t.after(() => {
     for (const each of [sender, receiver, pair]) each.close();
   });
-  const hasNoGrant = setting.tcpZeroCopy === false || digestKey === null;
   const all = createPageSet(PAGES);
   all.addAll();
   const send = (): Promise<unknown> => {
@@ -92,9 +96,7 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   const dial = async (port = pair.port) => {
     const before = pair.source.counters().wireBytesReceived;
     const stream = await dialJoined(pair.dialling, pair.source, port);
-    await until(
-      () => pair.source.counters().wireBytesReceived >= before + GRANT_BYTES || hasNoGrant,
-    );
+    await until(() => pair.source.counters().wireBytesReceived >= before + GRANT_BYTES || !hasKey);
     return stream;
   };
   /** Starts the first round through a relay, and waits until half a page of it is written. */
@@ -118,7 +120,7 @@ async function openTransfer(t: TestContext, setting: Setting = {}) {
   const bytesOf = ({ fd }: { fd: number }) => readFileSync(`/proc/self/fd/${fd}`);
   const assertEqual = () => {
     assert.ok(bytesOf(from).equals(bytesOf(to)), 'memory differs');
-    const expected = digestPages(from, 0, PAGES, digestKey);
+    const expected = digestPages(from, 0, PAGES, key.digestKey);
     assert.ok(
       Buffer.from(expected).equals(expandDigests(receiver.digestTable()(0, PAGES))),
       'digests differ',
@@ -143,8 +145,7 @@ test('the first round is sent zero-copy, and the next round skips unchanged page
 });
 
 const COPYING: Record<string, Setting> = {
-  'to an older host': { tcpZeroCopy: false },
-  'without a digest key': { digestKey: null },
+  'without a digest key': { hasKey: false },
   'on an encrypted link': { keys: someKeys() },
 };
 for (const [name, setting] of Object.entries(COPYING)) {

@@ -177,7 +177,6 @@ Napi::Value EngineWrap::OpenLink(const Napi::CallbackInfo& info) {
   const uint64_t window_bytes = ToUint64(info, 0);
   const uint32_t chunk_bytes = info[1].As<Napi::Number>().Uint32Value();
   Link* link = engine_->OpenLink(window_bytes, chunk_bytes);
-  if (info[2].As<Napi::Boolean>()) link->AllowZeroCopyOverTcp();
   disk::LinkContents::Install(&link->content());
   return Napi::Number::New(info.Env(), link->id());
 }

@@ -7,9 +7,9 @@
 
 namespace dwcp {
 
-// `value` is the key, or null for unkeyed digests.
+// `value` is the key, or null where the hosts share none.
 inline PageDigester DigesterOf(const Napi::Value& value) {
-  if (value.IsNull()) return PageDigester::Unkeyed();
+  if (value.IsNull()) return WithNativeErrors(value.Env(), PageDigester::Public);
   const auto key = value.As<Napi::Uint8Array>();
   if (key.ByteLength() != kDigestKeyBytes) {
     throw Napi::RangeError::New(value.Env(), "a digest key must be 16 bytes long");

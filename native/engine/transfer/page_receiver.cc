@@ -130,8 +130,7 @@ PageReceiver::WriteResult PageReceiver::WriteRebuiltPage(uint64_t seq, uint64_t 
 // first, so that a wrong page is never written.
 //
 // The sender bases a delta on the last acknowledged version, which we have unless we refused it. So
-// a delta for a refused page (`refused_pages_`) is rejected outright. That check is the only
-// protection when digests are plain CRCs, which cannot prove that two pages are equal.
+// a delta for a refused page (`refused_pages_`) is rejected outright.
 PageReceiver::WriteResult PageReceiver::WriteDeltaPage(uint64_t seq, uint64_t page,
                                                        const DeltaRecord& delta, uint8_t* built) {
   std::lock_guard<std::mutex> lock(StripeOf(page));
@@ -153,11 +152,11 @@ PageReceiver::WriteResult PageReceiver::WriteCachedPage(uint64_t seq, uint64_t p
 }
 
 // Fills `page` by copying another page of the same memory region. The other page may have changed
-// since the sender referred to it, so its digest is verified. A CRC is too weak for that check, so
-// a transfer without a digest key refuses every such copy.
+// since the sender referred to it, so its digest is verified. That check needs a secret key, so
+// a transfer without one refuses every such copy.
 PageReceiver::WriteResult PageReceiver::WriteCopiedPage(uint64_t seq, uint64_t page,
                                                         const CopyRecord& copy, uint8_t* built) {
-  bool has = digester_.keyed() && copy.page < region_->page_count();
+  bool has = digester_.is_secret() && copy.page < region_->page_count();
   if (has) {
     std::lock_guard<std::mutex> lock(StripeOf(copy.page));
     has = digests_[copy.page] == copy.digest;

@@ -54,10 +54,9 @@ bool PageSender::Send(const PageSet& pages) {
 }
 
 // The peer opens its end only when it knows the stream's RAM blocks, and its credit shows that.
-// An old peer, without a key, has opened it long before.
 void PageSender::Refill() {
   if (failed_ || batches_.full() || !batches_.all_taken()) return;
-  if (digester_.keyed() && !core_.has_credit()) return;
+  if (!core_.has_credit()) return;
   std::optional<uint64_t> last_sequence;
   if (batches_.all_in_chunks()) last_sequence = core_.next() - 1;
   if (const std::optional<PageSet> pages = queue_->Take(last_sequence)) AddBatch(*pages);
@@ -270,9 +269,9 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   CodecChooser& chooser = this->chooser();
   // Read the chunk size once, because the link's settings may change while this chunk is built.
   const uint32_t chunk_bytes = NextChunkBytes();
-  // Send deltas and references to duplicate pages only if digests are keyed. Otherwise the receiver
-  // could verify the rebuilt pages only by CRC, which is too weak.
-  const uint64_t baseline_bytes = digester_.keyed() ? chooser.policy().baseline_bytes : 0;
+  // Send deltas and references to duplicate pages only under a secret key. Otherwise the receiver
+  // could not verify the rebuilt pages.
+  const uint64_t baseline_bytes = digester_.is_secret() ? chooser.policy().baseline_bytes : 0;
   if (baseline_bytes == 0) baselines_.reset();
   if (baseline_bytes > 0 && baselines_ == nullptr) {
     baselines_ = std::make_shared<Baselines>(page_count(), baseline_bytes, digester_);

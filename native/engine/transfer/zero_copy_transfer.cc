@@ -58,7 +58,7 @@ bool PageSender::MayBuildZeroCopy(Stream* stream) {
   }
   // Later rounds hold the pages that the guest keeps writing. Many of them would change while they
   // wait in a socket, and have to be sent twice.
-  return first_round_batches_ > 0 && digester_.keyed();
+  return first_round_batches_ > 0 && digester_.is_secret();
 }
 
 // Each page is read twice: by the CPU for its digest, and by the NIC. If the guest writes in
@@ -233,9 +233,9 @@ void PageReceiver::CloseWindows(int stream) {
   }
 }
 
-// The digests are all that protects these pages in transit, so they must be keyed.
+// The digests are all that protects these pages in transit, so their key must be secret.
 bool PageReceiver::ReadsInPlace() const {
-  return allows_zero_copy_writes_ && !revoked_ && region_->mapped() && digester_.keyed();
+  return allows_zero_copy_writes_ && !revoked_ && region_->mapped() && digester_.is_secret();
 }
 
 // Reads only pages that share one lock and have no newer version. A page counts as received only

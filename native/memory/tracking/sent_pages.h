@@ -10,10 +10,9 @@ namespace dwcp {
 // The digest of each page as it was last sent. No two threads may handle the same page at a time.
 class SentPages {
  public:
-  // Uses the transfer's digests, unless they are plain CRCs, which cannot prove that a page is
-  // unchanged.
+  // Uses the transfer's digests, unless their key is public and they prove nothing.
   SentPages(uint64_t page_count, const PageDigester& digester)
-      : digester_(digester.keyed() ? digester : PageDigester::Random()),
+      : digester_(digester.is_secret() ? digester : PageDigester::Random()),
         digests_(page_count, digester_) {}
 
   // True if the guest's page still has the content that was last sent. If the guest writes to it

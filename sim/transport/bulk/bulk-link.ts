@@ -214,7 +214,7 @@ export class SimBulkLink implements BulkLink {
   }
 
   receivePages(options: PageReceiveOptions, listener: (event: ReceiveEvent) => void): PageReceiver {
-    const { region, digestKey = null } = options;
+    const { region, digestKey } = options;
     assert(region instanceof SimRegion, 'a region of this simulation');
     this.#mayOpen(this.inbound.receivers.length);
     const receiver = new PageReceiving(

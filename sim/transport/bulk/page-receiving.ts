@@ -31,7 +31,7 @@ export class PageReceiving implements Receiving, PageReceiver {
   readonly #host: TransferHost;
   readonly #region: SimRegion;
   readonly #core: LinkReceiveCore;
-  readonly #digestKey: DigestKey;
+  readonly #digestKey: DigestKey | undefined;
   readonly #digests: Uint8Array;
   readonly #newlyWrittenPages: SimPageSet;
   readonly refusals: RefusalLog = new RefusalLog();
@@ -45,7 +45,7 @@ export class PageReceiving implements Receiving, PageReceiver {
     host: TransferHost,
     name: ChunkName,
     region: SimRegion,
-    digestKey: DigestKey,
+    digestKey: DigestKey | undefined,
     listener: (event: ReceiveEvent) => void,
   ) {
     this.name = name;

@@ -7,10 +7,7 @@ import type { LinkAgreement } from '../../protocols/link/handshake.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 const RDMA_FEATURE = 'rdma';
-/**
- * The handshake feature for zero-copy RDMA writes from one memory region into the other. Earlier
- * releases offer `rdma-direct`, which registered whole regions, and get the ring buffers instead.
- */
+/** Without this feature, a host of 0.3.0 uses only the ring buffers. */
 const RDMA_ZERO_COPY_FEATURE = 'rdma-windows';
 
 export interface RdmaPlan {
@@ -65,16 +62,14 @@ export function negotiatedRdmaSettings(
   plan: RdmaPlan | null,
   peer: string,
   { features }: LinkAgreement,
-): { readonly policy: RdmaPolicy; readonly fallbackReason: string; readonly isZeroCopy: boolean } {
+): { readonly policy: RdmaPolicy; readonly fallbackReason: string } {
   if (plan !== null && features.includes(RDMA_FEATURE)) {
-    const isZeroCopy = features.includes(RDMA_ZERO_COPY_FEATURE);
-    return { policy: plan.isRequired ? 'require' : 'prefer', fallbackReason: '', isZeroCopy };
+    return { policy: plan.isRequired ? 'require' : 'prefer', fallbackReason: '' };
   }
-  if (plan?.transport !== 'rdma') return { policy: 'off', fallbackReason: '', isZeroCopy: false };
+  if (plan?.transport !== 'rdma') return { policy: 'off', fallbackReason: '' };
   return {
     policy: 'off',
     fallbackReason: plan.unavailableReason ?? `${peer} offers no RDMA`,
-    isZeroCopy: false,
   };
 }
 

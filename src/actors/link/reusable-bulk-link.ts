@@ -3,13 +3,7 @@
  * control connection is re-established, unless the peer restarted, so that transfers continue.
  */
 
-import {
-  type BulkKeys,
-  type BulkLink,
-  BYTE_COMPRESSION_FEATURE,
-  type ControlChannel,
-  TCP_ZERO_COPY_FEATURE,
-} from '../../ports/transport.ts';
+import type { BulkKeys, BulkLink, ControlChannel } from '../../ports/transport.ts';
 import { equalBytesConstantTime, type LinkAgreement } from '../../protocols/link/handshake.ts';
 import { wipeSecrets } from '../../protocols/link/link-keys.ts';
 import { sessionKeys } from './encryption.ts';
@@ -36,12 +30,8 @@ export class ReusableBulkLink {
     const keys = sessionKeys({ nodeId, peer: this.#peer, secret }, agreement);
     const bulk = this.#reuse(keys, agreement) ?? this.#open(keys, agreement);
     if (keys !== null) wipeSecrets(keys);
-    const { policy, fallbackReason, isZeroCopy } = negotiatedRdmaSettings(
-      rdma,
-      this.#peer,
-      agreement,
-    );
-    bulk.setRdma(policy, fallbackReason, isZeroCopy);
+    const { policy, fallbackReason } = negotiatedRdmaSettings(rdma, this.#peer, agreement);
+    bulk.setRdma(policy, fallbackReason, policy !== 'off');
     return bulk;
   }
 
@@ -62,18 +52,11 @@ export class ReusableBulkLink {
     return current.bulk.setKeys(keys) ? current.bulk : null;
   }
 
-  #open(keys: BulkKeys | null, { peerIncarnation, features }: LinkAgreement): BulkLink {
+  #open(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
-    const bulk = transport.openLink({
-      peer: this.#peer,
-      windowBytes,
-      chunkBytes,
-      keys,
-      isTcpZeroCopy: features.includes(TCP_ZERO_COPY_FEATURE),
-      compressesBytes: features.includes(BYTE_COMPRESSION_FEATURE),
-    });
+    const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys });
     bulk.setMaxBandwidth(this.#maxBytesPerSec);
     this.#modeController.prepare(bulk);
     this.#current = { bulk, peerIncarnation };

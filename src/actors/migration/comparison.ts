@@ -1,7 +1,6 @@
 /** What users are told about the comparison of a migrated VM with its source. */
 import type { MigrationReceipt } from '../../api.ts';
 import type { PageComparisonResult } from '../../protocols/migration/source.ts';
-import type { MigrationParameters } from '../../protocols/migration/types.ts';
 import { equalityVerdictOf } from '../../protocols/migration/verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
 
@@ -11,12 +10,13 @@ type VerificationSummary = Pick<
 >;
 
 export function summarizeVerification(
-  parameters: MigrationParameters,
   verification: PageComparisonResult | null,
   isPostcopy: boolean,
 ): VerificationSummary {
   if (verification === null) {
-    const unverifiedReason = reasonNotCompared(parameters, isPostcopy);
+    const unverifiedReason = isPostcopy
+      ? 'post-copy ran the VM before all of its memory had arrived'
+      : 'the comparison was off';
     return {
       comparedPages: 0,
       differentPages: 0,
@@ -25,25 +25,17 @@ export function summarizeVerification(
       comparison: null,
     };
   }
-  const { comparedPages, differentPages, complete, usesKeyedDigests, earlyEndReason } =
-    verification;
+  const { comparedPages, differentPages, complete, earlyEndReason } = verification;
   const verified = equalityVerdictOf(differentPages, complete);
   const cause = earlyEndReason === null ? '' : `: ${earlyEndReason}`;
   const incompleteReason = `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
-  const method = usesKeyedDigests ? 'keyed' : 'crc32c';
   return {
     comparedPages,
     differentPages,
     verified,
     unverifiedReason: verified === null ? incompleteReason : null,
-    comparison: comparedPages === 0 ? null : method,
+    comparison: comparedPages === 0 ? null : 'keyed',
   };
-}
-
-function reasonNotCompared({ verify }: MigrationParameters, isPostcopy: boolean): string {
-  if (isPostcopy) return 'post-copy ran the VM before all of its memory had arrived';
-  if (verify === 'off') return 'the comparison was off';
-  return 'the destination runs a release before 0.2.0, which cannot compare after the switchover; upgrade it, or compare before the switchover with --verify strict';
 }
 
 /**

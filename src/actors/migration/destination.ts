@@ -351,7 +351,8 @@ export class DestinationSession {
     };
     const link = this.#effectRunner.link;
     if (link === null) return null;
-    const { migrationId, transferId, epoch, verify, digestKey = null } = parameters;
+    const { migrationId, transferId, epoch, verify, digestKey } = parameters;
+    assert(digestKey !== undefined, 'the core refuses a migration without a digest key');
     return {
       migrationId,
       transferId,

@@ -1,8 +1,19 @@
-/** The page digests of a `DigestBlock` on the wire. Older releases know only its first run. */
+/** Page digests on the wire. */
 import type { dwcp } from '#wire';
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../ports/memory.ts';
 import { isRepeatedDigestRun } from '../../protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../protocols/migration/types.ts';
+
+/** What every destination says as it accepts a migration. A source of 0.3.0 checks less without it. */
+export const DIGEST_ABILITIES = {
+  usesDigestKey: true,
+  takesDigestRuns: true,
+  takesDiskRuns: true,
+} as const;
+
+export function hasDigestAbilities(reply: dwcp.IPrepareReply): boolean {
+  return Boolean(reply.usesDigestKey && reply.takesDigestRuns && reply.takesDiskRuns);
+}
 
 type WireDigests = Pick<dwcp.IDigestBlock, 'digests' | 'equalPages' | 'runs'>;
 

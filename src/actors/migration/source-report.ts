@@ -139,7 +139,7 @@ export class SourceReportBuilder {
         ...(this.#options.guest?.handover?.warnings ?? []),
       ],
       notes: this.receivedWarnings.notes,
-      ...summarizeVerification(parameters, verification, this.#machine.isPostcopy),
+      ...summarizeVerification(verification, this.#machine.isPostcopy),
     };
   }
 

@@ -19,7 +19,7 @@ import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../.
 import { guestName as guestNameForm } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { decodeDigests } from './digest-wire.ts';
+import { decodeDigests, hasDigestAbilities } from './digest-wire.ts';
 import { VERIFY_TO_WIRE } from './wire.ts';
 
 const MACHINE_PROPERTIES_MAX = 256;
@@ -212,16 +212,10 @@ function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
     return { type: 'prepareReply', outcome: failed(error) };
   }
   const endpoint = json(reply.endpointJson ?? '{}') as IncomingEndpoint;
-  const digestKeyFields = reply.usesDigestKey ? ({ usesDigestKey: true } as const) : {};
-  const digestRunCapabilities = {
-    ...(reply.takesDigestRuns && ({ takesDigestRuns: true } as const)),
-    ...(reply.takesDiskRuns && ({ takesDiskRuns: true } as const)),
-  };
   return {
     type: 'prepareReply',
     outcome: succeeded(endpoint),
-    ...digestKeyFields,
-    ...digestRunCapabilities,
+    ...(!hasDigestAbilities(reply) && { lacksDigestAbilities: true }),
   };
 }
 

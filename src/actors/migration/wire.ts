@@ -10,7 +10,7 @@ import type {
 } from '../../protocols/migration/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
-import { encodeDigests } from './digest-wire.ts';
+import { DIGEST_ABILITIES, encodeDigests } from './digest-wire.ts';
 
 export const VERIFY_TO_WIRE: Readonly<Record<VerifyMode, dwcp.VerifyMode>> = {
   after: dwcp.VerifyMode.VERIFY_AFTER,
@@ -56,17 +56,14 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
       return { prepareRequest: encodeParameters(message.parameters) };
     }
     case 'prepareReply': {
-      const { outcome, usesDigestKey = false } = message;
-      const { takesDigestRuns = null, takesDiskRuns = null } = message;
-      const digestRunCapabilities = { takesDigestRuns, takesDiskRuns };
+      const { outcome } = message;
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
       const endpointJson = JSON.stringify(outcome.value);
       return {
         prepareReply: {
           migrationId,
           endpointJson,
-          usesDigestKey,
-          ...digestRunCapabilities,
+          ...DIGEST_ABILITIES,
           ...PREPARE_REPLY_FOR_0_3_0,
         },
       };

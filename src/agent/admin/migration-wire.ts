@@ -69,9 +69,9 @@ export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
       'unverifiedReason',
     ),
     // For older agents, `verified: false` can also mean that the memory comparison was interrupted,
-    // so the verdict also uses the number of differing pages. They always compare by CRC32C.
+    // so the verdict also uses the number of differing pages.
     verified: equalityVerdictOf(wire.differentPages, wire.verified === true),
-    comparison: wire.comparedPages ? (wire.comparison === 'keyed' ? 'keyed' : 'crc32c') : null,
+    comparison: wire.comparison === 'keyed' ? 'keyed' : null,
   });
 }
 

@@ -222,14 +222,9 @@ function describeTransport({ transport, transportFallback }: MigrationReceipt): 
 }
 
 function describeVerification(receipt: MigrationReceipt): readonly string[] {
-  const { verified, unverifiedReason, comparedPages, differentPages, comparison } = receipt;
+  const { verified, unverifiedReason, comparedPages, differentPages } = receipt;
   if (verified === null) return [`not verified (${unverifiedReason ?? 'nothing was compared'})`];
-  const counts = `${comparedPages} pages compared, ${differentPages} differ`;
-  if (comparison !== 'crc32c') return [counts];
-  return [
-    counts,
-    'compared by CRC32C, which misses some differences: a host runs a release before 0.2.0',
-  ];
+  return [`${comparedPages} pages compared, ${differentPages} differ`];
 }
 
 function describeReceipt(receipt: MigrationReceipt): string {

@@ -39,3 +39,11 @@ export function missedWritesError(why: string): DwcpError {
     hint: 'If post-copy was allowed, migrate without it. Otherwise restart the VM with KVM or with shared RAM.',
   });
 }
+
+export function outdatedDigestsError(): DwcpError {
+  const what =
+    'cannot compare pages: a release before 0.3.0 began this migration, or runs on one of its hosts';
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: 'Upgrade both hosts to 0.3.0 or later, and start the migration again.',
+  });
+}

@@ -28,10 +28,7 @@ import type { DwcpError, Outcome } from '../../util/errors.ts';
 
 export type VerifyMode = 'after' | 'strict' | 'off';
 
-/**
- * The most digests in a DigestBlock: 64 KiB, well under a control frame. A destination without
- * `takesDigestRuns` takes no more pages than that either.
- */
+/** The most digests in a DigestBlock: 64 KiB, well under a control frame. */
 export const DIGEST_BLOCK_PAGES = 8192;
 /** The most pages of memory that a host digests at a time, and that a block may cover: 512 MiB. */
 export const DIGEST_PIECE_PAGES_MAX = 131_072;
@@ -87,7 +84,8 @@ export interface MigrationParameters {
    */
   readonly allowPostcopy: boolean;
   /**
-   * The random key for this migration's page digests. Absent if the source runs an older release.
+   * The random key for this migration's page digests. Absent in a dry run, and in a record from
+   * before 0.2.0, whose migration is aborted.
    */
   readonly digestKey?: string;
   /** The disks that move with the VM; absent: none. */
@@ -103,17 +101,8 @@ export type MigrationMessage =
   | {
       readonly type: 'prepareReply';
       readonly outcome: Outcome<IncomingEndpoint>;
-      /**
-       * The destination uses `parameters.digestKey` for its page digests. An older release ignores
-       * the key.
-       */
-      readonly usesDigestKey?: true;
-      /**
-       * The destination takes a `digestBlock` of several runs. An older release takes one run, and a
-       * repeat only for a disk.
-       */
-      readonly takesDigestRuns?: true;
-      readonly takesDiskRuns?: true;
+      /** The destination does not promise keyed digests in runs. Only a dry run may go on. */
+      readonly lacksDigestAbilities?: true;
     }
   | {
       readonly type: 'roundDone';
@@ -334,11 +323,6 @@ export function keepsPagesOnAgentRestart(parameters: MigrationParameters): boole
   return (
     ABILITIES_BY_GUEST_KIND[parameters.guestKind].canReattach && survivesAgentRestart(parameters)
   );
-}
-
-/** The log message for a peer whose release cannot compare pages by keyed hash. */
-export function crcFallbackMessage(host: string): string {
-  return `${host} runs a release before 0.2.0, so pages are compared by CRC32C, which misses some differences; upgrade dwcp there`;
 }
 
 export function recordKey(kind: MigrationRecord['kind'], id: string): string {

@@ -88,7 +88,7 @@ export function receiveChunkToFile(
   const temporaryPath = `${path}.${transferId}`;
   const written = withFile(temporaryPath, 'w+', async (file) => {
     await file.truncate(paddedBytes(chunk));
-    const image = new DiskImage(paddedBytes(chunk), null, file.fd);
+    const image = new DiskImage(paddedBytes(chunk), undefined, file.fd);
     const region = image.writeRegion();
     const transferEnded = lifetime.runUntilEnded(region, () => {
       const receiver = link.receivePages(

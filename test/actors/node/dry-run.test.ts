@@ -18,7 +18,7 @@ function check(logged: object, view = new NodeView()): string {
     { id: 'a', view, ownership } as never,
     {
       guests: { get: () => ({ guest }) },
-      links: { send: () => {}, lacksFeature: () => false },
+      links: { send: () => {} },
       admission: { refusalToSend: () => null, isFull: () => false },
     } as never,
   );

@@ -185,7 +185,7 @@ it("disk I/O completes while all threads of Node's thread pool are blocked", asy
   const poolSize = Number(process.env['UV_THREADPOOL_SIZE'] ?? 4);
   const blocked = Array.from({ length: poolSize }, () => open(fifo, 'r'));
   const fd = openSync(base, 'r');
-  const image = new DiskImage(RAW_BYTES, null, fd);
+  const image = new DiskImage(RAW_BYTES, undefined, fd);
   let isDone = false;
   void Promise.all([image.scan(0, 16), image.digests(0, 16), image.flush()]).then(() => {
     isDone = true;

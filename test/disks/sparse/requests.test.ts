@@ -96,7 +96,7 @@ test('closing a target image fails with EIO if the NBD server silently ignored a
   await once(tap, 'message');
   const pair = await pairUp({ streams: 1 });
   context.after(() => pair.close());
-  const image = new DiskImage(DISK_BYTES_MAX, null, socketPath, 'disk');
+  const image = new DiskImage(DISK_BYTES_MAX, undefined, socketPath, 'disk');
   const name = { transferId: 1, epoch: 1 };
   const receiver = pair.target.receivePages({ ...name, region: image.writeRegion() }, () => {});
   const sender = pair.source.sendPages({ ...name, region: createSparseRegion(PAGES) }, () => {});

@@ -3,8 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeDigests, encodeDigests } from '../../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
-import { perPageDigestRun, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
-import { DIGEST_BLOCK_PAGES } from '../../../src/protocols/migration/types.ts';
+import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { MigrationWorld } from '../../protocols/migration-world/migration-world.ts';
 
@@ -21,12 +20,7 @@ function readOf(data: readonly number[], firstPage: number, pageCount: number): 
   return hole === 0 ? [page] : [{ pageCount: hole, bytes: HOLE }, page];
 }
 
-function verify(
-  sizeBytes: number,
-  source: readonly number[],
-  destination: readonly number[],
-  isOlder = false,
-) {
+function verify(sizeBytes: number, source: readonly number[], destination: readonly number[]) {
   const blocks: Digests[] = [];
   const notes: string[] = [];
   const world = new MigrationWorld({
@@ -41,12 +35,6 @@ function verify(
         blocks.push(effect.message.digests);
       assert.ok(blocks.length < 100, 'holes take no blocks of their own');
       return [effect];
-    },
-    tamperInput: (input) => {
-      if (!isOlder || input.type !== 'message' || input.message.type !== 'prepareReply')
-        return input;
-      const { takesDiskRuns: _, ...message } = input.message;
-      return { ...input, message };
     },
   });
   while (world.advance(0));
@@ -73,12 +61,4 @@ test('verification finds data on either host where the other host has a hole', (
     assert.equal(differentPages, 2);
     assert.match(notes, /disk "vda" .* first in page 3000000000 /);
   }
-});
-
-test('for an older destination, each batch of page hashes covers one contiguous range of limited length', () => {
-  const { blocks, differentPages } = verify(2 ** 28, [5, 20_000], [5, 50_000], true);
-  assert.ok(
-    blocks.every((block) => block.length === 1 && totalPageCount(block) <= DIGEST_BLOCK_PAGES),
-  );
-  assert.equal(differentPages, 2);
 });

@@ -55,9 +55,8 @@ export class QemuFeeder implements MigrationStreamFeeder {
     this.#pid = pid;
     const { qemuSocketPath } = options;
     const { link, transferId, epoch, digestKey, description, mayPostcopy } = options.incoming;
-    // In post-copy QEMU must load each page itself, to know which it has. A source without a digest
-    // key runs an older release.
-    this.acceptsSeparatePages = !mayPostcopy && digestKey !== null && canAccessProcessMemory(pid());
+    // In post-copy QEMU must load each page itself, to know which it has.
+    this.acceptsSeparatePages = !mayPostcopy && canAccessProcessMemory(pid());
     const listenPath = `${qemuSocketPath}.c`;
     const ramPages = description.memoryBytes / PAGE_BYTES;
     this.#qemuTarget = openQemuTarget(

@@ -13,8 +13,7 @@ import type { QmpClient } from '../qmp.ts';
 import { planRescan } from './emulation-faults.ts';
 import { findMemoryBlocks } from './ram-blocks.ts';
 
-const UNCOVERED_MEMORY =
-  "in QEMU's stream, memory modules are verified only if they are DIMMs and both hosts run 0.3.0 or later";
+const UNCOVERED_MEMORY = "in QEMU's stream, memory modules are verified only if they are DIMMs";
 
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
@@ -36,11 +35,9 @@ export async function openSourceDigests(
   const coveredBytes = blocks.length > 0 ? totalSizeBytes(blocks) : memoryBytes;
   const coversAll = coveredBytes >= memoryBytes + (sizes['plugged-memory'] ?? 0);
   // QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
-  // content no longer matters, so it gets a marker that matches any page. Without a digest key, the
-  // destination runs an older release, which would mistake that marker for a digest.
-  const marksDiscarded = hasBalloon && key !== null;
+  // content no longer matters, so it gets a marker that matches any page.
   return {
-    ...openRamDigests({ pid, memoryBytes, blocks, marksDiscarded }, key),
+    ...openRamDigests({ pid, memoryBytes, blocks, marksDiscarded: hasBalloon }, key),
     coverageWarning: coversAll ? null : UNCOVERED_MEMORY,
     rescan,
   };

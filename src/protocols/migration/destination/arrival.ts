@@ -7,10 +7,9 @@ import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { SlowProcessReport } from '../../../ports/vmm/progress.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import { admissionRefusedError } from '../errors.ts';
+import { admissionRefusedError, outdatedDigestsError } from '../errors.ts';
 import { parametersForAttempt } from '../page-space.ts';
 import {
-  crcFallbackMessage,
   keepsPagesOnAgentRestart,
   type MigrationParameters,
   survivesAgentRestart,
@@ -25,9 +24,9 @@ import type { DestinationState } from './state.ts';
 import type { PreparedGuest } from './types.ts';
 
 export function prepareIncomingVm(state: DestinationState, parameters: MigrationParameters): void {
-  if (parameters.digestKey === undefined)
-    state.logDecision('unkeyed', crcFallbackMessage(state.options.from));
   state.enterPhase('preparing', 'reserving memory for the VM');
+  if (parameters.digestKey === undefined)
+    return onIncomingPrepared(state, failed(outdatedDigestsError()));
   askEmbedderThenOpenIncoming(state, {
     type: 'prepareIncoming',
     parameters: parametersForAttempt(parameters, state.startOverCount),
@@ -77,19 +76,11 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
   // The link broke while we were preparing, so do not reply now. The source will repeat its request
   // after it reconnects, and must get only one reply.
   if (state.isLinkInterrupted) return;
-  const digestKeyFields =
-    parameters?.digestKey === undefined ? {} : ({ usesDigestKey: true } as const);
   const { startOverCount } = state;
   const reply = succeeded(
     startOverCount === 0 ? endpoint : { ...endpoint, attempt: startOverCount },
   );
-  const digestRunFields = { takesDigestRuns: true, takesDiskRuns: true } as const;
-  state.send({
-    type: 'prepareReply',
-    outcome: reply,
-    ...digestRunFields,
-    ...digestKeyFields,
-  });
+  state.send({ type: 'prepareReply', outcome: reply });
 }
 
 /** Keeps the source waiting for a slow start, or cuts that start short if the migration is over. */

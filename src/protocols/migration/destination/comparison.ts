@@ -67,7 +67,6 @@ export function onLocalDigestsRead(
     isDiskBlock(state, block),
   );
   if (!outcome.ok) return onDigestError(state, outcome.error);
-  const usesKeyedDigests = state.parameters?.digestKey !== undefined;
   const { firstDifferentPages } = state;
   const uncomparedRuns = [...block.digests];
   const pagesRead = totalPageCount(outcome.value);
@@ -75,7 +74,7 @@ export function onLocalDigestsRead(
     takePageDigests(uncomparedRuns, pagesRead),
     outcome.value,
     (index, pageCount, sourceDigest) => {
-      if (usesKeyedDigests && isBalloonedPageDigest(sourceDigest)) return;
+      if (isBalloonedPageDigest(sourceDigest)) return;
       state.differentPages += pageCount;
       for (
         let at = 0;

@@ -7,7 +7,7 @@
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import { PAGE_HASH_KEY_BYTES } from '../../../ports/memory.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { protocolViolation } from '../errors.ts';
+import { outdatedDigestsError, protocolViolation } from '../errors.ts';
 import { memoryPageCountOf, parametersForAttempt } from '../page-space.ts';
 import {
   HASH_REQUESTS_IN_FLIGHT_MAX,
@@ -82,6 +82,7 @@ export function reattachAfterRestart(state: DestinationState): void {
 }
 
 export function resumeIncoming(state: DestinationState, parameters: MigrationParameters): void {
+  if (parameters.digestKey === undefined) return failBeforeCommit(state, outdatedDigestsError());
   state.pendingHashRequests = 0;
   state.forgetComparison();
   state.enterPhase('preparing', 'checking which pages were already received');

@@ -41,8 +41,6 @@ function beginNextAttemptIfReady(state: DestinationState): void {
   if (!state.isStartOverRequested || state.pendingOperation !== null || state.parameters === null)
     return;
   state.isStartOverRequested = false;
-  // A source without a digest key is of an older release, which knows one transfer id only. It
-  // starts over only after the link has closed, so nothing of its first copy is left.
-  if (state.parameters.digestKey !== undefined) state.startOverCount += 1;
+  state.startOverCount += 1;
   prepareIncomingVm(state, state.parameters);
 }

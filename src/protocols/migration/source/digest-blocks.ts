@@ -1,14 +1,6 @@
 /** The source digests its pages in large pieces, and sends each piece in blocks of bounded size. */
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../../ports/memory.ts';
-import {
-  compactDigestRun,
-  expandDigests,
-  isRepeatedDigestRun,
-  perPageDigestRun,
-  takeDigestRun,
-  takePageDigests,
-  totalPageCount,
-} from '../digest-runs.ts';
+import { isRepeatedDigestRun, takeDigestRun, totalPageCount } from '../digest-runs.ts';
 import { regionIndexAt } from '../page-space.ts';
 import {
   DIGEST_BLOCK_PAGES,
@@ -25,27 +17,21 @@ const RUN_OVERHEAD_IN_DIGESTS = 2;
  * pieces of memory begin small and double, so that the destination soon has something to compare.
  * A disk is asked for all of its remaining pages, and answers for a small amount of data.
  */
-export function digestPiecePageCountAt(
-  { regions, sendsDiskDigestRuns }: SourceState,
-  firstPage: number,
-): number {
+export function digestPiecePageCountAt({ regions }: SourceState, firstPage: number): number {
   const regionIndex = regionIndexAt(regions, firstPage);
   const remainingPages = (regions[regionIndex]?.endPage ?? 0) - firstPage;
-  if (regionIndex > 0)
-    return sendsDiskDigestRuns ? remainingPages : Math.min(DIGEST_BLOCK_PAGES, remainingPages);
+  if (regionIndex > 0) return remainingPages;
   return Math.min(Math.max(DIGEST_BLOCK_PAGES, firstPage), DIGEST_PIECE_PAGES_MAX, remainingPages);
 }
 
 export function sendDigestBlocks(state: SourceState): void {
-  const { unsentDigestPieces, inFlightDigestBlockEndPages, regions } = state;
+  const { unsentDigestPieces, inFlightDigestBlockEndPages } = state;
   while (
     unsentDigestPieces[0] !== undefined &&
     inFlightDigestBlockEndPages.length < DIGEST_BLOCKS_IN_FLIGHT_MAX
   ) {
     const [piece, firstPage] = [unsentDigestPieces[0], state.nextPageToSendDigest];
-    const isDisk = regionIndexAt(regions, firstPage) > 0;
-    const peerAcceptsRuns = isDisk ? state.sendsDiskDigestRuns : state.sendsMemoryDigestRuns;
-    const digests = peerAcceptsRuns ? takeBlockOfRuns(piece) : takeLegacyBlock(piece, isDisk);
+    const digests = takeBlockOfRuns(piece);
     if (piece.length === 0) unsentDigestPieces.shift();
     state.nextPageToSendDigest += totalPageCount(digests);
     inFlightDigestBlockEndPages.push(state.nextPageToSendDigest);
@@ -65,11 +51,4 @@ function takeBlockOfRuns(piece: DigestRun[]): Digests {
     pagesLeft -= run.bytes.length / PAGE_DIGEST_BYTES + RUN_OVERHEAD_IN_DIGESTS;
   }
   return block;
-}
-
-/** For an older destination. Every release that can migrate disks takes a repeat for them. */
-function takeLegacyBlock(piece: DigestRun[], mayUseRepeatedDigest: boolean): Digests {
-  const block = takePageDigests(piece, DIGEST_BLOCK_PAGES);
-  if (!mayUseRepeatedDigest) return [perPageDigestRun(expandDigests(block))];
-  return block.length === 1 ? block : [compactDigestRun(expandDigests(block))];
 }

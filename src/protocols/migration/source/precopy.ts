@@ -6,9 +6,9 @@ import type { OutgoingMigration, RoundReport } from '../../../ports/hypervisor.t
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Outcome } from '../../../util/errors.ts';
-import { missedWritesError } from '../errors.ts';
+import { missedWritesError, outdatedDigestsError } from '../errors.ts';
 import type { LadderDecision } from '../ladder.ts';
-import { crcFallbackMessage, keepsPagesOnAgentRestart, type MigrationMessage } from '../types.ts';
+import { keepsPagesOnAgentRestart, type MigrationMessage } from '../types.ts';
 import { cannotHoldMigrationError } from '../unholdable.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
 import { awaitPeerProcessStart } from './early-start.ts';
@@ -78,29 +78,23 @@ function askDestinationToPrepare(state: SourceState): void {
 
 export function onPrepareReply(
   state: SourceState,
-  {
-    outcome,
-    usesDigestKey,
-    takesDigestRuns,
-    takesDiskRuns,
-  }: MigrationMessage & { type: 'prepareReply' },
+  { outcome, lacksDigestAbilities }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!awaitsPrepareReply || state.isOutgoingOpen || state.pendingOperation !== null) return;
   state.cancelTimer('prepare');
   if (!outcome.ok) return beginAbort(state, outcome.error, state.isReattaching);
+  const { digestKey } = state.options.parameters;
+  if (digestKey === undefined || lacksDigestAbilities)
+    return beginAbort(state, outdatedDigestsError(), state.isReattaching);
   if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
   state.peerHasPagesOfEarlierAttempt =
     keepsPagesOnAgentRestart(state.options.parameters) || outcome.value['holdsPages'] === true;
   state.isPeerProcessStarting = outcome.value['isStarting'] === true;
   state.peerStartSlowSinceUs = null;
-  state.digestKey = usesDigestKey ? (state.options.parameters.digestKey ?? null) : null;
-  state.sendsMemoryDigestRuns = takesDigestRuns === true;
-  state.sendsDiskDigestRuns = takesDiskRuns === true;
-  if (state.digestKey === null) state.logDecision('unkeyed', crcFallbackMessage(state.options.to));
   recordOutgoingMigration(state);
   state.pendingOperation = 'openOutgoing';
-  const { digestKey, startOverReason } = state;
+  const { startOverReason } = state;
   const startOverFields = startOverReason === null ? {} : { startOverReason };
   state.emit({ type: 'openOutgoing', endpoint: outcome.value, digestKey, ...startOverFields });
 }
@@ -112,13 +106,7 @@ export function onOutgoingOpened(
   state.pendingOperation = null;
   if (outcome.ok) state.isOutgoingOpen = true;
   const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
-  const isVerifyModeExplicit = state.options.asked?.verify !== undefined;
   if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
-  // Without a digest key the destination runs an older release. It does not hash the pages that it
-  // passes to its QEMU, so it has no digests to compare with ours.
-  const peerLacksDigests = prefersStrictVerify && state.digestKey === null;
-  state.omitsVerificationFromResult =
-    peerLacksDigests && state.verifyMode === 'after' && !isVerifyModeExplicit;
   state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
   state.mayMissWrites = outcome.ok && outcome.value?.mayMissWrites === true;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
@@ -252,7 +240,6 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
       return beginAbort(state, missedWritesError(state.uncomparedMemoryText), true);
     // A long pause is better than a VM that resumes with stale pages.
     state.verifyMode = 'strict';
-    state.omitsVerificationFromResult = false;
   }
   if (state.vmPausedAtUs !== null) state.vmPausedAtUs += outcome.value.pauseDelayUs ?? 0;
   state.remainingBytes = 0;

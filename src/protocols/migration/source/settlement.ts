@@ -93,8 +93,7 @@ function finishMigration(state: SourceState): void {
 
 function summarizeVerification(state: SourceState): PageComparisonResult | null {
   // In post-copy the VM writes to memory while pages arrive, so memory cannot be verified.
-  if (state.verifyMode === 'off' || state.isPostcopy || state.omitsVerificationFromResult)
-    return null;
+  if (state.verifyMode === 'off' || state.isPostcopy) return null;
   const { comparedPages, differentPages, pageCount, regions } = state;
   const disks = regions.flatMap(({ disk, endPage }, index) => {
     const isEqual = equalityVerdictOf(
@@ -105,6 +104,5 @@ function summarizeVerification(state: SourceState): PageComparisonResult | null 
   });
   const complete = comparedPages === pageCount && state.uncomparedMemoryText === null;
   const earlyEndReason = state.verifyEndedEarlyReason ?? state.uncomparedMemoryText;
-  const usesKeyedDigests = state.digestKey !== null;
-  return { comparedPages, differentPages, complete, usesKeyedDigests, earlyEndReason, disks };
+  return { comparedPages, differentPages, complete, earlyEndReason, disks };
 }

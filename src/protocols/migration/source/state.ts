@@ -3,7 +3,7 @@
  * machine share them.
  */
 
-import type { DigestKey, DigestRun } from '../../../ports/memory.ts';
+import type { DigestRun } from '../../../ports/memory.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { Interval } from '../../../ports/placement.ts';
 import type { StorageHandoverSteps } from '../../../ports/storage-handover.ts';
@@ -87,17 +87,6 @@ export class SourceState {
    * hypervisor prefers that and it fits into the downtime, or if it may have missed writes.
    */
   verifyMode: VerifyMode;
-  /**
-   * True if the migration's result omits the comparison of the two hosts' memory. This happens when
-   * the operator did not ask for one, it is impossible after the switchover, and it would take too
-   * long before it.
-   */
-  omitsVerificationFromResult = false;
-  /**
-   * The key for page digests that both hosts agreed on. Null if the destination runs an older
-   * release.
-   */
-  digestKey: DigestKey = null;
   /**
    * Describes the part of the VM's memory that cannot be compared between the two hosts, if any.
    */
@@ -225,8 +214,6 @@ export class SourceState {
   // Verification
   /** The resumed VM has had its head start (`HEAD_START_US`). */
   isHeadStartOver = false;
-  sendsMemoryDigestRuns = false;
-  sendsDiskDigestRuns = false;
   nextPageToDigest = 0;
   /** What is digested but not sent yet, piece by piece. */
   readonly unsentDigestPieces: DigestRun[][] = [];

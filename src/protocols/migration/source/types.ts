@@ -236,11 +236,6 @@ export interface PageComparisonResult {
   readonly differentPages: number;
   readonly complete: boolean;
   /**
-   * True if pages were compared by keyed hash. False if one host runs an older release, which has
-   * only CRCs.
-   */
-  readonly usesKeyedDigests: boolean;
-  /**
    * Why the comparison of source and destination memory stopped before the last page. Null if it
    * covered every page, or if the cause is unknown.
    */
