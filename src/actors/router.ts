@@ -43,7 +43,7 @@ export class Router implements ActorRef<LinkReport> {
 
   tell(report: LinkReport): TellResult {
     if (report.type === 'envelope') return this.#dispatch(report);
-    if (report.type === 'linkUp') this.#links.set(report.peer, report.link, report.features);
+    if (report.type === 'linkUp') this.#links.set(report.peer, report.link);
     if (report.type === 'linkDown') this.#links.delete(report.peer);
     if (report.type === 'linkUp' || report.type === 'linkDown') {
       for (const { ref } of this.#routes.values()) if (ref !== this.#node) ref.tell(report);
@@ -78,15 +78,14 @@ function routePrefixOf({ to }: dwcp.IEnvelope): string {
 
 /** The links that are currently up, by peer name. */
 export class PeerLinks {
-  readonly #links = new Map<string, { link: ActorRef<LinkCommand>; features: readonly string[] }>();
+  readonly #links = new Map<string, ActorRef<LinkCommand>>();
 
-  set(peer: string, link: ActorRef<LinkCommand>, features: readonly string[] = []): void {
-    this.#links.set(peer, { link, features });
+  set(peer: string, link: ActorRef<LinkCommand>): void {
+    this.#links.set(peer, link);
   }
 
-  /** The features that both hosts announced. Null if the link to `peer` is down. */
-  featuresOf(peer: string): readonly string[] | null {
-    return this.#links.get(peer)?.features ?? null;
+  isUp(peer: string): boolean {
+    return this.#links.has(peer);
   }
 
   delete(peer: string): void {
@@ -95,6 +94,6 @@ export class PeerLinks {
 
   /** The envelope is dropped if the link to `peer` is down. */
   send(peer: string, envelope: dwcp.IEnvelope): void {
-    this.#links.get(peer)?.link.tell({ type: 'send', envelope });
+    this.#links.get(peer)?.tell({ type: 'send', envelope });
   }
 }

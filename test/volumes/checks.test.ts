@@ -12,11 +12,7 @@ import {
   answerTargetVolumeQuery,
   refuseTargetVolumesInUse,
 } from '../../src/actors/volumes/target-users.ts';
-import {
-  HostVolumes,
-  VOLUMES_FEATURE,
-  type VolumesDependencies,
-} from '../../src/actors/volumes/volumes.ts';
+import { HostVolumes, type VolumesDependencies } from '../../src/actors/volumes/volumes.ts';
 import { listDomainDiskFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
@@ -105,7 +101,7 @@ function startCluster() {
     return 'accepted';
   };
   const on = (self: string): HostVolumes => {
-    const links = { featuresOf: () => [VOLUMES_FEATURE] };
+    const links = { isUp: () => true };
     const random = { bytes: () => [] };
     const dependencies = {
       self,

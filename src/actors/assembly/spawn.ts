@@ -45,7 +45,7 @@ import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
 import { VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
-import { HostVolumes, VOLUMES_FEATURE } from '../volumes/volumes.ts';
+import { HostVolumes, VOLUMES_PATH_PREFIX } from '../volumes/volumes.ts';
 import { NodeCommands } from './commands.ts';
 import { linksOptions } from './link-options.ts';
 import { type LoadedNodeState, loadNodeState } from './load-state.ts';
@@ -196,7 +196,7 @@ function spawnActors(
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(onDemandLinks.routes))
     report.register(prefix, ref, 'lose');
-  if (volumes) report.register(VOLUMES_FEATURE, volumes.calls, 'lose');
+  if (volumes) report.register(VOLUMES_PATH_PREFIX, volumes.calls, 'lose');
   const { protocols = BASE_PROTOCOLS } = options;
   for (const { routePrefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>
@@ -324,7 +324,6 @@ function spawnActors(
   };
   const transport = spawnLinks(host, {
     ...linksOptions(options, dependencies, peers),
-    features: volumes ? [VOLUMES_FEATURE] : [],
     report,
     guard,
     onListening,

@@ -42,7 +42,6 @@ export class LinkHandshakeFactory {
         ...contentCacheFeatures(links.bulk),
         ...rdmaFeatures(rdma),
         ...(links.bulk.features ?? []),
-        ...(links.features ?? []),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,
       requiredFeatures: [

@@ -32,8 +32,6 @@ export interface LinksOptions {
   readonly modeRules?: ModeRules;
   /** If absent or null, all traffic uses TCP. */
   readonly rdma?: RdmaPlan | null;
-  /** The features of the node, which are announced besides the link's own. */
-  readonly features?: readonly string[];
   readonly report: ActorRef<LinkReport>;
   readonly random: Random;
   /** Logs the decisions that links make on their own, such as mode changes. */

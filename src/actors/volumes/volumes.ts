@@ -39,8 +39,8 @@ import {
   targetVolumeQuerySchema,
 } from './target-users.ts';
 
-/** The prefix of the calls between hosts, and the link feature of a host that answers them. */
-export const VOLUMES_FEATURE = 'volumes';
+/** The prefix of the calls between hosts. */
+export const VOLUMES_PATH_PREFIX = 'volumes';
 /** The VM is frozen while its volumes are sampled, so storage that hangs must not hold it up. */
 const SAMPLING_TIMEOUT_US = 10_000_000;
 /** For a host that a start or a migration can do without. Both are awaited for much longer. */
@@ -67,10 +67,10 @@ export class HostVolumes {
     );
     const actor = peerCallActor({
       send: (peer, body) =>
-        dependencies.links.send(peer, { from: VOLUMES_FEATURE, to: VOLUMES_FEATURE, body }),
+        dependencies.links.send(peer, { from: VOLUMES_PATH_PREFIX, to: VOLUMES_PATH_PREFIX, body }),
       serve: (payload, done) => runSteps(host.clock, this.#answer(payload), done),
     });
-    this.calls = actors.spawn({ ...actor, name: VOLUMES_FEATURE });
+    this.calls = actors.spawn({ ...actor, name: VOLUMES_PATH_PREFIX });
   }
 
   checkVolumesBeforeBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
@@ -138,7 +138,7 @@ export class HostVolumes {
         );
       this.#callPeer(peer, request, PEER_ANSWER_TIMEOUT_MS, done);
     };
-    const reachableHosts = hosts.filter((host) => host === self || links.featuresOf(host) !== null);
+    const reachableHosts = hosts.filter((host) => host === self || links.isUp(host));
     const collectAnswer = (host: string, done: Completion<void>): void =>
       ask(host, (payload) => {
         answers.set(host, payload.ok ? payload.value : payload.error);
@@ -154,7 +154,7 @@ export class HostVolumes {
     const disksMissingFromLog =
       spec.kind === 'libvirt' ? this.registry.sharedDisksMissingFromLog(vm, spec) : null;
     const { self: host, links } = this.#dependencies;
-    if (disksMissingFromLog === null || links.featuresOf(disksMissingFromLog.home) === null) return;
+    if (disksMissingFromLog === null || !links.isUp(disksMissingFromLog.home)) return;
     const { home, files } = disksMissingFromLog;
     const volumes = yield* identifyVolumes(this.#volumeHost, files, 'migration');
     if (volumes.length === 0) return;
@@ -201,7 +201,7 @@ export class HostVolumes {
     timeoutMs?: number,
   ): Steps<readonly ComparedVolume[]> {
     if (request.length === 0) return [];
-    if (this.#dependencies.links.featuresOf(peer) === null) throw linkDownError(peer);
+    if (!this.#dependencies.links.isUp(peer)) throw linkDownError(peer);
     const payload = yield* call((done) => this.#callPeer(peer, request, timeoutMs, done));
     return parseVolumeAnswers(request, payload);
   }

@@ -12,6 +12,7 @@ export const FEATURES_FOR_0_3_0: readonly string[] = [
   'embedder',
   'memory-blocks',
   'large-disks',
+  'volumes',
 ];
 
 /** Without this field, 0.3.0 takes the refusal of a stream to mean that headers are unsupported. */
