@@ -77,12 +77,12 @@ function domain(file: string, sharedDisks: readonly string[], more = ''): Domain
 
 /** A log in which VMs run on a, and whose documents every host sees at once. */
 function startCluster() {
-  const { documents, upgrade } = new OwnershipMachine();
+  const { documents, format } = new OwnershipMachine();
   const histories = new Map<string, object>();
   const running: { readonly vm: string; readonly owner: string }[] = [];
   const machine = {
     documents,
-    upgrade,
+    format,
     histories: { get: (vm: string) => histories.get(vm) ?? null },
     eraVoting: { era: { engine: 'raft' } },
     list: () => running,
