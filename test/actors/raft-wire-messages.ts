@@ -1,6 +1,7 @@
 /** Random generators for every message that a correct replica may send. */
-import fc from 'fast-check';
+
 import type { Configuration, Entry, Message, Snapshot } from '../../src/protocols/raft/data.ts';
+import { fc } from '../util/fast-check.ts';
 
 export interface Bounds {
   readonly from: number;

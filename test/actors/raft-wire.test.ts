@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import { dwcp } from '#wire';
 import { MessagePlausibilityGuard } from '../../src/actors/raft/guard.ts';
 import {
@@ -14,6 +13,7 @@ import { founder } from '../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
 import type { Input } from '../../src/protocols/raft/types.ts';
 import type { Outcome } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { someMessage } from './raft-wire-messages.ts';
 
 const ADDRESS = { group: 'g', peer: 2, self: 1 };

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import { PROPOSAL_LIMITS } from '../../src/actors/raft/options.ts';
 import { ReplicaProposals, SESSION_LIMITS } from '../../src/actors/raft/proposals.ts';
 import {
@@ -10,6 +9,7 @@ import {
 import { SessionMachine } from '../../src/protocols/raft/session-machine.ts';
 import type { Command } from '../../src/protocols/raft/types.ts';
 import { DwcpError, type Outcome } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { Recorder } from './replica-world.ts';
 
 /** A log that accepts any entry, together with the host that applies it. */

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import { benchDocument, measureCase } from '../../bench/harness.ts';
 import {
   assertAboveFloor,
@@ -11,6 +10,7 @@ import {
   quantile,
   summarize,
 } from '../../bench/statistics.ts';
+import { fc } from '../util/fast-check.ts';
 
 describe('statistics', () => {
   it('the median is the middle sample, or the mean of the two middle samples', () => {

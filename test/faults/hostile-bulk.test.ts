@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { after, before, test } from 'node:test';
-import fc from 'fast-check';
 import {
   createRegion,
   digestPages,
@@ -16,6 +15,7 @@ import {
   pairUp,
   transferPages,
 } from '../transports/bulk-pair.ts';
+import { fc } from '../util/fast-check.ts';
 import { until } from '../util/until.ts';
 import { FRAME_TYPE, frame, HEADER_BYTES, headerCheck, pageChunk } from './frames.ts';
 import { RawPeer } from './raw-peer.ts';

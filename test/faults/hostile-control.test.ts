@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { connect as connectTcp } from 'node:net';
 import { after, before, test } from 'node:test';
 import { connect as connectTls, type TLSSocket } from 'node:tls';
-import fc from 'fast-check';
 import {
   type Authority,
   createAuthority,
@@ -17,6 +16,7 @@ import type {
 import { encodeFrame, FrameDecoder } from '../../src/transports/frame-decoder.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import { DwcpError, type Outcome } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { until } from '../util/until.ts';
 
 const FRAME_BYTES_MAX = 1000;

@@ -3,11 +3,11 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import fc from 'fast-check';
 import { peerXmlCheck } from '../../src/hypervisors/libvirt/real/peer-xml.ts';
 import type { LibvirtAllowed } from '../../src/ports/libvirt/daemon.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
 import { readQcow2Links } from '../../src/protocols/vmm/disks/qcow2-links.ts';
+import { fc } from '../util/fast-check.ts';
 
 const ID = { name: 'vm1', uuid: '11111111-2222-4333-8444-555555555555' };
 const images = mkdtempSync(join(tmpdir(), 'dwcp-images-'));

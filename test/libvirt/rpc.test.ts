@@ -2,11 +2,11 @@ import assert from 'node:assert/strict';
 import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import fc from 'fast-check';
 import { libvirtDaemon } from '../../src/hypervisors/libvirt/real/daemon.ts';
 import { RpcChannel } from '../../src/hypervisors/libvirt/real/rpc.ts';
 import { domain, int, text, type XdrReader } from '../../src/hypervisors/libvirt/real/xdr.ts';
 import type { Outcome } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 
 const VM = { name: 'vm1', uuid: '11111111-2222-4333-8444-555555555555' };
 const LIST = {

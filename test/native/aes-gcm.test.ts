@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { AesGcm } from '../../src/native.ts';
+import { fc } from '../util/fast-check.ts';
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex');
 

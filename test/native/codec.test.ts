@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   type CodecChoice,
   CodecChooser,
@@ -10,6 +9,7 @@ import {
   pageDeltaCodec,
 } from '../../src/native.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { fc } from '../util/fast-check.ts';
 
 const MIB = 2 ** 20;
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { createCipheriv, createDecipheriv, createHmac, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { type EncryptedFrame, FrameEncryptor, FrameOpener } from '../../src/native.ts';
+import { fc } from '../util/fast-check.ts';
 
 const SECRET: Buffer = Buffer.alloc(32, 5);
 const WINDOW = 65_536;

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   createPageSet,
   createRegion,
@@ -11,6 +10,7 @@ import {
   pageKernels,
 } from '../../src/native.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { fc } from '../util/fast-check.ts';
 
 test('CRC32C matches the known test vectors, in the hardware and scalar implementations', () => {
   const table = [

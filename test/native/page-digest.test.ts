@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   createDirtyTracker,
   createPageSet,
@@ -16,6 +15,7 @@ import {
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { DIGEST_KEY } from '../transports/bulk-pair.ts';
+import { fc } from '../util/fast-check.ts';
 import { changed, changeInFile, hiddenChanges } from '../util/same-crc.ts';
 import { scanned } from '../util/scanned.ts';
 

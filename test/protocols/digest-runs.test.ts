@@ -1,7 +1,6 @@
 /** Verification with runs of digests finds what a comparison page by page would find. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { dwcp } from '#wire';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
 import { type DigestRun, type Digests, PAGE_DIGEST_BYTES } from '../../src/ports/memory.ts';
@@ -14,6 +13,7 @@ import {
   totalPageCount,
 } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../src/protocols/migration/types.ts';
+import { fc } from '../util/fast-check.ts';
 
 const PAGES = 40;
 /** Digests that differ in one byte only, in either half. */

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { EMPTY_TRANSFER_PROGRESS } from '../../src/actors/migration/progress.ts';
 import { ConfidenceEstimator } from '../../src/protocols/forecast/confidence.ts';
 import {
@@ -12,6 +11,7 @@ import { HORIZON_SAMPLES, LinkForecaster } from '../../src/protocols/forecast/li
 import { MigrationMeter } from '../../src/protocols/forecast/migration-meter.ts';
 import { Ar1Predictor } from '../../src/protocols/forecast/predictors.ts';
 import { seededRandomStream } from '../../src/util/seeded-stream.ts';
+import { fc } from '../util/fast-check.ts';
 
 const MB = 1e6;
 

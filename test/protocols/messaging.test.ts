@@ -1,7 +1,6 @@
 /** The channel between the embedder's actors on two hosts, under any interleaving and any bytes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { dwcp } from '#wire';
 import { ActorChannel } from '../../src/protocols/messaging/channel.ts';
 import {
@@ -14,6 +13,7 @@ import {
   WINDOW_BYTES_MAX,
   WINDOW_BYTES_MIN,
 } from '../../src/protocols/messaging/window-size.ts';
+import { fc } from '../util/fast-check.ts';
 
 const UP = { type: 'linkUp' } as const;
 

@@ -4,8 +4,8 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { fc } from '../util/fast-check.ts';
 import { assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 

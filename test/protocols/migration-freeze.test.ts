@@ -1,7 +1,7 @@
 /** The paused guest is frozen for switchover while its destination QEMU is still loading. */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../util/fast-check.ts';
 import { assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 

@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import {
   ReturnPathReceiver,
   ReturnPathSendBuffer,
 } from '../../src/protocols/migration/return-log.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { advanceTo } from './migration-scenes.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { PRECOPY_ROUNDS_MAX } from '../../src/protocols/migration/convergence.ts';
 import { DIRTY_DIP_WINDOW_ROUNDS } from '../../src/protocols/migration/dirty-trend.ts';
@@ -10,6 +9,7 @@ import {
   type LadderDecision,
 } from '../../src/protocols/migration/ladder.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
 const MB = 1e6;

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import type { GuestKind } from '../../src/ports/hypervisor.ts';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { VerifyMode } from '../../src/protocols/migration/types.ts';
+import { fc } from '../util/fast-check.ts';
 import { check } from './migration-scenes.ts';
 import {
   FAULTS,

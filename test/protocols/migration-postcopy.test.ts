@@ -4,10 +4,10 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import type { SourceEffect, SourceInput } from '../../src/protocols/migration/source.ts';
 import type { Timed } from '../../src/protocols/migration/types.ts';
 import { DwcpError, failed } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { check } from './migration-scenes.ts';
 import { GONE } from './migration-world/migration-script.ts';
 import {

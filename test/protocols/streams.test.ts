@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { dwcp } from '#wire';
 import { encodeHeader } from '../../src/actors/embedder/streams/header.ts';
 import {
@@ -17,6 +16,7 @@ import {
   type StreamsInput,
 } from '../../src/protocols/streams/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 
 const SECOND_US = 1_000_000;
 const WRITER: LocalStreamEndpoint = { peer: 'b', side: 'writer', id: 7 };

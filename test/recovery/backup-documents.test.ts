@@ -1,9 +1,9 @@
 /** A backup file with documents is accepted only if a cluster could have written it. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
 import type { BackupContent } from '../../src/actors/recovery/backup-file.ts';
 import { outcomeOf } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { decodeBackup, encodeBackup } from './backup-text.ts';
 
 const EMPTY = { cluster: 'c', takenAtMs: 1, vms: [] };

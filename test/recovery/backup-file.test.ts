@@ -4,12 +4,12 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import fc from 'fast-check';
 import { portableDefinition } from '../../src/actors/recovery/backup-file.ts';
 import { readText } from '../../src/cli/files.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { outcomeOf } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { decodeBackup, encodeBackup } from './backup-text.ts';
 
 const spec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;

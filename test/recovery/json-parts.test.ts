@@ -1,10 +1,10 @@
 /** JSON in parts is exactly what `JSON` reads and writes, because older releases check the same sum. */
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
-import fc from 'fast-check';
 import { parseJsonParts, stringifyInParts } from '../../src/actors/recovery/json-parts.ts';
 import { readJson } from '../../src/util/input/json.ts';
 import { runSlice } from '../../src/util/slices.ts';
+import { fc } from '../util/fast-check.ts';
 
 const awkward = fc.string({ unit: fc.constantFrom(...'"\\[]{},:\nü1'), maxLength: 4 });
 const { value } = fc.letrec((tie) => ({

@@ -6,7 +6,6 @@ import { join } from 'node:path';
 import { Duplex } from 'node:stream';
 import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
-import fc from 'fast-check';
 import { completionCandidates } from '../../src/cli/completion.ts';
 import { buildProgram } from '../../src/cli/main.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
@@ -19,6 +18,7 @@ import {
 import { AuthorityService, REFUSAL_REPLY_GAP_MIN_MS } from '../../src/identity/online/service.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
 import { signNextCrl } from '../../src/identity/revocation-signing.ts';
+import { fc } from '../util/fast-check.ts';
 
 const address = { host: 'fd00::1', port: 7000 };
 const TOKEN = { host: 'b', issuer: 'a', address, pin: 'ab'.repeat(32), secret: 'cd'.repeat(16) };

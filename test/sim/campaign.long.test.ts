@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
 import { scenario as forgetful } from '../../examples/simulate.ts';
 import {
   arbitraries,
@@ -19,6 +18,7 @@ import {
   simulate,
 } from '../../sim/index.ts';
 import { correctRegister, registerScenario } from '../../sim/scenarios/register.ts';
+import { fc } from '../util/fast-check.ts';
 
 const small = { timing: { chaosUs: 10_000_000 }, workload: { operations: 150 } };
 const broken = registerScenario({ ...correctRegister, quorum: () => 1 });

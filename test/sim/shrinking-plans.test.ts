@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { arbitraries, type FaultPlan, faultCount, type PlanShape } from '../../sim/index.ts';
+import { fc } from '../util/fast-check.ts';
 
 const SHAPE: PlanShape = { hosts: 3, clients: 0, durationUs: 5e6 };
 

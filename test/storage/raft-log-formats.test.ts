@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import type { Configuration, Entry } from '../../src/protocols/raft/data.ts';
 import { ByteReader } from '../../src/storage/raft-log/byte-reader.ts';
 import { ByteWriter } from '../../src/storage/raft-log/byte-writer.ts';
@@ -26,6 +25,7 @@ import { readSnapshotHeader } from '../../src/storage/raft-log/formats/snapshot-
 import { scanSegment } from '../../src/storage/raft-log/segment-scan.ts';
 import { readVote } from '../../src/storage/raft-log/vote-file.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import { identity, snapshotOf } from './log-rig.ts';
 
 const position = fc

@@ -4,7 +4,6 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { calmPlan, World } from '../../sim/index.ts';
 import type { Disk } from '../../src/ports/disk.ts';
 import type { Entry, HardState, Snapshot } from '../../src/protocols/raft/data.ts';
@@ -13,6 +12,7 @@ import type { Restored } from '../../src/protocols/raft/types.ts';
 import { NodeDisk } from '../../src/storage/node-disk.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import type { Completion } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
 import {
   command,
   digestOf,

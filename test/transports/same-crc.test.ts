@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { EventEmitter, once } from 'node:events';
 import { readFileSync, writeSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
 import {
   createPageSet,
   createRegion,
@@ -16,6 +15,7 @@ import type { DigestKey } from '../../src/ports/memory.ts';
 import type { CodecPolicy } from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { fc } from '../util/fast-check.ts';
 import { changeInFile, hiddenChanges } from '../util/same-crc.ts';
 import { DIGEST_KEY, pairUp, someKeys } from './bulk-pair.ts';
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { address, formatAddress } from '../../src/util/input/address.ts';
 import { guestName, nodeId, shellQuote } from '../../src/util/input/name.ts';
 import { flag, integerInRange, keyword } from '../../src/util/input/number.ts';
 import { formatValue, listOf, validateInput } from '../../src/util/input/validator.ts';
+import { fc } from './fast-check.ts';
 
 test('VM names that libvirt and Proxmox allow are accepted', () => {
   const names = [

@@ -1,9 +1,9 @@
 /** Changes to a page that leave its CRC32C as it is, like those of any record that ends with its own CRC. */
 import assert from 'node:assert/strict';
 import { readSync, writeSync } from 'node:fs';
-import fc from 'fast-check';
 import { pageKernels } from '../../src/native.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { fc } from './fast-check.ts';
 
 /** A page's checksum consists of one CRC per half, so a record must lie within one half. */
 const HALF_BYTES = PAGE_BYTES / 2;

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { cephNameOf } from '../../src/protocols/libvirt/disks/domain-disks.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
 import {
@@ -8,6 +7,7 @@ import {
   displayName,
   formatRbdName,
 } from '../../src/protocols/vmm/disks/ceph-names.ts';
+import { fc } from '../util/fast-check.ts';
 
 const NAMED = {
   pool: 'vms',

@@ -1,10 +1,10 @@
 /** The delivery guarantee of the embedder's actors, while hosts crash and links fail. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import protobuf from 'protobufjs';
 import { type AgentContext, arbitraries, simulateCluster } from '../../../sim/index.ts';
 import { type DwcpError, type DwcpNode, defineActor } from '../../../src/index.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const HOSTS = ['host-0', 'host-1', 'host-2'];
 const EXPECTED = ['ERR_DWCP_PEER_UNREACHABLE', 'ERR_DWCP_TIMEOUT'];

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
-import fc from 'fast-check';
 import { decodeValue, encodeValue } from '../../../src/actors/embedder/documents/values.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const same = (value: unknown): unknown => value;
 

@@ -5,8 +5,8 @@ import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:f
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
 import { arbitraries, type ClusterScenario, simulateCluster } from '../../../sim/index.ts';
+import { fc } from '../../util/fast-check.ts';
 import { BUGS, type Bug, IMAGES, USAGE } from './bugs.ts';
 
 const DIST = fileURLToPath(new URL('../../../', import.meta.url));

@@ -6,7 +6,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import fc from 'fast-check';
 import {
   arbitraries,
   drawPlan,
@@ -15,6 +14,7 @@ import {
   writeReplay,
 } from '../../../sim/index.ts';
 import { knownFaultKinds } from '../../../sim/world/fault-plan.ts';
+import { fc } from '../../util/fast-check.ts';
 import { balancing, planOf, scenario } from './agents.ts';
 
 const SHAPE = { hosts: 3, clients: 0, durationUs: 3_000_000 };

@@ -11,11 +11,11 @@ import { closeSync, openSync, readFileSync, writeFileSync, writeSync } from 'nod
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import fc from 'fast-check';
 import type { MigrateOptions } from '../../../src/api.ts';
 import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { mapRegion } from '../../../src/native.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { fc } from '../../util/fast-check.ts';
 import { changeInFile, hiddenChanges } from '../../util/same-crc.ts';
 import { until } from '../../util/until.ts';
 import {

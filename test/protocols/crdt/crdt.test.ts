@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { createReplica, type Delta, type Replica } from '../../../src/crdt.ts';
 import { CausalContext } from '../../../src/protocols/crdt/causal-context.ts';
 import { DotStore } from '../../../src/protocols/crdt/dot-store.ts';
 import { planted } from '../../sim/planted.ts';
+import { fc } from '../../util/fast-check.ts';
 
 /** Small domains make operations conflict often. */
 const operation = fc.record({

@@ -1,10 +1,10 @@
 /** Three candidacies on the log's real rules, with clocks that drift, and a log that is slow or stuck. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import type { LeaseChange, LeaseRecord } from '../../../src/ports/ownership/collections.ts';
 import { Candidacy, type CandidacyEvent } from '../../../src/protocols/elections/candidacy.ts';
 import { Leases } from '../../../src/protocols/ownership/collections/leases.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const TICK_MS = 10;
 

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   attributeAt,
   element,
@@ -13,6 +12,7 @@ import {
   withAttributes,
 } from '../../../src/protocols/libvirt/xml.ts';
 import { outcomeOf } from '../../../src/util/errors.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const DOMAIN = `<domain type='qemu'>
   <name>a &amp; b</name>

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { ChunkTuner } from '../../../src/protocols/link/chunk-tuner.ts';
 import {
   type ChunkSizeBounds,
   resolveLinkSettings,
 } from '../../../src/protocols/link/mode-settings.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const AUTO = { streams: 'auto', congestionControl: 'auto', chunkBytes: 'auto' } as const;
 const INTERNET = resolveLinkSettings('internet', AUTO).chunk;

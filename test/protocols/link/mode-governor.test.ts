@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { LINK_MODES, type LinkMode } from '../../../src/ports/link-mode.ts';
 import {
   type ModeDecision,
@@ -8,6 +7,7 @@ import {
   type ModePolicy,
   type ModePreference,
 } from '../../../src/protocols/link/mode-governor.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const SECOND_US = 1_000_000;
 const MINUTE_US = 60 * SECOND_US;

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { LINK_MODES, type LinkMode } from '../../../src/ports/link-mode.ts';
 import {
   classifyPath,
@@ -8,6 +7,7 @@ import {
   ModeClassifier,
 } from '../../../src/protocols/link/mode-classifier.ts';
 import type { MeasurementBounds, PathSample } from '../../../src/protocols/link/path-meter.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const GBIT = 125e6;
 const exactly = (value: number): MeasurementBounds => ({ lowerBound: value, upperBound: value });

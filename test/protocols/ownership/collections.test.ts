@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   type BatchCommand,
   COLLECTION_LIMITS,
@@ -12,6 +11,7 @@ import { CallQueue } from '../../../src/protocols/ownership/collections/call-que
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
+import { fc } from '../../util/fast-check.ts';
 import { LoggedVm } from './logged-vm.ts';
 
 const NO_COMMAND = Uint8Array.of(254);

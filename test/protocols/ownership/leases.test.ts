@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { AppliedLog } from '../../../src/actors/consensus/applied-log.ts';
 import { encodeIntroduction } from '../../../src/actors/consensus/cluster-wire.ts';
 import { PeerAdmission } from '../../../src/actors/consensus/peer-admission.ts';
@@ -20,6 +19,7 @@ import {
 } from '../../../src/protocols/ownership/start-nonce.ts';
 import { isClusterId } from '../../../src/protocols/ownership/upgrade.ts';
 import { applyForcedRecovery } from '../../../src/protocols/recovery/plan.ts';
+import { fc } from '../../util/fast-check.ts';
 import { LoggedVm } from './logged-vm.ts';
 
 const NO_COMMAND = Uint8Array.of(254);

@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import {
   decodeAnswer,
@@ -13,6 +12,7 @@ import {
   encodeCommand,
 } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const vm = fc.constantFrom('vm1', 'vm2');
 const host = fc.constantFrom('a', 'b', 'c');

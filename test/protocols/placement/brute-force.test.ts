@@ -1,10 +1,10 @@
 /** Compares the heuristic searches with brute force. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { PlacementChecker } from '../../../src/protocols/placement/checker.ts';
 import { smallestConflictingRuleSet } from '../../../src/protocols/placement/conflict.ts';
 import { hostsWithoutFailover } from '../../../src/protocols/placement/reserve.ts';
+import { fc } from '../../util/fast-check.ts';
 import { cluster, host, planned, vm } from './scene.ts';
 
 const HOSTS = [0, 1, 2, 3];

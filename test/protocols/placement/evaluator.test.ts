@@ -4,12 +4,12 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { PlacementEvaluator } from '../../../src/protocols/placement/evaluator.ts';
 import type {
   AffinityConstraint,
   PlacementModel,
 } from '../../../src/protocols/placement/problem.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const HOSTS = 4;
 const RULES = ['allowed', 'room', 'apart', 'together', 'spread', 'near'] as const;

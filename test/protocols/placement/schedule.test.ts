@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { describePlan } from '../../../src/cli/plan-display.ts';
 import type { Cluster } from '../../../src/protocols/placement/cluster.ts';
 import { PlanRun } from '../../../src/protocols/placement/plans/plan-run.ts';
 import { fairShares, sum } from '../../../src/protocols/placement/schedule/fair-shares.ts';
 import { seededRandomStream } from '../../../src/util/seeded-stream.ts';
+import { fc } from '../../util/fast-check.ts';
 import { cluster, GIB, host, link, migrationFacts, planned, vm, ways } from './scene.ts';
 
 const EMPTY_A = { type: 'evacuate', subject: 'a' } as const;

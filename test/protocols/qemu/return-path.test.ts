@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { ReturnPathFilter } from '../../../src/protocols/vmm/return-path.ts';
+import { fc } from '../../util/fast-check.ts';
 
 function message(type: number, data: readonly number[]): number[] {
   return [type >> 8, type & 255, data.length >> 8, data.length & 255, ...data];

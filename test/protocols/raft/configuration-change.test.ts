@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   type ChangeResult,
   changeConfiguration,
@@ -12,6 +11,7 @@ import {
 } from '../../../src/protocols/raft/configuration/configuration.ts';
 import type { Configuration } from '../../../src/protocols/raft/data.ts';
 import type { ConfigurationChange, ConfigurationMode } from '../../../src/protocols/raft/types.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const someChange: fc.Arbitrary<ConfigurationChange> = fc.record({
   op: fc.constantFrom('addVoter', 'addLearner', 'remove', 'update'),

@@ -1,10 +1,10 @@
 /** The log and the window against reference models that are plain arrays. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import type { Entry } from '../../../src/protocols/raft/data.ts';
 import { RaftLog } from '../../../src/protocols/raft/log.ts';
 import { InflightWindow } from '../../../src/protocols/raft/replication/inflights.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const someTerms = fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 12 });
 

@@ -4,7 +4,6 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import {
   EMPTY_CONFIGURATION,
   votersOnly,
@@ -12,6 +11,7 @@ import {
 import { describe } from '../../../src/protocols/raft/configuration/describe.ts';
 import { committedIndex, voteResult } from '../../../src/protocols/raft/configuration/quorum.ts';
 import type { Configuration } from '../../../src/protocols/raft/data.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const someIds = fc.uniqueArray(fc.integer({ min: 1, max: 7 }), { maxLength: 6 });
 const someConfiguration: fc.Arbitrary<Configuration> = fc

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../util/fast-check.ts';
 import type { Schedule } from './choices.ts';
 import { Network } from './network.ts';
 import type { Mutation } from './test-host.ts';

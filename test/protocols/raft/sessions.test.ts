@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import type { Application } from '../../../src/protocols/consensus/application.ts';
 import {
   decodeSessionCommand,
@@ -11,6 +10,7 @@ import {
 import { SessionTable } from '../../../src/protocols/consensus/sessions/table.ts';
 import type { Entry } from '../../../src/protocols/raft/data.ts';
 import { SessionMachine } from '../../../src/protocols/raft/session-machine.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const LIMITS = { sessions: 3, answersPerSession: 4 };
 

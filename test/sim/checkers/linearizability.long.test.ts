@@ -1,7 +1,6 @@
 /** The checker of linearizability. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
 import { checkLinearizability } from '../../../sim/checkers/linearizability.ts';
 import {
   type CasRegisterInput,
@@ -13,6 +12,7 @@ import {
 import { type Operation, placeOperations } from '../../../sim/checkers/operation.ts';
 import { RepeatingSearch } from '../../../sim/checkers/repeating-search.ts';
 import { Xoshiro } from '../../../sim/world/random.ts';
+import { fc } from '../../util/fast-check.ts';
 
 const MAX_MS = 60_000;
 

@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { buffer } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { after, test } from 'node:test';
-import fc from 'fast-check';
+import { fc } from '../../../util/fast-check.ts';
 import { runToEnd } from '../agents.ts';
 
 process.umask(0o022);
