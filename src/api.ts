@@ -106,6 +106,8 @@ export interface DwcpNode extends AsyncDisposable {
   warnings(): readonly string[];
   /** What this host lacks for running its VMs: libvirt's hook, a mount, or control of a VM's process. */
   hostProblems?(): readonly string[];
+  /** The fence devices that this host refuses to use, such as one that calls a running host off. */
+  fencingProblems?(): readonly string[];
   /** The cluster's VMs that should run and do not, by name. */
   waitingVms?(): readonly WaitingVm[];
   /** Whether the log knows of no end of the VM's last run. If so, it may run although no host lists it. */

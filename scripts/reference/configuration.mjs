@@ -99,7 +99,7 @@ const SECTIONS = {
       'Do not fence a host for this long after it last announced a shutdown or reboot.',
     'fencing.hosts':
       'The fence agent of each host, with its options. For these hosts it replaces the command.',
-    'fencing.monitorMs': 'Test each fence agent this often. 0 never does.',
+    'fencing.monitorMs': 'Test each fence agent this often. With 0, only when its host comes up.',
     'shutdown.vms':
       'What happens to VMs when the host shuts down. With `migrate`, those that cannot migrate are shut down.',
     'shutdown.timeoutMs':

@@ -34,6 +34,7 @@ export function healthOf(node: DwcpNode): Health {
       ...(leader === null ? [describeNoQuorum(problem)] : []),
       ...(clusterProblem === null ? [] : [clusterProblem]),
       ...hostProblems,
+      ...(node.fencingProblems?.() ?? []),
       ...members.flatMap(describeUnreachableHost),
       ...describeWaitingVms(node.waitingVms?.() ?? []),
       ...guestsWithUnknownOutcome.map(

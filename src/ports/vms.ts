@@ -126,7 +126,10 @@ export interface Fencing {
   readonly shutdownMs?: number;
   /** The fence agent of each host, by name. `command` serves the hosts that are not listed. */
   readonly hosts?: Readonly<Record<string, FenceDevice>>;
-  /** How often each fence agent is tested with `action=monitor`. Default: an hour; 0 is never. */
+  /**
+   * Each fence agent is tested with `action=status` when its host comes up, and then this often.
+   * Default: an hour; with 0, only a distrusted one is tested again.
+   */
   readonly monitorMs?: number;
 }
 
@@ -138,6 +141,8 @@ export interface FenceDevice {
   readonly agent: string;
   readonly [option: string]: string | number | boolean;
 }
+
+export type PowerState = 'on' | 'off';
 
 /** A backing file of a defined VM, as it was on the host that defined the VM. */
 export interface BackingFileFingerprint {
@@ -206,8 +211,11 @@ export interface VmHostServices {
   readonly imageRecordsOf?: (vm: string) => readonly ImageRecord[];
   /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
   readonly fence: (host: string, done: Completion<void>) => () => void;
-  /** Like `fence`, but only asks whether the fence agent of `host` reaches its device. */
-  readonly checkFenceDevice?: (host: string, done: Completion<void>) => () => void;
+  /**
+   * Like `fence`, but only asks the fence agent of `host` for the power state. Fails with
+   * `ERR_DWCP_UNSUPPORTED` if that agent can never be used.
+   */
+  readonly checkFenceDevice?: (host: string, done: Completion<PowerState>) => () => void;
 }
 
 export const NO_FENCING: Required<Fencing> = {

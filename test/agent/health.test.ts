@@ -33,6 +33,12 @@ test('health reports a dead host as a problem unless it is drained and empty, an
   );
 });
 
+test('a distrusted fence device is a problem, but leaves the host ready', () => {
+  const node = Object.assign(new FakeNode(), { fencingProblems: () => ['a will not fence b'] });
+  const { problems, isReady } = healthOf(node);
+  assert.deepEqual([problems[0], isReady], ['a will not fence b', true]);
+});
+
 test('a lost quorum is logged once, and a brief election is not logged', (t) => {
   t.mock.timers.enable({ apis: ['setTimeout'] });
   const events$ = new Subject<NodeEvent>();

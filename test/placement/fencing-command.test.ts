@@ -65,16 +65,48 @@ test("a fencing command's child processes end when the agent is killed", async (
 
 test('a fence agent gets its options on standard input, and must confirm a power-off', async () => {
   const device = deviceWith(2);
-  await toPromise((done) => checkFenceDevice(device, done));
+  assert.equal(await toPromise((done) => checkFenceDevice(device, done)), 'off');
   await toPromise((done) => powerOff(device, done));
-  const calls = ['monitor', 'off', 'status'].map(
-    (action) => `0 password=hunter2 lanplus=1 action=${action}\n`,
+  const calls = ['metadata', 'status', 'metadata', 'off', 'status'].map(
+    (action) => `0 ${action === 'metadata' ? '' : 'password=hunter2 lanplus=1 '}action=${action}\n`,
   );
   assert.equal(readFileSync(`${device.agent}.calls`, 'utf8'), calls.join(''));
   await assert.rejects(
     toPromise((done) => powerOff(deviceWith(0), done)),
-    /not confirmed off: .* password=\*\*\* /,
+    /not confirmed off/,
   );
+  await assert.rejects(
+    toPromise((done) => powerOff(deviceWith(1), done)),
+    /ended with 1: .* password=\*\*\* /,
+  );
+});
+
+/** A fence agent that reports "on", and keeps its last input. */
+function agentWith(name: string, metadata: string): string {
+  const agent = join(directory, name);
+  const script = `cat > $0.input; echo '<resource-agent>${metadata}</resource-agent>'`;
+  writeFileSync(agent, `#!/bin/sh\n${script}\n`, { mode: 0o700 });
+  return agent;
+}
+
+test('an option that is off is sent only if its default is on, however it is spelled', async () => {
+  const flags = ['a_b', 'c', 'd'].map(
+    (name) => `<parameter name="${name}"><content type="boolean"/></parameter>`,
+  );
+  const lanplus = '<parameter name="lanplus"><content type="boolean" default="1"/></parameter>';
+  const agent = agentWith('flags', `<parameters>${flags.join('')}${lanplus}</parameters>`);
+  const device = { agent, 'a-b': 'No', c: 0, d: false, undeclared: false, lanplus: false, plug: 0 };
+  assert.equal(await toPromise((done) => checkFenceDevice(device, done)), 'on');
+  assert.equal(readFileSync(`${agent}.input`, 'utf8'), 'lanplus=0\nplug=0\naction=status\n');
+});
+
+test('a fence agent that needs unfencing is refused before it is told anything', async () => {
+  const agent = agentWith('fabric', '<actions><action name="on" automatic="1"/></actions>');
+  await assert.rejects(
+    toPromise((done) => powerOff({ agent }, done)),
+    { code: 'ERR_DWCP_UNSUPPORTED' },
+  );
+  assert.equal(readFileSync(`${agent}.input`, 'utf8'), 'action=metadata\n');
 });
 
 test('fence agent options that set an action or are malformed are refused, without the password in the error', () => {

@@ -21,8 +21,9 @@ export class Group {
     voters: readonly string[],
     strangers: readonly string[] = [],
     options: Partial<AgentOptions> = {},
+    seed = 1,
   ) {
-    this.world = new World({ seed: 1, plan: calmPlan, hosts: [...hosts], clients: [] });
+    this.world = new World({ seed, plan: calmPlan, hosts: [...hosts], clients: [] });
     this.agents = new SimAgents(this.world, { voters, strangers, ...options });
     for (const host of this.world.hosts) this.agents.boot(host);
   }

@@ -256,6 +256,10 @@ export class RunningNode implements DwcpNode {
     ];
   }
 
+  fencingProblems(): readonly string[] {
+    return this.#node.view.fencingProblems();
+  }
+
   expiries(): readonly Expiry[] {
     return this.#dependencies.identity.expiries();
   }

@@ -247,6 +247,7 @@ function spawnActors(
     adoption,
     endReports,
     placement,
+    storage,
     ports: dependencies.vms,
     clock: dependencies.clock,
     fencing,

@@ -89,6 +89,8 @@ export class NodeView {
   restartErrorByVm: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
   readonly fenceWarningByHost: Map<string, string> = new Map();
+  /** A sentence for each fence device that this host distrusts. */
+  fencingProblems: () => readonly string[] = () => [];
   /** Whether this host's own credentials will have expired by then, so that no peer can connect. */
   credentialsExpireWithin: (ms: number) => boolean = () => false;
   readonly events$: Subject<NodeEvent> = new Subject();

@@ -15,6 +15,7 @@ import type { ActorContext, SpawnOptions } from '../host/system.ts';
 export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
   readonly knowledge: HostKnowledge;
   readonly settings: Required<Fencing>;
+  readonly objectionToDeviceOf: (host: string) => string | null;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
   readonly catchUpLog: () => void;
@@ -70,9 +71,10 @@ class FencingActor {
 
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
-    this.#fencer = new HostFencer(dependencies.knowledge, dependencies.settings);
-    this.#failoverQueue = new FailoverQueue(dependencies.knowledge, dependencies.priorityOf);
-    if (hasFencing(dependencies.settings)) schedulePoll(context);
+    const { knowledge, settings, objectionToDeviceOf, priorityOf } = dependencies;
+    this.#fencer = new HostFencer(knowledge, settings, objectionToDeviceOf);
+    this.#failoverQueue = new FailoverQueue(knowledge, priorityOf);
+    if (hasFencing(settings)) schedulePoll(context);
   }
 
   receive(message: FencingMessage, context: Context): void {

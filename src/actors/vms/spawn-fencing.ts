@@ -2,11 +2,13 @@
 
 import type { StartNodeOptions } from '../../api.ts';
 import { NO_RULES } from '../../ports/placement.ts';
+import type { Storage } from '../../ports/storage.ts';
 import { NO_FENCING } from '../../ports/vms.ts';
+import { FenceDeviceTrust } from '../../protocols/vms/fence-device-trust.ts';
 import { hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { SpawnedPlacement } from '../placement/spawn.ts';
-import { fenceMonitorActor } from './fence-monitor.ts';
+import { describeDistrust, fenceMonitorActor } from './fence-monitor.ts';
 import { deadHostFencingActor, type FencingDependencies, type FencingMessage } from './fencing.ts';
 import type { KnowledgeDependencies } from './knowledge.ts';
 
@@ -15,11 +17,12 @@ interface SpawnFencingDependencies
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
+  readonly storage: Storage;
 }
 
 export function spawnFencing(
   host: ActorHost,
-  { fencing = {}, ports, placement, view, warn }: SpawnFencingDependencies,
+  { fencing = {}, ports, placement, storage, view, warn }: SpawnFencingDependencies,
   vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'>,
 ): ActorRef<FencingMessage> {
   const { knowledge } = vms;
@@ -30,13 +33,24 @@ export function spawnFencing(
     const needs = knowledge.needsOf(vm);
     return needs.ok && needs.value.diskHost === null;
   };
-  const monitor = settings.monitorMs > 0 && hasFencing(settings) && ports.checkFenceDevice;
-  if (monitor) host.spawn(fenceMonitorActor({ knowledge, settings, monitor, view, warn }));
+  const { checkFenceDevice: check } = ports;
+  const testedHosts = check
+    ? Object.keys(settings.hosts).filter((name) => name !== knowledge.self)
+    : [];
+  const facts = { ...knowledge, hostRecordOf: (name: string) => view.hostRecordOf(name) };
+  const trust = new FenceDeviceTrust(facts, testedHosts, settings.monitorMs);
+  view.fencingProblems = () =>
+    [...trust.distrustReasons].map(([name, reason]) =>
+      describeDistrust(knowledge.self, name, reason),
+    );
+  if (check && testedHosts.length > 0)
+    host.spawn(fenceMonitorActor({ knowledge, settings, trust, check, storage, view, warn }));
   return host.spawn(
     deadHostFencingActor({
       ...vms,
       settings,
       fence: ports.fence,
+      objectionToDeviceOf: (name) => trust.objectionTo(name),
       priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
       warn,
     }),

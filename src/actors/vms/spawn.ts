@@ -61,7 +61,7 @@ import { spawnFencing } from './spawn-fencing.ts';
 
 export interface VmsDependencies
   extends KnowledgeDependencies,
-    Pick<PlacementDependencies, 'node' | 'random' | 'links' | 'router'>,
+    Pick<PlacementDependencies, 'node' | 'random' | 'links' | 'router' | 'storage'>,
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly shutdown: StartNodeOptions['shutdown'];

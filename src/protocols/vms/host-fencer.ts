@@ -90,13 +90,19 @@ export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
 export class HostFencer<Asker> {
   readonly #knowledge: HostKnowledge;
   readonly #settings: Required<Fencing>;
+  readonly #objectionToDeviceOf: (host: string) => string | null;
   readonly #deadHosts = new Map<string, DeadHost<Asker>>();
   #nowUs = 0;
   #commandRunCount = 0;
 
-  constructor(knowledge: HostKnowledge, settings: Required<Fencing>) {
+  constructor(
+    knowledge: HostKnowledge,
+    settings: Required<Fencing>,
+    objectionToDeviceOf: (host: string) => string | null = () => null,
+  ) {
     this.#knowledge = knowledge;
     this.#settings = settings;
+    this.#objectionToDeviceOf = objectionToDeviceOf;
   }
 
   /**
@@ -177,6 +183,9 @@ export class HostFencer<Asker> {
     if (deadHost === undefined || this.#nowUs < deadHost.fencingDueUs) {
       return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
     }
+    // Not FENCING_FAILED_CODE: a peer would be asked, which may have the same device untested.
+    const objection = this.#objectionToDeviceOf(owner);
+    if (objection !== null) return [this.#refuse(request, owner, objection)];
     if (deadHost.phases.is('fenced')) return this.#answer(deadHost, [request]);
     if (deadHost.phases.is('dead') && this.#isInShutdownGrace(owner)) {
       return [
