@@ -44,6 +44,11 @@ export interface MigrateOptions extends DiskCopyOptions {
    * suits the domain and the destination. With false it has the RAM that its definition asks for.
    */
   readonly sharedRam?: boolean;
+  /**
+   * Migrates even to a host that the VM's `requires`, `near` or `ties` exclude. Without it, such a
+   * migration fails with `ERR_DWCP_PLACEMENT`.
+   */
+  readonly ignoreRules?: boolean;
   /** How pages are encoded and sent. Default `v3`; `v1` is a simple baseline for benchmarks. */
   readonly profile?: TransferProfile;
   /**

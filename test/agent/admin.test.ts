@@ -119,6 +119,7 @@ test('every migration option reaches the node unchanged, and options with empty 
     cutoverAt: 2 ** 41,
     holdIntervalMs: 250,
     sharedRam: true,
+    ignoreRules: true,
   };
   const empty = { to: 'b', maxBandwidth: 0, allowPostcopy: false, diskChoices: {} };
   await asked(operator, async (client) => {

@@ -20,6 +20,7 @@ for (const options of [{ hint: 'Free some memory.' }, {}]) {
     let serve = async (_request: unknown): Promise<unknown> => null;
     peerAdminChannels.set(node, {
       call: async () => null,
+      checkRules: async () => {},
       serve: (handler) => {
         serve = handler;
       },
@@ -37,3 +38,23 @@ for (const options of [{ hint: 'Free some memory.' }, {}]) {
     });
   });
 }
+
+test('a migration that breaks a rule is not passed on, because its source may run 0.3.0', async () => {
+  const node = {
+    id: 'a',
+    group: () => ({ consensus: { engine: 'raft' } }),
+    owners: () => [{ vm: 'web', owner: 'b' }],
+    guests: () => [],
+  } as unknown as DwcpNode;
+  const error = new DwcpError('ERR_DWCP_PLACEMENT', 'the wrong region');
+  peerAdminChannels.set(node, {
+    call: () => assert.fail('nothing is passed on'),
+    checkRules: () => Promise.reject(error),
+    serve: () => {},
+  });
+  const { requestSerialize, requestDeserialize } = adminMethods.migrate;
+  const request = requestDeserialize(requestSerialize({ guest: 'web', to: 'c' }));
+  const forwarder = new MigrationForwarder(node);
+  await assert.rejects(forwarder.migrate(request, 'root').done, error);
+  await assert.rejects(forwarder.check(request, 'root'), error);
+});

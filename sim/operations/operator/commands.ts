@@ -98,7 +98,13 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
     case 'claim':
       return commands.claim(command.vm, OPERATOR, command, done);
     case 'migrate':
-      return void commands.migrate(command.vm, command.options, done, command.ids);
+      // The operator picks destinations without looking at the rules.
+      return void commands.migrate(
+        command.vm,
+        { ignoreRules: true, ...command.options },
+        done,
+        command.ids,
+      );
     case 'cutover':
       return commands.cutover(command.migrationId, done);
     case 'cancel':

@@ -20,6 +20,7 @@ import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts'
 import type { HostPort } from '../../ports/transport.ts';
 import type { DefinedVm, DefineOptions, StopOptions, VmPlace, VmSpec } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { hasBindingRules, ruleRefusalOf } from '../../protocols/placement/manual-migration.ts';
 import { Define } from '../../protocols/vms/define.ts';
 import { AdoptDomain, ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
 import type { VmProcedureCore } from '../../protocols/vms/procedure.ts';
@@ -200,6 +201,16 @@ export class NodeCommands {
       type: 'survey',
       done,
     }));
+  }
+
+  /** Fails if the VM's rules forbid the migration. Without rules to obey, it completes at once. */
+  checkRules(vm: string, { to, ignoreRules }: MigrateOptions, done: Completion<void>): void {
+    const rules = this.#dependencies.placement.rules.get(vm) ?? NO_RULES;
+    if (ignoreRules || !hasBindingRules(rules)) return done(succeeded(undefined));
+    this.surveyCluster((cluster) => {
+      const refusal = cluster.ok ? ruleRefusalOf(vm, to, cluster.value) : cluster.error;
+      done(refusal === null ? succeeded(undefined) : failed(refusal));
+    });
   }
 
   proposePlan(goal: PlanGoal, done: Completion<Plan>): void {

@@ -139,7 +139,7 @@ export class RunningNode implements DwcpNode {
     this.address = node.ports;
     this.placement = new PlacementFacade(node, dependencies.forecasts, this.#calls);
     this.maintenance = maintenanceFacade(node.commands, this.#calls);
-    registerPeerAdminChannel(this, node.vms, this.#calls);
+    registerPeerAdminChannel(this, node, this.#calls);
     this.vms = new VmsFacade(node.commands, this.#calls);
     this.domains = domainsFacade(node.commands, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.

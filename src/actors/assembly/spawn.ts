@@ -176,6 +176,8 @@ function spawnActors(
     recovery: opened.recovery,
     isDefined: (vm: string): boolean => vms.knowledge.isDefined(vm),
     isBeingAdopted: (vm: string): boolean => adoption.opening.has(vm),
+    checkRules: (...args: Parameters<NodeCommands['checkRules']>): void =>
+      commands.checkRules(...args),
   };
   const { actor, offRecords } = spawnNodeActor(host, options, dependencies, state, onDemandLinks);
   const checks = (): VmSubsystem => vms;
@@ -369,6 +371,7 @@ function spawnNodeActor(
     | 'hasChangedCluster'
     | 'isDefined'
     | 'isBeingAdopted'
+    | 'checkRules'
   >,
   onDemandLinks: OnDemandLinks,
 ): Pick<SpawnedNode, 'actor'> & { readonly offRecords: VmOffRecords } {

@@ -55,7 +55,11 @@ export class OperatorCommands {
     const onDescribed = context.completion<DescriptionForMigration>((described) => {
       return { type: 'described', migrationId, described };
     });
-    context.effect(() => describeForMigration(guest, request, host, onDescribed));
+    context.effect(() =>
+      admission.ifRulesAllow(command, onDescribed, (done) =>
+        describeForMigration(guest, request, host, done),
+      ),
+    );
   }
 
   /**

@@ -1,9 +1,10 @@
 /** The dependencies of the node's actor, and the reporting of faults. */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
+import type { MigrateOptions } from '../../ports/migration.ts';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
-import type { DwcpError } from '../../util/errors.ts';
+import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { MigrationHostSettings } from '../migration/parameters.ts';
 import type { NodeView } from '../view/view.ts';
 import type { VmEndReports } from './custody/end-reports.ts';
@@ -26,6 +27,8 @@ export interface NodeActorOptions extends MigrationHostSettings {
   /** According to this host's copy of the log. */
   readonly isDefined: (vm: string) => boolean;
   readonly isBeingAdopted: (vm: string) => boolean;
+  /** Fails if the VM's placement rules forbid the migration. It may complete at once. */
+  readonly checkRules: (vm: string, options: MigrateOptions, done: Completion<void>) => void;
   readonly endReports?: VmEndReports | null;
   readonly maxConcurrentMigrations: number;
   /** The default limits of a link and of a migration, in bytes per second. */

@@ -107,6 +107,7 @@ const MIGRATE_VALIDATORS: Validators<MigrateOptions> = {
   cutoverAt: integerInRange({ min: 1, max: DATE_MS_MAX }),
   holdIntervalMs: integerInRange({ min: 10, max: 600_000 }),
   sharedRam: flag,
+  ignoreRules: flag,
 };
 
 const LISTEN_VALIDATORS: Validators<Address> = { host, port };

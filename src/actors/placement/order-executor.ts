@@ -118,7 +118,8 @@ export class MigrationOrderExecutor {
     const maxBandwidth = lowestLimit(migration.maxBandwidth, migrationBandwidth);
     const holdOptions = migration.hold === 'keep' && { hold: true, allowPostcopy: false };
     const migrateOptions = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
-    const options = { to, maxBandwidth, ...holdOptions, ...migrateOptions };
+    // The plan has checked the rules, and may split an affinity group while it migrates its members.
+    const options = { to, maxBandwidth, ignoreRules: true, ...holdOptions, ...migrateOptions };
     const ids = newMigrationIds(random);
     history.recordRequester(ids.migrationId, { operator, planId });
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the

@@ -104,7 +104,8 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
     }));
     const { vm: guestName, to, disks } = order;
     const id = newMigrationIds(random).migrationId;
-    const run = { id, guestName, options: { to, ...(disks && { disks }) }, linkBytesPerSec: 0 };
+    const options = { to, ignoreRules: true, ...(disks && { disks }) };
+    const run = { id, guestName, options, linkBytesPerSec: 0 };
     context.effect(() => {
       const tellResult = node.tell({ type: 'dryRun', step: 'begin', ...run, done });
       if (tellResult !== 'accepted') done(failed(tooManyDryRunsError(self)));

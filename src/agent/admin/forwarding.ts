@@ -68,10 +68,10 @@ export class MigrationForwarder {
     const source = this.#remoteOwnerOfVm(request.guest);
     if (source === null) return this.#migrateHere(request, operator);
     const message = adminMethods.migrate.requestSerialize(request);
-    return this.#followRemoteMigration(async () => [
-      source,
-      await this.#call(source, 'migrate', message, operator),
-    ]);
+    return this.#followRemoteMigration(async () => {
+      await this.#checkRules(request);
+      return [source, await this.#call(source, 'migrate', message, operator)];
+    });
   }
 
   async cutover(migrationId: string, operator: string): Promise<FollowedMigration> {
@@ -89,8 +89,10 @@ export class MigrationForwarder {
     operator: string,
   ): Promise<Encodable<admin.MoveCheck>> {
     const source = this.#remoteOwnerOfVm(request.guest);
-    if (source !== null) return this.#forwardCall(source, 'checkMove', request, operator);
-    return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
+    if (source === null)
+      return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
+    await this.#checkRules(request);
+    return this.#forwardCall(source, 'checkMove', request, operator);
   }
 
   async cancel(migrationId: string, operator: string): Promise<void> {
@@ -140,6 +142,11 @@ export class MigrationForwarder {
       this.#node.migrations().find(hasMigrationId) ??
       (await placement.moves()).moves.find(hasMigrationId);
     return found === undefined || found.from === id ? null : found.from;
+  }
+
+  async #checkRules(request: admin.MigrateRequest): Promise<void> {
+    const channel = peerAdminChannels.get(this.#node);
+    await channel?.checkRules(request.guest, migrateOptionsFromWire(request));
   }
 
   #migrateHere(

@@ -31,6 +31,7 @@ interface MigrateCommandOptions extends ConnectionOptions, DiskOptions {
   readonly verify?: string;
   readonly profile?: string;
   readonly sharedRam?: boolean;
+  readonly ignoreRules?: true;
 }
 
 export function addMigrateCommand(program: Command): void {
@@ -42,6 +43,10 @@ export function addMigrateCommand(program: Command): void {
   )
     .requiredOption('--to <node>', 'the destination host')
     .option('--check', 'dry run: check both hosts and estimate the duration')
+    .option(
+      '--ignore-rules',
+      'migrate even if the rules from "dwcp vm set" exclude the destination',
+    )
     .option('--hold', 'copy the VM and return; the copy is kept current until "dwcp cutover"')
     .option(
       '--cutover-at <time>',
@@ -177,6 +182,7 @@ function parseMigrateOptions(options: MigrateCommandOptions): MigrateOptions {
     ...(cutoverAt === undefined ? {} : { cutoverAt: parseCutoverEpochMs(cutoverAt) }),
     ...(holdInterval === undefined ? {} : { holdIntervalMs }),
     ...(options.sharedRam === undefined ? {} : { sharedRam: options.sharedRam }),
+    ...(options.ignoreRules && { ignoreRules: true }),
   };
 }
 

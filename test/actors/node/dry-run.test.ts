@@ -19,7 +19,12 @@ function check(logged: object, view = new NodeView()): string {
     {
       guests: { get: () => ({ guest }) },
       links: { send: () => {} },
-      admission: { refusalToSend: () => null, isFull: () => false },
+      admission: {
+        refusalToSend: () => null,
+        isFull: () => false,
+        ifRulesAllow: <Done>(_: unknown, done: Done, proceed: (done: Done) => void) =>
+          proceed(done),
+      },
     } as never,
   );
   const context = {

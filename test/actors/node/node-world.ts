@@ -83,6 +83,7 @@ export async function startTestNode(
       offRecords,
       isDefined: () => false,
       isBeingAdopted: () => false,
+      checkRules: (_vm, _options, done) => done({ ok: true, value: undefined }),
       log: () => {},
       wallMs: () => 0,
     }),

@@ -3,9 +3,11 @@ import { countTransfers } from '../../../protocols/migration/transfers.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { releasedVmUnmanagedError } from '../../../protocols/vms/adoption.ts';
 import { hostDrainedError, hostShuttingDownError } from '../../../protocols/vms/errors.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { callWithThrowAsFailure } from '../../../util/steps.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
+import type { MigrateCommand } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import type { SessionTable } from './sessions.ts';
 
@@ -64,6 +66,17 @@ export class MigrationAdmission {
       );
     }
     return null;
+  }
+
+  /** Runs `proceed` unless the VM's placement rules forbid the migration, which fails `done`. */
+  ifRulesAllow<T>(
+    { guestName, options }: Pick<MigrateCommand, 'guestName' | 'options'>,
+    done: Completion<T>,
+    proceed: (done: Completion<T>) => void,
+  ): void {
+    this.#options.checkRules(guestName, options, (checked) =>
+      checked.ok ? callWithThrowAsFailure(proceed, done) : done(checked),
+    );
   }
 
   /**

@@ -152,7 +152,11 @@ export class DryRuns {
     const onSourceChecked = context.completion<SourceCheckResult>((outcome) => {
       return { type: 'dryRun', id, step: 'examined', outcome };
     });
-    context.effect(() => checkSourceVm(run, this.#nodeOptions, onSourceChecked));
+    context.effect(() =>
+      this.#dependencies.admission.ifRulesAllow(run, onSourceChecked, (checked) =>
+        checkSourceVm(run, this.#nodeOptions, checked),
+      ),
+    );
   }
 
   #refusal({ guestName, options }: DryRunCommand): DwcpError | null {

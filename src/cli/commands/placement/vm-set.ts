@@ -1,4 +1,4 @@
-/** `dwcp vm set`: a VM's placement rules, which every plan obeys. */
+/** `dwcp vm set`: a VM's placement rules. */
 import type { Command } from 'commander';
 import { NO_RULES } from '../../../ports/placement.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
@@ -9,7 +9,7 @@ export function addSetCommand(vm: Command): void {
   const command = addCommand(
     vm,
     'set <vm>',
-    'show or set the placement rules of a VM; plans obey them, "dwcp migrate" does not',
+    'show or set the placement rules of a VM, which plans, starts and migrations obey',
     'dwcp vm set vm1 --require region=de,fr --apart web@rack --config agent.yaml',
   )
     .option(
