@@ -23,7 +23,6 @@ export interface LinkOptions {
 export class LinkHandshakeFactory {
   readonly #options: LinkOptions;
   #lastPeerIncarnation: Uint8Array | null = null;
-  #lastLoggedRefusalCode: string | null = null;
 
   constructor(options: LinkOptions) {
     this.#options = options;
@@ -63,16 +62,9 @@ export class LinkHandshakeFactory {
     this.#lastPeerIncarnation = peerIncarnation;
   }
 
-  /** Why this peer must be rejected, or null. A reason is logged once, however often it dials. */
+  /** Why this peer must be rejected, or null. */
   checkPeerRefusal(): DwcpError | null {
     const { links, peer } = this.#options;
-    const { guard, log } = links;
-    const error = guard?.refusalOf(peer.id) ?? null;
-    if (error !== null && error.code !== this.#lastLoggedRefusalCode) {
-      const { code, message, hint } = error;
-      log?.({ peer: peer.id, code, hint }, `refused a link: ${message}`);
-    }
-    this.#lastLoggedRefusalCode = error?.code ?? null;
-    return error;
+    return links.guard?.refusalOf(peer.id) ?? null;
   }
 }

@@ -67,6 +67,8 @@ export class Link {
   readonly #bulk: ReusableBulkLink;
   #session: LinkSession | null = null;
   #lastSessionNumber = 0;
+  /** The code of the last refusal that was logged since the link was up. */
+  #loggedRefusalCode: string | null = null;
 
   constructor(options: LinkOptions) {
     const { links, peer } = options;
@@ -236,9 +238,18 @@ export class Link {
     for (const effect of effects) {
       if (this.#session !== session) return;
       if (effect.type === 'send') this.#send(session, effect.envelope, context);
-      else if (effect.type === 'refused') this.#fail(effect.error, context);
+      else if (effect.type === 'refused') this.#onRefused(effect.error, context);
       else this.#establish(session, effect.agreement, context);
     }
+  }
+
+  /** Either side has refused the other. A reason is logged once, however often the peer dials. */
+  #onRefused(error: DwcpError, context: LinkContext): void {
+    const { code, message, hint } = error;
+    if (code !== this.#loggedRefusalCode)
+      this.#options.links.log?.({ peer: this.#peer, code, hint }, `a link was refused: ${message}`);
+    this.#loggedRefusalCode = code;
+    this.#fail(error, context);
   }
 
   /** Ends an established session with a peer that has turned out not to belong to this cluster. */
@@ -312,6 +323,7 @@ export class Link {
     if (session.isUp || session.established === null) return;
     const { agreement, bulk } = session.established;
     session.isUp = true;
+    this.#loggedRefusalCode = null;
     this.#dialler.resetBackoff();
     this.#reportQueue.forgetProblems();
     this.#handshakeFactory.recordPeerIncarnation(agreement);

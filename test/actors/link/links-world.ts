@@ -26,6 +26,7 @@ export interface TestNode {
   readonly reports: LinkReport[];
   /** How many times the node's links dialled a control channel. */
   dials: number;
+  readonly logLines: string[];
   /**
    * The send and receive keys that the node's links were given, one pair per session. Null means no
    * encryption.
@@ -78,12 +79,13 @@ export class World {
       incarnation: listening.incarnation,
       tell: (message) => (isDeaf() ? 'full' : listening.tell(message)),
     };
-    const node: TestNode = { host, reports, dials: 0, keys: [] };
+    const node: TestNode = { host, reports, dials: 0, keys: [], logLines: [] };
     const control = simControl(this.network, machine);
     spawnLinks(host, {
       nodeId,
       report,
       random: randomOf(machine),
+      log: (_, message) => node.logLines.push(message),
       peers: peers.map((id) => ({ id, address: { host: id, port: CONTROL_PORT } })),
       control: {
         listen: control.listen,

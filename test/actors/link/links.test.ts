@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
+import { type HandshakeInput, LinkHandshake } from '../../../src/protocols/link/handshake.ts';
 import { onWorld, received, SECOND_US, send, streamsOf, ups, World } from './links-world.ts';
 
 onWorld(
@@ -26,6 +27,29 @@ onWorld(
       Array.from({ length: 20 }, (_, index) => `b${index}`),
     );
     assert.equal(world.network.connections(), 4, 'one control channel and three streams');
+  },
+);
+
+onWorld(
+  'a peer before 0.3.0 gets no link, and the way to upgrade is reported and logged once',
+  (world) => {
+    const { step } = LinkHandshake.prototype;
+    function hearingOldRelease(this: LinkHandshake, input: HandshakeInput) {
+      if (input.type !== 'hello' || input.hello.node !== 'a') return step.call(this, input);
+      return step.call(this, { type: 'hello', hello: { ...input.hello, versionMax: 1 } });
+    }
+    const mocked = mock.method(LinkHandshake.prototype, 'step', hearingOldRelease);
+    try {
+      const [a, b] = [world.start('a', ['b']), world.start('b', ['a'])];
+      world.until(() => a.dials >= 4);
+      for (const { reports, logLines } of [a, b]) {
+        const problems = reports.map((each) => each.type === 'linkDown' && each.error.message);
+        assert.match(String(problems), /upgrade a to 0\.3\.0 first$/);
+        assert.deepEqual(logLines, [`a link was refused: ${problems}`]);
+      }
+    } finally {
+      mocked.mock.restore();
+    }
   },
 );
 
