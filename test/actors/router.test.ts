@@ -75,7 +75,6 @@ test("a replica's message is sent while the link is up, and dropped while the li
     bulk: {} as never,
     link,
     peerRestarted: false,
-    features: [],
   } as const;
   router.tell(up);
   links.send('b', { raftMessage: {} });

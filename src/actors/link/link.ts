@@ -327,8 +327,8 @@ export class Link {
     this.#dialler.resetBackoff();
     this.#reportQueue.forgetProblems();
     this.#handshakeFactory.recordPeerIncarnation(agreement);
-    const { peerRestarted, features } = agreement;
-    const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted, features };
+    const { peerRestarted } = agreement;
+    const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted };
     this.#reportQueue.tell({ type: 'linkUp', ...linkUpFields }, context);
     const earlyEnvelopes = session.earlyEnvelopes;
     session.earlyEnvelopes = [];

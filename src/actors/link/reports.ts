@@ -21,8 +21,6 @@ export type LinkReport =
       readonly link: ActorRef<LinkCommand>;
       /** True when the peer's process changed since the last link, so its volatile state is gone. */
       readonly peerRestarted: boolean;
-      /** The features that both hosts announced in their hellos. */
-      readonly features: readonly string[];
     }
   /** `isRefusal`: the peer was reached, but an identity check failed. */
   | {

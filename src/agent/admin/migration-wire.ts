@@ -8,7 +8,6 @@ import type {
   MoveCheck,
   Problem,
 } from '../../api.ts';
-import { equalityVerdictOf } from '../../protocols/migration/verdict.ts';
 import {
   defaultMessage,
   type Encodable,
@@ -68,9 +67,6 @@ export function receiptFromWire(wire: admin.Receipt): MigrationReceipt {
       'memoryReason',
       'unverifiedReason',
     ),
-    // For older agents, `verified: false` can also mean that the memory comparison was interrupted,
-    // so the verdict also uses the number of differing pages.
-    verified: equalityVerdictOf(wire.differentPages, wire.verified === true),
     comparison: wire.comparison === 'keyed' ? 'keyed' : null,
   });
 }

@@ -35,7 +35,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
         return 'accepted';
       },
     };
-    links.onLinkUp({ type: 'linkUp', peer, bulk, link, peerRestarted: false, features: [] });
+    links.onLinkUp({ type: 'linkUp', peer, bulk, link, peerRestarted: false });
     table.apply(peer);
   };
   return { view, table, rates, operators, up };
@@ -137,7 +137,7 @@ test('a link that comes up for a pending migration is told the transfer size exa
   const link: ActorRef<LinkCommand> = { path: '/link-b', incarnation: 1, tell };
   links.announceTransferSize('b', 2 ** 30);
   const bulk = {} as BulkLink;
-  links.onLinkUp({ type: 'linkUp', peer: 'b', bulk, link, peerRestarted: false, features: [] });
+  links.onLinkUp({ type: 'linkUp', peer: 'b', bulk, link, peerRestarted: false });
   links.sendPendingTransferSize('b');
   links.sendPendingTransferSize('b');
   assert.deepEqual(told, [{ type: 'willSend', bytes: 2 ** 30 }]);

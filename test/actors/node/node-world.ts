@@ -113,7 +113,7 @@ export function connect(
         return state;
       },
     });
-    from.actor.tell({ type: 'linkUp', peer, bulk: BULK, link, peerRestarted: true, features: [] });
+    from.actor.tell({ type: 'linkUp', peer, bulk: BULK, link, peerRestarted: true });
   };
   attach(left, 'b', right, 'a');
   attach(right, 'a', left, 'b');

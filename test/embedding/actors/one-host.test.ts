@@ -140,7 +140,7 @@ test("messages to a remote actor wait while the link's mailbox is full, and are 
   };
   const link = { path: '/link', incarnation: 1, tell };
   const up = { peer: 'b', link, bulk: null as never, peerRestarted: false };
-  router.tell({ type: 'linkUp', ...up, features: [] });
+  router.tell({ type: 'linkUp', ...up });
   for (const token of [1, 2, 3]) actor(counter, 'b').tell({ token });
   isFull = false;
   await until(() => sent.length === 3);
