@@ -33,10 +33,10 @@ function runVm(t: TestContext, isShared: boolean) {
       real.find(path, done);
     },
   };
-  const { documents, upgrade } = new OwnershipMachine();
+  const { documents, format } = new OwnershipMachine();
   const machine = {
     documents,
-    upgrade,
+    format,
     histories: { get: () => ({ lastOwner: 'a', revision: 1 }) },
     eraVoting: { era: { engine: 'raft' } },
   };
