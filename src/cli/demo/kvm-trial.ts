@@ -76,9 +76,10 @@ function whyBootFails({
     env: { ...process.env, ...qemu.env },
     stdio: ['ignore', 'pipe', 'pipe'],
     killSignal: 'SIGKILL',
-    timeout: timeoutMs,
     signal,
   });
+  // The timer of spawn's own `timeout` keeps the process alive if the program cannot be started.
+  const timer = setTimeout(() => child.kill('SIGKILL'), timeoutMs);
   let [serial, stderrText, hasBooted] = ['', '', false];
   child.stdout.setEncoding('latin1').on('data', (text: string) => {
     hasBooted ||= (serial + text).includes(bootMarker);
@@ -93,6 +94,7 @@ function whyBootFails({
   });
   return new Promise((resolve) => {
     child.once('close', () => {
+      clearTimeout(timer);
       const errorText = stderrText
         .split('\n')
         .find((line) => line !== '' && !line.includes('warning:'));
