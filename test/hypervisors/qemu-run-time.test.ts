@@ -5,6 +5,10 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, test } from 'node:test';
+import {
+  readConsoleUrls,
+  withCurrentVncEndpoints,
+} from '../../src/hypervisors/qemu/consoles/listening.ts';
 import { destinationArguments } from '../../src/hypervisors/qemu/launch/destination-arguments.ts';
 import { readNetworkBackends } from '../../src/hypervisors/qemu/launch/networks.ts';
 import { queryBlockDevices } from '../../src/hypervisors/qemu/runtime/blocks.ts';
@@ -278,6 +282,22 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   await assert.rejects(describe(source), /chardev log \(file\)/);
   await runMonitorCommand(source, 'object_add cryptodev-backend-builtin,id=unknown');
   await assert.rejects(describe(source), /object unknown \(cryptodev-backend-builtin\)/);
+});
+
+test('a VM survives the question where its VNC console listens, with or without a video card', async () => {
+  const [first, second] = [join(directory, 'vnc-1'), join(directory, 'vnc-2')];
+  const displays = `-vnc unix:${first} -vnc unix:${second},id=second`;
+  for (const [devices, paths] of [
+    ['', [first]],
+    ['-nodefaults -device VGA', [first, second]],
+    ['-nodefaults', [first, second]],
+  ] as const) {
+    const { qmp, args } = await start(`${devices} ${displays}`.trim());
+    const urls = paths.map((path) => `vnc+unix://${path}`);
+    assert.deepEqual((await readConsoleUrls(qmp, args)).toSorted(), urls, devices);
+    assert.deepEqual(await withCurrentVncEndpoints(qmp, args), args);
+    await running.pop()?.end();
+  }
 });
 
 test('500 concurrent QMP queries are all answered, and a later stop command overtakes them', async () => {

@@ -1,6 +1,8 @@
 /** Where the consoles of a running QEMU listen, which `to=` and the monitor can change. */
+import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { isLoopback, isWildcard } from '../../vmm/host/addresses.ts';
+import { qomChildrenOf } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { type Endpoint, formatEndpoint, parseConsoleOption } from './arguments.ts';
 
@@ -14,6 +16,8 @@ interface VncListener {
 interface VncDisplay {
   readonly id: string;
   readonly server: readonly VncListener[];
+  /** QEMU named only the display's first address, and so no websocket. */
+  readonly isPartial?: true;
 }
 
 interface SpiceServer {
@@ -21,6 +25,8 @@ interface SpiceServer {
   readonly port?: number;
   readonly 'tls-port'?: number;
 }
+
+const FIRST_CONSOLE_PATH = '/backend/console[0]';
 
 /** The consoles are read every few seconds, and a command line never changes. */
 const consoleProtocolsByArgs = new WeakMap<readonly string[], readonly string[]>();
@@ -71,7 +77,9 @@ export async function withCurrentVncEndpoints(
     const tcpListeners = display.server.filter(({ family }) => family.startsWith('ipv'));
     const [main, extra] = [
       listeningEndpointOf(configuredConsole.mainEndpoint, tcpListeners, false),
-      listeningEndpointOf(configuredConsole.secondaryEndpoint, tcpListeners, true),
+      display.isPartial
+        ? configuredConsole.secondaryEndpoint
+        : listeningEndpointOf(configuredConsole.secondaryEndpoint, tcpListeners, true),
     ] as const;
     const isSame =
       JSON.stringify([main, extra]) ===
@@ -81,8 +89,24 @@ export async function withCurrentVncEndpoints(
   return writeCommandLine(options.map(withCurrentEndpoints));
 }
 
-function readVncDisplays(qmp: QmpClient): Promise<readonly VncDisplay[]> {
-  return qmp.ask('query-vnc-servers');
+/**
+ * QEMU 10.0 aborts in `query-vnc-servers` if a display shows a console that belongs to no device,
+ * such as a serial port's. `query-vnc` is safe, but knows only the first display's first address.
+ */
+async function readVncDisplays(qmp: QmpClient): Promise<readonly VncDisplay[]> {
+  if (await isDefaultConsoleSafeToQuery(qmp)) return qmp.ask('query-vnc-servers');
+  const first = await qmp.ask<VncListener & { readonly enabled: boolean }>('query-vnc');
+  return first.enabled
+    ? [{ id: '', server: [{ ...first, websocket: false }], isPartial: true }]
+    : [];
+}
+
+/** A display shows QEMU's first console, unless it names a video card. */
+async function isDefaultConsoleSafeToQuery(qmp: QmpClient): Promise<boolean> {
+  const backends = await qomChildrenOf(qmp, '/backend').catch(nullIfQemuRefused);
+  if (backends?.some(({ path }) => path === FIRST_CONSOLE_PATH) === false) return true;
+  const device = qmp.ask<string>('qom-get', { path: FIRST_CONSOLE_PATH, property: 'device' });
+  return Boolean(await device.catch(nullIfQemuRefused));
 }
 
 function listeningEndpointOf(
