@@ -2,6 +2,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
+import { nodeId } from '../util/input/name.ts';
 import type { IdentityFiles } from './files.ts';
 import { nodeIdOf } from './node-id.ts';
 import {
@@ -11,6 +12,8 @@ import {
   type RevocationList,
   readRevocationList,
 } from './revocation-list.ts';
+
+const SERIAL_PATTERN = /^[\da-f]+(?::[\da-f]+)*$/i;
 
 export class RevokedIdentities {
   readonly list: RevocationList | null;
@@ -62,7 +65,12 @@ export function readRevokedIdentities(
 
 /** One node id or certificate serial number per line; `#` starts a comment. */
 function readRevokedFileEntries(path: string): readonly string[] {
-  const names = readLinesWithoutComments(path).filter((name) => name !== '');
+  const lines = readLinesWithoutComments(path);
+  const invalidAt = lines.findIndex(
+    (line) => line !== '' && nodeId.read(line) === null && !SERIAL_PATTERN.test(line),
+  );
+  if (invalidAt >= 0) throw invalidLineError(path, invalidAt + 1, lines[invalidAt] ?? '');
+  const names = lines.filter((name) => name !== '');
   if (names.length <= REVOKED_CERTIFICATES_MAX) return names;
   throw new DwcpError('ERR_DWCP_LIMIT', `${path} has more than ${REVOKED_CERTIFICATES_MAX} lines`, {
     hint: 'Remove the entries of expired certificates from this list of revoked hosts.',
@@ -70,10 +78,20 @@ function readRevokedFileEntries(path: string): readonly string[] {
   });
 }
 
+/** Such a line would revoke nobody, although its author means it to. */
+function invalidLineError(path: string, number: number, line: string): DwcpError {
+  const why = /[\0\ufffd]/.test(line)
+    ? 'is not UTF-8 text'
+    : `is neither a host's name nor a serial number: ${JSON.stringify(line.slice(0, 80))}`;
+  return new DwcpError('ERR_DWCP_IDENTITY', `line ${number} of ${path} ${why}`, {
+    hint: 'Save this list of revoked hosts as UTF-8, with one name or hexadecimal serial number on each line. "#" starts a comment.',
+  });
+}
+
 function readLinesWithoutComments(path: string): string[] {
   try {
     const text = readFileSync(path, 'utf8');
-    return text.split('\n').map((line) => line.replace(/#.*/, '').trim());
+    return text.split(/\r\n?|\n/).map((line) => line.replace(/#.*/s, '').trim());
   } catch (cause) {
     const errno = (cause as NodeJS.ErrnoException).code ?? 'error';
     throw new DwcpError('ERR_DWCP_IDENTITY', `cannot read ${path}: ${errno}`, {

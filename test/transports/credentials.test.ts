@@ -13,6 +13,7 @@ import {
 } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { type IdentityFiles, loadNode, saveNodeIdentity } from '../../src/identity/files.ts';
+import { readRevokedIdentities } from '../../src/identity/revoked.ts';
 import type { ControlEvent, ControlTransport } from '../../src/ports/transport.ts';
 import { createTlsControlTransport } from '../../src/transports/tls-control.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
@@ -154,4 +155,22 @@ test('reloading invalid credential files, or those of another node, changes noth
   assert.throws(() => b.credentials.reload(), /cannot read .*revoked: ENOENT/);
   assert.equal(await serialAt(at.port, a), old);
   at.close();
+});
+
+test('each line of a revoked file revokes somebody, or the file is refused with the line and the cause', async () => {
+  const { files, credentials } = await side('a');
+  const stolen = new X509Certificate((await issueNodeIdentity(authority, 'stolen')).certificatePem);
+  for (const text of ['\ufeffstolen\r\n', '# hosts\rlost\r\tstolen # in May\r']) {
+    writeFileSync(files.revokedFile, text);
+    assert.ok(readRevokedIdentities(files, '', null).has(stolen), JSON.stringify(text));
+  }
+  for (const [content, message] of [
+    [Buffer.from('\ufeffstolen\r\n', 'utf16le'), /^line 1 of .* is not UTF-8 text$/],
+    [Buffer.from('# hosts\nstolen', 'utf16le'), /^line 2 of .* is not UTF-8 text$/],
+    ['lost\nlost, stolen\n', /^line 2 of .* nor a serial number: "lost, stolen"$/],
+    [`serial=${stolen.serialNumber}`, /^line 1 of .* nor a serial number/],
+  ] as const) {
+    writeFileSync(files.revokedFile, content);
+    assert.throws(() => credentials.reloadRevoked(), { code: 'ERR_DWCP_IDENTITY', message });
+  }
 });
