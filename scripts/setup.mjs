@@ -143,7 +143,7 @@ function wasTouched(inputs, sinceMs) {
 /**
  * `clean` first removes dist, including the output of deleted sources. `packageOnly` builds only
  * what the npm package contains. npm uses it, after installing the dependencies, when another
- * project depends on this checkout.
+ * project depends on this checkout. Without `mayInstall`, missing system packages are only named.
  */
 export function setUp({
   tests = false,
@@ -154,18 +154,20 @@ export function setUp({
   browser = false,
   clean = false,
   packageOnly = false,
+  mayInstall = true,
 } = {}) {
   if (clean) rmSync(join(root, 'dist'), { recursive: true, force: true });
-  ensureTools([
+  const tools = [
     ...[...BUILD_TOOLS, ...(tests ? TEST_TOOLS : [])],
     ...[...(rdma ? RDMA_TOOLS : []), ...(libvirt ? LIBVIRT_TOOLS : [])],
     ...[...(kvm ? KVM_LAB_TOOLS : []), ...(lintian ? LINTIAN : [])],
-  ]);
-  if (browser) ensureTools(BROWSER, { mayInstall: true, mayLack: true });
+  ];
+  ensureTools(tools, { mayInstall });
+  if (browser) ensureTools(BROWSER, { mayInstall, mayLack: true });
   // Try only on the first build, or a machine that cannot install the headers would retry at every
   // command.
   if (rdma || !existsSync(join(root, ADDON))) {
-    ensureTools(RDMA_HEADERS, { mayInstall: true, mayLack: true });
+    ensureTools(RDMA_HEADERS, { mayInstall, mayLack: true });
   }
   step('npm packages', ['package-lock.json'], 'node_modules', () => {
     const has = (tool) => existsSync(join(root, 'node_modules/.bin', tool));
@@ -314,8 +316,7 @@ function ensureTools(tools, { mayInstall, mayLack = false } = { mayInstall: true
   const install = `DEBIAN_FRONTEND=noninteractive apt-get install -y --no-install-recommends ${packages}`;
   const line = `apt-get update && ${install}`;
   const isRoot = process.getuid?.() === 0;
-  const can = answers('command -v apt-get') && (isRoot || answers('sudo -n true'));
-  if (!(mayInstall && can)) {
+  if (!(mayInstall && answers('command -v apt-get') && (isRoot || answers('sudo -n true')))) {
     if (mayLack) return;
     console.error(`dwcp needs ${names}. On Debian run: sudo sh -c '${line}'`);
     process.exit(1);
@@ -378,9 +379,11 @@ export function run(command, args, { quiet = false, env = process.env, by = spaw
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) {
+  // A package manager runs these three for a dependency, so they install no system package.
   if (process.argv.includes('--installed')) setUpInstalled();
+  else if (process.argv.includes('--prepack')) setUp({ clean: true, mayInstall: false });
   else if (process.argv.includes('--prepare')) {
-    if (!process.env.DWCP_NO_SETUP) setUp({ packageOnly: true });
+    if (!process.env.DWCP_NO_SETUP) setUp({ packageOnly: true, mayInstall: false });
   } else {
     const has = (flag) => process.argv.includes(flag);
     const [rdma, libvirt, kvm] = [has('--rdma'), has('--libvirt'), has('--kvm')];

@@ -20,15 +20,18 @@ after(() => {
 function setUp(present: readonly string[], ...args: string[]) {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-path-'));
   directories.push(directory);
+  const calls = join(directory, 'calls');
+  writeFileSync(calls, '');
   for (const name of present) {
-    writeFileSync(join(directory, name), '#!/bin/sh\nexit 1\n');
+    writeFileSync(join(directory, name), `#!/bin/sh\necho ${name} >> ${calls}\nexit 1\n`);
     chmodSync(join(directory, name), 0o755);
   }
   symlinkSync(process.execPath, join(directory, 'node'));
-  return spawnSync(process.execPath, [SETUP, ...args], {
+  const result = spawnSync(process.execPath, [SETUP, ...args], {
     encoding: 'utf8',
     env: { PATH: directory },
   });
+  return { ...result, calls: readFileSync(calls, 'utf8') };
 }
 
 test('if setup cannot install packages, it prints one command that installs everything missing', () => {
@@ -45,6 +48,12 @@ test('if apt-get fails, setup exits with an error that shows the command line', 
   const result = setUp(['make', 'python3', 'sudo', 'apt-get']);
   assert.equal(result.status, 1);
   assert.match(result.stderr, /apt-get install -y --no-install-recommends g\+\+/);
+});
+
+test('the build of a dependency names what is missing, and runs neither sudo nor apt-get', () => {
+  const { status, stderr, calls } = setUp(['make', 'python3', 'sudo', 'apt-get'], '--prepare');
+  assert.deepEqual([status, calls], [1, '']);
+  assert.match(stderr, /^dwcp needs g\+\+, /);
 });
 
 test('a download is retried after a network error, but not after other failures', async () => {
