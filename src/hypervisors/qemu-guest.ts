@@ -37,6 +37,7 @@ import { type ProvisionedStartOptions, provisionAndLaunch } from './qemu/startup
 import { RealLauncher } from './qemu/startup/launcher.ts';
 import { killRunProcesses, type ManageQemuOptions, manageQemu } from './qemu/startup/managed.ts';
 import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
+import { withSecretsInFiles } from './qemu/startup/secret-files.ts';
 import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { readCommandLine } from './vmm/command-line.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
@@ -157,7 +158,11 @@ async function launchManagedQemu(
   isForeign: boolean,
 ): Promise<RunningQemu> {
   const { vm, qemu, args, runDirectory, descriptors, onProgress } = start;
-  if (!isForeign) return launchQemu(qemu, args, runDirectory, '', descriptors, onProgress);
+  if (!isForeign) {
+    return withSecretsInFiles(args, runDirectory, (publicArgs) =>
+      launchQemu(qemu, publicArgs, runDirectory, '', descriptors, onProgress),
+    );
+  }
   const confinement = await resolveConfinement(vm, args);
   if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);
   return provisionAndLaunch({

@@ -103,6 +103,16 @@ export class OptionSettings {
     );
   }
 
+  /** Returns a copy in which `change` has replaced each pair whose value is text, in its place. */
+  mapEntries(change: (key: string, text: string) => Pair): OptionSettings {
+    return new OptionSettings(
+      this.#pairs.map(([key, value]) =>
+        typeof value === 'string' ? change(key, value) : [key, value],
+      ),
+      this.#isJson,
+    );
+  }
+
   /** Converts JSON to `key=value` pairs with dotted keys, which `-blockdev` accepts as well. */
   withDottedKeys(): OptionSettings {
     return this.#isJson ? new OptionSettings(this.#pairs.flatMap(flatPairs), false) : this;

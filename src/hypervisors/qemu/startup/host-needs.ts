@@ -25,6 +25,7 @@ import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths, monitorSocketsByLinkPath } from '../monitors.ts';
 import { type ConfinedStartOptions, launchConfined } from './confined-start.ts';
+import { withSecretsInFiles } from './secret-files.ts';
 
 export interface ProvisionedStartOptions extends ConfinedStartOptions {
   readonly vm: string;
@@ -97,7 +98,9 @@ export async function provisionAndLaunch(start: ProvisionedStartOptions): Promis
   }
   // QEMU replaces a socket, but a log that exists keeps its owner.
   const newFiles = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
-  const started = await launchConfined({ ...start, confinement: { ...confinement, account } });
+  const started = await withSecretsInFiles(args, start.runDirectory, (publicArgs) =>
+    launchConfined({ ...start, args: publicArgs, confinement: { ...confinement, account } }),
+  );
   for (const file of newFiles) {
     const isInVmUserDirectory =
       statSync(dirname(file), { throwIfNoEntry: false })?.uid === account?.user.id;

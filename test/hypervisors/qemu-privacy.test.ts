@@ -1,0 +1,80 @@
+/** What a QEMU that dwcp starts shows to the other users of its host. */
+import assert from 'node:assert/strict';
+import * as fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { UNCONFINED } from '../../sim/hypervisor/source/launch.ts';
+import {
+  type ProvisionedStartOptions,
+  provisionAndLaunch,
+} from '../../src/hypervisors/qemu/startup/host-needs.ts';
+import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
+import { withSecretsInFiles } from '../../src/hypervisors/qemu/startup/secret-files.ts';
+import { commandLine } from '../../src/hypervisors/vmm/find-process.ts';
+import type { RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
+import { testQemu } from '../disks/images.ts';
+
+const BARE = ['-machine', 'pc', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];
+
+function scratch(t: TestContext): string {
+  const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-privacy-'));
+  t.after(async () => {
+    await killRunProcesses(directory);
+    fs.rmSync(directory, { recursive: true, force: true });
+  });
+  return directory;
+}
+
+function start(
+  directory: string,
+  args: readonly string[],
+  options: Partial<ProvisionedStartOptions> = {},
+): Promise<RunningQemu> {
+  return provisionAndLaunch({
+    vm: 'web',
+    qemu: testQemu(),
+    args: [...BARE, ...args],
+    runDirectory: directory,
+    workingDirectory: directory,
+    descriptors: [],
+    confinement: UNCONFINED,
+    writableImages: [],
+    mayPostcopy: false,
+    permissions: {},
+    filesCreatedAfterArrival: [],
+    ...options,
+  });
+}
+
+const modeOf = (path: string): number => fs.statSync(path).mode & 0o777;
+
+test('a started QEMU has no secret on its command line, and none stays in a file', async (t) => {
+  const directory = scratch(t);
+  const { process } = await start(directory, [
+    ...['-object', 'secret,id=a,data=hunter2'],
+    ...['-object', '{"qom-type":"secret","id":"b","data":"hunter2"}'],
+    ...['-fw_cfg', 'opt/token,string=hunter2', '-smbios', 'type=11,value=hunter2,value=hunter2'],
+  ]);
+  assert.doesNotMatch(commandLine(process.pid).join(' '), /hunter2/);
+  assert.doesNotMatch(fs.readdirSync(directory).join(), /secret/);
+});
+
+test('each secret is passed whole, in its place, in a file that only the agent can read', async (t) => {
+  const directory = scratch(t);
+  const args =
+    '-m 1G -object secret,id=k,data=a,,b,format=raw -smbios type=11,value=c,value=d -spice unix,password=e';
+  await withSecretsInFiles(args.split(' '), directory, async (publicArgs) => {
+    assert.deepEqual(publicArgs, [
+      ...['-m', '1G', '-object', 'qom-type=secret,id=k,file=@RUN@/dwcp-secret-0,format=raw'],
+      ...['-smbios', 'type=11,path=@RUN@/dwcp-secret-1,path=@RUN@/dwcp-secret-2'],
+      ...['-object', 'secret,id=dwcp-secret-3,file=@RUN@/dwcp-secret-3'],
+      ...['-spice', 'unix,password-secret=dwcp-secret-3'],
+    ]);
+    const files = fs.readdirSync(directory).map((name) => join(directory, name));
+    assert.deepEqual(
+      files.map((file) => [fs.readFileSync(file, 'utf8'), modeOf(file)]),
+      ['a,b', 'c', 'd', 'e'].map((secret) => [secret, 0o600]),
+    );
+  });
+});
