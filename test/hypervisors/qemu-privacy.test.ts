@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { UNCONFINED } from '../../sim/hypervisor/source/launch.ts';
+import { confinementOf } from '../../src/hypervisors/qemu/confinement/confinement.ts';
 import {
   type ProvisionedStartOptions,
   provisionAndLaunch,
@@ -77,4 +78,25 @@ test('each secret is passed whole, in its place, in a file that only the agent c
       ['a,b', 'c', 'd', 'e'].map((secret) => [secret, 0o600]),
     );
   });
+});
+
+test("a destination QEMU has its source's umask, and passes it on", async (t) => {
+  const directory = scratch(t);
+  const confinement = { ...UNCONFINED, umask: 0o077 };
+  const { process } = await start(directory, ['-serial', 'file:console'], { confinement });
+  assert.equal(modeOf(join(directory, 'console')), 0o600);
+  assert.equal((await confinementOf(process.pid)).umask, 0o077);
+});
+
+test('logs and recordings that were private at the source are private, be they new or left from an earlier stay', async (t) => {
+  const directory = scratch(t);
+  const pathOf = (name: string): string => join(directory, name);
+  fs.writeFileSync(pathOf('old'), 'earlier', { mode: 0o644 });
+  const permissions = Object.fromEntries(
+    ['old', 'new', 'capture'].map((name) => [pathOf(name), { uid: 0, gid: 0, mode: 0o600 }]),
+  );
+  const args =
+    '-serial file:old -serial file:new -netdev hubport,id=h,hubid=0 -object filter-dump,id=d,netdev=h,file=capture.1';
+  await start(directory, args.split(' '), { permissions });
+  assert.deepEqual(['old', 'new', 'capture.1'].map(pathOf).map(modeOf), [0o600, 0o600, 0o600]);
 });

@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
 import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, linkTargetOf } from '../../vmm/find-process.ts';
+import { commandLine, linkTargetOf, readTextIfPresent } from '../../vmm/find-process.ts';
 import {
   type Account,
   accountNamed,
@@ -22,6 +22,8 @@ export interface Confinement {
   readonly deniesResourceControl: boolean;
   /** `elevateprivileges=deny`, which a QEMU that drops to its account cannot have. */
   readonly deniesElevation: boolean;
+  /** Unknown for a VM that has not started yet, or whose source runs 0.3.0. */
+  readonly umask?: number | undefined;
 }
 
 export const confinementSchema: z.ZodType<Confinement> = z.object({
@@ -33,6 +35,7 @@ export const confinementSchema: z.ZodType<Confinement> = z.object({
     .nullable(),
   deniesResourceControl: z.boolean(),
   deniesElevation: z.boolean(),
+  umask: z.number().int().optional(),
 });
 
 const CONFINEMENT_OPTIONS: ReadonlySet<string> = new Set([
@@ -54,7 +57,13 @@ export async function confinementOf(pid: number): Promise<Confinement> {
     root: root === null ? null : linkTargetOf(`/proc/${pid}/root`),
     deniesResourceControl,
     deniesElevation,
+    umask: umaskOf(pid),
   };
+}
+
+export function umaskOf(pid: number): number {
+  const digits = /^Umask:\s+([0-7]+)$/m.exec(readTextIfPresent(`/proc/${pid}/status`))?.[1];
+  return Number.parseInt(digits ?? '0', 8);
 }
 
 /** What a VM's definition asks for. Rejects if this host lacks the user. */

@@ -20,13 +20,18 @@ interface NonAppendableFile {
 export function filesCreatedByQemu(args: readonly string[]): readonly string[] {
   const paths = readCommandLine(args).flatMap((option) => {
     const chardev = chardevOf(option);
-    if (chardev === null)
-      return [recordingFileOf(option)?.path ?? null, ...boundSocketPathsOf(option)];
-    const isPathCreatedByQemu = /^(?:file|pty)$/.test(chardev.get('backend') ?? '');
-    return [
-      isPathCreatedByQemu ? chardev.get('path') : listeningPath(chardev),
-      chardev.get('logfile'),
-    ];
+    if (chardev === null) return boundSocketPathsOf(option);
+    return chardev.get('backend') === 'pty' ? chardev.get('path') : listeningPath(chardev);
+  });
+  return [...outputFilesOf(args), ...paths.filter(isOutsideRunDirectory)];
+}
+
+/** Those of `filesCreatedByQemu` that hold data: the logs and recordings. */
+export function outputFilesOf(args: readonly string[]): readonly string[] {
+  const paths = readCommandLine(args).flatMap((option) => {
+    const chardev = chardevOf(option);
+    if (chardev === null) return recordingFileOf(option)?.path ?? null;
+    return [chardev.get('backend') === 'file' ? chardev.get('path') : null, chardev.get('logfile')];
   });
   return paths.filter(isOutsideRunDirectory);
 }

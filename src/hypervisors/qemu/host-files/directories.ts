@@ -42,7 +42,7 @@ export const permissionsSchema: z.ZodType<SourcePermissions> = z.record(
 );
 const DEFAULT_DIRECTORY_MODE = 0o755;
 const GROUP_OTHER_SEARCH_BITS = 0o011;
-const GROUP_AND_OTHER_BITS = 0o077;
+export const GROUP_AND_OTHER_BITS: number = 0o077;
 /** Nothing that a peer asks for is writable by everybody, or has a set-id bit. */
 const ALLOWED_MODE_BITS = 0o775;
 /** Programs that run as root read their configuration from directories of these names. */

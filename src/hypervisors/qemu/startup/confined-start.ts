@@ -15,8 +15,9 @@ import {
   formatNamedId,
 } from '../../vmm/host/account.ts';
 import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
-import type { Confinement } from '../confinement/confinement.ts';
+import { type Confinement, umaskOf } from '../confinement/confinement.ts';
 import { withoutImageReopening } from '../disks/confined-images.ts';
+import { GROUP_AND_OTHER_BITS } from '../host-files/directories.ts';
 
 export interface ConfinedStartOptions {
   readonly qemu: QemuBinary;
@@ -45,7 +46,7 @@ export async function launchConfined(start: ConfinedStartOptions): Promise<Runni
   const sandboxArgs = sandboxArguments(confinement);
   if (account === null && root === null) {
     return launchQemu(
-      qemu,
+      withUmask(qemu, confinement),
       [...args, ...sandboxArgs],
       runDirectory,
       workingDirectory,
@@ -61,7 +62,7 @@ export async function launchConfined(start: ConfinedStartOptions): Promise<Runni
   ];
   const program = account === null ? qemu : withSupplementaryGroups(qemu, account);
   const started = await launchQemu(
-    program,
+    withUmask(program, confinement),
     confinedArgs,
     runDirectory,
     workingDirectory,
@@ -119,6 +120,15 @@ async function readQemuHelp({ binary, env }: QemuBinary): Promise<string> {
   if (/^-run-with .*user=/m.test(text) && !text.includes('\n-runas '))
     helpTextByBinary.set(binary, text);
   return text;
+}
+
+/** QEMU gets what both umasks deny. Setting the agent's for a moment would affect its other threads. */
+function withUmask(qemu: QemuBinary, { umask = 0 }: Confinement): QemuBinary {
+  const agentUmask = umaskOf(process.pid);
+  const stricterUmask = agentUmask | (umask & GROUP_AND_OTHER_BITS);
+  if (stricterUmask === agentUmask) return qemu;
+  const script = `umask ${stricterUmask.toString(8)} && exec "$@"`;
+  return { ...qemu, binary: '/bin/sh', args: ['-c', script, 'sh', qemu.binary, ...qemu.args] };
 }
 
 function withSupplementaryGroups(qemu: QemuBinary, { groups }: Account): QemuBinary {

@@ -11,7 +11,7 @@ import type { RunningQemu } from '../../vmm/launch.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { admitAccount } from '../confinement/admission.ts';
 import type { Confinement } from '../confinement/confinement.ts';
-import { filesCreatedByQemu } from '../host-files/created-files.ts';
+import { filesCreatedByQemu, outputFilesOf } from '../host-files/created-files.ts';
 import {
   chownToVmUser,
   createMissingDirectories,
@@ -22,6 +22,7 @@ import {
   type SourcePermissions,
 } from '../host-files/directories.ts';
 import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
+import { narrowExistingOutputs, umaskForOutputs } from '../host-files/private-outputs.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths, monitorSocketsByLinkPath } from '../monitors.ts';
 import { type ConfinedStartOptions, launchConfined } from './confined-start.ts';
@@ -98,8 +99,11 @@ export async function provisionAndLaunch(start: ProvisionedStartOptions): Promis
   }
   // QEMU replaces a socket, but a log that exists keeps its owner.
   const newFiles = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
+  const outputs = outputFilesOf(args).map((file) => resolve(workingDirectory, file));
+  await narrowExistingOutputs(outputs, permissions);
+  const umask = (confinement.umask ?? 0) | umaskForOutputs(outputs, permissions);
   const started = await withSecretsInFiles(args, start.runDirectory, (publicArgs) =>
-    launchConfined({ ...start, args: publicArgs, confinement: { ...confinement, account } }),
+    launchConfined({ ...start, args: publicArgs, confinement: { ...confinement, account, umask } }),
   );
   for (const file of newFiles) {
     const isInVmUserDirectory =
