@@ -1,7 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseConsoleOption } from '../../src/hypervisors/qemu/consoles/arguments.ts';
-import { passwordWarnings } from '../../src/hypervisors/qemu/consoles/passwords.ts';
+import {
+  lockedConsoleWarnings,
+  withLockedConsoles,
+} from '../../src/hypervisors/qemu/consoles/passwords.ts';
+import { hasOperatorMonitor } from '../../src/hypervisors/qemu/monitors.ts';
+import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { localAddressInSubnetOf } from '../../src/hypervisors/vmm/host/addresses.ts';
 
 test('a VNC or SPICE option that is rewritten to the next port keeps its other settings', () => {
@@ -33,16 +38,40 @@ test("a console's listen address maps to this host's address in the same subnet,
   );
 });
 
-test("a console with a password gets a warning that it will be locked or reset to the command line's password", () => {
+test('a console that asks for a password and has none on the command line gets a warning that it is locked', () => {
   for (const [option, value, warning] of [
     ['-vnc', ':1,password=on', /locked/],
     ['-display', 'vnc=unix:/run/vnc,password', /locked/],
     ['-spice', 'port=5930', /locked/],
     ['-vnc', ':1', /^$/],
-    ['-vnc', ':1,password=on,password-secret=s', /password of the command line/],
-    ['-spice', 'port=5930,password-secret=s', /password of the command line/],
+    ['-vnc', ':1,password=on,password-secret=s', /^$/],
     ['-spice', 'port=5930,disable-ticketing=on', /^$/],
   ] as const) {
-    assert.match(passwordWarnings([option, value]).join(), warning, value);
+    assert.match(lockedConsoleWarnings([option, value]).join(), warning, value);
   }
+});
+
+test('a locked console loses its password, and still asks for one', () => {
+  for (const [option, value, locked] of [
+    ['-vnc', 'unix:/run/a,,b,password-secret=s', 'unix:/run/a,,b,password=on'],
+    ['-display', 'vnc=:1,password-secret=s,to=9', 'vnc=:1,to=9,password=on'],
+    ['-spice', 'unix,addr=/run/s,password-secret=s', 'unix,addr=/run/s'],
+    ['-vnc', ':1', ':1'],
+  ] as const) {
+    assert.deepEqual(withLockedConsoles([option, value]), [option, locked]);
+  }
+});
+
+test("a monitor of any kind besides the agent's counts as an operator's", () => {
+  const has = (more: string): boolean =>
+    hasOperatorMonitor([], readCommandLine(`-qmp unix:/q,server=on ${more}`.split(' ')));
+  for (const more of [
+    '-monitor stdio',
+    '-serial mon:pty',
+    '-mon chardev=c',
+    '-qmp tcp::4444,server',
+  ])
+    assert.ok(has(more), more);
+  for (const more of ['-monitor none', '-qmp unix:/q.ready', '-serial pty'])
+    assert.ok(!has(more), more);
 });

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { UNCONFINED } from '../../sim/hypervisor/source/launch.ts';
 import { confinementOf } from '../../src/hypervisors/qemu/confinement/confinement.ts';
+import { describeLaunch } from '../../src/hypervisors/qemu/launch/launch-parameters.ts';
 import {
   type ProvisionedStartOptions,
   provisionAndLaunch,
@@ -13,7 +14,8 @@ import {
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { withSecretsInFiles } from '../../src/hypervisors/qemu/startup/secret-files.ts';
 import { commandLine } from '../../src/hypervisors/vmm/find-process.ts';
-import type { RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
+import { openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
+import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 import { testQemu } from '../disks/images.ts';
 
 const BARE = ['-machine', 'pc', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];
@@ -99,4 +101,35 @@ test('logs and recordings that were private at the source are private, be they n
     '-serial file:old -serial file:new -netdev hubport,id=h,hubid=0 -object filter-dump,id=d,netdev=h,file=capture.1';
   await start(directory, args.split(' '), { permissions });
   assert.deepEqual(['old', 'new', 'capture.1'].map(pathOf).map(modeOf), [0o600, 0o600, 0o600]);
+});
+
+/** What a source with these arguments tells its destination. */
+async function describe(t: TestContext, args: readonly string[]) {
+  const { process, qmpPath } = await start(scratch(t), args);
+  const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+  const record = {
+    qmpPath,
+    memoryBytes: 2 ** 24,
+    machine: {},
+    args: [...BARE, ...args],
+    sharedDisks: [],
+    monitors: [],
+    restoresSettings: true,
+    networks: Promise.resolve([]),
+  };
+  const warnings = new WarningCollector();
+  const launch = await describeLaunch(qmp, process.pid, record, warnings).finally(() =>
+    qmp.close(),
+  );
+  return { args: launch.args.join(' '), warnings: JSON.stringify(warnings.fieldsForLaunchData) };
+}
+
+test('a console arrives locked if another monitor could have withdrawn its password, and only then', async (t) => {
+  const args = ['-object', 'secret,id=s,data=word', '-vnc', 'unix:vnc,password-secret=s'];
+  const alone = await describe(t, args);
+  assert.match(alone.args, /-vnc unix:vnc,password-secret=s( |$)/);
+  assert.doesNotMatch(alone.warnings, /monitor/);
+  const shared = await describe(t, [...args, '-monitor', 'null']);
+  assert.match(shared.args, /-vnc unix:vnc,password=on( |$)/);
+  assert.match(shared.warnings, /console is locked/);
 });

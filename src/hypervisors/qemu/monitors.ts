@@ -9,6 +9,7 @@ import { z } from 'zod';
 import { expandShortSymlink } from '../short-path.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
+import { READY_SOCKET_SUFFIX } from '../vmm/ready.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
@@ -23,6 +24,7 @@ export interface Monitor {
   readonly isControl: boolean;
 }
 
+const MONITOR_OPTIONS = ['qmp', 'qmp-pretty', 'monitor'];
 const MONITORS_MAX = 16;
 export const monitorsSchema: z.ZodType<readonly Monitor[]> = z
   .array(z.object({ path: z.string().max(4096), isControl: z.boolean() }))
@@ -55,13 +57,34 @@ export function readMonitors(
   return monitors.filter(({ path }) => path !== agentSocketPath).slice(0, MONITORS_MAX);
 }
 
+/**
+ * Whether somebody besides the agent can send commands to a QEMU. `monitors` are those of its
+ * record, and `startupOptions` are its process's.
+ */
+export function hasOperatorMonitor(
+  monitors: readonly Monitor[],
+  startupOptions: readonly CommandOption[],
+): boolean {
+  return monitors.length > 0 || startupOptions.filter(createsLastingMonitor).length > 1;
+}
+
+function createsLastingMonitor(option: CommandOption): boolean {
+  const value = option.value ?? '';
+  if (chardevMonitorOf(option) !== null || value.startsWith('mon:')) return true;
+  return (
+    MONITOR_OPTIONS.includes(option.name) &&
+    value !== 'none' &&
+    !value.endsWith(READY_SOCKET_SUFFIX)
+  );
+}
+
 function monitorSocketPathOf(
   option: CommandOption,
   sockets: ReadonlyMap<string, string>,
 ): string | null {
   const chardev = chardevMonitorOf(option)?.chardev;
   if (chardev !== undefined) return sockets.get(chardev) ?? null;
-  if (!['qmp', 'qmp-pretty', 'monitor'].includes(option.name)) return null;
+  if (!MONITOR_OPTIONS.includes(option.name)) return null;
   const settings = OptionSettings.read(option.value ?? '', 'path');
   // The socket of a monitor that connects belongs to another program.
   if (!settings.isOn('server')) return null;

@@ -12,6 +12,8 @@ import type { ProcessIdentity } from '../process-control.ts';
 import { parseStat } from '../process-stat.ts';
 import { readTextOrEmpty } from './find-process.ts';
 
+export const READY_SOCKET_SUFFIX: string = '.ready';
+
 export interface ReadinessMonitor {
   /**
    * QEMU arguments that add a temporary monitor, which connects to the agent. They must come after
@@ -28,7 +30,7 @@ export interface ReadinessMonitor {
  * shows that QEMU's main loop runs, so that its regular QMP socket is now safe to use.
  */
 export async function listenForReady(qmpPath: string): Promise<ReadinessMonitor> {
-  const path = `${qmpPath}.ready`;
+  const path = `${qmpPath}${READY_SOCKET_SUFFIX}`;
   rmSync(path, { force: true });
   const server = createServer();
   let connection: Socket | null = null;

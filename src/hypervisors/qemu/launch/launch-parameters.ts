@@ -6,19 +6,20 @@
 import { resolve } from 'node:path';
 import { QEMU_LAUNCH_FOR_0_3_0 } from '../../../protocols/compat/migration.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import { readCommandLine } from '../../vmm/command-line.ts';
 import type { LiveVmDefinition } from '../../vmm/definition.ts';
-import { workingDirectoryOf } from '../../vmm/find-process.ts';
+import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
 import { confinementOf } from '../confinement/confinement.ts';
 import { withCurrentVncEndpoints } from '../consoles/listening.ts';
-import { passwordWarnings } from '../consoles/passwords.ts';
+import { lockedConsoleWarnings, withLockedConsoles } from '../consoles/passwords.ts';
 import { filesCreatedByQemu } from '../host-files/created-files.ts';
 import { permissionsOf } from '../host-files/directories.ts';
 import { pidFileOf } from '../host-files/pid-file.ts';
 import { portableArguments, requireArgumentLimits } from '../launch-arguments.ts';
-import { monitorLinkPaths } from '../monitors.ts';
+import { hasOperatorMonitor, monitorLinkPaths } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
 import { destinationArguments } from './destination-arguments.ts';
 import { mayWriteExternalStorage } from './external-storage.ts';
@@ -52,7 +53,7 @@ export async function describeLaunch(
     source.networks,
     readRamBlocks(qmp),
   ]);
-  const args = await destinationArguments({
+  const currentArgs = await destinationArguments({
     qmp,
     vm,
     args: argv,
@@ -61,6 +62,12 @@ export async function describeLaunch(
     pid,
     warnings,
   });
+  const mayHaveUnseenChanges = hasOperatorMonitor(
+    monitors,
+    readCommandLine(commandLine(pid).slice(1)),
+  );
+  // A password that was withdrawn there must not work again.
+  const args = mayHaveUnseenChanges ? withLockedConsoles(currentArgs) : currentArgs;
   const confinement = await confinementOf(pid);
   const pidFile = pidFileOf(pid) ?? recordedPidFile;
   const files = [
@@ -69,7 +76,7 @@ export async function describeLaunch(
     confinement.root,
     pidFile,
   ];
-  for (const warning of passwordWarnings(args)) warnings.warn(warning);
+  for (const warning of lockedConsoleWarnings(args)) warnings.warn(warning);
   const shared = sharedDisks.map((disk) => resolveImagePath(disk, workingDirectory));
   return {
     args: requireArgumentLimits(portableArguments(await withCurrentVncEndpoints(qmp, args), null)),
