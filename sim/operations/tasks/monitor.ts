@@ -25,7 +25,11 @@ export function resume(op: Operator, vm: string): void {
   const [copy, ...others] = op.site.copies.of(vm);
   const qemu = copy?.process;
   if (!(qemu instanceof SimQemu) || others.length > 0) return;
-  if (!history.isPausedByOperator && !op.site.unknownPauses.has(qemu)) return;
+  // A paused VM stays paused when it migrates, so the damaged record may be that of its last runner.
+  const isPauseUnknown = [qemu, history.last ?? qemu].some((each) =>
+    op.site.unknownPauses.has(each),
+  );
+  if (!history.isPausedByOperator && !isPauseUnknown) return;
   const status = op.listed(qemu.simHost, vm);
   if (status?.state !== 'paused' || status.migrationId !== null || qemu.isFrozen) return;
   history.isPausedByOperator = false;
