@@ -15,3 +15,4 @@ export * from './native/qemu.ts';
 export * from './native/rdma.ts';
 export * from './native/relay.ts';
 export * from './native/sockets.ts';
+export * from './native/storage-calls.ts';

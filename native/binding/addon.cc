@@ -13,6 +13,7 @@
 #include "binding/relay_binding.h"
 #include "binding/socket_binding.h"
 #include "binding/storage_binding.h"
+#include "binding/storage_call_binding.h"
 
 static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterMemory(env, exports);
@@ -25,6 +26,7 @@ static Napi::Object Init(Napi::Env env, Napi::Object exports) {
   dwcp::RegisterDisk(env, exports);
   dwcp::RegisterFiles(env, exports);
   dwcp::RegisterStorage(env, exports);
+  dwcp::RegisterStorageCalls(env, exports);
   dwcp::RegisterSockets(env, exports);
   dwcp::RegisterProcesses(env, exports);
   return exports;

@@ -1,5 +1,5 @@
 /** A read that failed says nothing about what is there, so it must not count as "nothing". */
-import { statSync } from 'node:fs';
+
 import { DwcpError } from '../util/errors.ts';
 import { toDwcpError } from '../util/promised.ts';
 
@@ -21,6 +21,7 @@ const ABSENT_OR_DENIED_ERRNOS: ReadonlySet<unknown> = new Set([
 
 /** For a `catch`: null if the file is missing or not ours to read. Throws for any other error. */
 export function nullIfAbsentOrDenied(cause: unknown, file?: string): null {
+  if (isHang(cause)) throw cause;
   const { code, errno, path } = cause as NodeJS.ErrnoException;
   if (ABSENT_OR_DENIED_ERRNOS.has(code)) return null;
   const error = toDwcpError(cause);
@@ -42,7 +43,7 @@ export function readOrNull<T>(read: () => T): T | null {
   }
 }
 
-/** Unlike `existsSync`, it throws if the storage gives no answer. */
-export function pathExists(path: string): boolean {
-  return readOrNull(() => statSync(path)) !== null;
+/** Whether storage gave no answer. No caller may take that for "absent" or "unreadable". */
+export function isHang(error: unknown): error is DwcpError {
+  return error instanceof DwcpError && error.errno === 'ETIMEDOUT';
 }

@@ -1,7 +1,9 @@
 /** The drivers' records on the host's own file system. */
 import {
   close,
+  closeSync,
   existsSync,
+  fsyncSync,
   mkdirSync,
   openSync,
   readdirSync,
@@ -16,7 +18,6 @@ import { syncPaths } from '../native.ts';
 import type { RecordFiles } from '../ports/storage.ts';
 import { completeFromPromise } from '../util/promised.ts';
 import { attempt } from '../util/steps.ts';
-import { syncPath } from './image-files.ts';
 
 let failedStatCount = 0;
 
@@ -71,3 +72,13 @@ export const REAL_RECORD_FILES: RecordFiles = {
   },
   sync: (paths, done) => completeFromPromise(() => syncPaths(paths), done),
 };
+
+/** Calls fsync on a file or directory, so that its content survives a power loss. */
+function syncPath(path: string): void {
+  const fd = openSync(path, 'r');
+  try {
+    fsyncSync(fd);
+  } finally {
+    closeSync(fd);
+  }
+}

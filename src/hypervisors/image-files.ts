@@ -1,22 +1,16 @@
 /** Inspects disk image files and block devices on this host. */
 
-import {
-  closeSync,
-  constants,
-  fsyncSync,
-  lchownSync,
-  lstatSync,
-  openSync,
-  readdirSync,
-  readSync,
-  realpathSync,
-  statfsSync,
-  statSync,
-} from 'node:fs';
-import { type FileHandle, open, readFile } from 'node:fs/promises';
-import { hashSamples, readSizeAndLockState } from '../native.ts';
+import { constants, readdirSync, readFileSync } from 'node:fs';
 import type { FoundImage } from '../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
+import {
+  blockingStorage,
+  type FileStatus,
+  nullUnlessHung,
+  type OpenFile,
+  storage,
+  withFile,
+} from './storage/storage.ts';
 
 const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
@@ -45,30 +39,33 @@ const NETWORK_FILE_SYSTEMS = {
 export function inspectImage(file: string): FoundImage | null {
   // A target that counts as missing is created and emptied.
   if (fileIdentityOrThrow(file) === null) return null;
-  const { blocks, mtimeMs } = statSync(file);
+  const { blocks, mtimeMs } = blockingStorage.stat(file);
   const statFields = {
     isDevice: isDevice(file),
     usedBytes: blocks * STAT_BLOCK_BYTES,
     writtenMs: mtimeMs,
   };
-  let fd: number;
+  let image: OpenFile;
   try {
-    fd = openSync(file, constants.O_RDONLY | (statFields.isDevice ? constants.O_EXCL : 0));
+    image = blockingStorage.open(
+      file,
+      constants.O_RDONLY | (statFields.isDevice ? constants.O_EXCL : 0),
+    );
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error;
     return { ...statFields, isBusy: true, fileBytes: 0, qcow2: null };
   }
   try {
-    const { sizeBytes, isLocked } = readSizeAndLockState(fd);
-    return { ...statFields, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(fd) };
+    const { sizeBytes, isLocked } = blockingStorage.sizeAndLock(image);
+    return { ...statFields, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(image) };
   } finally {
-    closeSync(fd);
+    blockingStorage.close(image);
   }
 }
 
-function readQcow2Header(fd: number): FoundImage['qcow2'] {
+function readQcow2Header(image: OpenFile): FoundImage['qcow2'] {
   const header = Buffer.alloc(QCOW2_HEADER_LAYOUT.headerBytes);
-  readSync(fd, header, 0, header.length, 0);
+  header.set(blockingStorage.read(image, 0, header.length));
   if (header.readUInt32BE(0) !== QCOW2_HEADER_LAYOUT.magic) return null;
   const sizeBytes = Number(header.readBigUInt64BE(QCOW2_HEADER_LAYOUT.sizeAt));
   return { sizeBytes, snapshots: header.readUInt32BE(QCOW2_HEADER_LAYOUT.snapshotsAt) };
@@ -80,10 +77,10 @@ function readQcow2Header(fd: number): FoundImage['qcow2'] {
  * inode.
  */
 export function fileIdentityOf(path: string): string | null {
-  return computeFileIdentity(path, () => null);
+  return computeFileIdentity(path, nullUnlessHung);
 }
 
-/** Like {@link identityOf}, but throws if the storage gives no answer. */
+/** Like {@link fileIdentityOf}, but also throws if the storage reports an error. */
 export function fileIdentityOrThrow(path: string): string | null {
   return computeFileIdentity(path, nullIfAbsentOrDenied);
 }
@@ -91,9 +88,11 @@ export function fileIdentityOrThrow(path: string): string | null {
 function computeFileIdentity(path: string, onError: (error: unknown) => null): string | null {
   if (!path.startsWith('/')) return null;
   try {
-    const stat = statSync(path, { bigint: true });
+    const stat = blockingStorage.stat(path);
     if (stat.isBlockDevice()) return `device ${stat.rdev}`;
-    return stat.isFile() ? `${stat.ino} ${stat.birthtimeNs || realpathSync(path)}` : null;
+    return stat.isFile()
+      ? `${stat.ino} ${stat.birthtimeNs || blockingStorage.realpath(path)}`
+      : null;
   } catch (error) {
     return onError(error);
   }
@@ -103,8 +102,14 @@ export function isDevice(path: string): boolean {
   return fileIdentityOf(path)?.startsWith('device') ?? false;
 }
 
-export function isOnNetworkStorage(file: string): boolean {
-  return Object.values(NETWORK_FILE_SYSTEMS).includes(statfsSync(file).type);
+/** Null unless the path is that of a file or a block device. */
+export async function imageStatusOf(path: string): Promise<FileStatus | null> {
+  const status = path.startsWith('/') ? await storage.stat(path).catch(nullUnlessHung) : null;
+  return status?.isFile() || status?.isBlockDevice() ? status : null;
+}
+
+export function isNetworkFileSystem({ type }: { readonly type: number }): boolean {
+  return Object.values(NETWORK_FILE_SYSTEMS).includes(type);
 }
 
 /** The `/proc` paths of a process's open files. Null if it is gone, or not ours to inspect. */
@@ -118,10 +123,10 @@ export function openFdPathsOf(pid: number): readonly string[] | null {
  * and the migration later compares every page. Null if the file cannot be read.
  */
 export async function fingerprintOfImage(file: string): Promise<string | null> {
-  const handle = fileIdentityOf(file) === null ? null : await open(file, 'r').catch(() => null);
+  const handle = (await imageStatusOf(file)) && (await storage.open(file).catch(nullUnlessHung));
   if (handle === null) return null;
   try {
-    const { sizeBytes } = readSizeAndLockState(handle.fd);
+    const { sizeBytes } = await storage.sizeAndLock(handle);
     const sampleStrideBytes = Math.max(
       FINGERPRINT_SAMPLE_BYTES,
       Math.ceil(sizeBytes / FINGERPRINT_SAMPLE_COUNT),
@@ -130,43 +135,29 @@ export async function fingerprintOfImage(file: string): Promise<string | null> {
       { length: Math.ceil(sizeBytes / sampleStrideBytes) },
       (_, at) => at * sampleStrideBytes,
     );
-    const hash = await hashSamples(handle.fd, String(sizeBytes), offsets, FINGERPRINT_SAMPLE_BYTES);
+    const hash = await storage.hashSamples(
+      handle,
+      String(sizeBytes),
+      offsets,
+      FINGERPRINT_SAMPLE_BYTES,
+    );
     return hash.toString('hex');
   } finally {
-    await handle.close();
+    await storage.close(handle);
   }
 }
 
 /** The id of the mount that a file or directory is on. Null if it cannot be opened. */
 export function mountIdOf(path: string): Promise<string | null> {
-  return withFile(path, 'r', async ({ fd }) => {
-    const info = await readFile(`/proc/self/fdinfo/${fd}`, 'utf8');
+  return withFile(path, constants.O_RDONLY, async ({ fd }) => {
+    const info = readFileSync(`/proc/self/fdinfo/${fd}`, 'utf8');
     return /^mnt_id:\s*(\d+)/m.exec(info)?.[1] ?? null;
-  }).catch(() => null);
-}
-
-export async function withFile<T>(
-  path: string,
-  flags: string | number,
-  work: (file: FileHandle) => Promise<T>,
-): Promise<T> {
-  const file = await open(path, flags);
-  return work(file).finally(() => file.close());
+  }).catch(nullUnlessHung);
 }
 
 /** Gives QEMU's user an image that dwcp created. Any other owner or mode is an operator's choice. */
 export function chownImage(file: string, { uid, gid }: { uid: number; gid: number }): void {
-  const stats = lstatSync(file);
+  const stats = blockingStorage.lstat(file);
   if (stats.isFile() && stats.uid === 0 && (stats.mode & GROUP_AND_OTHER_BITS) === 0)
-    lchownSync(file, uid, gid);
-}
-
-/** Calls fsync on a file or directory, so that its content survives a power loss. */
-export function syncPath(path: string): void {
-  const fd = openSync(path, 'r');
-  try {
-    fsyncSync(fd);
-  } finally {
-    closeSync(fd);
-  }
+    blockingStorage.lchown(file, uid, gid);
 }

@@ -4,7 +4,6 @@
  */
 
 import { execFile } from 'node:child_process';
-import { readlink } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import type { GuestDescription, Hypervisor } from '../ports/hypervisor.ts';
 import type { XmlElement } from '../ports/libvirt/xml.ts';
@@ -15,6 +14,7 @@ import { type Completion, DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 import { completeFromPromise } from '../util/promised.ts';
 import { readPools } from './libvirt-pools.ts';
+import { nullUnlessHung, requireStorageAnswers, storage } from './storage/storage.ts';
 import { UsedMounts } from './used-mounts.ts';
 import { descriptorLinks } from './vmm/find-process.ts';
 
@@ -22,16 +22,16 @@ const AUTOMOUNT_TIMEOUT_MS = 5_000;
 /** The kernel's limit. */
 const SYMLINK_DEPTH_MAX = 40;
 
-/** Rejects if a path in `settings`, a VM's definition or launch data, needs a mount that is down. */
+/** Rejects if a path in `settings`, a VM's definition or launch data, needs a mount that is down or hangs. */
 export async function requireMounts(
   vm: string,
   settings: unknown,
   used: UsedMounts,
   host: HostFiles = HOST_FILES,
 ): Promise<void> {
+  const paths = [...new Set(findAbsolutePaths(settings, host))];
   const missingMounts = await findMissingMounts(expectedMounts(used, host), host);
-  if (missingMounts.size === 0) return;
-  for (const path of new Set(findAbsolutePaths(settings, host))) {
+  for (const path of missingMounts.size === 0 ? [] : paths) {
     const mountPoint = await resolvePathUntil(
       path,
       async (pathSoFar) =>
@@ -43,6 +43,7 @@ export async function requireMounts(
     )
       throw notMountedError(vm, path, mountPoint, missingMounts.get(mountPoint) ?? '');
   }
+  await requireStorageAnswers(paths);
 }
 
 /** Adds that check for VMs that migrate here, and remembers the mounts of every managed VM. */
@@ -112,7 +113,8 @@ async function findMissingMounts(
   const missingMounts = new Map<string, string>();
   for (const [mountPoint, remedy] of expected) {
     if (isRealMountType(typesByMountPoint.get(mountPoint))) continue;
-    const realMountPoint = await resolvePathUntil(mountPoint, isAutomount);
+    // One that lies below hung storage must not hold up the VMs that use neither.
+    const realMountPoint = await resolvePathUntil(mountPoint, isAutomount).catch(() => mountPoint);
     // What is mounted below an automount, as in /net, comes up on its use or not at all.
     if (
       !isRealMountType(typesByMountPoint.get(realMountPoint)) &&
@@ -146,7 +148,7 @@ async function resolvePathUntil(
   for (let links = 0; rest.length > 0 && links < SYMLINK_DEPTH_MAX; ) {
     currentPath = join(currentPath, rest.shift() ?? '');
     if (await shouldStopAt(currentPath)) break;
-    const target = await readlink(currentPath).catch(() => null);
+    const target = await storage.readlink(currentPath).catch(nullUnlessHung);
     if (target === null) continue;
     links += 1;
     rest.unshift(...target.split('/'));

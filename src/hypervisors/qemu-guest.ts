@@ -42,12 +42,13 @@ import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
 import { readCommandLine } from './vmm/command-line.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
 import { realDiskHost, reservedTargetsOf } from './vmm/disks/images/host.ts';
-import { commandLine, socketListenerPid, workingDirectoryOf } from './vmm/find-process.ts';
+import { commandLine, workingDirectoryOf } from './vmm/find-process.ts';
 import { requireHostNeedsMet } from './vmm/host/needs.ts';
 import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
 import { withExplicitHugePages } from './vmm/ram-arguments.ts';
 import { awaitStarted } from './vmm/ready.ts';
 import { makeRunDirectory, removeRunDirectory } from './vmm/run-directory.ts';
+import { socketListenerPid } from './vmm/socket-listener.ts';
 
 export { DEFAULT_QEMU };
 

@@ -17,6 +17,7 @@ import type { QemuAddon } from './qemu.ts';
 import type { RdmaAddon } from './rdma.ts';
 import type { RelayAddon } from './relay.ts';
 import type { SocketAddon } from './sockets.ts';
+import type { StorageCallAddon } from './storage-calls.ts';
 
 type Addon = MemoryAddon &
   EngineAddon &
@@ -29,6 +30,7 @@ type Addon = MemoryAddon &
   RdmaAddon &
   RelayAddon &
   SocketAddon &
+  StorageCallAddon &
   DigestAddon &
   DiskAddon;
 

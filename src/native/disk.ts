@@ -49,16 +49,7 @@ export interface DiskAddon {
   ) => SharedDisks;
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet, done: NativeCallback<void>): void;
-  inspectFile(fd: number): { readonly sizeBytes: number; readonly isLocked: boolean };
   readWholeFile(fd: number, done: NativeCallback<Buffer>): void;
-  hashSamples(
-    fd: number,
-    prefix: string,
-    offsets: readonly number[],
-    sampleBytes: number,
-    done: NativeCallback<Buffer>,
-  ): void;
-  skipHole(fd: number, offset: number, done: NativeCallback<number>): void;
   syncPaths(paths: readonly string[], done: NativeCallback<void>): void;
 }
 
@@ -233,29 +224,9 @@ export function dropPages(region: Region, pages: PageSet): Promise<void> {
   return callStorageAsync((done) => addon.dropPages(region, pages, done));
 }
 
-/** The size of a file or a device, and whether a process holds a lock there, as every QEMU does on its images. */
-export function readSizeAndLockState(fd: number): ReturnType<DiskAddon['inspectFile']> {
-  return addon.inspectFile(fd);
-}
-
 /** All reads are one job of one thread, whereas `node:fs` would return to the event loop after each. */
 export function readWholeFile(fd: number): Promise<Buffer> {
   return callStorageAsync((done) => addon.readWholeFile(fd, done));
-}
-
-/** The SHA-256 of `prefix` and of `sampleBytes` at each offset, or up to the end of the file. */
-export function hashSamples(
-  fd: number,
-  prefix: string,
-  offsets: readonly number[],
-  sampleBytes: number,
-): Promise<Buffer> {
-  return callStorageAsync((done) => addon.hashSamples(fd, prefix, offsets, sampleBytes, done));
-}
-
-/** The end of the hole at `offset`, or `offset` if there is none. Moves the file's position. */
-export function skipHole(fd: number, offset: number): Promise<number> {
-  return callStorageAsync((done) => addon.skipHole(fd, offset, done));
 }
 
 /** Calls fsync on files or directories. They share one commit of the file system's journal. */

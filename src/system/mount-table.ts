@@ -9,8 +9,9 @@ const UNIT_DIRECTORIES = [
   '/usr/local/lib/systemd/system',
 ];
 
-/** The table is read for every look at a disk, and seldom changes. */
-let cachedMountTable = { table: null as string | null, rows: parseMountTable(null) };
+/** The table is needed for every call on a VM's storage, and seldom changes. */
+const MOUNT_POINTS_KEPT_MS = 100;
+let cachedMountPoints = { readAtMs: -MOUNT_POINTS_KEPT_MS, points: new Set<string>() };
 
 /** The mount points of /etc/fstab and of the administrator's mount units. */
 export function configuredMounts(host: HostFiles): readonly string[] {
@@ -38,11 +39,14 @@ export function fileSystemTypesByMount(host: HostFiles): ReadonlyMap<string, str
   return new Map(rows.map(([, point = '', type = '']) => [point, type]));
 }
 
-/** The device or server that is mounted above `file`. Empty for the root file system. */
-export function mountSourceOf(host: HostFiles, file: string): string {
-  const table = host.readText('/proc/self/mounts');
-  if (table !== cachedMountTable.table) cachedMountTable = { table, rows: parseMountTable(table) };
-  return cachedMountTable.rows.findLast(([, point]) => file.startsWith(`${point}/`))?.[0] ?? '';
+/** The nearest mount point at or above an absolute path. It is found without touching the path. */
+export function mountPointOf(host: HostFiles, path: string): string {
+  const nowMs = performance.now();
+  if (nowMs - cachedMountPoints.readAtMs >= MOUNT_POINTS_KEPT_MS)
+    cachedMountPoints = { readAtMs: nowMs, points: new Set(fileSystemTypesByMount(host).keys()) };
+  let point = posix.resolve('/', path);
+  while (point !== '/' && !cachedMountPoints.points.has(point)) point = posix.dirname(point);
+  return point;
 }
 
 /** Both tables are in the format of fstab(5), which writes a blank as `\040`. */

@@ -2,12 +2,13 @@
  * How `--disks auto` decides from the file system type. statfs(2) is faked, so no network file
  * system is mounted.
  */
+
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
-import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
+import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
 import type { DriveDefinition } from '../../src/hypervisors/vmm/definition.ts';
 import { findDisks } from '../../src/hypervisors/vmm/disks/find-disks.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
@@ -45,10 +46,9 @@ async function findOn(type: number, options: DiskCopyOptions) {
     drives,
     declaredSharedFiles: new Set<string>(),
   };
-  const statfs = mock.method(fs, 'statfsSync', (path: string) => ({
+  const statfs = mock.method(blockingStorage, 'statfs', (path: string) => ({
     type: path === file ? type : 0,
   }));
-  syncBuiltinESMExports();
   try {
     const { copied, shared } = await toPromise<DiskParameters>((done) =>
       runSteps(systemClock(), findDisks(source, options), done),
@@ -56,7 +56,6 @@ async function findOn(type: number, options: DiskCopyOptions) {
     return { copied: copied.map(({ name }) => name), shared };
   } finally {
     statfs.mock.restore();
-    syncBuiltinESMExports();
   }
 }
 

@@ -89,12 +89,12 @@ test('a writable disk is refused unless it is declared shared, and also once its
   const qmp = await open(running);
   const drives = await readDrives(qmp, directory);
   const { pid } = running.process;
-  assert.throws(() => checkDisks(drives, new Set(), pid), { code: 'ERR_DWCP_LOCAL_DISK' });
-  checkDisks(drives, new Set([disk]), pid);
+  await assert.rejects(checkDisks(drives, new Set(), pid), { code: 'ERR_DWCP_LOCAL_DISK' });
+  await checkDisks(drives, new Set([disk]), pid);
   renameSync(disk, `${disk}.old`);
-  assert.throws(() => checkDisks(drives, new Set([disk]), pid), /renamed, replaced or removed/);
+  await assert.rejects(checkDisks(drives, new Set([disk]), pid), /renamed, replaced or removed/);
   writeFileSync(disk, '');
-  assert.throws(() => checkDisks(drives, new Set([disk]), pid), /renamed, replaced or removed/);
+  await assert.rejects(checkDisks(drives, new Set([disk]), pid), /renamed, replaced or removed/);
   const { memoryBytes, machine } = await describeMachine(qmp);
   assert.equal(memoryBytes, 64 * 2 ** 20);
   assert.match(machine['machine'] ?? '', /^pc-q35-\d/);

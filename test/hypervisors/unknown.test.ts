@@ -1,4 +1,5 @@
 /** Only the kernel's answer proves that a process is gone. */
+
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import fs, { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
@@ -26,6 +27,7 @@ import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts'
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
 import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
+import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { commandLine, descriptorLinks } from '../../src/hypervisors/vmm/find-process.ts';
 import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
@@ -80,7 +82,7 @@ test('an I/O error while reading an image, a domain or a process is thrown, not 
   };
   const [image, socket] = [join(dataDir, 'disk.raw'), join(dataDir, 'libvirt-sock')];
   assert.deepEqual([inspectImage(image), findQemu(socket, 'db')], [null, null]);
-  t.mock.method(fs, 'statSync', fail);
+  t.mock.method(blockingStorage, 'stat', fail);
   t.mock.method(fs, 'readFileSync', fail);
   syncBuiltinESMExports();
   try {
@@ -133,20 +135,21 @@ for (const [signal, isCrash] of [
   });
 }
 
-/** Runs `check` while these functions of `node:fs` fail. */
+/** Runs `check` while this operation fails, in `node:fs` and on a VM's storage. */
 async function whileFailing(
-  names: readonly ('statSync' | 'readFileSync' | 'readdirSync' | 'readlinkSync')[],
+  name: 'stat' | 'readFile' | 'readdir' | 'readlink',
   code: string,
   check: () => unknown,
 ): Promise<void> {
-  for (const name of names) {
-    const real = fs[name] as (...args: unknown[]) => unknown;
-    mock.method(fs, name, (path: string, ...rest: unknown[]) => {
+  const failing =
+    (real: (path: string, ...rest: never[]) => unknown) =>
+    (path: string, ...rest: never[]) => {
       // Records stay readable.
       if (path.startsWith(join(dataDir, 'disks'))) return real(path, ...rest);
       throw Object.assign(new Error(code), { code });
-    });
-  }
+    };
+  mock.method(fs, `${name}Sync`, failing(fs[`${name}Sync`]));
+  mock.method(blockingStorage, name, failing(blockingStorage[name]));
   syncBuiltinESMExports();
   try {
     await check();
@@ -166,12 +169,12 @@ test('ENOENT is treated as "does not exist", while an I/O error or a bug is thro
 test('a failure to read a process from /proc is thrown, not treated as an exit or as having no open files', async () => {
   const runDirectory = makeRunDirectory(dataDir);
   const errno = 'EMFILE';
-  await whileFailing(['readFileSync'], errno, async () => {
+  await whileFailing('readFile', errno, async () => {
     await assert.rejects(killRunProcesses(runDirectory), { errno });
     for (const inspect of [commandLine, effectiveIdsOf])
       assert.throws(() => inspect(process.pid), { errno });
   });
-  await whileFailing(['readdirSync'], errno, () => {
+  await whileFailing('readdir', errno, () => {
     for (const inspect of [descriptorLinks, openFdPathsOf])
       assert.throws(() => inspect(process.pid), { errno });
   });
@@ -182,13 +185,13 @@ test('a failure to read a TPM state is thrown, not treated as an absent, unowned
   writeFileSync(state.file, 'keys');
   state.makeCurrent('db', true);
   const errno = 'ESTALE';
-  await whileFailing(['statSync'], errno, () =>
+  await whileFailing('stat', errno, () =>
     assert.throws(() => TpmState.current(dataDir, ['2.0']), { errno }),
   );
-  await whileFailing(['readlinkSync'], errno, () =>
+  await whileFailing('readlink', errno, () =>
     assert.throws(() => state.removeIfUnused(), { errno }),
   );
-  await whileFailing(['readFileSync'], errno, () => assert.throws(() => state.vm, { errno }));
+  await whileFailing('readFile', errno, () => assert.throws(() => state.vm, { errno }));
 });
 
 test('an outdated disk image is still refused at boot if its storage fails during the check', async () => {
@@ -204,7 +207,7 @@ test('an outdated disk image is still refused at boot if its storage fails durin
   });
   const check = () => refuseStaleImagesInArgs(dataDir, 'db', ['-drive', `file=${file}`]);
   assert.throws(check, /out of date/);
-  await whileFailing(['statSync'], 'EIO', () => assert.throws(check, { errno: 'EIO' }));
+  await whileFailing('stat', 'EIO', () => assert.throws(check, { errno: 'EIO' }));
 });
 
 test('a running domain with a damaged status file causes an error, and is not reported as stopped', async (t) => {
@@ -237,7 +240,7 @@ test('a thaw that cannot read /proc is retried, unless the process has been froz
     return id;
   };
   const [frozenAgain, thawed] = [await frozen(), await frozen()];
-  await whileFailing(['readFileSync'], 'EMFILE', () => [frozenAgain, thawed].map(thaw));
+  await whileFailing('readFile', 'EMFILE', () => [frozenAgain, thawed].map(thaw));
   await toPromise<void>((done) => freeze(frozenAgain, done));
   await until(() => !allThreadsStopped(thawed), 'the thaw takes effect');
   assert.ok(allThreadsStopped(frozenAgain));
@@ -246,5 +249,5 @@ test('a thaw that cannot read /proc is retried, unless the process has been froz
 test('saved snapshot metadata is not reported as missing when its storage fails', async () => {
   const store = openSnapshotStore(dataDir);
   assert.equal(store.has('u'), false);
-  await whileFailing(['statSync'], 'EIO', () => assert.ok(store.has('u')));
+  await whileFailing('stat', 'EIO', () => assert.ok(store.has('u')));
 });

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, it } from 'node:test';
+import { fileAccessProblems, unusedFileAccessRights } from './file-access.ts';
 import { cyclesBelow, cyclesIn, importCycles, packagesAtStart } from './import-graph.ts';
 import { rowsByImports, rowsInDiagram } from './layer-diagram.ts';
 import { layerImports, layerProblems } from './layers.ts';
@@ -217,6 +218,25 @@ describe('tests', () => {
     assertAllowed(pollingProblems, 'test/a.ts', [
       'while (performance.now() < endMs) {\n  assert.ok(isFrozen());\n  await delay(10);\n}',
       'while (!queue.isEmpty()) queue.pop();\nawait delay(10);',
+    ]);
+  });
+});
+
+describe("a VM's storage", () => {
+  it('is reached only through storage.ts, and awaited except in the listed files', () => {
+    assertClean(fileAccessProblems, product);
+    assert.deepEqual(unusedFileAccessRights(product), []);
+    assertRefused(fileAccessProblems, 'src/hypervisors/a.ts', [
+      "import { statSync } from 'node:fs';",
+      "import * as fs from 'node:fs';",
+      "import { stat } from 'node:fs/promises';",
+      "const fs = await import('node:fs');",
+      'blockingStorage.stat(disk);',
+      "spawn('qemu', [], { cwd: directory });",
+    ]);
+    assertAllowed(fileAccessProblems, 'src/hypervisors/a.ts', [
+      "import { constants } from 'node:fs';",
+      "import type { Stats } from 'node:fs';",
     ]);
   });
 });

@@ -138,7 +138,7 @@ test('a blank file is not overwritten by a disk that its source says nothing abo
   assert.match(objection?.why ?? '', /the source cannot be sampled/);
 });
 
-test('hung storage gets only one pending call, and does not block other storage', async () => {
+test('a serial queue runs one call at a time for each key, and keys do not wait for each other', async () => {
   const calls = new KeyedSerialQueue();
   let begun = 0;
   for (const _ of 'abcd') void calls.run('nfs', () => new Promise(() => void ++begun));

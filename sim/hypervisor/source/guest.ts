@@ -7,9 +7,10 @@ import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts';
+import { parseOpenImages } from '../../../src/protocols/vmm/open-images.ts';
 import { throwIfAlreadyMigrating } from '../../../src/protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../src/protocols/vmm/status.ts';
-import type { Completion } from '../../../src/util/errors.ts';
+import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { attempt, runSteps } from '../../../src/util/steps.ts';
 import { checkDrivesUnchanged, describeDrives } from '../disk/drives.ts';
@@ -98,10 +99,13 @@ function inspectorOf(
       runSteps(clock, checkDrivesUnchanged(process, described), done),
     openFiles: () => process.qemu.block.images.map(({ path }) => path),
     commandLine: () => [],
-    imagePathContext: () => {
+    readImages: (done) => {
       const files = process.qemu.block.images.map(({ path }) => path);
       const sharedFiles = new Set(files.filter((file) => file.startsWith('/shared/')));
-      return { resolve: (file) => file, sharedFiles };
+      const pathContext = { resolve: (file: string) => file, sharedFiles };
+      process.execute('query-block', {}, (query) =>
+        done(query.ok ? succeeded(parseOpenImages(query.value, pathContext)) : query),
+      );
     },
   };
 }

@@ -2,9 +2,10 @@
  * Replaces `-readconfig FILE` with the options that the file stands for. The file is read where the
  * VM was started or defined, so no host reads one at another's request.
  */
-import { readFileSync, statSync } from 'node:fs';
+
 import { resolve } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
+import { blockingStorage, isHang } from '../storage/storage.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../vmm/command-line.ts';
 
 const CONFIG_FILE_BYTES_MAX = 256 * 1024;
@@ -68,9 +69,11 @@ export function parseConfigFile(text: string, path: string): readonly CommandOpt
 
 function readConfigFile(path: string): string {
   try {
-    const stat = statSync(path);
-    if (stat.isFile() && stat.size <= CONFIG_FILE_BYTES_MAX) return readFileSync(path, 'utf8');
+    const stat = blockingStorage.stat(path);
+    if (stat.isFile() && stat.size <= CONFIG_FILE_BYTES_MAX)
+      return String(blockingStorage.readFile(path));
   } catch (cause) {
+    if (isHang(cause)) throw cause;
     throw unusableConfigError(path, `it cannot be read (${(cause as NodeJS.ErrnoException).code})`);
   }
   throw unusableConfigError(

@@ -3,10 +3,11 @@
  * available at the same path on the new host. Monitors on stdio, pseudo-terminals and TCP ports are
  * dropped.
  */
-import { existsSync, renameSync, rmSync, statSync, symlinkSync } from 'node:fs';
+
 import { join } from 'node:path';
 import { z } from 'zod';
 import { expandShortSymlink } from '../short-path.ts';
+import { blockingStorage } from '../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
 import { READY_SOCKET_SUFFIX } from '../vmm/ready.ts';
@@ -139,11 +140,11 @@ export function monitorSocketsByLinkPath(
  */
 export function symlinkMonitorSockets(monitors: readonly Monitor[], runDirectory: string): void {
   for (const [path, target] of monitorSocketsByLinkPath(monitors, runDirectory)) {
-    if (!existsSync(target) || !isAbsentOrSocket(path)) continue;
     try {
-      rmSync(`${path}.new`, { force: true });
-      symlinkSync(expandShortSymlink(target), `${path}.new`);
-      renameSync(`${path}.new`, path);
+      if (!blockingStorage.exists(target) || !isAbsentOrSocket(path)) continue;
+      blockingStorage.remove(`${path}.new`);
+      blockingStorage.symlink(expandShortSymlink(target), `${path}.new`);
+      blockingStorage.rename(`${path}.new`, path);
     } catch {
       // The symlink is optional: the monitor is still reachable at its socket in the VM's run
       // directory.
@@ -159,5 +160,5 @@ function destinationSocketPath({ path }: Monitor, index: number): string {
 
 function isAbsentOrSocket(path: string): boolean {
   // A dangling symlink counts as free, because a VM that migrated away leaves one behind.
-  return statSync(path, { throwIfNoEntry: false })?.isSocket() ?? true;
+  return blockingStorage.statIfPresent(path)?.isSocket() ?? true;
 }

@@ -1,7 +1,8 @@
 /** The checks that a running QEMU must pass before a migration. */
-import { existsSync } from 'node:fs';
+
 import { filePathOfImageName } from '../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { storage } from '../storage/storage.ts';
 import type { QmpClient } from '../vmm/qmp.ts';
 
 /**
@@ -13,7 +14,11 @@ export async function checkRelativeDiskPaths(qmp: QmpClient, pid: number): Promi
     readonly { readonly inserted?: { readonly file: string; readonly ro: boolean } }[]
   >('query-block')) {
     const file = filePathOfImageName(inserted?.file ?? '/');
-    if (inserted?.ro || /^\/|^[^/]*:/.test(file) || existsSync(`/proc/${pid}/cwd/${file}`))
+    if (
+      inserted?.ro ||
+      /^\/|^[^/]*:/.test(file) ||
+      (await storage.exists(`/proc/${pid}/cwd/${file}`))
+    )
       continue;
     const what = `QEMU opened ${file} by a relative path and then daemonized, so it cannot reopen that disk for the switchover`;
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {

@@ -3,7 +3,6 @@
  * also writes the links and the headers of images.
  */
 
-import { closeSync, lstatSync, openSync, readSync, realpathSync, statSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import {
   isInsideDirectories,
@@ -12,6 +11,7 @@ import {
 } from '../../protocols/vmm/allow-list.ts';
 import { QCOW2_HEADER_READ_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { blockingStorage } from '../storage/storage.ts';
 
 /** libvirt's own limit. */
 const BACKING_CHAIN_LENGTH_MAX = 200;
@@ -37,7 +37,7 @@ export function checkPathAllowed(
   const target = resolveLinks(path);
   if (!isInsideDirectories(target, directories.map(resolveLinks)))
     throw pathNotAllowedError(vm, `${target}, by the link ${path}`, settingKey);
-  const stats = statSync(target, { throwIfNoEntry: false });
+  const stats = blockingStorage.statIfPresent(target);
   const isDeviceOrFifo = stats?.isBlockDevice() || stats?.isCharacterDevice() || stats?.isFIFO();
   if (isDeviceOrFifo && !isInsideDirectories(target, ['/dev']))
     throw refusal(vm, `the special file ${path}`, overrideHint);
@@ -76,19 +76,15 @@ export function refuseOnUnreadableFile(vm: string, checks: () => void): void {
 
 /** Follows all links. The end of the path need not exist yet, but a dangling link throws. */
 function resolveLinks(path: string): string {
-  const exists = lstatSync(path, { throwIfNoEntry: false }) !== undefined;
-  return exists ? realpathSync.native(path) : join(resolveLinks(dirname(path)), basename(path));
+  const exists = blockingStorage.lstatIfPresent(path) !== null;
+  return exists
+    ? blockingStorage.realpath(path)
+    : join(resolveLinks(dirname(path)), basename(path));
 }
 
 /** Empty for a disk that a migration has yet to create. */
 export function readFileHead(path: string): Uint8Array {
-  const stats = statSync(path, { throwIfNoEntry: false });
+  const stats = blockingStorage.statIfPresent(path);
   if (!stats?.isFile() && !stats?.isBlockDevice()) return new Uint8Array();
-  const head = Buffer.allocUnsafe(QCOW2_HEADER_READ_BYTES);
-  const fd = openSync(path, 'r');
-  try {
-    return head.subarray(0, readSync(fd, head));
-  } finally {
-    closeSync(fd);
-  }
+  return blockingStorage.readHead(path, QCOW2_HEADER_READ_BYTES);
 }

@@ -1,7 +1,6 @@
-/** Finds a running QEMU by an argument on its command line, or by the socket that it listens on. */
+/** Finds a running QEMU by an argument on its command line, and reads what `/proc` shows of it. */
 
-import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs';
-import { basename, resolve } from 'node:path';
+import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { readOrNull } from '../failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
@@ -29,27 +28,6 @@ export function pidsWithArgument(arg: string): readonly number[] {
 }
 
 /**
- * The process that listens on a Unix socket; null if there is none or we may not inspect it. The
- * kernel lists a socket under the path that was bound, which may be relative or go through a
- * symlink.
- */
-export function socketListenerPid(path: string): number | null {
-  const file = realPath(path);
-  const names = [basename(path), basename(file)];
-  const matchingSockets = listeningSockets().filter(({ name }) => names.includes(basename(name)));
-  if (matchingSockets.length === 0) return null;
-  for (const pid of allPids()) {
-    const links = descriptorLinks(pid);
-    const processSockets = matchingSockets.filter(({ link }) => links.includes(link));
-    if (
-      processSockets.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file)
-    )
-      return pid;
-  }
-  return null;
-}
-
-/**
  * Whether a Unix socket accepts connections. This reads `/proc/net/unix`, because the socket's file
  * appears before the socket listens.
  */
@@ -65,28 +43,20 @@ export function descriptorLinks(pid: number): readonly string[] {
   );
 }
 
-interface ListeningSocket {
+export interface ListeningSocket {
   readonly name: string;
   /** The socket's link target in `/proc/PID/fd`. */
   readonly link: string;
 }
 
 /** In `/proc/net/unix` the flag 00010000 marks a listening socket. */
-function listeningSockets(): readonly ListeningSocket[] {
+export function listeningSockets(): readonly ListeningSocket[] {
   const read = (): string[] => readFileSync('/proc/net/unix', 'utf8').split('\n');
   // Read twice, because the kernel may skip a line if another socket closes during a read.
   return [...new Set([...read(), ...read()])].flatMap((line) => {
     const [, , , flags, , , inode, ...name] = line.trim().split(/\s+/);
     return flags === '00010000' ? [{ name: name.join(' '), link: `socket:[${inode}]` }] : [];
   });
-}
-
-function realPath(path: string): string {
-  try {
-    return realpathSync(path);
-  } catch {
-    return path; // Its file was removed, and its process still listens.
-  }
 }
 
 export function allPids(): readonly number[] {

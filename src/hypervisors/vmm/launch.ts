@@ -1,7 +1,7 @@
 /** Starts QEMU in its own session, so that the agent's exit sends it neither SIGHUP nor SIGCONT. */
 
 import { spawn } from 'node:child_process';
-import { closeSync, existsSync, mkdirSync, openSync, readFileSync } from 'node:fs';
+import { closeSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../../ports/vmm/progress.ts';
@@ -18,6 +18,7 @@ import {
   pollUntil,
 } from '../process-control.ts';
 import { type OverdueReason, watchProgress } from '../process-progress.ts';
+import { storage } from '../storage/storage.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from './run-directory.ts';
@@ -35,11 +36,10 @@ const START_STALL_TIMEOUT_MS = 20_000;
 /** The time that QEMU gets to exit after closing its socket. */
 const EXIT_TIMEOUT_MS = 2_000;
 const LOG_TAIL_BYTES = 800;
-/**
- * A shell that waits for a line on stdin and then execs QEMU. A page is charged to the cgroup that
- * allocates it, so a QEMU that preallocates must wait until it is in its own cgroup.
- */
-const WAIT_THEN_EXEC_COMMAND = ['/bin/sh', '-c', 'read -r _ && exec "$@" </dev/null', 'sh'];
+/** A page is charged to the cgroup that allocates it, so a QEMU that preallocates waits for its own. */
+const WAIT_FOR_CGROUP_SCRIPT = 'read -r _ && ';
+/** With the `cwd` option of `spawn`, the event loop would wait for that directory's storage. */
+const CHANGE_DIRECTORY_SCRIPT = 'cd -P -- "$0" && ';
 /** The exit statuses of a shell whose program is not executable, or missing. */
 const CANNOT_RUN_EXIT_CODES = [126, 127];
 
@@ -101,15 +101,18 @@ async function spawnUntilReady(
   start: SpawnParameters,
 ): Promise<ProcessIdentity> {
   const { command, env, runDirectory, workingDirectory, inheritedFds } = start;
+  const changesDirectory =
+    ![process.cwd(), ''].includes(workingDirectory) && (await storage.exists(workingDirectory));
   await awaitOwnEventLoopTurn();
   const logFd = openSync(join(runDirectory, 'log'), 'w', 0o600);
   const mustWaitForCgroup = command.some((arg) => arg.includes('prealloc'));
-  const [program = '', ...args] = mustWaitForCgroup
-    ? [...WAIT_THEN_EXEC_COMMAND, ...command]
-    : command;
+  const script =
+    (mustWaitForCgroup ? WAIT_FOR_CGROUP_SCRIPT : '') +
+    (changesDirectory ? CHANGE_DIRECTORY_SCRIPT : '');
+  const shell = ['/bin/sh', '-c', `${script}exec "$@" </dev/null`, workingDirectory || 'sh'];
+  const [program = '', ...args] = script === '' ? command : [...shell, ...command];
   const child = spawn(program, args, {
     detached: true,
-    ...(existsSync(workingDirectory) ? { cwd: workingDirectory } : {}),
     stdio: [mustWaitForCgroup ? 'pipe' : 'ignore', logFd, logFd, ...inheritedFds],
     env: { ...process.env, ...env },
   });
@@ -131,7 +134,7 @@ async function spawnUntilReady(
     });
     child.on('error', reportMissingBinary);
     child.on('exit', (status, signal) => {
-      if (mustWaitForCgroup && CANNOT_RUN_EXIT_CODES.includes(status ?? 0))
+      if (script !== '' && CANNOT_RUN_EXIT_CODES.includes(status ?? 0))
         reportMissingBinary(new Error(stderrTail(runDirectory)));
       else
         resolve(

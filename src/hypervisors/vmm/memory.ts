@@ -1,8 +1,10 @@
 /** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
-import { readdirSync, readFileSync, type Stats, statSync } from 'node:fs';
+
+import { constants, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readWholeFile } from '../../native.ts';
-import { withFile } from '../image-files.ts';
+import { blockingStorage, type FileStatus, nullUnlessHung, withFile } from '../storage/storage.ts';
+import { linkTargetOf } from './find-process.ts';
 
 /** The unit of `st_blocks`. */
 const STAT_BLOCK_BYTES = 512;
@@ -40,7 +42,9 @@ export function allocatedBytes(files: readonly MappedFile[]): number | null {
 
 /** The kernel walks all page tables to write this file, which is too slow for the event loop. */
 export async function readSmaps(pid: number): Promise<string> {
-  const text = await withFile(`/proc/${pid}/smaps`, 'r', ({ fd }) => readWholeFile(fd));
+  const text = await withFile(`/proc/${pid}/smaps`, constants.O_RDONLY, ({ fd }) =>
+    readWholeFile(fd),
+  );
   return text.toString('latin1');
 }
 
@@ -55,24 +59,31 @@ export async function smapsEntriesOf(
 }
 
 type FileMapping = Omit<MappedFile, 'path'>;
+type NamedMapping = FileMapping & { readonly name: string };
 
 /** `root` is the directory that contains `/proc`. */
 export function sharedFiles(pid: number, root: string = '/'): readonly MappedFile[] {
   const directory = join(root, 'proc', String(pid));
-  const descriptorPaths = readdirSync(join(directory, 'fd')).map((fd) => join(directory, 'fd', fd));
-  return readSharedMappings(join(directory, 'maps')).flatMap((mapping) => {
-    const path = descriptorPaths.find((each) => statIfMappedFile(each, mapping) !== null);
+  const descriptors = readdirSync(join(directory, 'fd')).map((fd) => {
+    const path = join(directory, 'fd', fd);
+    return { path, target: linkTargetOf(path) };
+  });
+  return readSharedMappings(join(directory, 'maps')).flatMap(({ name, ...mapping }) => {
+    // The name comes first, so that the storage of the VM's other files is not asked.
+    const path = descriptors.find(
+      (each) => each.target === name && statIfMappedFile(each.path, mapping) !== null,
+    )?.path;
     return path === undefined ? [] : [{ ...mapping, path }];
   });
 }
 
 /** The shared writable mappings from offset 0. Adjacent lines are merged, because the kernel may split a mapping. */
-function readSharedMappings(path: string): readonly FileMapping[] {
-  const found: FileMapping[] = [];
+function readSharedMappings(path: string): readonly NamedMapping[] {
+  const found: NamedMapping[] = [];
   for (const line of readFileSync(path, 'utf8').split('\n')) {
-    const parts = /^(\w+)-(\w+) rw.s (\w+) (\S+) (\d+)/.exec(line);
+    const parts = /^(\w+)-(\w+) rw.s (\w+) (\S+) (\d+) *(.*)/.exec(line);
     if (parts === null) continue;
-    const [, from = '', to = '', offset = '', device = '', inode = ''] = parts;
+    const [, from = '', to = '', offset = '', device = '', inode = '', name = ''] = parts;
     const address = BigInt(`0x${from}`);
     const sizeBytes = Number(BigInt(`0x${to}`) - address);
     const last = found.at(-1);
@@ -84,19 +95,21 @@ function readSharedMappings(path: string): readonly FileMapping[] {
     if (continuesLastMapping)
       found[found.length - 1] = { ...last, sizeBytes: last.sizeBytes + sizeBytes };
     else if (Number.parseInt(offset, 16) === 0) {
-      found.push({ address, sizeBytes, device, inode: Number(inode) });
+      found.push({ address, sizeBytes, device, inode: Number(inode), name });
     }
   }
   return found;
 }
 
 /** Null unless `path` leads to the mapped file. */
-function statIfMappedFile(path: string, { device, inode }: FileMapping): Stats | null {
+function statIfMappedFile(path: string, { device, inode }: FileMapping): FileStatus | null {
   try {
-    const found = statSync(path);
-    return found.ino === inode && formatDeviceNumber(found.dev) === device ? found : null;
-  } catch {
-    return null; // Closed meanwhile.
+    const found = blockingStorage.stat(path);
+    return Number(found.ino) === inode && formatDeviceNumber(Number(found.dev)) === device
+      ? found
+      : null;
+  } catch (error) {
+    return nullUnlessHung(error); // Closed meanwhile.
   }
 }
 

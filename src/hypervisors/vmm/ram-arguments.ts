@@ -1,6 +1,7 @@
 /** The size and page size of a QEMU's RAM, read from its command line. */
-import { statfsSync } from 'node:fs';
+
 import { dirname } from 'node:path';
+import { blockingStorage, isHang } from '../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -119,9 +120,10 @@ function hugePageBytesAt(path: string | null, pid: number | null): number {
   const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
   for (const place of [processPath, dirname(processPath)]) {
     try {
-      const { type, bsize } = statfsSync(place);
+      const { type, bsize } = blockingStorage.statfs(place);
       return type === HUGETLBFS_MAGIC ? bsize : 0;
-    } catch {
+    } catch (error) {
+      if (isHang(error)) throw error;
       // The file may not exist yet, so its directory is tried next.
     }
   }

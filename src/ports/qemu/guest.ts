@@ -13,8 +13,8 @@ import type {
 } from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { PageOperations } from '../memory-process.ts';
+import type { OpenImage } from '../ownership/history.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
-import type { ImagePathContext } from '../vmm/disk-images.ts';
 import type { MigrationSettings } from '../vmm/process.ts';
 import type {
   RamBlock,
@@ -63,7 +63,8 @@ export interface QemuInspector {
   /** The paths of the files that QEMU has open. It needs no answer from QEMU, which may be frozen. */
   openFiles(): readonly string[];
   commandLine(): readonly string[];
-  imagePathContext(): ImagePathContext;
+  /** The images that the VM writes to. Asking does not stall the VM. */
+  readImages(done: Completion<readonly OpenImage[]>): void;
 }
 
 export interface RamProbeResult {

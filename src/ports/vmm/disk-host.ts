@@ -55,6 +55,8 @@ export interface DiskHost extends ImageStore {
 export interface ProcessDisks {
   /** The socket of dwcp's NBD server. QEMU removes it when the server stops. */
   readonly socketPath: string;
+  /** Fails if the storage of an image hangs, so that QEMU is not made to wait for it. Absent in simulations. */
+  requireImagesAnswer?(done: Completion<void>): void;
   hasNbdSocket(): boolean;
   openFiles(): readonly string[];
 }

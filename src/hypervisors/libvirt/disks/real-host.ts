@@ -59,7 +59,7 @@ const REAL_READ_ONLY_FILE_COMPARER: ReadOnlyFileComparer = {
   describe: ({ pid, blocks, parameters, declared }, done) =>
     completeFromPromise(async () => {
       const drives = parseDrives(blocks, '/');
-      const lostFiles = findLostFiles(drives, pid, '/');
+      const lostFiles = await findLostFiles(drives, pid, '/');
       for (const drive of drives)
         if (drive.medium) refuseLostFiles(drive, imageChainOf(drive.medium, '/'), lostFiles, []);
       const source = {

@@ -77,6 +77,8 @@ export class DomainDisks extends GuestDisks {
     const hasPerDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;
     if (disks.length === 0 && !hasPerDiskChoices) return { launch: { disks: NO_DISKS }, disks: [] };
     const declared = declaredSharedFiles(domain, sharedPaths);
+    const { requireImagesAnswer } = host.disksOf(pid);
+    if (requireImagesAnswer) yield* call(requireImagesAnswer);
     const blocks = yield* qmpSequenceSteps(monitor, runCommand('query-block'));
     const overlayError = unknownOverlayError(disks, blocks);
     if (overlayError !== null) throw overlayError;

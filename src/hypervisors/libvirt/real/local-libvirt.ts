@@ -5,7 +5,7 @@ import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/lib
 import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { pathExists } from '../../failed-reads.ts';
+import { pathExists } from '../../storage/storage.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';

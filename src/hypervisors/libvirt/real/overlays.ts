@@ -3,11 +3,11 @@
  * down. Its overlay has the VM's last writes. libvirt puts an overlay beside its disk by default.
  */
 
-import { stat } from 'node:fs/promises';
 import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
 import { outdatedDomainFilesError } from '../../../protocols/vms/domains/boot.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { storage } from '../../storage/storage.ts';
 import {
   type BackingFileByOverlay,
   diskDirectoriesOf,
@@ -92,7 +92,7 @@ export class RealOverlaySearch implements OverlaySearch {
       this.#listingsByDirectory.clear();
       this.#listingsClearedAtMs = performance.now();
     }
-    const { mtimeMs: modifiedMs } = await stat(directory);
+    const { mtimeMs: modifiedMs } = await storage.stat(directory);
     const known = this.#listingsByDirectory.get(directory);
     if (known?.modifiedMs === modifiedMs) return known.images;
     // An image that was just created may have no header yet.
@@ -109,11 +109,11 @@ async function findOverlaysOf(
   list: typeof listOverlays,
 ): Promise<readonly DomainOverlay[]> {
   const overlays: DomainOverlay[] = [];
-  const diskStats = await stat(disk).catch(nullIfAbsentOrDenied);
+  const diskStats = await storage.stat(disk).catch(nullIfAbsentOrDenied);
   if (!diskStats?.isFile()) return overlays;
   for (const [file, backing] of await list(dirname(disk))) {
     if (backing !== resolve(disk)) continue;
-    const overlayStats = await stat(file).catch(nullIfAbsentOrDenied);
+    const overlayStats = await storage.stat(file).catch(nullIfAbsentOrDenied);
     if (overlayStats && overlayStats.mtimeMs >= diskStats.mtimeMs - OVERLAY_MTIME_SLACK_MS)
       overlays.push({ file, modifiedMs: overlayStats.mtimeMs });
   }

@@ -1,6 +1,6 @@
 /** Finds the running domains in libvirt's run directory, which works while its daemon cannot answer. */
 
-import { readdir, readFile, stat } from 'node:fs/promises';
+import { readdir, readFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { ActiveDomain } from '../../../ports/domains.ts';
@@ -16,6 +16,7 @@ import { HOST_FILES } from '../../../system/host-files.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
 import { readPools } from '../../libvirt-pools.ts';
 import { identifyProcess } from '../../process-control.ts';
+import { storage } from '../../storage/storage.ts';
 import { readTextIfPresent } from '../../vmm/find-process.ts';
 import { libvirtRootOf } from './installation.ts';
 
@@ -105,7 +106,7 @@ async function withDiskPathsMatchedByInode(
 /** The same for every name of a file or device. */
 async function inodeKeyOf(location: string): Promise<string> {
   if (!location.startsWith('/')) return location;
-  const stats = await stat(location, { bigint: true }).catch(() => null);
+  const stats = await storage.stat(location).catch(() => null);
   if (stats === null) return location;
   return stats.isBlockDevice() ? `${stats.rdev}` : `${stats.dev} ${stats.ino}`;
 }

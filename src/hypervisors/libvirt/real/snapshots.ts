@@ -1,4 +1,5 @@
 /** Snapshots and checkpoints on a real host: libvirt's calls about them, and dwcp's own files. */
+
 import { rmSync } from 'node:fs';
 import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,7 +7,7 @@ import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvi
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { pathExists } from '../../failed-reads.ts';
+import { pathExists } from '../../storage/storage.ts';
 import type { RpcChannel } from './rpc.ts';
 import { domain, int, text, type XdrReader } from './xdr.ts';
 

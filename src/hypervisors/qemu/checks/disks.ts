@@ -13,14 +13,14 @@ import { workingDirectoryOf } from '../../vmm/find-process.ts';
  * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts,
  * or a removed file other than the `knownLostFiles` ones that the migration knows of.
  */
-export function checkDisks(
+export async function checkDisks(
   drives: readonly DriveDefinition[],
   shared: ReadonlySet<string>,
   pid: number,
   knownLostFiles: readonly string[] = [],
-): void {
+): Promise<void> {
   const workingDirectory = workingDirectoryOf(pid);
-  const currentLostFiles = findLostFiles(drives, pid, workingDirectory);
+  const currentLostFiles = await findLostFiles(drives, pid, workingDirectory);
   const sharedFiles = new Set([...shared].map(filePathOfImageName));
   for (const drive of drives) {
     const { name, medium } = drive;

@@ -58,7 +58,7 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
     await checkRamIsReadable(pid, vm.memoryBytes);
   const { copied, shared } = readDiskParameters({ disks, launch });
   const copiedAndSharedFiles = [...copied, ...shared].map(({ file }) => file);
-  checkDisks(
+  await checkDisks(
     drives,
     new Set([...vm.sharedDisks, ...copiedAndSharedFiles]),
     pid,

@@ -2,12 +2,13 @@
  * Disk images of a QEMU that is not root. With `auto-read-only`, the default of `-drive`, QEMU opens
  * an image again by its name at the switchover, when it may have lost the right to.
  */
-import { lstatSync, statSync } from 'node:fs';
+
 import { dirname } from 'node:path';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { chownImage, openFdPathsOf } from '../../image-files.ts';
+import { blockingStorage, storage } from '../../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -107,12 +108,13 @@ export async function checkImageOwners(
     return files.filter((file) => file.startsWith('/'));
   });
   const { user, group, groups } = account;
-  const ownerOf = (file: string): number => statSync(file, { throwIfNoEntry: false })?.uid ?? 0;
-  const otherUsersImages = images.filter((file) => ![0, user.id].includes(ownerOf(file)));
+  const owners = new Map<string, number>();
+  for (const file of images) owners.set(file, (await storage.statIfPresent(file))?.uid ?? 0);
+  const otherUsersImages = images.filter((file) => ![0, user.id].includes(owners.get(file) ?? 0));
   const ids = { uid: user.id, gid: group.id, groups: groups.map(({ id }) => id) };
   const [file] = await findUnwritableFiles(ids, '/', otherUsersImages);
   if (file === undefined) return;
-  const what = `"${vm}" would run as user ${formatNamedId(user)} on this host, but its disk ${file} belongs to user ${ownerOf(file)}`;
+  const what = `"${vm}" would run as user ${formatNamedId(user)} on this host, but its disk ${file} belongs to user ${owners.get(file)}`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: 'Give the user the same number on every host, or give the image to that user.',
   });
@@ -128,7 +130,7 @@ export function chownImagesToVmUser(dataDir: string, vm: string, pid: number): v
   const records = new ImageRecords(dataDir);
   const directory = records.directoryOf(vm);
   for (const { file, state } of records.recordsOfFiles(openFdPathsOf(pid) ?? [], vm)) {
-    if (state !== 'here' || !lstatSync(file).isFile()) continue;
+    if (state !== 'here' || !blockingStorage.lstat(file).isFile()) continue;
     chownImage(file, ids);
     if (dirname(file) !== directory) continue;
     for (const ancestor of [dataDir, dirname(directory), directory]) makeSearchable(ancestor);

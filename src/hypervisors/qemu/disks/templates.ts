@@ -2,14 +2,14 @@
  * The backing files of a defined VM. They are noted when the VM is defined, so that no host boots it
  * on another file of the same name.
  */
-import { open } from 'node:fs/promises';
+
 import { dirname } from 'node:path';
 import type { BackingFileFingerprint } from '../../../ports/vms.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
-import { fileIdentityOrThrow } from '../../image-files.ts';
+import { storage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { compareContent, readFileFingerprint } from '../../vmm/disks/contents/content.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
@@ -69,41 +69,46 @@ export async function refuseChangedTemplates(
 /** The backing files that the arguments or the images' headers name. */
 async function backingFilesOf(args: readonly string[]): Promise<readonly string[]> {
   const options = readCommandLine(args);
-  const isImage = (file: string): boolean => fileIdentityOrThrow(file) !== null;
   const images = options
     .flatMap((option) => nodeSettings(option) ?? driveSettings(option) ?? [])
     // The first bytes of a raw disk are the guest's, whatever they look like.
     .filter((settings) => (settings.get('format') ?? settings.get('driver')) !== 'raw')
     .flatMap((settings) => settings.texts().map(filePathOfImageName));
-  const backingFiles = new Set(findBackingFiles(options).filter(isImage));
-  const queue = new Set(images.filter(isImage));
+  const backingFiles = new Set(await imagesAmong(findBackingFiles(options)));
+  const queue = new Set(await imagesAmong(images));
   for (const image of queue) {
     const backing = backingFiles.size < TEMPLATES_MAX ? await backingFileOf(image) : null;
-    if (backing === null || !isImage(backing)) continue;
+    if (backing === null || !(await isImage(backing))) continue;
     backingFiles.add(backing);
     queue.add(backing);
   }
   return [...backingFiles].slice(0, TEMPLATES_MAX);
 }
 
+async function imagesAmong(files: readonly string[]): Promise<readonly string[]> {
+  const areImages = await Promise.all(files.map(isImage));
+  return files.filter((_, at) => areImages[at]);
+}
+
+async function isImage(file: string): Promise<boolean> {
+  const status = file.startsWith('/') ? await storage.stat(file).catch(nullIfAbsentOrDenied) : null;
+  return status !== null && (status.isFile() || status.isBlockDevice());
+}
+
 async function backingFileOf(image: string): Promise<string | null> {
-  const handle = await open(image, 'r').catch(nullIfAbsentOrDenied);
+  const handle = await storage.open(image).catch(nullIfAbsentOrDenied);
   if (handle === null) return null;
   try {
-    const { buffer: header } = await handle.read(
-      Buffer.alloc(QCOW2_HEADER_LAYOUT.headerBytes),
-      0,
-      undefined,
-      0,
-    );
+    const header = await storage.read(handle, 0, QCOW2_HEADER_LAYOUT.headerBytes);
+    if (header.length < QCOW2_HEADER_LAYOUT.headerBytes) return null;
     const at = Number(header.readBigUInt64BE(QCOW2_HEADER_LAYOUT.nameAt));
     const length = header.readUInt32BE(QCOW2_HEADER_LAYOUT.lengthAt);
     const hasBackingName =
       at > 0 && at < 2 ** 32 && length > 0 && length <= QCOW2_HEADER_LAYOUT.nameBytesMax;
     if (header.readUInt32BE(0) !== QCOW2_HEADER_LAYOUT.magic || !hasBackingName) return null;
-    const { buffer: name } = await handle.read(Buffer.alloc(length), 0, length, at);
+    const name = await storage.read(handle, at, length);
     return resolveImagePath(filePathOfImageName(String(name)), dirname(image));
   } finally {
-    await handle.close();
+    await storage.close(handle);
   }
 }

@@ -26,7 +26,6 @@ import {
   RunStateTracker,
 } from '../../../protocols/qemu/source/run-state.ts';
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
-import { parseOpenImages } from '../../../protocols/vmm/open-images.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
@@ -136,11 +135,7 @@ export class QemuGuest implements Guest {
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
-    // Read /proc first: a successful query then proves that the process was alive during the read.
-    const imagePathContext = this.#dependencies.inspector.imagePathContext();
-    this.process.execute('query-block', {}, (query) =>
-      done(query.ok ? succeeded(parseOpenImages(query.value, imagePathContext)) : query),
-    );
+    this.#dependencies.inspector.readImages(done);
   }
 
   /** Always null: dwcp cannot see the workload inside a VM. */

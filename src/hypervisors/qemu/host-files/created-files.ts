@@ -1,6 +1,7 @@
 /** The sockets, logs and recordings that QEMU creates as it starts. */
-import { statSync } from 'node:fs';
+
 import { resolve } from 'node:path';
+import { blockingStorage } from '../../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -91,7 +92,7 @@ function withNextRecordingPath(option: CommandOption, workingDirectory: string):
 }
 
 function hasContent(path: string): boolean {
-  return (statSync(path, { throwIfNoEntry: false })?.size ?? 0) > 0;
+  return (blockingStorage.statIfPresent(path)?.size ?? 0) > 0;
 }
 
 /** The Unix sockets that consoles and networks bind. */

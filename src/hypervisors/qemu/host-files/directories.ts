@@ -1,24 +1,12 @@
 /** Provides the directories for a VM's sockets and logs, where this host allows that. */
-import {
-  chmodSync,
-  closeSync,
-  constants,
-  existsSync,
-  fchmodSync,
-  fchownSync,
-  lchownSync,
-  lstatSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  realpathSync,
-  statSync,
-} from 'node:fs';
+
+import { constants } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import { z } from 'zod';
 import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { blockingStorage } from '../../storage/storage.ts';
 import type { Account } from '../../vmm/host/account.ts';
 
 export interface Permissions {
@@ -51,8 +39,8 @@ const CONFIG_DIRECTORY_PATTERN = /\/(?:systemd|udev|[^/]+\.d)(?:\/|$)/;
 export function permissionsOf(paths: readonly string[]): SourcePermissions {
   const permissionsByPath: Record<string, Permissions> = {};
   for (const path of new Set(paths.flatMap(withAncestors))) {
-    if (!existsSync(path)) continue;
-    const { uid, gid, mode } = statSync(path);
+    if (!blockingStorage.exists(path)) continue;
+    const { uid, gid, mode } = blockingStorage.stat(path);
     permissionsByPath[path] = { uid, gid, mode: mode & 0o777 };
   }
   return permissionsByPath;
@@ -71,7 +59,7 @@ export function isInAllowedDirectory(path: string, allowed: QemuAllowed = {}): b
 }
 
 export function existsOrMayBeCreated(directory: string, allowed: QemuAllowed | undefined): boolean {
-  return existsSync(directory) || isInAllowedDirectory(directory, allowed);
+  return blockingStorage.exists(directory) || isInAllowedDirectory(directory, allowed);
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for a directory that is missing and may not be created. */
@@ -93,18 +81,18 @@ export function requireDirectoryAvailable(
  */
 export function createMissingDirectories(directory: string, owners: FileOwnershipPolicy): void {
   for (const path of withAncestors(directory).reverse()) {
-    if (existsSync(path)) continue;
-    mkdirSync(path, { mode: 0o700 });
+    if (blockingStorage.exists(path)) continue;
+    blockingStorage.mkdir(path, 0o700);
     // Go through a descriptor, because a local user could replace the name with a link.
-    const fd = openSync(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+    const created = blockingStorage.open(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
     try {
-      fchmodSync(
-        fd,
+      blockingStorage.fchmod(
+        created,
         ((owners.permissions[path]?.mode ?? DEFAULT_DIRECTORY_MODE) & ALLOWED_MODE_BITS) | 0o700,
       );
-      fchownSync(fd, ...chownIdsFor(path, owners));
+      blockingStorage.fchown(created, ...chownIdsFor(path, owners));
     } finally {
-      closeSync(fd);
+      blockingStorage.close(created);
     }
   }
 }
@@ -118,23 +106,26 @@ export function chownToVmUser(
   owners: FileOwnershipPolicy,
   sourcePath: string = path,
 ): void {
-  const stat = lstatSync(path, { throwIfNoEntry: false });
+  const stat = blockingStorage.lstatIfPresent(path);
   if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
-  if (stat.isSocket() || stat.isFile()) lchownSync(path, ...chownIdsFor(sourcePath, owners));
+  if (stat.isSocket() || stat.isFile())
+    blockingStorage.lchown(path, ...chownIdsFor(sourcePath, owners));
 }
 
 /** Lets others pass through a private directory. What it hid so far stays private. */
 export function makeSearchable(directory: string): void {
-  const { mode } = statSync(directory);
+  const { mode } = blockingStorage.stat(directory);
   if ((mode & GROUP_OTHER_SEARCH_BITS) === GROUP_OTHER_SEARCH_BITS) return;
-  for (const name of (mode & GROUP_AND_OTHER_BITS) === 0 ? readdirSync(directory) : []) {
-    const entry = lstatSync(join(directory, name), { throwIfNoEntry: false });
-    if (entry === undefined || entry.isSymbolicLink() || entry.uid !== 0) continue;
+  for (const name of (mode & GROUP_AND_OTHER_BITS) === 0
+    ? blockingStorage.readdir(directory)
+    : []) {
+    const entry = blockingStorage.lstatIfPresent(join(directory, name));
+    if (entry === null || entry.isSymbolicLink() || entry.uid !== 0) continue;
     // A directory that is only searchable was opened on purpose.
     if ([0, GROUP_OTHER_SEARCH_BITS].includes(entry.mode & GROUP_AND_OTHER_BITS)) continue;
-    chmodSync(join(directory, name), entry.mode & ~GROUP_AND_OTHER_BITS);
+    blockingStorage.chmod(join(directory, name), entry.mode & ~GROUP_AND_OTHER_BITS);
   }
-  chmodSync(directory, mode | GROUP_OTHER_SEARCH_BITS);
+  blockingStorage.chmod(directory, mode | GROUP_OTHER_SEARCH_BITS);
 }
 
 /** The arguments of `chown`, in which -1 changes nothing. */
@@ -154,6 +145,6 @@ function withAncestors(path: string): string[] {
 
 function realPath(path: string): string {
   const absolutePath = resolve(path);
-  const existingAncestor = withAncestors(absolutePath).find((each) => existsSync(each)) ?? '/';
-  return join(realpathSync(existingAncestor), relative(existingAncestor, absolutePath));
+  const existingAncestor = blockingStorage.nearestExisting(absolutePath);
+  return join(blockingStorage.realpath(existingAncestor), relative(existingAncestor, absolutePath));
 }

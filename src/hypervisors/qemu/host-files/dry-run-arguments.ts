@@ -3,9 +3,10 @@
  * only to its run directory, and takes no socket or port of the VM. What it would have needed is
  * checked by looking.
  */
-import { existsSync } from 'node:fs';
+
 import { dirname, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
+import { blockingStorage } from '../../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -101,7 +102,7 @@ function createDryRunContext(vm: string, workingDirectory: string): DryRunContex
   return {
     newScratchPath: () => `${RUN_DIRECTORY_PLACEHOLDER}/scratch-${++count}`,
     requireFile: (path) => {
-      if (existsSync(resolve(workingDirectory, path))) return;
+      if (blockingStorage.exists(resolve(workingDirectory, path))) return;
       refuse(`${path}, which this host lacks`, 'Create it there, or start the program that does.');
     },
     requireFreePort: (host, port) => {
@@ -137,7 +138,7 @@ function rewriteChardevForDryRun(
       requireSocketAvailable(chardev, dryRun);
       return withBackend({ backend, path: dryRun.newScratchPath(), server: 'on', wait: 'off' });
     case 'pipe':
-      dryRun.requireFile(existsSync(`${path}.in`) ? `${path}.out` : (path ?? ''));
+      dryRun.requireFile(blockingStorage.exists(`${path}.in`) ? `${path}.out` : (path ?? ''));
       return withBackend({ backend: 'null' });
     case 'serial':
     case 'parallel':
@@ -188,7 +189,7 @@ function rewriteNetworkForDryRun(value: string, dryRun: DryRunContext): string {
 function rewriteMemoryFileForDryRun(value: string, dryRun: DryRunContext): string {
   const settings = OptionSettings.read(value, 'qom-type');
   const path = settings.get('mem-path');
-  if (path === null || path.startsWith('/proc/') || existsSync(path)) return value;
+  if (path === null || path.startsWith('/proc/') || blockingStorage.exists(path)) return value;
   dryRun.requireFile(dirname(path));
   // In a directory, QEMU uses a file without a name.
   return String(settings.with({ 'mem-path': dirname(path) }));

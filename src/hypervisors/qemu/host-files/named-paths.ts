@@ -2,7 +2,7 @@
  * The paths on a QEMU command line. QEMU has too many options to list, so every value that could be
  * a path counts as one, unless it is known to be text.
  */
-import { statSync } from 'node:fs';
+import { blockingStorage } from '../../storage/storage.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { filesCreatedByQemu } from './created-files.ts';
 
@@ -84,5 +84,5 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
 /** QEMU looks for a bare name in its working directory. */
 function couldBePath(text: string, directory: string): boolean {
   if (text.includes('/')) return true;
-  return statSync(`${directory}/${text}`, { throwIfNoEntry: false })?.isFile() === true;
+  return blockingStorage.statIfPresent(`${directory}/${text}`)?.isFile() === true;
 }

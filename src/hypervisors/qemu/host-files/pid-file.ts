@@ -2,11 +2,12 @@
  * A VM's `-pidfile`. The agent writes it once the VM has arrived. QEMU would write it at its start,
  * while the file may still belong to the source.
  */
-import { lstatSync, rmSync, writeFileSync } from 'node:fs';
+
 import { uptime } from 'node:os';
 import { basename, resolve } from 'node:path';
+import { blockingStorage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, readTextOrEmpty, workingDirectoryOf } from '../../vmm/find-process.ts';
+import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 
 const PID_FILE_BYTES_MAX = 16;
 
@@ -19,16 +20,18 @@ export function pidFileOf(pid: number): string | null {
 
 /** Replaces only the pid file of a QEMU, or of a process that has ended. */
 export function writePidFile(path: string, pid: number): void {
-  const stat = lstatSync(path, { throwIfNoEntry: false });
-  if (stat !== undefined) {
+  const stat = blockingStorage.lstatIfPresent(path);
+  if (stat !== null) {
     const previousPid =
-      stat.isFile() && stat.size <= PID_FILE_BYTES_MAX ? readTextOrEmpty(path).trim() : '';
+      stat.isFile() && stat.size <= PID_FILE_BYTES_MAX
+        ? String(blockingStorage.readFile(path)).trim()
+        : '';
     if (!/^\d+$/.test(previousPid) || Number(previousPid) === pid) return;
     const [program = 'qemu'] = commandLine(Number(previousPid));
     // A pid from before the boot may have been given to any process since.
     const isFromThisBoot = stat.mtimeMs >= Date.now() - uptime() * 1000;
     if (isFromThisBoot && !/qemu|kvm/.test(basename(program))) return;
-    rmSync(path);
+    blockingStorage.remove(path);
   }
-  writeFileSync(path, `${pid}\n`, { flag: 'wx', mode: 0o644 });
+  blockingStorage.createFile(path, `${pid}\n`, 0o644);
 }

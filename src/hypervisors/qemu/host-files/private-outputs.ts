@@ -1,6 +1,7 @@
 /** Keeps the files that a VM writes as private on this host as they were at its source. */
+
 import { constants } from 'node:fs';
-import { open } from 'node:fs/promises';
+import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import type { SourcePermissions } from './directories.ts';
 
 const SHARED_READ_WRITE_BITS = 0o066;
@@ -19,14 +20,17 @@ export async function narrowExistingOutputs(
     const deniedBits = deniedBitsOf(file, permissions);
     if (deniedBits === 0) continue;
     // If the file cannot be opened, QEMU creates it or says why it cannot.
-    const handle = await open(file, constants.O_NOFOLLOW | constants.O_NONBLOCK).catch(() => null);
+    const handle = await storage
+      .open(file, constants.O_NOFOLLOW | constants.O_NONBLOCK)
+      .catch(nullUnlessHung);
     if (handle === null) continue;
     try {
-      const stats = await handle.stat();
+      const stats = await storage.fstat(handle);
       const excessBits = stats.mode & deniedBits;
-      if (stats.isFile() && excessBits !== 0) await handle.chmod(stats.mode & ~excessBits);
+      if (stats.isFile() && excessBits !== 0)
+        await storage.fchmod(handle, stats.mode & ~excessBits);
     } finally {
-      await handle.close();
+      await storage.close(handle);
     }
   }
 }

@@ -1,6 +1,11 @@
 /** Finds the taps and macvtaps that a process has open. */
-import { readdirSync, statSync } from 'node:fs';
+
+import { readdirSync } from 'node:fs';
+import { blockingStorage } from '../../storage/storage.ts';
 import { allPids, linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
+
+/** Also in a chroot, or for a node that was made elsewhere. */
+const DEVICE_PATH_PATTERN = /\/dev\/|(?:tap|tun)\d*(?: \(deleted\))?$/;
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
 export function interfaceNamesByFd(pid: number): ReadonlyMap<string, string> {
@@ -21,7 +26,6 @@ export function macvtapDeviceNumber(name: string, ifindex: number): string {
   return readTextOrEmpty(`/sys/class/net/${name}/macvtap/tap${ifindex}/dev`).trim();
 }
 
-/** Looks only at QEMUs, because examining a file of a dead NFS server would block. */
 export function isOpenInQemu(device: string): boolean {
   return allPids()
     .filter((pid) => /qemu|kvm/.test(linkTargetOf(`/proc/${pid}/exe`)))
@@ -31,7 +35,7 @@ export function isOpenInQemu(device: string): boolean {
 /** The numbers of the character device at `path`, as `MAJOR:MINOR`. Null for anything else. */
 export function charDeviceNumberAt(path: string): string | null {
   try {
-    const stat = statSync(path, { bigint: true });
+    const stat = blockingStorage.stat(path);
     if (!stat.isCharacterDevice()) return null;
     const { rdev } = stat;
     return `${(rdev >> 8n) & 0xfffn}:${(rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)}`;
@@ -44,6 +48,8 @@ function openCharDevicesOf(pid: number): readonly (readonly [fd: string, device:
   const directory = `/proc/${pid}/fd`;
   try {
     return readdirSync(directory).flatMap((fd) => {
+      // The link comes first, so that the storage of the VM's disks is not asked.
+      if (!DEVICE_PATH_PATTERN.test(linkTargetOf(`${directory}/${fd}`))) return [];
       const device = charDeviceNumberAt(`${directory}/${fd}`);
       return device === null ? [] : [[fd, device] as const];
     });

@@ -8,11 +8,13 @@ import type {
   MigrationRequestOptions,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
+import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { QemuInspector, RamProbeResult } from '../../../ports/qemu/guest.ts';
 import type { ImagePathContext } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import { parseOpenImages } from '../../../protocols/vmm/open-images.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
@@ -20,6 +22,7 @@ import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
 import { valueIfPresent } from '../../record-file.ts';
+import { isHang } from '../../storage/storage.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
 import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
@@ -36,6 +39,7 @@ import { REAL_IMAGE_FILE_OPERATIONS } from '../../vmm/disks/images/files.ts';
 import { commandLine, descriptorLinks, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
 import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
+import { requireOpenFilesAnswer } from '../../vmm/open-storage.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { findMemoryBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { checkSource } from '../checks/source.ts';
@@ -63,12 +67,14 @@ import { runningVm } from '../runtime/running-vm.ts';
 import { describeChangeSince, type WatchedVmConfig } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
 import { readTpmRecord, tpmRecordChangeStamp, tpmStateOf } from '../tpm/record.ts';
+import { BlockDeviceWatch } from './block-watch.ts';
 
 export class RealQemuInspector implements QemuInspector {
   readonly #process: RealQemuProcess;
   readonly #pid: number;
   readonly #record: QemuRecord;
   readonly #directUnderKvm: boolean;
+  #blockWatch: BlockDeviceWatch | null = null;
   #cpu: GuestCpu | null = null;
   #pendingQmpSnapshot: Promise<QmpClient> | null = null;
   #cachedImagePathContext: (ImagePathContext & { readonly version: string }) | null = null;
@@ -148,7 +154,11 @@ export class RealQemuInspector implements QemuInspector {
       describeLaunch(qmp, this.#pid, source, warnings),
       this.cpu(),
     ]);
-    const lostFiles = findLostFiles(launch.vm.drives, this.#pid, workingDirectoryOf(this.#pid));
+    const lostFiles = await findLostFiles(
+      launch.vm.drives,
+      this.#pid,
+      workingDirectoryOf(this.#pid),
+    );
     const disks = await this.#findDisks(launch, lostFiles, options);
     const { vm, sharedDisks } = launch;
     await refuseCopyOfShareableDisks(qmp, vm.drives, disks.copied);
@@ -222,6 +232,17 @@ export class RealQemuInspector implements QemuInspector {
     return commandLine(this.#pid);
   }
 
+  readImages(done: Completion<readonly OpenImage[]>): void {
+    completeFromPromise(async () => {
+      // Read /proc first: a successful query then proves that the process was alive during the read.
+      const pathContext = this.imagePathContext();
+      this.#blockWatch ??= new BlockDeviceWatch(this.#process, () =>
+        requireOpenFilesAnswer(this.#pid, 'images'),
+      );
+      return parseOpenImages(await this.#blockWatch.read(), pathContext);
+    }, done);
+  }
+
   /** Asked for every second, so it is read again only after a record has been written. */
   imagePathContext(): ImagePathContext {
     const { runDirectory } = this.#process;
@@ -257,12 +278,16 @@ export class RealQemuInspector implements QemuInspector {
 
   #runWithLostFileCaution<T>(work: () => Promise<T>, done: Completion<T>): void {
     const rethrowWithLostFileCaution = async (error: unknown): Promise<never> => {
+      if (isHang(error)) throw error;
       const reading = this.#process
         .qmp()
         .then((qmp) => readDrives(qmp, workingDirectoryOf(this.#pid)));
-      throw withLostFileCaution(error, await reading.catch(() => []), this.#pid);
+      throw await withLostFileCaution(error, await reading.catch(() => []), this.#pid);
     };
-    completeFromPromise(() => work().catch(rethrowWithLostFileCaution), done);
+    completeFromPromise(
+      () => requireOpenFilesAnswer(this.#pid, 'all').then(work).catch(rethrowWithLostFileCaution),
+      done,
+    );
   }
 
   async #findDisks(

@@ -1,8 +1,9 @@
 /** The character devices of a command line, updated for `chardev-add`, `-change` and `-remove`. */
-import { realpathSync } from 'node:fs';
+
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
+import { blockingStorage } from '../../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { descriptorLinks } from '../../vmm/find-process.ts';
 import { qomChildrenOf, resolveImagePath } from '../../vmm/inventory.ts';
@@ -139,7 +140,7 @@ function warnIfOutputFileChanged(
   const path = before?.kind === 'file' ? before.path : null;
   if (!path?.startsWith('/') || /^\/(?:dev|proc)\//.test(path)) return;
   const links = descriptorLinks(pid);
-  const file = attempt(() => realpathSync(path));
+  const file = attempt(() => blockingStorage.realpath(path));
   if (links.length === 0 || !file.ok || links.includes(file.value)) return;
   warnings.warn(`chardev ${id} no longer writes to ${path}, but does so again at the destination`);
 }

@@ -1,7 +1,8 @@
 /** Holds a VM from another host to `qemu.allow.paths`, before anything opens or creates its files. */
-import { existsSync } from 'node:fs';
+
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { refusal } from '../../../protocols/vmm/allow-list.ts';
+import { blockingStorage } from '../../storage/storage.ts';
 import {
   checkPathAllowed,
   checkQcow2References,
@@ -62,7 +63,7 @@ export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescri
   const parameters = readDestinationParameters(
     images.length === 0 ? launch : withLocalImagePaths(launch, images),
   );
-  const directory = existsSync(parameters.workingDirectory)
+  const directory = blockingStorage.exists(parameters.workingDirectory)
     ? parameters.workingDirectory
     : process.cwd();
   const writtenPaths = [
@@ -77,7 +78,7 @@ export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescri
     ...parseNamedReadOnlyFiles(launch),
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
-  ].filter(({ file }) => existsSync(file));
+  ].filter(({ file }) => blockingStorage.exists(file));
   refuseOnUnreadableFile(vm, () =>
     checkNamedPaths(host, vm, directory, [
       ...pathsInArguments(parameters.args, directory),

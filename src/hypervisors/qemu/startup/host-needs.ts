@@ -2,10 +2,11 @@
  * Gives a VM whose arguments come from another host what it needs of this one: its account, its
  * sandbox, and the directories for its files. Migrations and defined VMs both start here.
  */
-import { existsSync, statSync } from 'node:fs';
+
 import { dirname, isAbsolute, resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import { storage } from '../../storage/storage.ts';
 import { type Account, formatNamedId } from '../../vmm/host/account.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
@@ -98,7 +99,9 @@ export async function provisionAndLaunch(start: ProvisionedStartOptions): Promis
     if (existsOrMayBeCreated(directory, qemu.allow)) createMissingDirectories(directory, owners);
   }
   // QEMU replaces a socket, but a log that exists keeps its owner.
-  const newFiles = files.filter((file) => !existsSync(file) || statSync(file).isSocket());
+  const newFiles: string[] = [];
+  for (const file of files)
+    if (!(await storage.exists(file)) || (await storage.stat(file)).isSocket()) newFiles.push(file);
   const outputs = outputFilesOf(args).map((file) => resolve(workingDirectory, file));
   await narrowExistingOutputs(outputs, permissions);
   const umask = (confinement.umask ?? 0) | umaskForOutputs(outputs, permissions);
@@ -107,7 +110,7 @@ export async function provisionAndLaunch(start: ProvisionedStartOptions): Promis
   );
   for (const file of newFiles) {
     const isInVmUserDirectory =
-      statSync(dirname(file), { throwIfNoEntry: false })?.uid === account?.user.id;
+      (await storage.statIfPresent(dirname(file)))?.uid === account?.user.id;
     if (isInVmUserDirectory || isInAllowedDirectory(file, qemu.allow)) chownToVmUser(file, owners);
   }
   return started;

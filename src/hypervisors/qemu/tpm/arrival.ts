@@ -1,10 +1,12 @@
 /** Gives a destination QEMU its swtpm: one that the operator has waiting, or else a new one. */
-import { accessSync, constants, existsSync, statSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
+
+import { constants } from 'node:fs';
+import { resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
+import { blockingStorage, storage } from '../../storage/storage.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { createMissingDirectories, requireDirectoryAvailable } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
@@ -57,7 +59,7 @@ export async function withArrivingTpm(arrival: TpmArrivalOptions): Promise<reado
   if (!sharesStateDirectory) checkTpmDirectoryUnused(vm, directory, arrival.warnings);
   if (isDryRun) return withBlankTpm(arrival, null);
   const account = await arrival.account();
-  const hasMadeDirectory = !existsSync(directory);
+  const hasMadeDirectory = !(await storage.exists(directory));
   createMissingDirectories(directory, { permissions: parameters.permissions, account });
   const state = TpmState.create(directory, version);
   return startSwtpm({
@@ -97,7 +99,7 @@ async function withBlankTpm(
 /** Any user can name a process swtpm, and the agent must not run that user's program. */
 function trustedBinaryOf(swtpm: Swtpm): string | null {
   const binary = `/proc/${swtpm.process.pid}/exe`;
-  const owner = attempt(() => statSync(binary).uid);
+  const owner = attempt(() => blockingStorage.stat(binary).uid);
   return owner.ok && [0, process.geteuid?.()].includes(owner.value) ? binary : null;
 }
 
@@ -139,9 +141,8 @@ function waitingSwtpmRequiredError(
 }
 
 function checkStateDirectoryWritable(vm: string, directory: string): void {
-  let existingAncestor = directory;
-  while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);
-  if (attempt(() => accessSync(`${existingAncestor}/`, constants.W_OK)).ok) return;
+  const existingAncestor = blockingStorage.nearestExisting(directory);
+  if (attempt(() => blockingStorage.access(`${existingAncestor}/`, constants.W_OK)).ok) return;
   const what = `the destination cannot keep the TPM state of "${vm}" in ${directory}`;
   throw new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: `Let its agent write to ${existingAncestor}.`,

@@ -1,8 +1,8 @@
 /** Gives a VM that dwcp starts its swtpm, with the state in the directory of the TPM's socket. */
-import { constants, copyFileSync } from 'node:fs';
+
 import { dirname, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { pathExists } from '../../failed-reads.ts';
+import { blockingStorage, pathExists } from '../../storage/storage.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsListeningAt } from './find-swtpm.ts';
@@ -69,7 +69,14 @@ function createFirstStateGeneration(
   { directory, currentState }: TpmBootPlan,
 ): TpmState {
   const state = TpmState.create(directory, currentState?.version ?? '2.0');
-  if (currentState !== null) copyFileSync(currentState.file, state.file, constants.COPYFILE_EXCL);
+  if (currentState !== null) {
+    const { mode } = blockingStorage.stat(currentState.file);
+    blockingStorage.createFile(
+      state.file,
+      blockingStorage.readFile(currentState.file),
+      mode & 0o777,
+    );
+  }
   state.makeCurrent(vm, true);
   return state;
 }

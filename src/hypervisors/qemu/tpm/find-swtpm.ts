@@ -2,11 +2,12 @@
  * Finds the swtpm processes of this host through `/proc`. It never connects to one, because a swtpm
  * that waits for a VM exits with its first client.
  */
-import { realpathSync } from 'node:fs';
+
 import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { attempt } from '../../../util/steps.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process-control.ts';
+import { blockingStorage } from '../../storage/storage.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
 import {
   allPids,
@@ -113,6 +114,6 @@ function namedSockets(): readonly { name: string; state: string; link: string }[
 
 /** Resolves the directory only, because the socket's file may have been removed. */
 function realSocketPath(socket: string): string {
-  const directory = attempt(() => realpathSync(resolve(socket, '..')));
+  const directory = attempt(() => blockingStorage.realpath(resolve(socket, '..')));
   return directory.ok ? resolve(directory.value, basename(socket)) : socket;
 }

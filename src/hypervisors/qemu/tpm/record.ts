@@ -1,13 +1,12 @@
 /** Which swtpm serves a QEMU. It is recorded in the run directory, so that it outlives the agent. */
 
-import { realpathSync, rmdirSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
-import { pathExists } from '../../failed-reads.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-control.ts';
 import { type RecordRead, readRecordFile } from '../../record-file.ts';
+import { blockingStorage, pathExists, storage } from '../../storage/storage.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import {
@@ -136,8 +135,9 @@ async function killSwtpmAndCleanUp(
   const state = tpmStateOf(record);
   if (hasVmLeft) attempt(() => state?.markOutdated());
   attempt(() => state?.removeIfUnused());
-  if (state !== null && record.own?.hasMadeDirectory) attempt(() => rmdirSync(state.directory));
-  attempt(() => rmSync(join(runDirectory, TPM_RECORD_FILE)));
+  if (state !== null && record.own?.hasMadeDirectory)
+    await storage.rmdir(state.directory).catch(() => {});
+  attempt(() => blockingStorage.remove(join(runDirectory, TPM_RECORD_FILE)));
 }
 
 /** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */
@@ -147,7 +147,7 @@ export async function killAgentStartedSwtpm(runDirectory: string): Promise<void>
     await killSwtpmAndCleanUp(runDirectory, read.value, false);
   if (read.type !== 'unreadable') return;
   // Only a swtpm that dwcp started listens in the run directory.
-  const runDirectoryPrefix = `${realpathSync(runDirectory)}/`;
+  const runDirectoryPrefix = `${await storage.realpath(runDirectory)}/`;
   for (const swtpm of allSwtpms())
     if (swtpm.sockets.some((path) => path.startsWith(runDirectoryPrefix)))
       await killSwtpmAndCleanUp(runDirectory, swtpm, false);

@@ -1,20 +1,14 @@
 /** Starts a swtpm that outlives the agent, and exits when its QEMU does. */
+
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import {
-  closeSync,
-  existsSync,
-  lchownSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  rmSync,
-} from 'node:fs';
+import { closeSync, existsSync, mkdirSync, openSync, rmSync } from 'node:fs';
 import { delimiter, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { moveOutOfAgentCgroup } from '../../control-group.ts';
 import { isAlive, pollUntil, readStartTicks } from '../../process-control.ts';
+import { storage } from '../../storage/storage.ts';
 import { isListening, readTextOrEmpty } from '../../vmm/find-process.ts';
 import type { Account } from '../../vmm/host/account.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
@@ -69,22 +63,22 @@ export async function startSwtpm(start: SwtpmStartOptions): Promise<readonly str
   rmSync(socketDirectory, { recursive: true, force: true });
   mkdirSync(socketDirectory, { mode: 0o700 });
   if (account !== null) {
-    const files = readdirSync(state.path).map((name) => join(state.path, name));
+    const files = (await storage.readdir(state.path)).map((name) => join(state.path, name));
     for (const path of [...files, state.path, socketDirectory]) {
-      lchownSync(path, account.user.id, account.group.id);
+      await storage.lchown(path, account.user.id, account.group.id);
     }
   }
   // swtpm drops to the VM's user before it opens anything, and that user may have no access to the
   // directories above these two. So it inherits both.
-  const stateDirectoryFd = openSync(state.path, 'r');
+  const stateDirectory = await storage.open(state.path);
   const logFd = openSync(logPath, 'w', 0o600);
   const child = spawn(start.binary, swtpmArguments(start, socket), {
     cwd: socketDirectory,
     detached: true,
-    stdio: ['ignore', logFd, logFd, stateDirectoryFd],
+    stdio: ['ignore', logFd, logFd, stateDirectory.fd],
   });
   closeSync(logFd);
-  closeSync(stateDirectoryFd);
+  storage.close(stateDirectory).catch(() => {});
   let spawnErrorMessage = '';
   child.on('error', ({ message }) => (spawnErrorMessage = message)).unref();
   const { pid = 0 } = child;

@@ -9,24 +9,11 @@
  *   dwcp-0123456789abcdef/vm      the VM's name, written when the generation becomes current
  *   dwcp-0123456789abcdef/left    the hash of a state that the VM left behind when it migrated
  */
+
 import { createHash, randomBytes } from 'node:crypto';
-import {
-  closeSync,
-  fsyncSync,
-  linkSync,
-  lstatSync,
-  mkdirSync,
-  openSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { pathExists } from '../../failed-reads.ts';
-import { linkTargetOf, readTextIfPresent } from '../../vmm/find-process.ts';
+import { readOrNull } from '../../failed-reads.ts';
+import { blockingStorage, pathExists } from '../../storage/storage.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];
@@ -61,7 +48,7 @@ export class TpmState {
   /** Creates an empty generation. */
   static create(directory: string, version: TpmVersion): TpmState {
     const path = join(directory, `dwcp-${randomBytes(8).toString('hex')}`);
-    mkdirSync(path, { mode: 0o700 });
+    blockingStorage.mkdir(path, 0o700);
     return new TpmState(path, version);
   }
 
@@ -82,7 +69,9 @@ export class TpmState {
   }
 
   get isEncrypted(): boolean {
-    return ((readFileSync(this.file)[HEADER_FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED_FLAG) !== 0;
+    return (
+      ((blockingStorage.readFile(this.file)[HEADER_FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED_FLAG) !== 0
+    );
   }
 
   /** The VM that the state belongs to. Null if dwcp never ran it. */
@@ -99,8 +88,8 @@ export class TpmState {
 
   /** The same text on two hosts means that they see the same directory. Null if it was never used. */
   get identity(): string | null {
-    const lock = statSync(join(this.path, '.lock'), { throwIfNoEntry: false });
-    return lock === undefined ? null : `${lock.ino} ${lock.mtimeMs}`;
+    const lock = blockingStorage.statIfPresent(join(this.path, '.lock'));
+    return lock === null ? null : `${Number(lock.ino)} ${lock.mtimeMs}`;
   }
 
   /**
@@ -120,25 +109,24 @@ export class TpmState {
       !isPreviousStateRedundant &&
       !pathExists(backupPath)
     ) {
-      linkSync(link, backupPath);
+      blockingStorage.link(link, backupPath);
     }
     recreateFile(join(this.path, 'vm'), vm);
     const temporaryLink = join(this.path, 'link');
-    rmSync(temporaryLink, { force: true });
-    symlinkSync(join(name, basename(this.file)), temporaryLink);
-    if (pathExists(this.file)) fsyncPath(this.file);
-    renameSync(temporaryLink, link);
-    fsyncPath(this.directory);
-    if (isOutdated && former?.isInGenerationDirectory)
-      rmSync(former.path, { recursive: true, force: true });
-    rmSync(join(this.directory, 'left'), { force: true });
+    blockingStorage.remove(temporaryLink);
+    blockingStorage.symlink(join(name, basename(this.file)), temporaryLink);
+    if (pathExists(this.file)) blockingStorage.syncPath(this.file);
+    blockingStorage.rename(temporaryLink, link);
+    blockingStorage.syncPath(this.directory);
+    if (isOutdated && former?.isInGenerationDirectory) blockingStorage.removeTree(former.path);
+    blockingStorage.remove(join(this.directory, 'left'));
   }
 
   markOutdated(): void {
     if (!this.isCurrent) return;
     const markerPath = join(this.path, 'left');
     recreateFile(markerPath, this.#hashStateFile());
-    fsyncPath(markerPath);
+    blockingStorage.syncPath(markerPath);
   }
 
   /** Removes a generation that never became current, or that another has succeeded. */
@@ -152,9 +140,10 @@ export class TpmState {
       return;
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
-    const isLinked = lstatSync(link, { throwIfNoEntry: false })?.isSymbolicLink();
-    if (isLinked && dirname(linkTargetOf(link)) === basename(this.path)) rmSync(link);
-    rmSync(this.path, { recursive: true, force: true });
+    const isLinked = blockingStorage.lstatIfPresent(link)?.isSymbolicLink();
+    if (isLinked && dirname(linkTargetOf(link)) === basename(this.path))
+      blockingStorage.remove(link);
+    blockingStorage.removeTree(this.path);
   }
 
   #readCurrentState(): TpmState | null {
@@ -162,21 +151,21 @@ export class TpmState {
   }
 
   #hashStateFile(): string {
-    return createHash('sha256').update(readFileSync(this.file)).digest('hex');
+    return createHash('sha256').update(blockingStorage.readFile(this.file)).digest('hex');
   }
 }
 
 /** The directory may belong to the VM's user, so a link that lies there must not be followed. */
 function recreateFile(path: string, text: string): void {
-  rmSync(path, { force: true });
-  writeFileSync(path, text, { flag: 'wx' });
+  blockingStorage.remove(path);
+  blockingStorage.createFile(path, text);
 }
 
-function fsyncPath(path: string): void {
-  const descriptor = openSync(path, 'r');
-  try {
-    fsyncSync(descriptor);
-  } finally {
-    closeSync(descriptor);
-  }
+/** Empty if `path` is no link. */
+function linkTargetOf(path: string): string {
+  return readOrNull(() => blockingStorage.readlink(path)) ?? '';
+}
+
+function readTextIfPresent(path: string): string {
+  return String(readOrNull(() => blockingStorage.readFile(path)) ?? '');
 }

@@ -1,12 +1,14 @@
 /**
  * The shared files that hold a QEMU VM's RAM: usually one, more with NUMA nodes or memory modules.
  */
-import { closeSync, constants, openSync, statfsSync, statSync } from 'node:fs';
+
+import { closeSync, constants, openSync, statfsSync } from 'node:fs';
 import { resolve } from 'node:path';
 import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../native.ts';
 import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageOperations } from '../../memory/page-host.ts';
+import { blockingStorage, nullUnlessHung } from '../../storage/storage.ts';
 import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../find-process.ts';
 import { qomChildrenOf } from '../inventory.ts';
 import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
@@ -141,10 +143,10 @@ function fileByPath(
 function deviceAndInodeOf(path: string, pid: number): string | null {
   const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
   try {
-    const { dev, ino } = statSync(resolve(workingDirectoryOf(pid), processPath));
-    return `${formatDeviceNumber(dev)} ${ino}`;
-  } catch {
-    return null;
+    const { dev, ino } = blockingStorage.stat(resolve(workingDirectoryOf(pid), processPath));
+    return `${formatDeviceNumber(Number(dev))} ${ino}`;
+  } catch (error) {
+    return nullUnlessHung(error);
   }
 }
 

@@ -3,14 +3,14 @@
  * nothing.
  */
 
-import { accessSync, constants, existsSync } from 'node:fs';
-import { dirname } from 'node:path';
+import { constants } from 'node:fs';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
 import { toDwcpError, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
+import { storage } from '../../storage/storage.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
 import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
@@ -45,9 +45,10 @@ export async function checkTargets(
   try {
     const targets = chooseTargetImages(diskParameters, targetFindings, view, migration);
     for (const { file, hasMedium } of targets) {
-      let existingAncestor = file;
-      while (!existsSync(existingAncestor)) existingAncestor = dirname(existingAncestor);
-      accessSync(existingAncestor, hasMedium ? constants.R_OK : constants.W_OK);
+      await storage.access(
+        await storage.nearestExisting(file),
+        hasMedium ? constants.R_OK : constants.W_OK,
+      );
     }
     return targets.length === 0 ? null : dataDirectorySpace(targets, { ...view, ...migration });
   } catch (error) {

@@ -1,13 +1,14 @@
 /** The `HandoverStorageControl` port for a real process. */
+
 import { spawn } from 'node:child_process';
-import type { BigIntStats } from 'node:fs';
-import { open, readdir, stat } from 'node:fs/promises';
+import { constants, readdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';
-import { workingDirectoryOf } from '../find-process.ts';
+import { storage, withFile } from '../../storage/storage.ts';
+import { linkTargetOf, workingDirectoryOf } from '../find-process.ts';
 import { resolveImagePath } from '../inventory.ts';
 
 const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
@@ -30,11 +31,9 @@ export function processStorage(identity: ProcessIdentity): HandoverStorageContro
 async function flushOpenFiles(pid: number, files: readonly string[]): Promise<void> {
   try {
     for (const descriptor of await descriptorPathsOf(pid, files)) {
-      const handle = await open(descriptor, 'r');
-      await handle
-        .datasync()
-        .catch(ignoreUnsyncableError)
-        .finally(() => handle.close());
+      await withFile(descriptor, constants.O_RDONLY, (file) =>
+        storage.fdatasync(file).catch(ignoreUnsyncableError),
+      );
     }
   } catch (error) {
     const what = `cannot flush the source host's cache of ${files.join(', ')}: ${toDwcpError(error).message}`;
@@ -56,7 +55,9 @@ async function descriptorPathsOf(
   pid: number,
   files: readonly string[],
 ): Promise<readonly string[]> {
-  const paths = (await readdir(`/proc/${pid}/fd`)).map((fd) => `/proc/${pid}/fd/${fd}`);
+  const paths = readdirSync(`/proc/${pid}/fd`)
+    .map((fd) => `/proc/${pid}/fd/${fd}`)
+    .filter((path) => linkTargetOf(path).startsWith('/'));
   const descriptorByCacheKey = new Map(
     await Promise.all(paths.map(async (path) => [await pageCacheKeyOf(path), path] as const)),
   );
@@ -68,10 +69,7 @@ async function descriptorPathsOf(
 
 /** Identifies a file's page cache. All nodes of a block device have the same one. */
 async function pageCacheKeyOf(path: string): Promise<string | null> {
-  const file: BigIntStats | null = await stat(path, { bigint: true }).catch((error) => {
-    if (error.code !== 'ENOENT') throw error;
-    return null;
-  });
+  const file = await storage.statIfPresent(path);
   if (file?.isBlockDevice()) return String(file.rdev);
   return file?.isFile() ? `${file.dev}:${file.ino}` : null;
 }

@@ -1,5 +1,5 @@
 /** Looks for what a VM needs of this host's operating system. Changes nothing. */
-import { stat } from 'node:fs/promises';
+
 import type {
   AddressNeed,
   FileNeed,
@@ -12,7 +12,8 @@ import type {
 import { checkUnmetNeeds } from '../../../protocols/vmm/admission.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { openFdPathsOf } from '../../image-files.ts';
-import { inodeKeyOf } from '../disks/contents/lost-files.ts';
+import { isHang, storage } from '../../storage/storage.ts';
+import { descriptorsByInodeKey, inodeKeyOf } from '../disks/contents/lost-files.ts';
 import { accountNamed, findUnwritableFiles, formatNamedId } from './account.ts';
 import { localListenAddressFor } from './addresses.ts';
 import { findLinkByName, type IpLink, readLinks } from './iproute.ts';
@@ -59,7 +60,6 @@ export async function findUnmetHostNeeds(
   });
 }
 
-/** Looks for one at a time, so that hung storage blocks only one of Node's threads. */
 export async function findUnmetNeeds<N extends Need>(
   needs: readonly N[],
   find: (need: N) => Promise<NeedProblem>,
@@ -84,16 +84,19 @@ async function checkFileNeed({ path, use, writer, openInPid }: FileNeed): Promis
     problem: `the ${use} ${path} ${state}`,
     hint,
   });
-  const errno = await stat(path).then(
+  const errno = await storage.stat(path).then(
     () => null,
-    ({ code }: NodeJS.ErrnoException) => code,
+    (error: NodeJS.ErrnoException) => {
+      if (isHang(error)) throw error;
+      return error.code;
+    },
   );
   // On NFS with root_squash, QEMU's user may see what the agent may not.
   if (errno === 'EACCES') return null;
   if (errno !== null)
     return makeProblem(errno === 'ENOENT' ? 'is missing' : `is unusable (${errno})`);
   const openFiles = openInPid === undefined ? null : openFdPathsOf(openInPid);
-  if (openFiles !== null && !openFiles.map(inodeKeyOf).includes(inodeKeyOf(path)))
+  if (openFiles !== null && !(await descriptorsByInodeKey(openFiles)).has(await inodeKeyOf(path)))
     return makeProblem('was replaced after QEMU opened it');
   const account = writer && process.geteuid?.() === 0 ? await accountNamed(writer) : null;
   if (account === null) return null;

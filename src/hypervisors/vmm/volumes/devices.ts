@@ -1,9 +1,10 @@
 /** Reads from sysfs what the storage calls a block device. `sysfsDirectory` is the device's directory there. */
 
-import { readdir, readFile, realpath, stat } from 'node:fs/promises';
+import { readdir, readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { storage } from '../../storage/storage.ts';
 import { STORAGE_ISSUED_NAMES_MAX } from './schemas.ts';
 
 const SECTOR_BYTES = 512;
@@ -63,7 +64,7 @@ export async function writeCounterStampOf(sysfsDirectory: string): Promise<strin
 /** The file that a loop device shows in full. Null for other devices, and if it is out of sight. */
 export async function loopBackingFile(sysfsDirectory: string): Promise<string | null> {
   const file = await readSysfsAttribute(sysfsDirectory, 'loop/backing_file');
-  const stats = await stat(file).catch(nullIfAbsentOrDenied);
+  const stats = await storage.stat(file).catch(nullIfAbsentOrDenied);
   const sectors = Number(await readSysfsAttribute(sysfsDirectory, 'size'));
   return stats?.isFile() && Math.floor(stats.size / SECTOR_BYTES) === sectors ? file : null;
 }

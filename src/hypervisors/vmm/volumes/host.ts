@@ -1,7 +1,6 @@
 /** The real implementation of `VolumeInspector`. */
 
 import { statSync } from 'node:fs';
-import { realpath, stat } from 'node:fs/promises';
 import type {
   FoundVolume,
   RememberedFileIdentity,
@@ -10,11 +9,10 @@ import type {
 import { cephImageOf } from '../../../protocols/vmm/disks/ceph-names.ts';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { systemClock } from '../../../system/clock.ts';
-import { HOST_FILES } from '../../../system/host-files.ts';
-import { mountSourceOf } from '../../../system/mount-table.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import { type CephAccess, findCephImage } from './ceph.ts';
 import {
   deviceLabelOf,
@@ -22,7 +20,6 @@ import {
   uniqueDeviceNames,
   writeCounterStampOf,
 } from './devices.ts';
-import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 import { hasProbeToken, readProbeTokens, stableInodeOf, writeProbeToken } from './probes.ts';
 import { sampleVolume } from './samples.ts';
 
@@ -32,9 +29,6 @@ interface ResolvedVolume {
   /** A block device's directory in sysfs. Null for a file. */
   readonly sysfsDirectory: string | null;
 }
-
-/** Storage that hangs blocks a thread for each call, and the log's fsync needs one of Node's four. */
-const storageQueues = new KeyedSerialQueue();
 
 export function realVolumeHost(ceph: CephAccess = {}): VolumeInspector {
   const mountNamespaceInode = statSync('/proc/self/ns/mnt', { throwIfNoEntry: false })?.ino;
@@ -47,18 +41,12 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeInspector {
       completeFromPromise(() => findCephImage(image, ceph), done);
     },
     isUnchanged: (file, knownFile, done) =>
-      completeFromPromise(
-        () =>
-          storageQueues
-            .run(storageQueueKeyOf(file), () => isSameKnownFile(file, knownFile))
-            .catch(() => false),
-        done,
-      ),
+      completeFromPromise(() => isSameKnownFile(file, knownFile).catch(() => false), done),
     writeProbeToken: (file, purpose, done) =>
       runOnVolume(
         file,
         async ({ path, sysfsDirectory }) =>
-          sysfsDirectory ? null : writeProbeToken(path, purpose).catch(() => null),
+          sysfsDirectory ? null : writeProbeToken(path, purpose).catch(nullUnlessHung),
         done,
       ),
     sample: (file, depth, done) => runOnVolume(file, ({ path }) => sampleVolume(path, depth), done),
@@ -70,9 +58,7 @@ function runOnVolume<T>(
   work: (volume: ResolvedVolume) => Promise<T | null>,
   done: Completion<T | null>,
 ): void {
-  const pendingResult = storageQueues.run(storageQueueKeyOf(file), () =>
-    resolveVolume(file).then((volume) => volume && work(volume)),
-  );
+  const pendingResult = resolveVolume(file).then((volume) => volume && work(volume));
   // A volume whose storage fails is not missing, and must not slip past its checks as if it were.
   completeFromPromise(
     () => pendingResult.catch((error) => nullIfAbsentOrDenied(error, file)),
@@ -80,23 +66,18 @@ function runOnVolume<T>(
   );
 }
 
-/** The device, or the server or disk of the file's mount. It is found without touching that storage. */
-function storageQueueKeyOf(file: string): string {
-  return file.startsWith('/dev/') ? file : mountSourceOf(HOST_FILES, file).replace(/:\/.*/, '');
-}
-
 async function isSameKnownFile(
   file: string,
   { localId, probe }: RememberedFileIdentity,
 ): Promise<boolean> {
-  const { dev, ino } = await stat(file, { bigint: true });
+  const { dev, ino } = await storage.stat(file);
   return `${dev} ${ino}` === localId && (probe === null || hasProbeToken(file, probe));
 }
 
 async function resolveVolume(file: string): Promise<ResolvedVolume | null> {
   if (!file.startsWith('/')) return null;
-  const stats = await stat(file, { bigint: true });
-  const path = await realpath(file);
+  const stats = await storage.stat(file);
+  const path = await storage.realpath(file);
   if (stats.isFile()) return { path, localId: `${stats.dev} ${stats.ino}`, sysfsDirectory: null };
   if (!stats.isBlockDevice()) return null;
   const { rdev } = stats;

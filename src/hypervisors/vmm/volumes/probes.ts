@@ -5,10 +5,10 @@
 
 import { randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
-import { type FileHandle, rename, rm, stat, statfs } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import type { ProbeTokenPurpose, VolumeIdentity } from '../../../ports/volumes.ts';
-import { mountIdOf, withFile } from '../../image-files.ts';
+import { mountIdOf } from '../../image-files.ts';
+import { isHang, nullUnlessHung, type OpenFile, storage, withFile } from '../../storage/storage.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 
 /** Per purpose. Older tokens serve concurrent dry runs, and a log that lacks the newest. */
@@ -16,6 +16,7 @@ const TOKENS_PER_PURPOSE_MAX = 32;
 const PROBE_FILE_BYTES_MAX = 4096;
 const NO_INODE = '-';
 const READ_FLAGS = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
+const CREATE_FLAGS = constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL;
 /** The `statfs(2)` magic numbers of file systems that may number their inodes for each mount. */
 const UNSTABLE_INODE_FS_TYPES = {
   cifs: 0xff534d42,
@@ -30,7 +31,7 @@ const probeWriteQueues = new KeyedSerialQueue();
 
 export async function stableInodeOf(file: string): Promise<VolumeIdentity['inode']> {
   if (!(await hasStableInodes(file))) return null;
-  const { ino, birthtimeNs } = await stat(file, { bigint: true });
+  const { ino, birthtimeNs } = await storage.stat(file);
   return { number: String(ino), bornNs: birthtimeNs > 0n ? String(birthtimeNs) : null };
 }
 
@@ -47,7 +48,7 @@ export async function readProbeTokens(image: string): Promise<readonly string[] 
       ? tokens
       : [];
   }).catch((error: NodeJS.ErrnoException) => {
-    if (error.code === 'EIO') throw error;
+    if (error.code === 'EIO' || isHang(error)) throw error;
     return error.code === 'ENOENT' ? [] : null;
   });
 }
@@ -57,21 +58,12 @@ export function hasProbeToken(image: string, token: string): Promise<boolean> {
   return withFile(probePathOf(image), READ_FLAGS, async (probe) => {
     const [recordedInode, ...tokens] = await readProbeLines(probe);
     if (!tokens.includes(token)) return false;
-    return (
-      recordedInode === NO_INODE ||
-      recordedInode === String((await probe.stat({ bigint: true })).ino)
-    );
+    return recordedInode === NO_INODE || recordedInode === String((await storage.fstat(probe)).ino);
   });
 }
 
-async function readProbeLines(probe: FileHandle): Promise<readonly string[]> {
-  const { buffer, bytesRead } = await probe.read(
-    Buffer.alloc(PROBE_FILE_BYTES_MAX),
-    0,
-    PROBE_FILE_BYTES_MAX,
-    0,
-  );
-  return buffer.toString('latin1', 0, bytesRead).split('\n');
+async function readProbeLines(probe: OpenFile): Promise<readonly string[]> {
+  return (await storage.read(probe, 0, PROBE_FILE_BYTES_MAX)).toString('latin1').split('\n');
 }
 
 export function writeProbeToken(image: string, purpose: ProbeTokenPurpose): Promise<string | null> {
@@ -88,17 +80,17 @@ async function addProbeToken(image: string, purpose: ProbeTokenPurpose): Promise
   const tokens = [token, ...existingTokens.filter((each) => !evictedTokens.includes(each))];
   const temporaryPath = join(dirname(image), `.dwcp-${token}`);
   try {
-    await withFile(temporaryPath, 'wx', async (probe) => {
-      await probe.writeFile([await probeFileInodeText(probe, image), ...tokens].join('\n'));
+    await withFile(temporaryPath, CREATE_FLAGS, async (probe) => {
+      await storage.write(probe, [await probeFileInodeText(probe, image), ...tokens].join('\n'));
       // Another host's agent may be another user. Some file systems have no modes to change.
-      await probe.chmod(0o644).catch(() => {});
-      await probe.sync();
+      await storage.fchmod(probe, 0o644).catch(nullUnlessHung);
+      await storage.fsync(probe);
     });
-    await rename(temporaryPath, probePathOf(image));
+    await storage.rename(temporaryPath, probePathOf(image));
   } finally {
-    await rm(temporaryPath, { force: true });
+    await storage.remove(temporaryPath);
   }
-  await withFile(dirname(image), 'r', (directory) => directory.sync());
+  await storage.syncPath(dirname(image));
   return token;
 }
 
@@ -106,11 +98,11 @@ function probePathOf(image: string): string {
   return join(dirname(image), `.${basename(image)}.dwcp`);
 }
 
-async function probeFileInodeText(probe: FileHandle, image: string): Promise<string> {
-  const { ino } = await probe.stat({ bigint: true });
+async function probeFileInodeText(probe: OpenFile, image: string): Promise<string> {
+  const { ino } = await storage.fstat(probe);
   return (await hasStableInodes(image)) ? String(ino) : NO_INODE;
 }
 
 async function hasStableInodes(file: string): Promise<boolean> {
-  return !Object.values(UNSTABLE_INODE_FS_TYPES).includes((await statfs(file)).type);
+  return !Object.values(UNSTABLE_INODE_FS_TYPES).includes((await storage.statfs(file)).type);
 }

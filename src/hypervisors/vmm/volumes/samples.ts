@@ -1,17 +1,12 @@
 /** Samples a volume past the page cache, which knows nothing of what other hosts write. */
+
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
-import { readSizeAndLockState } from '../../../native.ts';
 import type { SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
-import { withFile } from '../../image-files.ts';
 import { sha256 } from '../../sha256.ts';
-
-declare const WebAssembly: {
-  readonly Memory: new (pages: { initial: number }) => { readonly buffer: ArrayBuffer };
-};
+import { storage, withFile } from '../../storage/storage.ts';
 
 const MIB = 2 ** 20;
-const WASM_PAGE_BYTES = 65_536;
 /** Hosts compare their samples, so every release must take the same ones. */
 const SAMPLE_BYTES = { quick: 32_768, thorough: MIB };
 const SPREAD_SAMPLE_COUNT = 64;
@@ -21,15 +16,15 @@ const CONCURRENT_READERS = 2;
 
 export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSamples> {
   return withFile(file, constants.O_RDONLY | constants.O_DIRECT, async (volume) => {
-    const { sizeBytes } = readSizeAndLockState(volume.fd);
+    const { sizeBytes } = await storage.sizeAndLock(volume);
     const zeros = Buffer.alloc(SAMPLE_BYTES[depth]);
     const unreadOffsets = sampleOffsetsOf(sizeBytes, zeros.length).entries();
     const digests: string[] = [];
     let isBlank = true;
     const readRemainingSamples = async (): Promise<void> => {
-      const buffer = alignedBuffer(zeros.length);
+      const buffer = Buffer.alloc(zeros.length);
       for (const [at, offset] of unreadOffsets) {
-        const { bytesRead } = await volume.read(buffer, 0, buffer.length, offset);
+        const bytesRead = (await storage.read(volume, offset, buffer.length)).copy(buffer);
         isBlank &&= buffer.fill(0, bytesRead).equals(zeros);
         digests[at] = (await sha256(buffer)).toString('base64', 0, 15);
       }
@@ -49,10 +44,4 @@ function sampleOffsetsOf(sizeBytes: number, sampleBytes: number): readonly numbe
     Math.floor(((at + 1) * last) / SPREAD_SAMPLE_COUNT),
   );
   return [...new Set([...head, ...spreadSampleIndexes])].map((index) => index * sampleBytes);
-}
-
-/** O_DIRECT needs memory that begins at a page, which in JavaScript only WebAssembly's does. */
-function alignedBuffer(sizeBytes: number): Buffer<ArrayBuffer> {
-  const { buffer } = new WebAssembly.Memory({ initial: Math.ceil(sizeBytes / WASM_PAGE_BYTES) });
-  return Buffer.from(buffer, 0, sizeBytes);
 }

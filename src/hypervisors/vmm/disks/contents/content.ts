@@ -2,11 +2,13 @@
  * Tells whether two hosts have files of equal content, reading as little as possible. A file is
  * sampled and hashed at most once while it stays unchanged, and never on the event loop.
  */
-import type { BigIntStats } from 'node:fs';
+
+import { constants } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
-import { fileIdentityOf, fingerprintOfImage, withFile } from '../../../image-files.ts';
+import { fingerprintOfImage, imageStatusOf } from '../../../image-files.ts';
+import { type FileStatus, nullUnlessHung, storage, withFile } from '../../../storage/storage.ts';
 import { hashFile } from './hash-file.ts';
 
 const hashSchema = z.string().max(128);
@@ -112,7 +114,7 @@ async function inspectFile(file: string): Promise<InspectedFile | null> {
   // No program can set a file's change time, so a copy never has the same stamp.
   const stamp = `${ino} ${size} ${mtimeNs} ${ctimeNs}`;
   const version = `${dev} ${stamp}`;
-  const isCacheable = Math.abs(Date.now() - Number(ctimeMs)) > CACHEABLE_FILE_AGE_MIN_MS;
+  const isCacheable = Math.abs(Date.now() - ctimeMs) > CACHEABLE_FILE_AGE_MIN_MS;
   const samples = samplesByFileVersion.get(version) ?? (await fingerprintOfImage(file));
   if (samples === null) return null;
   if (found.isBlockDevice())
@@ -129,9 +131,9 @@ async function inspectFile(file: string): Promise<InspectedFile | null> {
 }
 
 /** Opens the file, because only that makes NFS ask its server. */
-async function freshStatsOf(file: string): Promise<BigIntStats | null> {
-  if (fileIdentityOf(file) === null) return null;
-  return withFile(file, 'r', (handle) => handle.stat({ bigint: true })).catch(() => null);
+async function freshStatsOf(file: string): Promise<FileStatus | null> {
+  if ((await imageStatusOf(file)) === null) return null;
+  return withFile(file, constants.O_RDONLY, storage.fstat).catch(nullUnlessHung);
 }
 
 function digestOf(file: string, { version, stamp, isCacheable }: InspectedFile): Promise<string> {

@@ -2,11 +2,11 @@
  * The hash of a whole file: SHA-256 over the SHA-256 of each MiB, because Node hashes only whole
  * buffers on other threads. Definitions store it, and hosts of different releases compare it.
  */
+
 import { createHash } from 'node:crypto';
-import type { FileHandle } from 'node:fs/promises';
-import { skipHole } from '../../../../native.ts';
-import { withFile } from '../../../image-files.ts';
+import { constants } from 'node:fs';
 import { sha256 } from '../../../sha256.ts';
+import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
 
 const CHUNK_BYTES = 2 ** 20;
 /** The event loop hashes the digests of this many skipped chunks in about a millisecond. */
@@ -16,7 +16,7 @@ const SKIP_RETRY_BYTES = 16 * CHUNK_BYTES;
 
 /** Holes are not read, and hash like the zeros that they stand for. */
 export function hashFile(file: string): Promise<string> {
-  return withFile(file, 'r', async (handle) => {
+  return withFile(file, constants.O_RDONLY, async (handle) => {
     const [chunk, zeros] = [Buffer.alloc(CHUNK_BYTES), Buffer.alloc(CHUNK_BYTES)];
     const [fileHash, zeroChunkHash] = [createHash('sha256'), await sha256(zeros)];
     let nextSkipOffset = 0;
@@ -27,7 +27,9 @@ export function hashFile(file: string): Promise<string> {
       fileHash.update(isZeros ? zeroChunkHash : await sha256(bytes));
       if (bytes.length < CHUNK_BYTES) return fileHash.digest('hex');
       if (!isZeros || offset < nextSkipOffset) continue;
-      const holeChunks = Math.floor(((await skipHole(handle.fd, offset)) - offset) / CHUNK_BYTES);
+      const holeChunks = Math.floor(
+        ((await storage.skipHole(handle, offset)) - offset) / CHUNK_BYTES,
+      );
       const skippedChunks = Math.min(holeChunks, SKIPPED_CHUNKS_MAX);
       fileHash.update(Buffer.alloc(skippedChunks * zeroChunkHash.length, zeroChunkHash));
       offset += skippedChunks * CHUNK_BYTES;
@@ -37,9 +39,9 @@ export function hashFile(file: string): Promise<string> {
 }
 
 /** Fills `chunk`, unless the file ends first, and resolves with the filled part. */
-async function readChunk(handle: FileHandle, chunk: Buffer, offset: number): Promise<Buffer> {
+async function readChunk(handle: OpenFile, chunk: Buffer, offset: number): Promise<Buffer> {
   let filled = 0;
   for (let read = 1; read > 0 && filled < chunk.length; filled += read)
-    read = (await handle.read(chunk, filled, chunk.length - filled, offset + filled)).bytesRead;
+    read = (await storage.read(handle, offset + filled, chunk.length - filled)).copy(chunk, filled);
   return chunk.subarray(0, filled);
 }

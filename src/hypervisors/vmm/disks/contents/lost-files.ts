@@ -2,15 +2,15 @@
  * Finds the images that were removed, renamed or replaced while QEMU has them open. QEMU may then
  * hold the only copy, so no advice here involves stopping it.
  */
-import { lstatSync, readlinkSync, realpathSync, statSync } from 'node:fs';
+
 import { basename, dirname, join } from 'node:path';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { attempt } from '../../../../util/steps.ts';
-import { fileIdentityOf, openFdPathsOf } from '../../../image-files.ts';
+import { imageStatusOf, openFdPathsOf } from '../../../image-files.ts';
+import { nullUnlessHung, storage } from '../../../storage/storage.ts';
 import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../../definition.ts';
-import { workingDirectoryOf } from '../../find-process.ts';
+import { linkTargetOf, workingDirectoryOf } from '../../find-process.ts';
 import { resolveImagePath } from '../../inventory.ts';
 
 /** For each such path, the path in `/proc` of the file that QEMU has. Null if that is unknown. */
@@ -36,25 +36,27 @@ export function isFirmware({ name, device, medium }: DriveDefinition): boolean {
   return medium?.isReadOnly === true && /^pflash\d|\.flash\d/.test(`${name} ${device}`);
 }
 
-export function findLostFiles(
+export async function findLostFiles(
   drives: readonly DriveDefinition[],
   pid: number,
   workingDirectory: string,
-): FdPathByLostFile {
+): Promise<FdPathByLostFile> {
   const descriptors = openFdPathsOf(pid);
   if (descriptors === null) return new Map();
-  const open = new Map(descriptors.map((path) => [inodeKeyOf(path), path]));
-  open.delete(null);
+  const open = await descriptorsByInodeKey(descriptors);
   const files = drives
     .flatMap(({ medium }) => (medium === null ? [] : imageChainOf(medium, workingDirectory)))
     .filter((file) => file.startsWith('/'));
-  const lostFiles = [...new Set(files)].filter((file) => !open.has(inodeKeyOf(file)));
+  const keys = await Promise.all(files.map(inodeKeyOf));
+  const lostFiles = [...new Set(files.filter((_, at) => !open.has(keys[at] ?? null)))];
   if (lostFiles.length === 0) return new Map();
-  for (const file of files) open.delete(inodeKeyOf(file));
-  const readOnlyDescriptors = [...open.values()].filter(isImageOpenedReadOnly);
-  const found = new Map(
-    lostFiles.map((file) => [file, findDeletedDescriptor(file, [...open.values()])]),
-  );
+  for (const key of keys) open.delete(key);
+  const readOnlyDescriptors: string[] = [];
+  for (const path of open.values())
+    if (await isImageOpenedReadOnly(path)) readOnlyDescriptors.push(path);
+  const found = new Map<string, string | null>();
+  for (const file of lostFiles)
+    found.set(file, await findDeletedDescriptor(file, [...open.values()]));
   // The kernel does not tell a renamed file's former name, so it is known only if it alone is left.
   const unmatchedLostFiles = lostFiles.filter((file) => found.get(file) === null);
   const unmatchedPaths = readOnlyDescriptors.filter((path) => ![...found.values()].includes(path));
@@ -95,15 +97,15 @@ export function refuseLostFiles(
 }
 
 /** Adds a caution to advice that involves a restart, if that would lose a file. */
-export function withLostFileCaution(
+export async function withLostFileCaution(
   error: unknown,
   drives: readonly DriveDefinition[],
   pid: number,
-): unknown {
+): Promise<unknown> {
   if (!(error instanceof DwcpError) || !/start the VM|restart/i.test(error.hint ?? ''))
     return error;
   const disks = drives.filter((drive) => !isFirmware(drive));
-  const [file, open] = [...findLostFiles(disks, pid, workingDirectoryOf(pid))][0] ?? [];
+  const [file, open] = [...(await findLostFiles(disks, pid, workingDirectoryOf(pid)))][0] ?? [];
   if (file === undefined) return error;
   const where = open ? `, which can be read as ${open}` : '';
   const hint = `Do not stop the VM yet: ${file} was removed or replaced, and QEMU may have the only copy${where}. Restore that file first. ${error.hint}`;
@@ -125,30 +127,38 @@ export function parseLostFiles(launch: Readonly<Record<string, unknown>>): reado
   return Array.isArray(files) ? files.map(String) : [];
 }
 
-function findDeletedDescriptor(file: string, descriptors: readonly string[]): string | null {
-  const realPathOutcome = attempt(() => join(realpathSync(dirname(file)), basename(file)));
-  const link = `${realPathOutcome.ok ? realPathOutcome.value : file} (deleted)`;
-  const found = descriptors.filter((path) => symlinkTargetOrEmpty(path) === link);
+async function findDeletedDescriptor(
+  file: string,
+  descriptors: readonly string[],
+): Promise<string | null> {
+  const directory = await storage.realpath(dirname(file)).catch(nullUnlessHung);
+  const link = `${directory === null ? file : join(directory, basename(file))} (deleted)`;
+  const found = descriptors.filter((path) => linkTargetOf(path) === link);
   return found.length === 1 ? (found[0] as string) : null;
 }
 
 /** The mode of a link in `/proc/PID/fd` tells how the file was opened. */
-function isImageOpenedReadOnly(path: string): boolean {
-  const link = attempt(() => lstatSync(path));
+async function isImageOpenedReadOnly(path: string): Promise<boolean> {
+  const link = await storage.lstat(path).catch(nullUnlessHung);
   const isImage =
-    fileIdentityOf(path) !== null && !/^\/(?:proc|sys|memfd:)/.test(symlinkTargetOrEmpty(path));
-  return isImage && link.ok && (link.value.mode & 0o200) === 0;
+    (await imageStatusOf(path)) !== null && !/^\/(?:proc|sys|memfd:)/.test(linkTargetOf(path));
+  return isImage && link !== null && (link.mode & 0o200) === 0;
 }
 
-function symlinkTargetOrEmpty(path: string): string {
-  const link = attempt(() => readlinkSync(path));
-  return link.ok ? link.value : '';
+/** Leaves out sockets, pipes and the like. */
+export async function descriptorsByInodeKey(
+  descriptors: readonly string[],
+): Promise<Map<string | null, string>> {
+  const files = descriptors.filter((path) => linkTargetOf(path).startsWith('/'));
+  const entries = await Promise.all(
+    files.map(async (path) => [await inodeKeyOf(path), path] as const),
+  );
+  return new Map(entries.filter(([key]) => key !== null));
 }
 
 /** The same for every path to a file, and for every device node of a device. */
-export function inodeKeyOf(path: string): string | null {
-  const stat = attempt(() => statSync(path, { bigint: true }));
-  if (!stat.ok) return null;
-  const { rdev, dev, ino } = stat.value;
-  return stat.value.isBlockDevice() ? `device ${rdev}` : `${dev} ${ino}`;
+export async function inodeKeyOf(path: string): Promise<string | null> {
+  const status = await storage.stat(path).catch(nullUnlessHung);
+  if (status === null) return null;
+  return status.isBlockDevice() ? `device ${status.rdev}` : `${status.dev} ${status.ino}`;
 }

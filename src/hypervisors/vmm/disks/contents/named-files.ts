@@ -2,8 +2,7 @@
  * The source's list of the files that the destination opens under the same name, and that the VM
  * only reads: backing files, read-only media, firmware and kernels.
  */
-import { lstatSync, statSync } from 'node:fs';
-import { stat } from 'node:fs/promises';
+
 import { uptime } from 'node:os';
 import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
@@ -11,8 +10,9 @@ import type { DiskParameters } from '../../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { fileIdentityOf, isDevice, isOnNetworkStorage, mountIdOf } from '../../../image-files.ts';
+import { imageStatusOf, isNetworkFileSystem, mountIdOf } from '../../../image-files.ts';
 import { readStartTicks } from '../../../process-control.ts';
+import { storage } from '../../../storage/storage.ts';
 import { OptionSettings, readCommandLine } from '../../command-line.ts';
 import { type DriveDefinition, deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
@@ -94,12 +94,13 @@ export async function describeNamedFiles(
   const namedFiles: NamedFile[] = [];
   for (const { file, use, user } of [
     ...readOnlyDiskFiles(inputs),
-    ...unchangedBootFiles(inputs, warnings),
+    ...(await unchangedBootFiles(inputs, warnings)),
   ]) {
     const openDescriptorPath = lost.get(file) ?? null;
     const isDeclaredShared = declaredSharedFiles.includes(file) && openDescriptorPath === null;
     // Another host may be writing to a shared device, unless it is a backing file.
-    const mayBeWrittenByOtherHost = isDeclaredShared && use !== 'backing' && isDevice(file);
+    const mayBeWrittenByOtherHost =
+      isDeclaredShared && use !== 'backing' && (await imageStatusOf(file))?.isBlockDevice();
     if (!file.startsWith('/') || lost.get(file) === null || mayBeWrittenByOtherHost) continue;
     const isShared =
       openDescriptorPath === null &&
@@ -127,9 +128,8 @@ let hashQueueTail: Promise<unknown> = Promise.resolve();
  */
 export async function hashBootFiles(inputs: BootFileInputs): Promise<void> {
   for (const { file } of bootFilesOfArgs(inputs)) {
-    // `readFileFingerprint` looks at the file on the event loop, so first see that its storage answers.
     const read = async (): Promise<unknown> =>
-      (await stat(file)).isFile() && readFileFingerprint(file, true);
+      (await storage.stat(file)).isFile() && readFileFingerprint(file, true);
     hashQueueTail = hashQueueTail.then(read).catch(() => {});
   }
   await hashQueueTail;
@@ -184,34 +184,37 @@ function bootFilesOfArgs({ args, workingDirectory }: BootFileInputs): readonly F
 }
 
 /** The boot files that are still as QEMU read them. */
-function unchangedBootFiles(
+async function unchangedBootFiles(
   inputs: NamedFileListingInputs,
   warnings: WarningCollector,
-): readonly FileUse[] {
+): Promise<readonly FileUse[]> {
   const { pid } = inputs;
   const processStartMs =
     Date.now() - uptime() * 1000 + (readStartTicks(pid) ?? 0) * PROC_STAT_TICK_MS;
-  return bootFilesOfArgs(inputs).filter(({ file, use, user }) => {
+  const unchanged: FileUse[] = [];
+  for (const { file, use, user } of bootFilesOfArgs(inputs)) {
+    const status = await imageStatusOf(file);
     const changedAtMs =
-      fileIdentityOf(file) === null
+      status === null
         ? Number.POSITIVE_INFINITY
-        : Math.max(statSync(file).ctimeMs, lstatSync(file).ctimeMs);
-    if (changedAtMs <= processStartMs + BOOT_FILES_LOADED_AFTER_MS) return true;
-    if (use === 'boot')
+        : Math.max(status.ctimeMs, (await storage.lstat(file)).ctimeMs);
+    if (changedAtMs <= processStartMs + BOOT_FILES_LOADED_AFTER_MS)
+      unchanged.push({ file, use, user });
+    else if (use === 'boot')
       warnings.warn(
         `${file} (${user}) has changed since the VM started; after a reboot the guest gets the destination's file`,
       );
-    return false;
-  });
+  }
+  return unchanged;
 }
 
 /** A file on network storage, or on the same mount as a shared disk, should need no hash. */
 async function seemsShared(file: string, declaredSharedFiles: readonly string[]): Promise<boolean> {
-  if (fileIdentityOf(file) === null || isDevice(file)) return false;
-  if (isOnNetworkStorage(file)) return true;
+  if (!(await imageStatusOf(file))?.isFile()) return false;
+  if (isNetworkFileSystem(await storage.statfs(file))) return true;
   const mountId = await mountIdOf(file);
-  const files = declaredSharedFiles.filter(
-    (each) => fileIdentityOf(each) !== null && !isDevice(each),
+  const mountIds = declaredSharedFiles.map(async (each) =>
+    (await imageStatusOf(each))?.isFile() ? mountIdOf(each) : null,
   );
-  return mountId !== null && (await Promise.all(files.map(mountIdOf))).includes(mountId);
+  return mountId !== null && (await Promise.all(mountIds)).includes(mountId);
 }

@@ -1,22 +1,9 @@
 /**
  * The real implementation of `ImageFiles`: inspects, creates and removes disk images on this host.
  */
-import {
-  appendFileSync,
-  close,
-  existsSync,
-  ftruncate,
-  lstatSync,
-  openSync,
-  realpathSync,
-  rmSync,
-  statfsSync,
-  statSync,
-  truncateSync,
-} from 'node:fs';
+
+import { constants } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { promisify } from 'node:util';
-import { syncPaths } from '../../../../native.ts';
 import type {
   FoundImage,
   FreeSpace,
@@ -31,32 +18,35 @@ import {
   fingerprintOfImage,
   inspectImage,
   isDevice,
-  isOnNetworkStorage,
+  isNetworkFileSystem,
 } from '../../../image-files.ts';
+import { blockingStorage, storage } from '../../../storage/storage.ts';
 
 export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   inspect,
   identityOf: fileIdentityOf,
   identityOrRealPathOf,
   isDevice: (file) => isDevice(filePathOfImageName(file)),
-  writtenMs: (file) => statSync(file).mtimeMs,
+  writtenMs: (file) => blockingStorage.stat(file).mtimeMs,
   inodeOf,
-  isOnNetworkStorage,
+  isOnNetworkStorage: (file) => isNetworkFileSystem(blockingStorage.statfs(file)),
   whyCannotCreate: unusableImagePathReason,
   freeSpaceFor,
   sample: (files, done) => completeFromPromise(() => readImageFingerprints(files), done),
-  create: (file) => appendFileSync(file, '', { mode: 0o600 }),
-  syncParentDirectory: (file, done) => completeFromPromise(() => syncPaths([dirname(file)]), done),
-  resize: (file, sizeBytes) => truncateSync(file, sizeBytes),
+  create: (file) =>
+    blockingStorage.close(
+      blockingStorage.open(file, constants.O_WRONLY | constants.O_CREAT, 0o600),
+    ),
+  syncParentDirectory: (file, done) =>
+    completeFromPromise(() => storage.syncPath(dirname(file)), done),
+  resize: (file, sizeBytes) => blockingStorage.truncate(file, sizeBytes),
   empty,
   isFreeingSpaceFor,
-  remove: (file) => rmSync(file, { force: true }),
+  remove: (file) => blockingStorage.remove(file),
 };
 
 /** The files that are being emptied, by identity. Reading one could block until it is empty. */
 const emptyingImages = new Map<string | null, { found: FoundImage; fileSystem: number }>();
-/** One file is emptied at a time, because the log needs the thread pool too. */
-let lastEmptying: Promise<void> = Promise.resolve();
 
 function inspect(file: string): FoundImage | null {
   const emptying = emptyingImages.size > 0 ? emptyingImages.get(fileIdentityOf(file)) : null;
@@ -73,15 +63,11 @@ function empty(file: string, done: Completion<void>): void {
   const [identity, found] = [fileIdentityOf(file), inspect(file)];
   const { fileSystem } = freeSpaceFor(file);
   // Opened at once, because the path may name another file later.
-  const fd = openSync(file, 'r+');
+  const image = blockingStorage.open(file, constants.O_RDWR);
   if (identity !== null && found !== null)
     emptyingImages.set(identity, { found: { ...found, isBusy: true }, fileSystem });
-  const emptying = lastEmptying
-    .then(() => promisify(ftruncate)(fd, 0))
-    .finally(() => promisify(close)(fd));
-  lastEmptying = emptying.catch(() => {});
   completeFromPromise(
-    () => emptying,
+    () => storage.ftruncate(image, 0).finally(() => storage.close(image)),
     (outcome) => {
       emptyingImages.delete(identity);
       done(outcome);
@@ -93,31 +79,33 @@ function identityOrRealPathOf(file: string): string {
   const directory = dirname(file);
   return (
     fileIdentityOf(file) ??
-    join(existsSync(directory) ? realpathSync(directory) : directory, basename(file))
+    join(
+      blockingStorage.exists(directory) ? blockingStorage.realpath(directory) : directory,
+      basename(file),
+    )
   );
 }
 
 function inodeOf(file: string): string | null {
   if (!file.startsWith('/')) return null;
-  const stat = statSync(file, { bigint: true, throwIfNoEntry: false });
+  const stat = blockingStorage.statIfPresent(file);
   return stat?.isFile() ? String(stat.ino) : null;
 }
 
 function unusableImagePathReason(file: string, isOperatorChosenPath: boolean): string | null {
-  if (isOperatorChosenPath && !statSync(dirname(file), { throwIfNoEntry: false })?.isDirectory()) {
+  if (isOperatorChosenPath && !blockingStorage.statIfPresent(dirname(file))?.isDirectory()) {
     return 'there is no such directory';
   }
-  if (lstatSync(file, { throwIfNoEntry: false })) return 'it is neither a file nor a block device';
+  if (blockingStorage.lstatIfPresent(file)) return 'it is neither a file nor a block device';
   // Never create a file under /dev: a mistyped volume name would end up in RAM and vanish at the
   // next reboot.
   return /^\/dev\/(?!shm\/)/.test(identityOrRealPathOf(file)) ? 'there is no such device' : null;
 }
 
 function freeSpaceFor(file: string): FreeSpace {
-  let directory = dirname(file);
-  while (!existsSync(directory)) directory = dirname(directory);
-  const { bavail, blocks, bsize } = statfsSync(directory);
-  const fileSystem = statSync(directory).dev;
+  const directory = blockingStorage.nearestExisting(dirname(file));
+  const { bavail, blocks, bsize } = blockingStorage.statfs(directory);
+  const fileSystem = Number(blockingStorage.stat(directory).dev);
   return { fileSystem, directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
 }
 

@@ -11,6 +11,7 @@ import { succeeded } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import { openFdPathsOf } from '../../../image-files.ts';
 import { awaitOwnEventLoopTurn } from '../../../own-turn.ts';
+import { requireOpenFilesAnswer } from '../../open-storage.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from './files.ts';
 import { type OpenImage, openImageToRead, openTarget } from './open-image.ts';
@@ -66,6 +67,8 @@ export function realProcessDisks(pid: number, runDirectory: string): ProcessDisk
     socketPath,
     hasNbdSocket: () => existsSync(socketPath),
     openFiles: () => openFdPathsOf(pid) ?? [],
+    requireImagesAnswer: (done) =>
+      completeFromPromise(() => requireOpenFilesAnswer(pid, 'images'), done),
   };
 }
 

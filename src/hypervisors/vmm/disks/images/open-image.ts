@@ -1,11 +1,12 @@
 /** Opens a raw or qcow2 image for use by the native threads. */
-import { closeSync, openSync, truncateSync } from 'node:fs';
+
+import { constants } from 'node:fs';
 import { DiskImage } from '../../../../native.ts';
 import type { DigestKey } from '../../../../ports/memory.ts';
 import type { TargetImage } from '../../../../ports/vmm/disk-images.ts';
 import type { CopiedDisk, ImageLayer } from '../../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { isDevice } from '../../../image-files.ts';
+import { storage, withFile } from '../../../storage/storage.ts';
 import { type ImageHost, Qcow2Server } from './qcow2-server.ts';
 
 /** The host that opens an image, and the key for the migration's page digests. */
@@ -49,7 +50,7 @@ export async function openTarget(
       throw error;
     // QEMU could not use the backing image: a writer has locked it, or its own backing file is
     // missing. Create a standalone image instead, into which the whole disk is copied.
-    if (!isDevice(file)) truncateSync(file, 0);
+    if ((await storage.stat(file)).isFile()) await storage.truncate(file, 0);
     return openTarget(host, { ...target, base: null });
   }
 }
@@ -75,14 +76,16 @@ async function openImage(
   }
 }
 
-function openRaw(file: string, sizeBytes: number, isWritable: boolean, key: DigestKey): OpenImage {
-  const fd = openSync(file, isWritable ? 'r+' : 'r');
-  try {
+function openRaw(
+  file: string,
+  sizeBytes: number,
+  isWritable: boolean,
+  key: DigestKey,
+): Promise<OpenImage> {
+  return withFile(file, isWritable ? constants.O_RDWR : constants.O_RDONLY, async ({ fd }) => {
     const image = new DiskImage(sizeBytes, key, fd);
     return { image, backingFiles: [], close: () => image.close({ flushes: isWritable }) };
-  } finally {
-    closeSync(fd);
-  }
+  });
 }
 
 async function closeImageAndServer(

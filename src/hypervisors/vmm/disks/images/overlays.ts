@@ -1,7 +1,9 @@
 /** Finds the qcow2 overlays of a disk by their headers. Neither QEMU nor the disk knows where they are. */
-import { open, readdir, realpath, stat } from 'node:fs/promises';
+
+import { constants } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
 import { nullIfAbsentOrDenied } from '../../../failed-reads.ts';
+import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
 /** The backing file's name is in the first cluster. */
@@ -19,7 +21,7 @@ export async function diskDirectoriesOf(
 ): Promise<readonly string[]> {
   const directories = new Set<string>();
   for (const path of declaredDisks.filter(isAbsolute)) {
-    const stats = await stat(path).catch(nullIfAbsentOrDenied);
+    const stats = await storage.stat(path).catch(nullIfAbsentOrDenied);
     if (stats?.isDirectory()) directories.add(resolve(path));
     else if (stats === null || stats.isFile()) directories.add(dirname(resolve(path)));
   }
@@ -31,7 +33,7 @@ export async function findNewerOverlay(
   disk: string,
   declaredDisks: readonly string[] = [],
 ): Promise<string | null> {
-  const target = await realpath(disk).catch(nullIfAbsentOrDenied);
+  const target = await storage.realpath(disk).catch(nullIfAbsentOrDenied);
   if (target === null) return null;
   return findNewerOverlayAmong(
     await diskDirectoriesOf([resolve(disk), target, ...declaredDisks]),
@@ -44,9 +46,9 @@ export async function findNewerOverlayAmong(
   directories: readonly string[],
   disk: string,
 ): Promise<string | null> {
-  const base = await stat(disk).catch(nullIfAbsentOrDenied);
+  const base = await storage.stat(disk).catch(nullIfAbsentOrDenied);
   if (!base?.isFile()) return null;
-  const names = new Set([resolve(disk), await realpath(disk)]);
+  const names = new Set([resolve(disk), await storage.realpath(disk)]);
   const images: [string, string][] = [];
   for (const directory of directories)
     images.push(...((await listOverlays(directory).catch(nullIfAbsentOrDenied)) ?? []));
@@ -60,19 +62,16 @@ export async function findNewerOverlayAmong(
 }
 
 /** An image without data has only zeros in its L1 table, the top level of its cluster map. */
-async function hasDataAndChangedSince(file: string, sinceMs: number): Promise<boolean> {
-  const image = await open(file);
-  try {
-    if ((await image.stat()).mtimeMs < sinceMs) return false;
-    const { buffer: header } = await image.read(Buffer.alloc(48), 0, 48, 0);
+function hasDataAndChangedSince(file: string, sinceMs: number): Promise<boolean> {
+  return withFile(file, constants.O_RDONLY, async (image) => {
+    if ((await storage.fstat(image)).mtimeMs < sinceMs) return false;
+    const header = await readPadded(image, 0, 48);
     const length = header.readUInt32BE(36) * 8;
     if (length > L1_TABLE_BYTES_MAX) return true;
     const offset = Number(header.readBigUInt64BE(40));
-    const { buffer: table } = await image.read(Buffer.alloc(length), 0, length, offset);
+    const table = await readPadded(image, offset, length);
     return !table.equals(Buffer.alloc(length));
-  } finally {
-    await image.close();
-  }
+  });
 }
 
 /** Another NFS client may just have deleted the file. One that stays unreadable may be an overlay. */
@@ -82,10 +81,9 @@ function rereadBackingFile(file: string): ReturnType<typeof backingFileOf> {
 
 export async function listOverlays(directory: string): Promise<BackingFileByOverlay> {
   const images = new Map<string, string>();
-  for (const entry of await readdir(directory, { withFileTypes: true })) {
-    const file = join(directory, entry.name);
-    const backing =
-      entry.isFile() && (await backingFileOf(file).catch(() => rereadBackingFile(file)));
+  for (const name of await storage.readdir(directory)) {
+    const file = join(directory, name);
+    const backing = await backingFileOf(file).catch(() => rereadBackingFile(file));
     if (backing) images.set(file, backing);
   }
   return images;
@@ -93,17 +91,20 @@ export async function listOverlays(directory: string): Promise<BackingFileByOver
 
 /** Null unless `file` is a qcow2 image with a backing file. */
 async function backingFileOf(file: string): Promise<string | null> {
-  const image = await open(file);
-  try {
-    const { buffer: header } = await image.read(Buffer.alloc(20), 0, 20, 0);
+  if (!(await storage.lstat(file)).isFile()) return null;
+  return withFile(file, constants.O_RDONLY, async (image) => {
+    const header = await readPadded(image, 0, 20);
     const length = Math.min(header.readUInt32BE(16), BACKING_NAME_BYTES_MAX);
     if (header.readUInt32BE(0) !== QCOW2_MAGIC || length === 0) return null;
     const offset = Number(header.readBigUInt64BE(8));
     // The first bytes of a raw disk are its guest's, and must not keep its neighbours from starting.
     if (offset > HEADER_BYTES_MAX) return null;
-    const { buffer: name } = await image.read(Buffer.alloc(length), 0, length, offset);
+    const name = await readPadded(image, offset, length);
     return resolve(dirname(file), name.toString());
-  } finally {
-    await image.close();
-  }
+  });
+}
+
+/** What lies beyond the end of the file reads as zeros. */
+async function readPadded(image: OpenFile, offset: number, sizeBytes: number): Promise<Buffer> {
+  return Buffer.concat([await storage.read(image, offset, sizeBytes)], sizeBytes);
 }

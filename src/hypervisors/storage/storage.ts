@@ -1,0 +1,109 @@
+/**
+ * The only way to a VM's files: its disks, discs, logs, sockets and TPM state, and the links to
+ * them in `/proc/PID/fd`. If their storage hangs, a call fails with an error that names the path,
+ * and for which `isHang` holds.
+ */
+import { isHang, readOrNull } from '../failed-reads.ts';
+import { type OpenFile, type StorageAnswer, StorageCalls, type StorageLimits } from './calls.ts';
+import * as operations from './operations.ts';
+
+export { isHang } from '../failed-reads.ts';
+export type { OpenFile } from './calls.ts';
+export type { FileStatus } from './file-status.ts';
+
+type Operations = typeof operations;
+type ResultOf<F> = F extends (...args: never[]) => operations.Operation<infer T> ? T : never;
+
+export type Storage = {
+  [Name in keyof Operations]: (
+    ...args: Parameters<Operations[Name]>
+  ) => Promise<ResultOf<Operations[Name]>>;
+};
+
+export type BlockingStorage = {
+  [Name in keyof Operations]: (...args: Parameters<Operations[Name]>) => ResultOf<Operations[Name]>;
+};
+
+/** Both forms of the operations. What one finds to hang, the other refuses too. */
+export function openStorage(limits: StorageLimits): {
+  readonly storage: Storage;
+  readonly blockingStorage: BlockingStorage;
+} {
+  const calls = new StorageCalls(limits);
+  return {
+    storage: withRunner((operation) => run(calls, operation)) as Storage,
+    blockingStorage: withRunner((operation) => runBlocking(calls, operation)) as BlockingStorage,
+  };
+}
+
+const shared = openStorage({ answerMs: 10_000, bulkMs: 600_000, blockingMs: 2_000 });
+
+export const storage: Storage = shared.storage;
+
+/**
+ * For code that cannot await, such as a core's queries. The event loop waits for the call's thread,
+ * but for at most two seconds, and not again until that storage has answered.
+ */
+export const blockingStorage: BlockingStorage = shared.blockingStorage;
+
+export async function withFile<T>(
+  path: string,
+  flags: number,
+  work: (file: OpenFile) => Promise<T>,
+): Promise<T> {
+  const file = await storage.open(path, flags);
+  return work(file).finally(() => storage.close(file));
+}
+
+/** Unlike `exists`, it throws if the storage reports an error. */
+export function pathExists(path: string): boolean {
+  return readOrNull(() => blockingStorage.stat(path)) !== null;
+}
+
+/** For a `catch` to which no failure matters, except that the answer is unknown. */
+export function nullUnlessHung(error: unknown): null {
+  if (isHang(error)) throw error;
+  return null;
+}
+
+/** Rejects if the storage of one of these paths hangs. They need not exist. */
+export async function requireStorageAnswers(paths: readonly string[]): Promise<void> {
+  const ask = (path: string): Promise<unknown> =>
+    storage.nearestExisting(path).then(storage.statfs).catch(nullUnlessHung);
+  await Promise.all([...new Set(paths)].map(ask));
+}
+
+type AnyOperation = operations.Operation<unknown>;
+
+function withRunner(runner: (operation: AnyOperation) => unknown): unknown {
+  const all = Object.entries<(...args: never[]) => AnyOperation>(operations);
+  return Object.fromEntries(
+    all.map(([name, begin]) => [name, (...args: never[]) => runner(begin(...args))]),
+  );
+}
+
+async function run(calls: StorageCalls, operation: AnyOperation): Promise<unknown> {
+  let step = operation.next();
+  while (!step.done) {
+    step = await calls.run(step.value).then(
+      (answer) => operation.next(answer),
+      (error) => operation.throw(error),
+    );
+  }
+  return step.value;
+}
+
+function runBlocking(calls: StorageCalls, operation: AnyOperation): unknown {
+  let step = operation.next();
+  while (!step.done) {
+    let answer: StorageAnswer;
+    try {
+      answer = calls.runBlocking(step.value);
+    } catch (error) {
+      step = operation.throw(error);
+      continue;
+    }
+    step = operation.next(answer);
+  }
+  return step.value;
+}

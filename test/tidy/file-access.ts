@@ -1,0 +1,87 @@
+/**
+ * A VM's storage may hang, and with it the event loop or libuv's pool. So the code that manages VMs
+ * reaches it only through `src/hypervisors/storage/storage.ts`. The exceptions are listed here.
+ */
+import type { SourceFile } from './source-file.ts';
+
+const MANAGES_VMS = /^src\/(?:hypervisors|actors|system)\//;
+
+/** The modules that may use `node:fs`, by what they use it for. None may follow a VM's path with it. */
+const DIRECT_ACCESS = {
+  '/proc, /sys and /dev, without following a link to a disk': `
+    control-group host-memory image-files process-control process-progress storage/calls
+    system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
+    qemu/network/configure qemu/network/devices qemu/network/open-interfaces vmm/find-process
+    vmm/direct/touched-pages vmm/handover/process-storage vmm/memory vmm/volumes/devices
+    vmm/volumes/host`,
+  'the data directory': `
+    actors/standalone host-records memory-guest memory/guest-files short-path used-mounts
+    system/link-samples libvirt/real/snapshots qemu/network/pending-commands qemu/passed-sockets
+    qemu/real/files qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
+    qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,
+  "the host's configuration, and libvirt's own directories": `
+    system/host-files systemd-scope libvirt/disks/real-host libvirt/real/daemon
+    libvirt/real/domain-files libvirt/real/hook libvirt/real/installation libvirt/real/needs
+    libvirt/real/running-domains libvirt/real/stream-socket libvirt/real/switch-ports`,
+  "the files with a VM's RAM": `
+    memory/memory libvirt/real/backing-directory libvirt/real/ram qemu/direct/early-ram
+    qemu/direct/huge-pages qemu/direct/own-ram vmm/digests/ram-digests vmm/direct/other-writers
+    vmm/direct/ram-files`,
+};
+
+/** These hold up the event loop for a moment when storage hangs. New code awaits `storage` instead. */
+const BLOCKING_ACCESS = `
+  image-files storage/storage libvirt/real/local-libvirt libvirt/real/snapshots qemu/config-files
+  qemu/disks/confined-images qemu/host-files/created-files qemu/host-files/directories
+  qemu/host-files/dry-run-arguments qemu/host-files/named-paths qemu/host-files/pid-file
+  qemu/monitors qemu/network/open-interfaces qemu/runtime/chardevs qemu/startup/allowed-files
+  qemu/tpm/arrival qemu/tpm/boot qemu/tpm/find-swtpm qemu/tpm/record
+  qemu/tpm/state vmm/allowed-paths vmm/direct/ram-files vmm/disks/images/files vmm/memory
+  vmm/ram-arguments vmm/socket-listener`;
+
+/** `spawn` waits until its child has entered the directory. These name none of a VM's. */
+const WORKING_DIRECTORY_ACCESS = 'system/commit libvirt/real/keeper qemu/tpm/start-swtpm';
+
+const RULES = [
+  {
+    isUsedBy: usesNodeFs,
+    allowed: Object.values(DIRECT_ACCESS).join(' '),
+    advice: "use storage.ts for a VM's files, and list any other use of node:fs",
+  },
+  {
+    isUsedBy: ({ code }: SourceFile) => /\b(?:blockingStorage|pathExists)\b/.test(code),
+    allowed: BLOCKING_ACCESS,
+    advice: 'await storage, unless the caller cannot and is listed',
+  },
+  {
+    isUsedBy: ({ code }: SourceFile) => /[{,]\s*cwd\s*[:,}]/.test(code),
+    allowed: WORKING_DIRECTORY_ACCESS,
+    advice: 'let the child change its directory, unless that is local and listed',
+  },
+].map((rule) => ({ ...rule, allowed: rule.allowed.trim().split(/\s+/) }));
+
+export function fileAccessProblems(file: SourceFile): string[] {
+  if (!MANAGES_VMS.test(file.path)) return [];
+  return RULES.filter(
+    ({ isUsedBy, allowed }) => isUsedBy(file) && !allowed.includes(moduleOf(file)),
+  ).map(({ advice }) => `${file.path}: ${advice} in test/tidy/file-access.ts`);
+}
+
+/** The listed modules that no longer need to be. */
+export function unusedFileAccessRights(files: readonly SourceFile[]): string[] {
+  return RULES.flatMap(({ isUsedBy, allowed }) => {
+    const users = files.filter(isUsedBy).map(moduleOf);
+    return allowed.filter((module) => !users.includes(module));
+  });
+}
+
+function usesNodeFs({ imports, text }: SourceFile): boolean {
+  const uses = imports.filter(
+    ({ specifier, typeOnly }) => /^(?:node:)?fs\b/.test(specifier) && !typeOnly,
+  );
+  return uses.length > (text.includes("import { constants } from 'node:fs';") ? 1 : 0);
+}
+
+function moduleOf({ path }: SourceFile): string {
+  return path.replace(/^src\/(?:hypervisors\/)?|\.ts$/g, '');
+}
