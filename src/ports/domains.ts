@@ -10,9 +10,10 @@ import type { OnProgress } from './vmm/progress.ts';
 export interface Domains {
   /**
    * The names of all domains in this host's libvirt, running or not. `unmanaged` leaves out those
-   * that the cluster knows by both name and UUID.
+   * that the cluster knows by both name and UUID. `unmanagedRunning` also leaves out those that are
+   * off, and needs no libvirt.
    */
-  local(which?: 'all' | 'unmanaged'): Promise<readonly string[]>;
+  local(which?: 'all' | 'unmanaged' | 'unmanagedRunning'): Promise<readonly string[]>;
   /** The managed domains in this host's copy of the log, by name. */
   list(): Promise<readonly DefinedDomain[]>;
   /** The same without their disks, which take seconds to read in thousands of new definitions. */

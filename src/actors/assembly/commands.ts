@@ -98,7 +98,10 @@ export class NodeCommands {
     }, done);
   }
 
-  listLocalDomainNames(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+  listLocalDomainNames(
+    which: 'all' | 'unmanaged' | 'unmanagedRunning',
+    done: Completion<readonly string[]>,
+  ): void {
     this.#dependencies.vms.domains.names(which, done);
   }
 

@@ -30,14 +30,21 @@ import {
 } from './migration-wire.ts';
 import { guestFromWire } from './status-wire.ts';
 
+/** These change nothing, so they are served under PBFT too. */
+const READ_METHODS = ['listGuests', 'listUnmanagedDomains'] as const;
 /** What one agent may ask of another. An RPC that is not listed is never forwarded. */
 const FORWARDED_METHODS = [
-  ...(['listGuests', 'checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),
+  ...READ_METHODS,
+  ...(['checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),
   /** Asks for the latest event of a migration that `migrate` or `cutover` began to follow. */
   'follow',
 ] as const;
 type ForwardedMethod = (typeof FORWARDED_METHODS)[number];
-type ForwardedUnaryMethod = 'listGuests' | 'checkMove' | 'cancel' | 'limitMigration';
+type ForwardedUnaryMethod =
+  | (typeof READ_METHODS)[number]
+  | 'checkMove'
+  | 'cancel'
+  | 'limitMigration';
 
 /** Requests and answers are messages of `admin.proto` in base64, and must fit into one frame. */
 const MESSAGE_CHARS_MAX = 900_000;
@@ -115,6 +122,12 @@ export class MigrationForwarder {
     return (await this.#forwardCall(host, 'listGuests', {}, this.#node.id)).guests.map(
       guestFromWire,
     );
+  }
+
+  /** The domains that run on `host` outside dwcp. */
+  async unmanagedDomainsOf(host: string, operator: string): Promise<readonly string[]> {
+    if (host === this.#node.id) return this.#node.domains.local('unmanagedRunning');
+    return (await this.#forwardCall(host, 'listUnmanagedDomains', { host }, operator)).names;
   }
 
   /** Whether agents take each other's requests. Under PBFT, none trusts another. */
@@ -209,7 +222,7 @@ export class MigrationForwarder {
   async #serveForwardedRequest(payload: unknown): Promise<string> {
     const request = validate(requestSchema, payload, 'a forwarded request', 'Update all agents.');
     const { method, operator } = request;
-    if (method !== 'listGuests' && !this.#isForwardingEnabled) {
+    if (!READ_METHODS.some((each) => each === method) && !this.#isForwardingEnabled) {
       const what = `"${this.#node.id}" takes no requests from other hosts under pbft`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
     }
@@ -223,6 +236,10 @@ export class MigrationForwarder {
     switch (method) {
       case 'listGuests':
         return adminMethods.listGuests.responseSerialize({ guests: node.guests() });
+      case 'listUnmanagedDomains': {
+        const names = await node.domains.local('unmanagedRunning');
+        return adminMethods.listUnmanagedDomains.responseSerialize({ names });
+      }
       case 'checkMove': {
         const migrateRequest = adminMethods.checkMove.requestDeserialize(request);
         const check = await node.checkMove(

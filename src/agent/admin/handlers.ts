@@ -161,6 +161,9 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       names: await node.domains.local(),
       unmanaged: await node.domains.local('unmanaged'),
     }),
+    listUnmanagedDomains: async ({ host }, operator) => ({
+      names: await migrations.unmanagedDomainsOf(host, operator),
+    }),
     adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
       const domainOptions = {
         ...(sharedDisks.length > 0 && { sharedDisks }),

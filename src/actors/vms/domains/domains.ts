@@ -177,15 +177,22 @@ export class HostDomains {
     return homeHostOf(spec, this.#dependencies.ownership.history(vm));
   }
 
-  names(which: 'all' | 'unmanaged', done: Completion<readonly string[]>): void {
+  names(
+    which: 'all' | 'unmanaged' | 'unmanagedRunning',
+    done: Completion<readonly string[]>,
+  ): void {
     const isWanted = ({ name, uuid }: DomainId): boolean =>
-      which !== 'unmanaged' || this.domainKnowledge.get(name)?.spec.uuid !== uuid;
+      which === 'all' || this.domainKnowledge.get(name)?.spec.uuid !== uuid;
     const onListed: Completion<readonly DomainId[]> = (all) => {
       if (!all.ok) return done(all);
       const names = all.value.filter(isWanted).map(({ name }) => name);
       done(succeeded(names.sort()));
     };
-    this.#withLibvirt(done, (libvirt) => libvirt.list(onListed));
+    const { domains } = this.#dependencies.ports;
+    if (which !== 'unmanagedRunning') this.#withLibvirt(done, (libvirt) => libvirt.list(onListed));
+    else if (domains === undefined) done(succeeded([]));
+    // A domain outlives a stopped libvirtd, which this does not ask.
+    else domains.activeDomains([], onListed);
   }
 
   get hookProblem(): DwcpError | null {

@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import type { AdminClient } from '../../../agent/admin-client.ts';
 import type { GroupMember } from '../../../api.ts';
-import { DwcpError } from '../../../util/errors.ts';
+import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
 import { addConnectionOptions, withAgent } from '../../agent-connection.ts';
 import type { PrepareShutdownOptions } from '../../host-shutdown.ts';
 import { addCommand, printResult } from '../../output.ts';
@@ -13,6 +13,14 @@ interface HostRestoreOptions extends PlanGoalOptions {
   readonly return: boolean;
   readonly endWitness?: true;
 }
+
+/** The host is off, embeds dwcp without an agent, or it or the asked agent runs 0.3.0. */
+const CANNOT_ASK_CODES: readonly ErrorCode[] = [
+  'ERR_DWCP_PEER_UNREACHABLE',
+  'ERR_DWCP_UNSUPPORTED',
+  'ERR_DWCP_USAGE',
+  'ERR_DWCP_PROTOCOL',
+];
 
 export function addMaintenanceCommands(parent: Command): void {
   const drain = addPlanGoalCommand(
@@ -28,8 +36,9 @@ export function addMaintenanceCommands(parent: Command): void {
       if (options.dryRun || (await fetchVmNamesOfHost(client, host)).length > 0) {
         await showAndRunPlan({ type: 'evacuate', subject: host }, options);
       }
+      if (!options.dryRun) await requireNoVmsLeft(client, host);
+      await requireNoUnmanagedDomains(client, host);
       if (options.dryRun) return;
-      await requireNoVmsLeft(client, host);
       const text = `${host} is drained and has no VMs; afterwards run: dwcp host restore ${host}`;
       printResult(options, { host, isDrained: true }, text);
     }),
@@ -92,4 +101,20 @@ async function requireNoVmsLeft(client: AdminClient, host: string): Promise<void
       hint: `See their state with "dwcp vm list --all". Stop them, or repeat: dwcp host drain ${host}`,
     },
   );
+}
+
+/** A reboot usually follows a drain, and would stop them. */
+async function requireNoUnmanagedDomains(client: AdminClient, host: string): Promise<void> {
+  const { names } = await client.call('listUnmanagedDomains', { host }).catch((error: unknown) => {
+    if (!(error instanceof DwcpError && CANNOT_ASK_CODES.includes(error.code))) throw error;
+    process.stderr.write(
+      `warning: ${host} cannot be asked for domains that dwcp does not manage; if it is on, run "virsh list" there: ${error.message}\n`,
+    );
+    return { names: [] };
+  });
+  if (names.length === 0) return;
+  const what = `"${host}" still runs domains that dwcp does not manage: ${names.join(', ')}`;
+  throw new DwcpError('ERR_DWCP_PLACEMENT', what, {
+    hint: `Adopt them there with "dwcp vm adopt", or shut them down. Then repeat: dwcp host drain ${host}`,
+  });
 }

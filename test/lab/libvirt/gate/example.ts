@@ -12,6 +12,7 @@ export async function migratesTwice(lab: LibvirtCluster): Promise<void> {
   const { adopt, migrate, migrateAgain, drain, restore } = TUTORIAL_COMMANDS;
   const run = (host: string, command: string): Promise<string> =>
     lab.dwcp(host, ...command.replace('host-', '').replace('/srv/shared', lab.shared).split(' '));
+  await assert.rejects(run('b', 'host drain a --dry-run'), /does not manage: web/);
   await run('a', adopt);
 
   for (const [command, from, to, dataPath] of [
