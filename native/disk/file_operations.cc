@@ -60,9 +60,9 @@ int Int(Request r, size_t at) { return static_cast<int>(r.numbers.at(at)); }
 unsigned Unsigned(Request r, size_t at) { return static_cast<unsigned>(r.numbers.at(at)); }
 int Fd(Request r) { return Int(r, 0); }
 
-std::string Status(int fd, const char* path, int flags) {
+std::string Status(int fd, const char* path, int flags, unsigned wanted = STATX_BASIC_STATS) {
   struct statx s;
-  Checked(statx(fd, path, flags, STATX_BASIC_STATS | STATX_BTIME, &s));
+  Checked(statx(fd, path, flags, wanted | STATX_BTIME, &s));
   return Numbers(makedev(s.stx_dev_major, s.stx_dev_minor),
                  makedev(s.stx_rdev_major, s.stx_rdev_minor), s.stx_ino, s.stx_mode, s.stx_nlink,
                  s.stx_uid, s.stx_gid, s.stx_size, s.stx_blocks, s.stx_blksize, s.stx_mtime.tv_sec,
@@ -182,6 +182,8 @@ struct Operation {
 // Never destroyed, because threads still run while the process exits.
 const auto& kOperations = *new std::map<std::string, Operation>{
     {"stat", {kTarget, [](Request r) { return Status(AT_FDCWD, Path(r), 0); }}},
+    {"identify",
+     {kTarget, [](Request r) { return Status(AT_FDCWD, Path(r), 0, STATX_TYPE | STATX_INO); }}},
     {"statfs", {kTarget, FileSystemStatus}},
     {"realpath", {kTarget, RealPath}},
     {"scandir", {kTarget, List}},

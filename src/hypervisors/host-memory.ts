@@ -105,15 +105,16 @@ function describeVmProcess(commandLine: string, pid: number): CachedVmProcess {
 function allocatedSharedRamBytes(vm: CachedVmProcess, pid: number, root: string): number {
   if (!SHARED_RAM_ARGS_PATTERN.test(vm.commandLine)) return 0;
   const sharedRamFilesBytes = vm.sharedRamFiles.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
-  const known =
-    sharedRamFilesBytes >= vm.configuredRamBytes ? allocatedBytes(vm.sharedRamFiles) : null;
-  if (known !== null) return known;
   try {
+    const known =
+      sharedRamFilesBytes >= vm.configuredRamBytes ? allocatedBytes(vm.sharedRamFiles) : null;
+    if (known !== null) return known;
     vm.sharedRamFiles = sharedFiles(pid, root);
+    return allocatedBytes(vm.sharedRamFiles) ?? 0;
   } catch {
-    vm.sharedRamFiles = []; // The process is gone, or not ours to inspect.
+    vm.sharedRamFiles = []; // The process is gone or not ours to inspect, or its RAM file hangs.
+    return 0;
   }
-  return allocatedBytes(vm.sharedRamFiles) ?? 0;
 }
 
 function configuredMemoryBytes([program = '', ...args]: readonly string[], pid: number): number {

@@ -88,7 +88,7 @@ export function fileIdentityOrThrow(path: string): string | null {
 function computeFileIdentity(path: string, onError: (error: unknown) => null): string | null {
   if (!path.startsWith('/')) return null;
   try {
-    const stat = blockingStorage.stat(path);
+    const stat = blockingStorage.identify(path);
     if (stat.isBlockDevice()) return `device ${stat.rdev}`;
     return stat.isFile()
       ? `${stat.ino} ${stat.birthtimeNs || blockingStorage.realpath(path)}`

@@ -1,4 +1,5 @@
 /** Space for incoming disks, on real images and records in a file system of a pretended size. */
+
 import assert from 'node:assert/strict';
 import { appendFileSync, existsSync, mkdtempSync, renameSync, rmSync, utimesSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -27,7 +28,7 @@ import {
 } from '../../src/protocols/vmm/disks/space.ts';
 import { chooseTargets, targetFile } from '../../src/protocols/vmm/disks/targets.ts';
 import { systemClock } from '../../src/system/clock.ts';
-import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { copiedDisk, MIB, unused } from './images.ts';
 
@@ -161,6 +162,21 @@ test('a failed migration neither deletes nor records a file that has replaced it
   await toPromise<void>((done) => incoming.discard(done));
   assert.equal(store.files.inspect(target.file)?.fileBytes, 6 * MIB);
   assert.deepEqual(store.records.all(), records);
+});
+
+test('a failed migration ends, and leaves its image alone, if the storage hangs', async (t) => {
+  const target = copying('vm', 6);
+  const incoming = incomingTo(target);
+  const hang = t.mock.method(store.files, 'identityOf', () => {
+    throw new DwcpError('ERR_DWCP_STORAGE', 'it hangs', { errno: 'ETIMEDOUT' });
+  });
+  await toPromise<void>((done) => incoming.discard(done));
+  await assert.rejects(
+    toPromise((done) => deletePartialImages(store, [target], done)),
+    /it hangs/,
+  );
+  hang.mock.restore();
+  assert.notEqual(store.files.inspect(target.file), null);
 });
 
 test('a failed migration keeps a partial image that fits once a larger one is deleted', async () => {

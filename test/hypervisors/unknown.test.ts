@@ -82,7 +82,7 @@ test('an I/O error while reading an image, a domain or a process is thrown, not 
   };
   const [image, socket] = [join(dataDir, 'disk.raw'), join(dataDir, 'libvirt-sock')];
   assert.deepEqual([inspectImage(image), findQemu(socket, 'db')], [null, null]);
-  t.mock.method(blockingStorage, 'stat', fail);
+  t.mock.method(blockingStorage, 'identify', fail);
   t.mock.method(fs, 'readFileSync', fail);
   syncBuiltinESMExports();
   try {
@@ -150,6 +150,7 @@ async function whileFailing(
     };
   mock.method(fs, `${name}Sync`, failing(fs[`${name}Sync`]));
   mock.method(blockingStorage, name, failing(blockingStorage[name]));
+  if (name === 'stat') mock.method(blockingStorage, 'identify', failing(blockingStorage.identify));
   syncBuiltinESMExports();
   try {
     await check();

@@ -3,6 +3,11 @@ import { constants } from 'node:fs';
 
 const NS_PER_SECOND = 1_000_000_000n;
 
+export type FileIdentity = Pick<
+  FileStatus,
+  'dev' | 'rdev' | 'ino' | 'birthtimeNs' | 'isFile' | 'isBlockDevice'
+>;
+
 export class FileStatus {
   readonly dev: bigint;
   readonly rdev: bigint;

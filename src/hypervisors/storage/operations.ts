@@ -4,7 +4,7 @@ import { constants } from 'node:fs';
 import { dirname, isAbsolute } from 'node:path';
 import { isHang } from '../failed-reads.ts';
 import { type OpenFile, openFileFrom, type StorageAnswer, type StorageRequest } from './calls.ts';
-import { FileStatus } from './file-status.ts';
+import { type FileIdentity, FileStatus } from './file-status.ts';
 
 export type Operation<T> = Generator<StorageRequest, T, StorageAnswer>;
 
@@ -22,6 +22,11 @@ const WHOLE_FILE_BYTES_MAX = 16 * 2 ** 20;
 
 export function* stat(path: string): Operation<FileStatus> {
   return new FileStatus(yield* onPath('stat', path));
+}
+
+/** Before NFS tells a file's times, it writes back the file's cache, which may take long. This asks for none. */
+export function* identify(path: string): Operation<FileIdentity> {
+  return new FileStatus(yield* onPath('identify', path));
 }
 
 export function* lstat(path: string): Operation<FileStatus> {

@@ -1,7 +1,7 @@
 /** The size and page size of a QEMU's RAM, read from its command line. */
 
 import { dirname } from 'node:path';
-import { blockingStorage, isHang } from '../storage/storage.ts';
+import { blockingStorage } from '../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -122,9 +122,8 @@ function hugePageBytesAt(path: string | null, pid: number | null): number {
     try {
       const { type, bsize } = blockingStorage.statfs(place);
       return type === HUGETLBFS_MAGIC ? bsize : 0;
-    } catch (error) {
-      if (isHang(error)) throw error;
-      // The file may not exist yet, so its directory is tried next.
+    } catch {
+      // The file may not exist yet, so its directory is tried next. What hangs is no hugetlbfs.
     }
   }
   return 0;

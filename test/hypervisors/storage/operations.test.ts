@@ -18,6 +18,8 @@ test("a file's identity and times are those of node:fs, from which records of ol
     assert.equal(found[key], exact[key], key);
   for (const key of ['mtimeMs', 'ctimeMs', 'mode', 'size', 'uid', 'blocks'] as const)
     assert.equal(found[key], rounded[key], key);
+  const { dev, ino, birthtimeNs } = await storage.identify(file);
+  assert.deepEqual([dev, ino, birthtimeNs], [exact.dev, exact.ino, exact.birthtimeNs]);
 });
 
 test('errors are those of node:fs, and a path ends at no zero byte', async () => {

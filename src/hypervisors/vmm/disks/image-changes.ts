@@ -49,9 +49,10 @@ function emptyAndDelete(store: ImageStore, file: string, done: Completion<void>)
 
 /** Empties an image off the event loop. Answers false if it was replaced or written meanwhile. */
 export function emptyImage({ files }: ImageStore, file: string, done: Completion<boolean>): void {
-  const identity = files.identityOf(file);
+  const identity = attempt(() => files.identityOf(file));
+  if (!identity.ok) return done(identity);
   const isUntouched = (): boolean =>
-    files.identityOf(file) === identity && files.inspect(file)?.fileBytes === 0;
+    files.identityOf(file) === identity.value && files.inspect(file)?.fileBytes === 0;
   callWithThrowAsFailure<void>(
     (emptied) => files.empty(file, emptied),
     (outcome) => done(outcome.ok ? attempt(isUntouched) : outcome),

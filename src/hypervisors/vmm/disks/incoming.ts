@@ -259,9 +259,12 @@ export class IncomingWithDisks implements IncomingGuest {
   #keepOrDeleteImages(done: Completion<void>): void {
     const { disks, host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
-    // A file that has replaced the image is not dwcp's to record or delete.
+    // A file that has replaced the image is not dwcp's to record or delete, and on hung storage any may have.
     const targets = disks
-      .filter((_, at) => this.#targetIntactChecks[at]?.isSameFile())
+      .filter((_, at) => {
+        const isSame = attempt(() => this.#targetIntactChecks[at]?.isSameFile());
+        return isSame.ok && isSame.value;
+      })
       .map(({ target }) => target);
     const tooLarge = this.#tooLargeImagesOf(targets);
     const unrecorded: TargetImage[] = [];

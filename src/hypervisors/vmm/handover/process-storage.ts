@@ -69,7 +69,10 @@ async function descriptorPathsOf(
 
 /** Identifies a file's page cache. All nodes of a block device have the same one. */
 async function pageCacheKeyOf(path: string): Promise<string | null> {
-  const file = await storage.statIfPresent(path);
+  const file = await storage.identify(path).catch((error) => {
+    if (error.code !== 'ENOENT') throw error;
+    return null;
+  });
   if (file?.isBlockDevice()) return String(file.rdev);
   return file?.isFile() ? `${file.dev}:${file.ino}` : null;
 }

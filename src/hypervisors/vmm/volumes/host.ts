@@ -70,13 +70,13 @@ async function isSameKnownFile(
   file: string,
   { localId, probe }: RememberedFileIdentity,
 ): Promise<boolean> {
-  const { dev, ino } = await storage.stat(file);
+  const { dev, ino } = await storage.identify(file);
   return `${dev} ${ino}` === localId && (probe === null || hasProbeToken(file, probe));
 }
 
 async function resolveVolume(file: string): Promise<ResolvedVolume | null> {
   if (!file.startsWith('/')) return null;
-  const stats = await storage.stat(file);
+  const stats = await storage.identify(file);
   const path = await storage.realpath(file);
   if (stats.isFile()) return { path, localId: `${stats.dev} ${stats.ino}`, sysfsDirectory: null };
   if (!stats.isBlockDevice()) return null;

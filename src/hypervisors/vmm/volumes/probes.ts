@@ -31,7 +31,7 @@ const probeWriteQueues = new KeyedSerialQueue();
 
 export async function stableInodeOf(file: string): Promise<VolumeIdentity['inode']> {
   if (!(await hasStableInodes(file))) return null;
-  const { ino, birthtimeNs } = await storage.stat(file);
+  const { ino, birthtimeNs } = await storage.identify(file);
   return { number: String(ino), bornNs: birthtimeNs > 0n ? String(birthtimeNs) : null };
 }
 

@@ -158,7 +158,7 @@ export async function descriptorsByInodeKey(
 
 /** The same for every path to a file, and for every device node of a device. */
 export async function inodeKeyOf(path: string): Promise<string | null> {
-  const status = await storage.stat(path).catch(nullUnlessHung);
+  const status = await storage.identify(path).catch(nullUnlessHung);
   if (status === null) return null;
   return status.isBlockDevice() ? `device ${status.rdev}` : `${status.dev} ${status.ino}`;
 }

@@ -13,6 +13,7 @@ import type {
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
+import { readOrNull } from '../../../failed-reads.ts';
 import {
   fileIdentityOf,
   fingerprintOfImage,
@@ -88,8 +89,8 @@ function identityOrRealPathOf(file: string): string {
 
 function inodeOf(file: string): string | null {
   if (!file.startsWith('/')) return null;
-  const stat = blockingStorage.statIfPresent(file);
-  return stat?.isFile() ? String(stat.ino) : null;
+  const identity = readOrNull(() => blockingStorage.identify(file));
+  return identity?.isFile() ? String(identity.ino) : null;
 }
 
 function unusableImagePathReason(file: string, isOperatorChosenPath: boolean): string | null {
