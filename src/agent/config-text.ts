@@ -46,7 +46,7 @@ function isMap(value: unknown): value is Record<string, unknown> {
 }
 
 /** `dwcp init` writes these sections, and scripts that are older than that append their own. */
-const REPEATABLE_SECTIONS = ['log', 'libvirt'];
+const REPEATABLE_SECTIONS = ['log', 'libvirt', 'qemu'];
 
 /** Parses YAML, in which a later section of a repeatable name overrides single keys of the first. */
 export function parseConfigYaml(text: string): unknown {

@@ -28,10 +28,7 @@ import { parseDefinedTaps } from './qemu/network/defined-taps.ts';
 import { PendingCommands } from './qemu/network/pending-commands.ts';
 import { type ArgsAndDescriptors, VmNetworks } from './qemu/network/vm-networks.ts';
 import { QemuRunDirectories } from './qemu/run-directory.ts';
-import {
-  checkDefinedVmFilesAllowed,
-  checkIncomingVmFilesAllowed,
-} from './qemu/startup/allowed-files.ts';
+import { admitIncomingVmFiles, checkDefinedVmFilesAllowed } from './qemu/startup/allowed-files.ts';
 import { checkDestination } from './qemu/startup/dry-run.ts';
 import { type ProvisionedStartOptions, provisionAndLaunch } from './qemu/startup/host-needs.ts';
 import { RealLauncher } from './qemu/startup/launcher.ts';
@@ -213,7 +210,7 @@ export function qemuHypervisor(
     reserved,
     compareReadOnlyFiles: (description, done) =>
       completeFromPromise(async () => {
-        checkIncomingVmFilesAllowed(host, description);
+        admitIncomingVmFiles(host, description);
         await requireHostNeedsMet(filesNeededOnArrival(description), 'migration');
         const compared = await requireSameFiles(description, HASH_TIMEOUT_MS.migration);
         // The check for free memory follows, and looks at every VM of the host.

@@ -6,9 +6,14 @@ import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import {
+  admitIncomingVmFiles,
   checkDefinedVmFilesAllowed,
   checkIncomingVmFilesAllowed,
 } from '../../src/hypervisors/qemu/startup/allowed-files.ts';
+import {
+  inheritedPathsFileOf,
+  writeInheritedPaths,
+} from '../../src/hypervisors/qemu/startup/inherited-paths.ts';
 import { DEFAULT_QEMU } from '../../src/hypervisors/qemu-guest.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dwcp-allowed-'));
@@ -88,4 +93,41 @@ test('the allow-list also covers the TPM state, pid file and working directory o
   assert.throws(arrive({ tpm: { ...tpm, statePath: secret } }), REFUSED);
   assert.throws(arrive({ pidFile: secret }), REFUSED);
   assert.throws(arrive({ folder: root, args: ['-kernel', 'secret'] }), REFUSED);
+});
+
+test('after an upgrade, a VM keeps the paths that it had or first arrives with, and no other VM gets them', () => {
+  const upgraded = { dataDir: mkdtempSync(join(root, 'upgraded-')), qemu: DEFAULT_QEMU };
+  writeInheritedPaths(upgraded.dataDir, {
+    paths: [vms],
+    vms: [
+      { vm: 'stopped', paths: ['/srv/old.raw'], isComplete: true },
+      { vm: 'running', paths: [], isComplete: false },
+    ],
+  });
+  const start =
+    (vm: string, disk: string, on: typeof upgraded = upgraded) =>
+    () =>
+      checkDefinedVmFilesAllowed(on, vm, ['-hda', disk]);
+  assert.doesNotThrow(start('stopped', '/srv/old.raw'));
+  assert.doesNotThrow(start('new', `${vms}/new.raw`));
+  assert.throws(start('new', '/srv/old.raw'), REFUSED);
+  for (const vm of ['stopped', 'running']) assert.throws(start(vm, secret), REFUSED);
+
+  const arriving = (pidFile: string) => ({
+    kind: 'qemu' as const,
+    name: 'running',
+    memoryBytes: 2 ** 20,
+    pageBytes: 4096,
+    machine: {},
+    launch: { ...BARE_LAUNCH, namedFiles: [], pidFile },
+  });
+  checkIncomingVmFilesAllowed(upgraded, arriving('/run/dry-run.pid'));
+  for (let count = 0; count < 2; count += 1)
+    admitIncomingVmFiles(upgraded, arriving('/run/vm.pid'));
+  assert.throws(() => admitIncomingVmFiles(upgraded, arriving('/run/dry-run.pid')), REFUSED);
+
+  writeFileSync(inheritedPathsFileOf(upgraded.dataDir), '{');
+  assert.throws(start('new', secret), { code: 'ERR_DWCP_STORAGE' });
+  const open = { ...upgraded, qemu: { ...DEFAULT_QEMU, allow: { paths: ['/'] } } };
+  assert.doesNotThrow(start('new', secret, open));
 });

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { parse, stringify } from 'yaml';
 import type { GroupMember } from '../../src/api.ts';
 import { replaceFile } from '../../src/identity/files.ts';
 import { decodeToken, encodeToken } from '../../src/identity/online/token.ts';
@@ -202,4 +203,31 @@ test('one command lets a reinstalled host rejoin, and a witness stays a witness 
   await hosts.must('a', 'host', 'restore', 'c');
   assert.match(await hosts.must('a', 'group', 'list'), /^c +yes, witness/m);
   assert.match(await hosts.must('a', 'host', 'restore', 'c', '--end-witness'), /takes VMs again/);
+});
+
+test('init confines the paths of plain QEMU, and a host from before that keeps those of its VMs', {
+  skip: !existsSync(FAKETIME) && 'libfaketime is not installed',
+}, async (context) => {
+  const hosts = new Hosts();
+  context.after(async () => {
+    await hosts.kill('a');
+    rmSync(hosts.root, { recursive: true, force: true, maxRetries: 5 });
+  });
+  const init = ['init', '--name', 'a', '--election-ms', '1000', ...(await hosts.place('a'))];
+  const kernel = join(hosts.root, 'absent');
+  const define = (vm: string) => hosts.must('a', 'vm', 'define', vm, '--', '-kernel', kernel);
+  const refusalOf = async (vm: string) =>
+    (await hosts.run('a', 'vm', 'start', vm, '--on', 'a')).err;
+  await hosts.must('a', ...init);
+  await define('old');
+  assert.match(await refusalOf('old'), /qemu\.allow\.paths/);
+
+  await hosts.kill('a');
+  const config = { ...parse(hosts.read('a', 'agent.yaml')), qemu: undefined };
+  replaceFile(join(hosts.root, 'a/agent.yaml'), stringify(config));
+  await hosts.must('a', ...init);
+  await until(() => hosts.log('a').includes('may now name only'), 'a is confined', WAIT);
+  await define('new');
+  assert.match(await refusalOf('new'), /qemu\.allow\.paths/);
+  assert.match(await refusalOf('old'), /the file \S+absent/);
 });

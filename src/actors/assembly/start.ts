@@ -33,6 +33,7 @@ import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDownActors } from './assembly.ts';
 import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './former-peers.ts';
 import { FileBackedHostIdentity } from './host-identity.ts';
+import { confinePathsAfterUpgrade } from './path-confinement.ts';
 import { whenRecoveredVmsListed } from './recovered-view.ts';
 import { loadRenewal } from './renewal.ts';
 import { type SpawnedNode, spawnNode } from './spawn.ts';
@@ -157,6 +158,7 @@ export async function startNodeFrom(
     if (halt.error !== null) throw halt.error;
     node.view.credentialsExpireWithin = (ms) => credentialsExpireWithin(credentials, ms);
     keepPeersFileUpdated(options, node);
+    confinePathsAfterUpgrade(options, node);
     dependencies.onSpawned?.(node);
     const identity = new FileBackedHostIdentity(credentials, dependencies.sharedCgroupReason);
     const { random, bulk } = dependencies;

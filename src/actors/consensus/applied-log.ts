@@ -61,6 +61,8 @@ export class AppliedLog {
    * applied every entry committed before it started.
    */
   hasCaughtUp = false;
+  /** Called once `hasCaughtUp` has become true. */
+  readonly caughtUpListeners: (() => void)[] = [];
   /** Called when the consensus engine's voter set changes, and again when that change commits. */
   readonly voterListeners: (() => void)[] = [];
   /**

@@ -112,6 +112,7 @@ export function spawnOwner(spawner: Spawner, options: SpawnOwnerOptions): Spawne
   const replica = options.spawnReplica(log.activeStateHooks(), log);
   const onAgentStartRecorded = (): void => {
     log.hasCaughtUp = true;
+    for (const listener of log.caughtUpListeners.splice(0)) listener();
     formatUpgradeWatch.check();
   };
   // Runs when the log rejects this host as unknown. If the log records its removal, shut down as a

@@ -8,9 +8,9 @@ import { dirname, join, resolve } from 'node:path';
 import { stringify } from 'yaml';
 import { isWildcardAddress } from '../../actors/membership/peer-address-book.ts';
 import { configPath } from '../../agent/config-file.ts';
-import { isLibvirtInstalled } from '../../hypervisors/libvirt/real/installation.ts';
 import { type IdentityFiles, identityFiles, replaceFile } from '../../identity/files.ts';
-import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../ports/libvirt/daemon.ts';
+import type { LibvirtSettings } from '../../ports/libvirt/daemon.ts';
+import type { QemuBinary } from '../../ports/vmm/host.ts';
 import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import { DwcpError } from '../../util/errors.ts';
@@ -105,14 +105,15 @@ export function writeHostFiles(files: HostSetupPaths, enrolment: Enrolment): voi
     dataDir,
     group: enrolment.group,
     identity: { certFile, keyFile, caFile, crlFile, renew: true },
-    ...allowListSection(files),
+    ...allowListSections(files),
     log: { format: 'text' },
   };
   replaceFile(configFile, stringify(config));
 }
 
-/** The section that lets domains arrive on this host's storage pools. Says what it allows. */
-function allowListSection({ configFile, dataDir, allowedPaths }: HostSetupPaths): {
+/** The sections that confine VMs to this host's storage pools. Says what they allow. */
+function allowListSections({ configFile, dataDir, allowedPaths }: HostSetupPaths): {
+  readonly qemu: Pick<QemuBinary, 'allow'>;
   readonly libvirt?: LibvirtSettings;
 } {
   const pools = storagePools(thisHost(), [dirname(configFile), dataDir]);
@@ -120,23 +121,23 @@ function allowListSection({ configFile, dataDir, allowedPaths }: HostSetupPaths)
     const pool = `the storage pool "${name}" (${[...paths, ...servers].join(', ')})`;
     reportStep(
       exclusionReason === null
-        ? `domains from other hosts may use ${pool}`
+        ? `VMs from other hosts may use ${pool}`
         : `left ${pool} out of the allow list: ${exclusionReason}`,
     );
   }
-  for (const each of allowedPaths) reportStep(`domains from other hosts may use ${each}`);
+  for (const each of allowedPaths) reportStep(`VMs from other hosts may use ${each}`);
   const allowed = pools.filter(({ exclusionReason }) => exclusionReason === null);
   const paths = pathsNeedingAllowListEntry([
     ...allowed.flatMap((pool) => pool.paths),
     ...allowedPaths,
   ]);
   const servers = [...new Set(allowed.flatMap((pool) => pool.servers))];
-  if (paths.length + servers.length > 0) return { libvirt: { allow: { paths, servers } } };
-  if (isLibvirtInstalled(DEFAULT_LIBVIRT_SOCKET))
-    reportStep(
-      "domains from other hosts may use only libvirt's own directories; see libvirt.allow.paths",
-    );
-  return {};
+  const qemu = { allow: { paths: allowedDirectoriesFor('image', { paths }) } };
+  if (paths.length + servers.length > 0) return { qemu, libvirt: { allow: { paths, servers } } };
+  reportStep(
+    "VMs from other hosts may use only libvirt's own directories; see qemu.allow.paths and libvirt.allow.paths",
+  );
+  return { qemu };
 }
 
 /** Without libvirt's own directories, which need no entry. */

@@ -133,7 +133,8 @@ test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, b
 });
 
 test('no VM starts on or migrates to a host whose storage is not mounted, and the fixes of dwcp doctor work', async () => {
-  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
+  const settings = { qemu: { allow: { paths: ['/srv/vms'] } } };
+  await withLibvirtCluster({ hosts: ['a', 'b'], settings }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const gate = `${SHARED}/storage-is-up`;
     a.write(

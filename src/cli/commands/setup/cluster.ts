@@ -62,7 +62,7 @@ function addSetupOptions(command: Command): Command {
     .option('--data-dir <directory>', "the agent's data directory (default: /var/lib/dwcp/NAME)")
     .option(
       '--allow <path>',
-      "let domains from other hosts use this directory or device, besides libvirt's storage pools; repeatable",
+      "let VMs from other hosts use this directory or device, besides libvirt's storage pools; repeatable",
       (path, earlierPaths: readonly string[] = []) => [...earlierPaths, path],
     )
     .option('--config <file>', `the configuration to write (${CONFIG_DEFAULT_HELP})`);

@@ -4,6 +4,7 @@
  */
 import { blockingStorage } from '../../storage/storage.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
+import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { filesCreatedByQemu } from './created-files.ts';
 
 export interface NamedPath {
@@ -39,6 +40,13 @@ export function pathsInArguments(args: readonly string[], directory: string): re
 
 export function defaultNamedPath(name: string): NamedPath {
   return { name, use: 'other', isReadOnly: false, blockDrivers: [] };
+}
+
+/** Unlike `path.resolve`, it keeps `..`, whose meaning depends on links. */
+export function absolutePathOf(name: string, directory: string): string {
+  return name.startsWith('/') || name.startsWith(RUN_DIRECTORY_PLACEHOLDER)
+    ? name
+    : `${directory.replace(/\/$/, '')}/${name}`;
 }
 
 function pathsOf({ name: option, value }: CommandOption, directory: string): readonly NamedPath[] {

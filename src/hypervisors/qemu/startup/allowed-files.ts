@@ -16,12 +16,26 @@ import { parseNamedReadOnlyFiles } from '../../vmm/disks/contents/named-files.ts
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
-import { defaultNamedPath, type NamedPath, pathsInArguments } from '../host-files/named-paths.ts';
+import {
+  absolutePathOf,
+  defaultNamedPath,
+  type NamedPath,
+  pathsInArguments,
+} from '../host-files/named-paths.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths } from '../monitors.ts';
 import type { QemuHostSettings } from './destination.ts';
+import { completeInheritedPaths, readInheritedPaths } from './inherited-paths.ts';
 
 type Host = Pick<QemuHostSettings, 'dataDir' | 'qemu'>;
+
+interface AllowList {
+  readonly directories: readonly string[];
+  /** The VM had these before the host was confined, so they pass unchecked. */
+  readonly inheritedPaths: readonly string[];
+  /** Its first migration to this host will add to those. */
+  readonly awaitsFirstArrival: boolean;
+}
 
 const ALLOW_PATHS_CONFIG_KEY = 'qemu.allow.paths';
 const ALWAYS_ALLOWED_PATHS = [
@@ -40,16 +54,53 @@ const FILE_REFERENCING_FORMATS = /^(?:vmdk|qed|qcow)$/;
 const FILE_REFERENCING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
 
 export function checkDefinedVmFilesAllowed(host: Host, vm: string, args: readonly string[]): void {
-  if (!host.qemu.allow?.paths) return;
+  const allowList = allowListOf(host, vm);
+  if (allowList === null) return;
   const directory = process.cwd();
   refuseOnUnreadableFile(vm, () =>
-    checkNamedPaths(host, vm, directory, pathsInArguments(args, directory)),
+    checkNamedPaths(host, allowList, vm, directory, pathsInArguments(args, directory)),
   );
 }
 
 export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescription): void {
-  if (!host.qemu.allow?.paths) return;
-  const { name: vm, launch } = description;
+  const vm = description.name;
+  const allowList = allowListOf(host, vm);
+  if (allowList === null || allowList.awaitsFirstArrival) return;
+  refuseOnUnreadableFile(vm, () => {
+    const { directory, paths } = pathsOfIncomingVm(description);
+    checkNamedPaths(host, allowList, vm, directory, paths);
+  });
+}
+
+/** The check of a real migration. Unlike a dry run's, it may complete the host's inherited list. */
+export function admitIncomingVmFiles(host: Host, description: GuestDescription): void {
+  completeInheritedPaths(host.dataDir, description.name, () => {
+    const { directory, paths } = pathsOfIncomingVm(description);
+    return paths.map(({ name }) => absolutePathOf(name, directory));
+  });
+  checkIncomingVmFilesAllowed(host, description);
+}
+
+/** Null if every path is allowed. */
+function allowListOf({ dataDir, qemu }: Host, vm: string): AllowList | null {
+  const configured = qemu.allow?.paths ?? null;
+  if (configured?.includes('/')) return null;
+  const inherited = readInheritedPaths(dataDir);
+  if (configured === null && inherited === null) return null;
+  const { paths = [], isComplete = true } = inherited?.vms.find((each) => each.vm === vm) ?? {};
+  return {
+    directories: [...(configured ?? []), ...(inherited?.paths ?? []), ...paths],
+    inheritedPaths: paths,
+    awaitsFirstArrival: !isComplete,
+  };
+}
+
+/** Relative paths resolve against `directory`. */
+function pathsOfIncomingVm(description: GuestDescription): {
+  readonly directory: string;
+  readonly paths: readonly NamedPath[];
+} {
+  const { launch } = description;
   const { copied, shared } = readDiskParameters(description);
   // A copied disk is used at its target. dwcp chooses the default one, so that needs no permission.
   const images = copied.map(({ file, format, target }) => ({
@@ -79,23 +130,23 @@ export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescri
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
   ].filter(({ file }) => blockingStorage.exists(file));
-  refuseOnUnreadableFile(vm, () =>
-    checkNamedPaths(host, vm, directory, [
-      ...pathsInArguments(parameters.args, directory),
-      ...writtenPaths.map(defaultNamedPath),
-      ...readOnlyFiles.map(({ file }) => ({ ...defaultNamedPath(file), isReadOnly: true })),
-    ]),
-  );
+  const paths = [
+    ...pathsInArguments(parameters.args, directory),
+    ...writtenPaths.map(defaultNamedPath),
+    ...readOnlyFiles.map(({ file }) => ({ ...defaultNamedPath(file), isReadOnly: true })),
+  ];
+  return { directory, paths };
 }
 
 function checkNamedPaths(
   { dataDir, qemu }: Host,
+  allowList: AllowList,
   vm: string,
   directory: string,
   paths: readonly NamedPath[],
 ): void {
   const writableDirectories = [
-    ...(qemu.allow?.paths ?? []),
+    ...allowList.directories,
     ...ALWAYS_ALLOWED_PATHS,
     new ImageRecords(dataDir).directoryOf(vm),
   ];
@@ -108,12 +159,13 @@ function checkNamedPaths(
     ...configuredFirmwareDirs,
   ];
   for (const path of paths) {
+    if (allowList.inheritedPaths.includes(absolutePathOf(path.name, directory))) continue;
     const directories = path.isReadOnly ? readableDirectories : writableDirectories;
     checkNamedPath(path, directory, {
       vm,
       settingKey: ALLOW_PATHS_CONFIG_KEY,
       directories,
-      overrideHint: `remove ${ALLOW_PATHS_CONFIG_KEY}`,
+      overrideHint: `add "/", which allows everything, to ${ALLOW_PATHS_CONFIG_KEY}`,
     });
   }
 }
@@ -123,10 +175,7 @@ function checkNamedPath(
   directory: string,
   policy: PathPolicy,
 ): void {
-  const toAbsolute = (path: string): string =>
-    path.startsWith('/') || path.startsWith(RUN_DIRECTORY_PLACEHOLDER)
-      ? path
-      : `${directory.replace(/\/$/, '')}/${path}`;
+  const toAbsolute = (path: string): string => absolutePathOf(path, directory);
   const uncheckableImageError = (): Error =>
     refusal(
       policy.vm,

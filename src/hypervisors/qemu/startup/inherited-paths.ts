@@ -1,0 +1,65 @@
+/**
+ * The allow list of a host that was set up before `dwcp init` and `dwcp join` wrote
+ * `qemu.allow.paths`. It is made once, at the upgrade, so that each VM keeps the files that it had.
+ */
+import { join } from 'node:path';
+import { z } from 'zod';
+import { REAL_RECORD_FILES } from '../../host-records.ts';
+import { readRecordFile } from '../../record-file.ts';
+
+export interface InheritedVmPaths {
+  readonly vm: string;
+  readonly paths: readonly string[];
+  /** The log has only a part of a running VM's paths. Its first migration to this host adds the rest. */
+  readonly isComplete: boolean;
+}
+
+export interface InheritedPaths {
+  /** What every VM may name. */
+  readonly paths: readonly string[];
+  readonly vms: readonly InheritedVmPaths[];
+}
+
+const pathsSchema = z.array(z.string());
+const inheritedPathsSchema: z.ZodType<InheritedPaths> = z.object({
+  paths: pathsSchema,
+  vms: z.array(z.object({ vm: z.string(), paths: pathsSchema, isComplete: z.boolean() })),
+});
+
+export function inheritedPathsFileOf(dataDir: string): string {
+  return join(dataDir, 'qemu-paths.json');
+}
+
+/** A damaged list counts, so that it is not silently replaced. */
+export function hasInheritedPaths(dataDir: string): boolean {
+  return readRecordFile(REAL_RECORD_FILES, inheritedPathsFileOf(dataDir), String).type !== 'absent';
+}
+
+/** Null if the host has no such list. Throws if it cannot be read, so that nothing passes unchecked. */
+export function readInheritedPaths(dataDir: string): InheritedPaths | null {
+  const read = readRecordFile(REAL_RECORD_FILES, inheritedPathsFileOf(dataDir), (text) =>
+    inheritedPathsSchema.parse(JSON.parse(text)),
+  );
+  if (read.type === 'unreadable') throw read.error;
+  return read.type === 'present' ? read.value : null;
+}
+
+export function writeInheritedPaths(dataDir: string, list: InheritedPaths): void {
+  REAL_RECORD_FILES.write(inheritedPathsFileOf(dataDir), JSON.stringify(list, null, 2), 'durable');
+}
+
+/** Gives a VM whose entry is incomplete the paths with which it arrives, and no others from then on. */
+export function completeInheritedPaths(
+  dataDir: string,
+  vm: string,
+  paths: () => readonly string[],
+): void {
+  const list = readInheritedPaths(dataDir);
+  const entry = list?.vms.find((each) => each.vm === vm);
+  if (list === null || entry?.isComplete !== false) return;
+  const completed = { vm, paths: [...new Set([...entry.paths, ...paths()])], isComplete: true };
+  writeInheritedPaths(dataDir, {
+    ...list,
+    vms: list.vms.map((each) => (each === entry ? completed : each)),
+  });
+}
