@@ -131,5 +131,5 @@ test('a console arrives locked if another monitor could have withdrawn its passw
   assert.doesNotMatch(alone.warnings, /monitor/);
   const shared = await describe(t, [...args, '-monitor', 'null']);
   assert.match(shared.args, /-vnc unix:vnc,password=on( |$)/);
-  assert.match(shared.warnings, /console is locked/);
+  assert.match(shared.warnings, /monitor besides dwcp's.*set_link.*console is locked/);
 });

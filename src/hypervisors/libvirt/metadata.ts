@@ -25,6 +25,10 @@ export function* metadataLaunchFields(
         `snapshot "${snapshot.name}" needs ${file}, which is neither copied nor declared shared`,
       );
   }
+  if (host.hasMonitorTaint?.(id.name))
+    warnings.warn(
+      'the domain was sent commands with "virsh qemu-monitor-command", and arrives as its XML describes it: repeat them at the destination',
+    );
   const portData = yield* portDataOf(host, id.uuid, warnings);
   return { snapshots: packSnapshots(snapshots), portData, ...warnings.fieldsForLaunchData };
 }

@@ -37,6 +37,8 @@ export interface LibvirtDriverHost {
   readonly snapshots: SnapshotStore;
   /** Absent in simulations. */
   readonly switchPorts?: SwitchPorts;
+  /** Whether `virsh qemu-monitor-command` has tainted the running domain. Absent in simulations. */
+  readonly hasMonitorTaint?: (name: string) => boolean;
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;

@@ -73,7 +73,10 @@ for (const memory of ['direct', 'stream'] as const) {
         await ask('a', 'object-add', { 'qom-type': 'secret', id: 'key', data: 'unused' });
         await write('a', '0 1M');
         const { warnings } = await client('a').checkMove(vm, { to: 'b', disks: 'copy' });
-        assert.match(warnings.join('\n'), /^object key \(secret\) .* left behind$/);
+        assert.match(
+          warnings.join('\n'),
+          /^object key \(secret\) .* left behind\nthe VM has a monitor besides .*$/,
+        );
         if (vm === 'stream-shared') {
           await settled(cluster);
           const plan = await client('a').proposePlan({ type: 'evacuate', subject: 'a' });
@@ -91,7 +94,7 @@ for (const memory of ['direct', 'stream'] as const) {
         assert.deepEqual(await diskAt('b'), { iops: 5000, stored: MIB, passing: MIB });
         await write('b', '4M 1M');
         const back = await client('b').migrate(vm, { to: 'a', disks: 'copy' }, () => {});
-        assert.deepEqual([back.verified, back.warnings], [true, []]);
+        assert.deepEqual([back.verified, back.warnings], [true, warnings.slice(1)]);
         assert.deepEqual(await diskAt('a'), { iops: 5000, stored: 2 * MIB, passing: 2 * MIB });
       } finally {
         await settled(cluster);

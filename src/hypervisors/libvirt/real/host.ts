@@ -26,7 +26,7 @@ import { findKeepers, keeperProcessLabel } from './keeper.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
-import { findQemu } from './running-domains.ts';
+import { findQemu, hasMonitorTaint } from './running-domains.ts';
 import { openSnapshotStore } from './snapshots.ts';
 import { realDomainStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
@@ -57,6 +57,7 @@ export function realDomainHost(
     records: openDomainRecords(REAL_RECORD_FILES, join(dataDir, 'domains')),
     snapshots: openSnapshotStore(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
+    hasMonitorTaint: (name) => hasMonitorTaint(socket, name),
     streams: realDomainStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),

@@ -25,6 +25,9 @@ import { destinationArguments } from './destination-arguments.ts';
 import { mayWriteExternalStorage } from './external-storage.ts';
 import type { NetworkBackend } from './networks.ts';
 
+const UNSEEN_CHANGES_WARNING =
+  "the VM has a monitor besides dwcp's: QEMU does not report set-action, set_link on some NICs, or an NBD server without exports, so repeat any of those at the destination";
+
 /**
  * The VM's configuration as sent to the destination. The caller adds the CPU, the taps and the
  * lists of copied and shared disks.
@@ -76,6 +79,7 @@ export async function describeLaunch(
     confinement.root,
     pidFile,
   ];
+  if (mayHaveUnseenChanges) warnings.warn(UNSEEN_CHANGES_WARNING);
   for (const warning of lockedConsoleWarnings(args)) warnings.warn(warning);
   const shared = sharedDisks.map((disk) => resolveImagePath(disk, workingDirectory));
   return {

@@ -44,6 +44,7 @@ export async function refusesUnknownOverlay(lab: LibvirtCluster): Promise<void> 
   await until(async () => (await monitor('query-block-jobs'))[0].ready, 'the overlay is merged');
   await monitor('job-complete', { id: 'merge' });
   await until(async () => (await monitor('query-jobs')).length === 0, 'the job has ended');
-  await client.migrate('vm', { to: 'b' }, () => {});
+  const { warnings } = await client.migrate('vm', { to: 'b' }, () => {});
+  assert.match(warnings.join(), /virsh qemu-monitor-command/);
   await lab.countsOn('b', 'vm', 2 * DISK_BLOCKS);
 }
