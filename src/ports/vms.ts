@@ -209,6 +209,8 @@ export interface VmHostServices {
   readonly lastImageEpoch: (vm: string) => number;
   /** Those records. Throws if one is unreadable. Absent if VMs have no disks. */
   readonly imageRecordsOf?: (vm: string) => readonly ImageRecord[];
+  /** Durably removes one of them, and leaves its image alone. Throws if that fails. */
+  readonly forgetImageRecord?: (record: ImageRecord) => void;
   /** Runs the fencing command against `host`. The returned function kills a command that still runs, which then fails. */
   readonly fence: (host: string, done: Completion<void>) => () => void;
   /**

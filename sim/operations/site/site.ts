@@ -192,6 +192,7 @@ export class Site {
       volumes: simVolumeHost(host),
       lastImageEpoch: (vm) => imageRecordsOf(host).of(vm)[0]?.epoch ?? 0,
       imageRecordsOf: (vm) => imageRecordsOf(host).of(vm),
+      forgetImageRecord: (record) => imageRecordsOf(host).forget(record),
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
     };
   }

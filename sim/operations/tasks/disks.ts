@@ -24,9 +24,9 @@ export function isBeyondTheLog(op: Operator, vm: string, refusal: Outcome<unknow
 }
 
 /**
- * A source marks its image as outdated before the commit. The mark stays if the frozen VM dies,
- * although the VM may never have left. The error names the record to remove, which the operator
- * does if no newer copy exists. Returns the image's host.
+ * A source marks its image as outdated before the commit. The mark stays if the frozen VM dies and
+ * the log cannot prove that the VM never left. The error names the record to remove, which the
+ * operator does if no newer copy exists. Returns the image's host.
  */
 export function clearStaleMark(
   op: Operator,

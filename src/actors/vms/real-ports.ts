@@ -78,6 +78,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
       }
     },
     imageRecordsOf: (vm) => new ImageRecords(dataDir).of(vm),
+    forgetImageRecord: (record) => new ImageRecords(dataDir).forget(record),
     fence: (host, done) => {
       const device = fenceDevices.get(host);
       return device

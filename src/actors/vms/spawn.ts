@@ -10,6 +10,7 @@ import type { Guest } from '../../ports/hypervisor.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import { CheckDiskWriters } from '../../protocols/vms/disk-writers.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
@@ -26,7 +27,7 @@ import type {
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { attempt, call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
@@ -339,10 +340,18 @@ export class VmSubsystem implements StartChecks {
     const { ports, volumes } = this.#dependencies;
     const { checkMounts } = ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
+    // After a failure the marks stay, and the refusal of the start names them.
+    attempt(() => this.#forgetAbortedCopies(vm));
     yield* call<void>((done) => this.run(new CheckDiskWriters(vm, spec, this.knowledge), done));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (volumes) yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done));
     yield* this.#refuseNewerOverlays(vm, spec);
+  }
+
+  #forgetAbortedCopies(vm: string): void {
+    const { imageRecordsOf, forgetImageRecord } = this.#dependencies.ports;
+    for (const record of imageRecordsOf?.(vm) ?? [])
+      if (isMarkOfAbortedCopy(record, this.knowledge)) forgetImageRecord?.(record);
   }
 
   *#refuseNewerOverlays(vm: string, spec: StoredSpec): Steps<void> {

@@ -20,7 +20,7 @@ import {
 import { isOriginalMember, type SurvivingVmProcess, type Survivor } from './survivors.ts';
 
 /** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */
-const RECOVERY_EPOCH_JUMP = 1_000_000;
+export const RECOVERY_EPOCH_JUMP = 1_000_000;
 const NEW_VOTERS_MAX = 3;
 
 export interface RecoveryParameters {

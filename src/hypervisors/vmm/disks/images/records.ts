@@ -250,6 +250,10 @@ export class ImageRecords implements ImageRecordStore {
     for (const { path } of this.recordsOfFiles([file])) this.#removeFile(path);
   }
 
+  forget(record: ImageRecord): void {
+    this.#removeFile(this.#pathOf(record), 'durable');
+  }
+
   #removeFile(path: string, durability?: 'durable'): void {
     this.#host.files.remove(path, durability);
     this.#index.imageByRecordPath.delete(path);
