@@ -52,7 +52,7 @@ export function addAdoptCommand(vm: Command): void {
     .addOption(
       libvirtOnlyOption(
         '--disks-are-current',
-        "boot from this host's definition even if the cluster knows of newer disks",
+        "boot from this host's definition even if another host has one, or the cluster knows of newer disks",
       ).conflicts('all'),
     );
   addConnectionOptions(command).action(async (name: string | undefined, options: AdoptOptions) => {

@@ -27,7 +27,13 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
     ]),
     vm: vmNameSchema,
   }),
-  z.object({ type: z.literal('guard'), vm: vmNameSchema, uuid: z.guid(), adopter: name }),
+  z.object({
+    type: z.literal('guard'),
+    vm: vmNameSchema,
+    uuid: z.guid(),
+    adopter: name,
+    copy: z.object({ checksum: amount, mayHaveStaleFiles: z.boolean() }).optional(),
+  }),
   z.object({
     type: z.literal('findWriters'),
     vm: vmNameSchema,

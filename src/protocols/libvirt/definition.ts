@@ -4,6 +4,7 @@ import type { DomainSpec } from '../../ports/domains.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import { outcomeOf } from '../../util/errors.ts';
+import { nameHash } from '../membership/name-hash.ts';
 import { EMPTY_VM, type VmFacts } from '../placement/cluster.ts';
 import {
   type DiskLocation,
@@ -127,6 +128,11 @@ export function withPersistentTpmXml(xml: string): string {
   const lacksPersistentState = (backend: XmlElement): boolean =>
     backend.attributes['persistent_state'] !== 'yes';
   return emulatedTpms(root).some(lacksPersistentState) ? formatXml(withPersistentTpm(root)) : xml;
+}
+
+/** Differs for two definitions, unless only their layout or dwcp's own change does. */
+export function definitionChecksum(xml: string): number {
+  return nameHash(formatXml(withPersistentTpm(parseXml(xml))), 0);
 }
 
 export function withPersistentTpm(domain: XmlElement): XmlElement {

@@ -89,6 +89,14 @@ interface RequestEpochGuard {
   readonly epoch?: number | undefined;
 }
 
+/** What another host compares its own definition of the domain with. */
+export interface AdoptedCopy {
+  /** The `definitionChecksum`. */
+  readonly checksum: number;
+  /** The domain is off and has local files, so the host where it last ran may have newer ones. */
+  readonly mayHaveStaleFiles: boolean;
+}
+
 /** A request from one host to another, as sent over the link. */
 export type VmRequest =
   /**
@@ -107,7 +115,14 @@ export type VmRequest =
   /** Asks whether the receiver could boot the VM. It answers false if that is uncertain. */
   | { readonly type: 'admit'; readonly vm: string }
   /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
-  | { readonly type: 'guard'; readonly vm: string; readonly uuid: string; readonly adopter: string }
+  | {
+      readonly type: 'guard';
+      readonly vm: string;
+      readonly uuid: string;
+      readonly adopter: string;
+      /** Absent if the operator has declared the adopter's copy current, and from 0.3.0. */
+      readonly copy?: AdoptedCopy | undefined;
+    }
   /** Fails if a domain of the receiver writes to one of the disks that `starter` is about to open. */
   | {
       readonly type: 'findWriters';

@@ -5,7 +5,7 @@ import { shellQuote } from '../../util/input/name.ts';
 import { CheckBoot } from './admission.ts';
 import { bootAction } from './boot.ts';
 import { FindLocalDiskWriters } from './disk-writers.ts';
-import { GuardDomain } from './domains/adopt.ts';
+import { GuardDomain } from './domains/guard.ts';
 import { ReconcileDomain } from './domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from './errors.ts';
 import {
@@ -53,7 +53,7 @@ export function procedureFor(
     case 'restart':
       return new Restart(request.vm, knowledge);
     case 'guard':
-      return new GuardDomain(request.vm, request.uuid, request.adopter, knowledge);
+      return new GuardDomain(request, knowledge);
     case 'findWriters':
       return new FindLocalDiskWriters(request, knowledge);
     case 'follow':

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
+import type { DomainOptions, DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
 import type { VmHistory } from '../../../src/ports/ownership/history.ts';
 import {
   unsharedWritableFiles,
@@ -9,12 +9,9 @@ import {
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { FindLocalDiskWriters } from '../../../src/protocols/vms/disk-writers.ts';
 import { AdmitDomainStart } from '../../../src/protocols/vms/domains/admit.ts';
-import {
-  AdoptDomain,
-  GuardDomain,
-  ReleaseDomain,
-} from '../../../src/protocols/vms/domains/adopt.ts';
+import { AdoptDomain, ReleaseDomain } from '../../../src/protocols/vms/domains/adopt.ts';
 import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
+import { GuardDomain } from '../../../src/protocols/vms/domains/guard.ts';
 import type { DomainKnowledge } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { homeHostOf } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { ReconcileDomain } from '../../../src/protocols/vms/domains/reconcile.ts';
@@ -117,9 +114,29 @@ test('adopting a running domain blocks its start on every host, then registers i
   ]);
   assert.deepEqual(adopt(surveyed({ a: [] })), ['ERR_DWCP_PEER_UNREACHABLE']);
   for (const copy of [{ isActive: true }, { isSaved: true }]) {
-    const guard = new GuardDomain('d', uuid, 'b', known);
+    const guard = new GuardDomain({ type: 'guard', vm: 'd', uuid, adopter: 'b' }, known);
     assert.equal(steps(guard, BEGIN, DONE, read(copy))[2], 'ERR_DWCP_GUEST_STATE');
   }
+});
+
+test('an adoption is refused while another host has a copy of the domain that may be the current one', () => {
+  const scene = new Scene();
+  const known = { ...scene.known, isDefined: () => false };
+  const answer = (options: Partial<DomainOptions>, here: VmInput, there: VmInput) => {
+    const adopt = new AdoptDomain({ name: 'd', sharedDisks: ['/nfs'], ...options }, known);
+    steps(adopt, BEGIN, DONE, here);
+    const [asked] = adopt.step(surveyed({ a: [], b: [] }));
+    assert.ok(asked?.type === 'askAll' && asked.request.type === 'guard');
+    return steps(new GuardDomain(asked.request, { ...known, self: 'b' }), BEGIN, DONE, there)[2];
+  };
+  const [refused, edited, local] = ['ERR_DWCP_GUEST_STATE', xmlOf(TPM), { sharedDisks: [] }];
+  assert.equal(answer({}, read(), read()), 'ok');
+  assert.equal(answer({}, read(), read({ xml: edited })), refused);
+  assert.equal(answer({}, read({ isActive: true }), read({ xml: edited })), refused);
+  assert.equal(answer({}, read(), read({ xml: edited, uuid: 'another' })), 'ok');
+  assert.equal(answer(local, read(), read()), refused);
+  assert.equal(answer(local, read({ isActive: true }), read()), 'ok');
+  assert.equal(answer({ ...local, disksAreCurrent: true }, read(), read({ xml: edited })), 'ok');
 });
 
 test("a leftover local definition replaces the cluster's only if the operator asks for it", () => {

@@ -6,8 +6,10 @@ import type { DomainOptions, LocalDomain } from '../../../ports/domains.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { definitionChecksum, unsharedWritableFiles } from '../../libvirt/definition.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import {
+  type AdoptedCopy,
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
@@ -108,6 +110,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
       vm,
       uuid: this.#localDomain.uuid,
       adopter: knowledge.self,
+      ...(!this.#options.disksAreCurrent && { copy: this.#describeCopy(this.#localDomain) }),
     } as const;
     return this.enter('guarding', {
       type: 'askAll',
@@ -115,6 +118,11 @@ export class AdoptDomain extends Procedure<Phase, void> {
       request,
       failsOnAnyError: true,
     });
+  }
+
+  #describeCopy({ xml, isActive }: LocalDomain): AdoptedCopy {
+    const hasLocalFiles = unsharedWritableFiles(this.#domainToLog().spec).length > 0;
+    return { checksum: definitionChecksum(xml), mayHaveStaleFiles: hasLocalFiles && !isActive };
   }
 
   #conflictRefusal({ uuid }: LocalDomain): DwcpError | null {
@@ -161,43 +169,6 @@ export class AdoptDomain extends Procedure<Phase, void> {
       spec: { kind: 'libvirt', uuid, xml, sharedDisks, host, epoch, isSaved, currentAt },
       autostart: options.autostart ?? (autostart || previousDomain?.autostart === true),
     };
-  }
-}
-
-type GuardDomainPhase = 'guarding' | 'reading';
-
-const GUARD_DOMAIN_TRANSITIONS: ProcedureTransitions<GuardDomainPhase> = {
-  new: ['guarding'],
-  guarding: ['reading', 'ended'],
-  reading: ['ended'],
-  ended: [],
-};
-
-/** Every host's part in an adoption: from now on, its libvirt asks before it starts the domain. */
-export class GuardDomain extends Procedure<GuardDomainPhase, void> {
-  readonly #uuid: string;
-  readonly #adopter: string;
-
-  constructor(vm: string, uuid: string, adopter: string, knowledge: HostKnowledge) {
-    super(vm, knowledge, GUARD_DOMAIN_TRANSITIONS);
-    this.#uuid = uuid;
-    this.#adopter = adopter;
-  }
-
-  protected advance(phase: GuardDomainPhase | 'new', input: VmInput): VmEffects<void> {
-    const { self } = this.knowledge;
-    const [uuid, adopter] = [this.#uuid, this.#adopter];
-    if (phase === 'new') return this.enter('guarding', { type: 'guardDomain', uuid, adopter });
-    if (adopter === self) return this.succeed();
-    if (phase === 'guarding') return this.enter('reading', { type: 'readDomain' });
-    assert(input.type === 'domainRead', 'a read is answered with the domain');
-    // This host would drop its definition, and the saved memory with it.
-    if (input.domain?.isSaved && input.domain.uuid === uuid)
-      return this.fail(savedMemoryError(this.vm, self));
-    if (!input.domain?.isActive) return this.succeed();
-    const what = `a domain named "${this.vm}" runs on "${self}"`;
-    const hint = 'Adopt it there. If it runs on both hosts, shut one down or rename it.';
-    return this.fail(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }));
   }
 }
 
@@ -265,12 +236,6 @@ export class ReleaseDomain extends Procedure<ReleasePhase, void> {
 function noSuchDomainError(vm: string, host: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `libvirt on "${host}" has no domain "${vm}"`, {
     hint: 'See its domains with: virsh list --all',
-  });
-}
-
-function savedMemoryError(vm: string, host: string): DwcpError {
-  return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" has saved memory on "${host}"`, {
-    hint: `Adopt it there. If that memory is out of date, run there: virsh managedsave-remove ${shellQuote(vm)}`,
   });
 }
 
