@@ -68,6 +68,11 @@ export interface Hypervisor {
    * is lost. Never throws.
    */
   markManaged?(reference: GuestReference): void;
+  /**
+   * Whether a process that has exited may have been migrated by another program, so that its VM
+   * runs on outside the cluster. Never throws.
+   */
+  mayHaveMigratedAway?(reference: GuestReference): boolean;
   /** Kills the processes of unfinished starts and migrations, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }

@@ -24,12 +24,20 @@ export class Custody {
         this.#recorded.set(host, known.add(`${status.name} ${status.epoch}`));
     });
     journal.on('directoryReplaced', (host) => this.#recorded.delete(host));
+    journal.on('copyStarted', (host, { copy: { process } }) => {
+      if (site.copies.vmsOutside.has(process.vm))
+        world.violate(
+          'custody',
+          `${host.name} started ${process.vm}, which runs outside the cluster`,
+        );
+    });
     journal.on('answered', (host, { call: { command }, outcome }) => {
       if (command.type !== 'start' || outcome.ok) return;
       // Under PBFT an owner refuses a peer's request, whatever it knows about the VM.
       if (outcome.error.code === 'ERR_DWCP_UNSUPPORTED') return;
       const asksForConfirmation = outcome.error.hint?.includes('--already-off') === true;
-      if (!asksForConfirmation || site.copies.of(command.vm).length > 0) return;
+      const runs = site.copies.of(command.vm).length > 0 || site.copies.vmsOutside.has(command.vm);
+      if (!asksForConfirmation || runs) return;
       if (!this.#isKnown(host, command.vm)) return;
       world.violate(
         'custody',

@@ -88,6 +88,7 @@ export class LibvirtMachine {
         this.#qemus.set(qemu.pid, qemu);
         return { pid: qemu.pid, startTicks: qemu.instance };
       },
+      hasMigrated: (name) => daemon.migratedDomains.has(name),
       keeperProcessLabel: (name) => name,
       findKeepers: (label) => keepers.find(label),
       process: ({ pid }) => this.#process(pid),

@@ -29,6 +29,8 @@ export class SimLibvirtd {
   readonly guests: HostGuests;
   readonly hook: SimHook;
   readonly clients: Set<Client> = new Set();
+  /** The domains whose log ends with a migration. */
+  readonly migratedDomains: Set<string> = new Set();
   /** `hung`: its main loop waits for a QEMU, so it answers nobody. `off`: the host has no power. */
   status: 'up' | 'hung' | 'down' | 'off' = 'up';
   /** How long a domain stays listed as running after its QEMU has exited. */
@@ -155,6 +157,7 @@ export class SimLibvirtd {
       const spec = { ...qemuSpecOf(xml), epoch: this.epochOf(domain.id.name), isIncoming };
       const started = outcomeOf(() => this.guests.start(spec) as SimQemu);
       if (!started.ok) return done(refusal(started.error.message));
+      this.migratedDomains.delete(domain.id.name);
       domain.qemu = started.value;
       domain.liveXml = xml;
       started.value.onDeath = () => {

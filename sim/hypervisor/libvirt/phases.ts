@@ -104,6 +104,7 @@ export class Phases {
     const phase = domain.job?.phase;
     if (phase !== 'begun' && phase !== 'performed') return done(notMigrating(domain));
     if (isCancelled) return undo(domain, () => done(DONE));
+    this.#daemon.migratedDomains.add(domain.id.name);
     domain.terminate(() => {
       if (flags & MIGRATE_FLAGS.undefineSource) domain.definition = null;
       done(DONE);

@@ -15,6 +15,8 @@ export interface Copy {
 
 export class Copies {
   liveCopies: readonly Copy[] = [];
+  /** The VMs that run on a host outside the cluster. */
+  readonly vmsOutside: Set<string> = new Set();
   readonly #agents: SimAgents;
   readonly #journal: Journal;
   readonly #kills = new Map<string, number>();

@@ -6,6 +6,7 @@ import type { SimHost } from '../../world/host.ts';
 import type { Operator } from '../operator/operator.ts';
 import { type Script, wait } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
+import type { Copy } from '../site/copies.ts';
 import type { Site } from '../site/site.ts';
 
 /** Defines the domain on `host` and adopts it, running or not. */
@@ -49,6 +50,14 @@ export function virshStart(
   });
   // A libvirtd that dies never answers.
   site.world.schedule(site.world.nowUs + 1_000_000, 'virsh', host.name, null, () => end());
+}
+
+/** `virsh migrate` to a host outside the cluster, where the VM runs on. */
+export function virshMigrateAway(site: Site, copy: Copy): void {
+  const { vm, simHost } = copy.process;
+  site.libvirt?.on(simHost).daemon.migratedDomains.add(vm);
+  site.copies.vmsOutside.add(vm);
+  site.copies.kill(copy);
 }
 
 /** `virsh resume` of every domain that the host shows as paused by a migration. */

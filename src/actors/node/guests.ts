@@ -1,11 +1,12 @@
 /** The VMs that this host manages, with their records. Each is watched for its exit, and polled. */
 
-import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
+import type { Guest, GuestReference, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ReceivedGuest } from '../migration/destination-options.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
+import { migratedAwayFault } from './custody/migrated-away.ts';
 import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
 import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
 import { GuestPoller, POLL_INTERVAL_US } from './guest-poller.ts';
@@ -175,6 +176,19 @@ export class GuestTable {
   ended(name: string, epoch: number, context: NodeContext): void {
     context.effect(() => this.#options.offRecords.ended(name, epoch));
     this.#removeRecord(name, epoch, context);
+  }
+
+  /** For a process that has exited. Returns true if its VM may run elsewhere, and so stays registered. */
+  keepIfMigratedAway(reference: GuestReference, epoch: number, context: NodeContext): boolean {
+    const { hypervisors, endReports, storage } = this.#options;
+    const fault = migratedAwayFault(hypervisors, reference);
+    if (fault === null) return false;
+    context.effect(() => {
+      reportFault(this.#options, fault);
+      endReports?.add(reference.name, epoch, 'stopped');
+      storage.remove(`guest/${reference.name}`, () => {});
+    });
+    return true;
   }
 
   /**
@@ -353,6 +367,7 @@ export class GuestTable {
     managed.hasExited = true;
     if (managed.migrationId !== null) return void this.#options.view.vmsExitedInMigration.add(name);
     this.forget(name);
+    if (this.keepIfMigratedAway(guest.reference, managed.epoch, context)) return;
     const isHostShutdown = this.#options.view.shutdownStage !== null && !managed.isStopping;
     if (isHostShutdown) return this.#onEndedByHostShutdown(name, managed.epoch, context);
     context.effect(() => reportExit(managed, this.#options));

@@ -354,7 +354,10 @@ export class NodeState {
     }
     const { epoch, freezeRecord } = unresponsive;
     if (guest !== null) this.#guests.manage(guest, epoch, context);
-    else {
+    else if (
+      freezeRecord ||
+      !this.#guests.keepIfMigratedAway(unresponsive.reference, epoch, context)
+    ) {
       this.#options.endReports?.add(name, epoch, 'hostDown');
       this.#guests.ended(name, epoch, context);
     }

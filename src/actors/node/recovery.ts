@@ -24,6 +24,7 @@ import {
   type QueuedMigrationRecord,
 } from '../migration/records.ts';
 import type { VmEndReports } from './custody/end-reports.ts';
+import { migratedAwayFault } from './custody/migrated-away.ts';
 import { decodeOffRecords, type StoredOffRecord, storeOffRecord } from './custody/off-records.ts';
 import {
   type FoundGuest,
@@ -172,7 +173,14 @@ class StartupVmRecovery {
       return this.#markUnresponsive({ type: 'guest', reference, epoch, freezeRecord }, found.error);
     }
     if (found.value !== null) return void this.#guests.set(name, { guest: found.value, epoch });
-    this.#faults.push(processGoneError(reference));
+    // A frozen VM was in a migration of dwcp's, whose outcome the log knows.
+    const isFrozen = this.#frozenGuestNames.has(name);
+    const migratedAway = isFrozen ? null : migratedAwayFault(this.#hypervisors, reference);
+    this.#faults.push(migratedAway ?? processGoneError(reference));
+    if (migratedAway !== null) {
+      this.#endReports?.add(name, epoch, 'stopped');
+      return yield* this.#removeRecord(`guest/${name}`);
+    }
     this.#endReports?.add(name, epoch, 'hostDown');
     const offRecord = { epoch, isEnded: true };
     if (epoch >= (this.#offRecords.get(name)?.epoch ?? 0)) this.#offRecords.set(name, offRecord);
@@ -180,7 +188,7 @@ class StartupVmRecovery {
       storeOffRecord(this.#storage, name, this.#offRecords.get(name) ?? offRecord, done),
     );
     // The record of a VM that was frozen for switchover is removed by its recovered migration.
-    if (!this.#frozenGuestNames.has(name)) yield* this.#removeRecord(`guest/${name}`);
+    if (!isFrozen) yield* this.#removeRecord(`guest/${name}`);
   }
 
   #removeRecord(key: string): Steps<void> {

@@ -90,6 +90,11 @@ export class LibvirtHypervisor implements Hypervisor {
     this.#host.process(reference).kill(done);
   }
 
+  mayHaveMigratedAway({ name }: GuestReference): boolean {
+    const hasMigrated = attempt(() => this.#host.hasMigrated(name));
+    return !hasMigrated.ok || hasMigrated.value;
+  }
+
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
     runSteps(this.#host.clock, this.#prepare(options), done);
   }

@@ -50,6 +50,8 @@ export interface LibvirtDriverHost {
    * `uuid`, any domain of that name counts.
    */
   findQemu(name: string, uuid?: string): ProcessId | null;
+  /** Whether libvirt ended the domain's last QEMU because it had migrated. Throws if it cannot tell. */
+  hasMigrated(name: string): boolean;
   /** Reports the progress of the QEMU that libvirt is starting, until the returned function is called. */
   readonly watchQemuStartProgress?: (
     name: string,

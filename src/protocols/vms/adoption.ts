@@ -319,7 +319,7 @@ export function guestStateError(message: string): DwcpError {
 export function mayStillRunError(vm: string, host: string): DwcpError {
   const what = `"${vm}" may still run on "${host}": the cluster lists the VM on that host, but the agent there has no record of its process and cannot check or stop it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: `This happens after a data directory was emptied or restored. Look for the process on ${host}, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
+    hint: `This happens after a data directory was emptied or restored, or after "virsh migrate" to a host outside the cluster. Look for the process on ${host} or that host, and adopt or kill it. Once no process is left: dwcp vm stop ${shellQuote(vm)} --already-off`,
   });
 }
 

@@ -20,6 +20,7 @@ import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
 import { openDomainRecords } from '../domain-records.ts';
 import { libvirtDaemon } from './daemon.ts';
+import { hasMigrated } from './domain-log.ts';
 import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
@@ -64,6 +65,7 @@ export function realDomainHost(
     findUnmetNeeds: realFindUnmetNeeds(socket),
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
+    hasMigrated: (name) => hasMigrated(socket, name),
     watchQemuStartProgress: (name, onProgress) => {
       const pid = (): number | null => {
         const qemuLookup = attempt(() => findQemu(socket, name));

@@ -1,0 +1,20 @@
+/**
+ * A VM that another program has migrated, as `virsh migrate` does, may run on a host outside the
+ * cluster. So it gets no off record and stays registered here, which keeps every host from starting
+ * it. Its run counts as stopped, so that no failover takes it either.
+ */
+import type { GuestKind, GuestReference, Hypervisor } from '../../../ports/hypervisor.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+
+/** For a VM whose process has exited. Null if that has ended the VM. */
+export function migratedAwayFault(
+  hypervisors: ReadonlyMap<GuestKind, Hypervisor>,
+  reference: GuestReference,
+): DwcpError | null {
+  if (!hypervisors.get(reference.kind)?.mayHaveMigratedAway?.(reference)) return null;
+  const what = `"${reference.name}" may run outside the cluster: it seems to have been migrated without dwcp`;
+  return new DwcpError('ERR_DWCP_OUTCOME_UNKNOWN', what, {
+    hint: `No host will start it. Once it runs nowhere else: dwcp vm stop ${shellQuote(reference.name)} --already-off`,
+  });
+}
