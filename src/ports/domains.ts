@@ -137,8 +137,8 @@ export interface LocalLibvirt {
   /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */
   read(name: string, done: Completion<LocalDomain | null>): void;
   define(xml: string, done: Completion<void>): void;
-  /** Keeps disks, NVRAM and TPM state. */
-  undefine(name: string, done: Completion<void>): void;
+  /** Keeps disks, NVRAM and TPM state. Saved memory, and a definition other than `spec`, are set aside. */
+  undefine(name: string, spec: DomainSpec, done: Completion<void>): void;
   setAutostart(name: string, autostart: boolean, done: Completion<void>): void;
   /** Tells a managed domain of changed shared disks. Throws a `DwcpError` if that cannot be stored. */
   readonly declareSharedDisks?:

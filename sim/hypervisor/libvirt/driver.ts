@@ -6,6 +6,7 @@ import type { ActiveDomain, LocalLibvirt } from '../../../src/ports/domains.ts';
 import type { Hypervisor } from '../../../src/ports/hypervisor.ts';
 import { writableDisksOf } from '../../../src/protocols/libvirt/definition.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
+import { assert } from '../../../src/util/assert.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 import { checkResumes } from '../launcher/true-resumes.ts';
 import type { LibvirtMachine } from './host.ts';
@@ -26,6 +27,8 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     hook: daemon.hook,
     isPresent: () => true,
     isSaved: () => false,
+    moveSavedMemoryAside: () => assert(false, 'no modelled domain has saved memory'),
+    keepDefinition: host.keepDefinition,
     wasActiveAtDaemonStop: (name) => host.findQemu(name) !== null,
     activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
     declareSharedDisks: (id, sharedDisks) => hypervisor.declareSharedDisks(id, sharedDisks),

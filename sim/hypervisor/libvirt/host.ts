@@ -33,6 +33,7 @@ export class LibvirtMachine {
   readonly guests: HostGuests;
   readonly daemon: SimLibvirtd;
   readonly keepers: Keepers;
+  readonly keptDefinitions: Set<string> = new Set();
   /** Every QEMU that libvirt has started here, by pid. */
   readonly #qemus = new Map<number, SimQemu>();
   readonly #storedSnapshots = new Map<string, readonly Snapshot[]>();
@@ -89,6 +90,8 @@ export class LibvirtMachine {
         return { pid: qemu.pid, startTicks: qemu.instance };
       },
       hasMigrated: (name) => daemon.migratedDomains.has(name),
+      keepDefinition: (_id, xml, done) =>
+        guests.answer(done, () => succeeded(void this.keptDefinitions.add(xml))),
       keeperProcessLabel: (name) => name,
       findKeepers: (label) => keepers.find(label),
       process: ({ pid }) => this.#process(pid),

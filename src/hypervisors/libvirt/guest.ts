@@ -15,7 +15,6 @@ import {
   type BeginMigrationResult,
   MIGRATE_FLAGS,
   type Snapshot,
-  XML_FLAGS,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
@@ -32,6 +31,7 @@ import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { QemuStorageHandover } from '../vmm/handover/handover.ts';
 import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
+import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
 import { DomainDataPathSelector } from './direct/memory.ts';
 import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
@@ -50,7 +50,6 @@ import {
 } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, stashSnapshotMetadata } from './snapshots.ts';
 
-const DEFINITION_XML_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
 const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this domain';
 
 export class DomainGuest implements Guest {

@@ -10,22 +10,22 @@ import type {
   LocalLibvirt,
 } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
-import {
-  type DomainId,
-  type DomainState,
-  type LibvirtConnection,
-  type LibvirtDaemon,
-  XML_FLAGS,
+import type {
+  DomainId,
+  DomainState,
+  LibvirtConnection,
+  LibvirtDaemon,
 } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
-import { writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
+import { definitionChecksum, writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { checkHostNeedsAtStart } from './admission.ts';
+import { DEFINITION_XML_FLAGS, keepDefinitionIfChanged } from './changed-definition.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -42,11 +42,14 @@ export interface LocalLibvirtDependencies
   readonly hook: DomainHook;
   readonly findUnmetNeeds: FindUnmetNeeds;
   readonly findQemu: LibvirtDriverHost['findQemu'];
+  readonly keepDefinition: LibvirtDriverHost['keepDefinition'];
   readonly records: Pick<LibvirtDriverHost['records'], 'read'>;
   readonly watchQemuStartProgress?: LibvirtDriverHost['watchQemuStartProgress'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string) => boolean;
+  /** Keeps that image under a name that libvirt ignores, and tells the operator. */
+  readonly moveSavedMemoryAside: (name: string, done: Completion<void>) => void;
   /** Whether the domain had a QEMU when libvirt's daemon stopped. */
   readonly wasActiveAtDaemonStop: (name: string) => boolean;
   /** Absent if the host has no real files. */
@@ -58,7 +61,6 @@ export interface LocalLibvirtDependencies
   readonly checkFilesAllowed: (name: string, spec: DomainSpec, done: Completion<void>) => void;
 }
 
-const DEFINITION_XML_FLAGS = XML_FLAGS.secrets | XML_FLAGS.inactive | XML_FLAGS.migratable;
 const ATTACH_POLL_INTERVAL_MS = 100;
 /** Restoring a saved VM can take long. After this, the periodic look takes the domain over. */
 const START_TIMEOUT_US = 60_000_000;
@@ -126,10 +128,13 @@ export class HostLibvirt implements LocalLibvirt {
     });
   }
 
-  undefine(name: string, done: Completion<void>): void {
+  undefine(name: string, spec: DomainSpec, done: Completion<void>): void {
+    const dependencies = this.#dependencies;
     this.#run(done, function* (libvirt) {
       const domain = yield* lookup(libvirt, name);
-      if (domain !== null) yield* call<void>((next) => libvirt.undefine(domain, next));
+      if (domain === null) return;
+      yield* keepWhatOnlyThisHostHas(dependencies, libvirt, domain, spec);
+      yield* call<void>((next) => libvirt.undefine(domain, next));
     });
   }
 
@@ -210,10 +215,13 @@ export class HostLibvirt implements LocalLibvirt {
       const refusal = this.check(name, spec);
       if (refusal !== null) throw refusal;
       yield* call<void>((next) => this.#dependencies.checkFilesAllowed(name, spec, next));
-      // An old definition may have saved memory, which libvirt would restore over newer disks.
-      // Any other is only replaced, because libvirt does not undefine a domain with snapshots.
-      if (localDomain !== null && this.#dependencies.isSaved(name))
-        yield* call<void>((next) => libvirt.undefine(localDomain, next));
+      if (localDomain !== null) {
+        const wasSaved = this.#dependencies.isSaved(name);
+        yield* keepWhatOnlyThisHostHas(this.#dependencies, libvirt, localDomain, spec);
+        // libvirt would go on listing it as saved. Any other definition is only replaced, because
+        // libvirt does not undefine a domain with snapshots.
+        if (wasSaved) yield* call<void>((next) => libvirt.undefine(localDomain, next));
+      }
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
     const started = yield* tryCall<void>((next) => libvirt.start(domain, next));
@@ -257,6 +265,18 @@ export class HostLibvirt implements LocalLibvirt {
       libvirt.close();
     }
   }
+}
+
+/** For an old definition. libvirt would restore its saved memory over newer disks, or delete it. */
+function* keepWhatOnlyThisHostHas(
+  host: LocalLibvirtDependencies,
+  libvirt: LibvirtConnection,
+  domain: DomainId,
+  { xml }: DomainSpec,
+): Steps<void> {
+  yield* keepDefinitionIfChanged(host, libvirt, domain, definitionChecksum(xml));
+  if (host.isSaved(domain.name))
+    yield* call<void>((done) => host.moveSavedMemoryAside(domain.name, done));
 }
 
 function lookup(libvirt: LibvirtConnection, name: string): Steps<DomainId | null> {

@@ -16,6 +16,7 @@ import type { Digests } from '../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage, RamRescan } from '../../ports/vmm/ram.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
+import { definitionChecksum, withPersistentTpmXml } from '../../protocols/libvirt/definition.ts';
 import { type DomainDisk, disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
 import {
   filteredCookieOf,
@@ -43,6 +44,7 @@ import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
 import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { refuseUndetectableMissedWrites, withMissedWritesInReport } from '../vmm/missed-writes.ts';
 import { PendingRequests } from '../vmm/pending-requests.ts';
+import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
 import { uncopiedFiles } from './disks/uncopied-files.ts';
 import type { Domain } from './domain.ts';
 import { MigrationJob } from './job.ts';
@@ -194,6 +196,8 @@ export class DomainOutgoing implements OutgoingMigration {
   /** Completes when Perform has returned. */
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#stopUsingOfferedDisks();
+    // The switchover does not wait for this. An edit that it misses is set aside at the undefine.
+    this.#vm.domain.run(this.#failIfEdited(), () => {});
     this.#request(
       { type: 'stopAndCopy' },
       withMissedWritesInReport(this.#streamCarrier, this.#resources.digests, done),
@@ -234,6 +238,25 @@ export class DomainOutgoing implements OutgoingMigration {
 
   writeReturn(bytes: Uint8Array): void {
     if (!this.#isClosed) this.#streamCarrier.writeReturn(bytes);
+  }
+
+  /** libvirt's job blocks every change but `virsh edit`, and the destination has the old definition. */
+  *#failIfEdited(): Steps<void> {
+    const { domain, liveXmlAtDescribe } = this.#vm;
+    const { id } = domain;
+    const described = readDomainLaunch(this.#options.launch).definition;
+    const current = yield* call<string>((done) =>
+      domain.ask((libvirt, next) => libvirt.xml(id, DEFINITION_XML_FLAGS, next), done),
+    );
+    if (current === described || this.#isClosed) return;
+    const change = findDomainChange(
+      withPersistentTpmXml(described),
+      withPersistentTpmXml(current),
+      liveXmlAtDescribe,
+    );
+    if (change === null) return;
+    const error = domainChangedError(id.name, `its definition differs at ${change}`);
+    this.#runner.send({ type: 'broke', error });
   }
 
   #request<T>(input: DomainSourceInput & { readonly type: Request }, done: Completion<T>): void {
@@ -299,7 +322,12 @@ function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<M
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs =
     numberOrNull(fieldsOf(settings)['downtime-limit']) ?? QEMU_DEFAULT_DOWNTIME_MS;
-  const outgoing = { wasRunning: false, downtimeLimitMs };
+  const described = readDomainLaunch(options.launch);
+  const outgoing = {
+    wasRunning: false,
+    downtimeLimitMs,
+    definitionChecksum: definitionChecksum(described.definition),
+  };
   const snapshots = yield* readSnapshots(domain);
   if (!matchesDescribedSnapshots(snapshots, options.launch ?? {}))
     throw domainChangedError(id.name, 'its snapshots or checkpoints differ');
@@ -309,7 +337,7 @@ function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<M
   const { xml } = yield* call<BeginMigrationResult>((done) =>
     job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
   );
-  const change = findDomainChange(readDomainLaunch(options.launch).xml, xml, liveXmlAtDescribe);
+  const change = findDomainChange(described.xml, xml, liveXmlAtDescribe);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
 }

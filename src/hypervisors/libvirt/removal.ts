@@ -2,9 +2,14 @@
  * Ends a domain's QEMU. libvirtd is asked first, because only its own ends of a migration leave the
  * owner of a shared image alone. A frozen QEMU cannot obey and must never be thawed, so it is killed.
  */
-import { type LibvirtConnection, MIGRATE_FLAGS } from '../../ports/libvirt/daemon.ts';
+import {
+  type DomainState,
+  type LibvirtConnection,
+  MIGRATE_FLAGS,
+} from '../../ports/libvirt/daemon.ts';
 import type { Completion } from '../../util/errors.ts';
 import { call, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { keepDefinitionIfChanged } from './changed-definition.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
@@ -78,18 +83,22 @@ function* undefine(domain: Domain): Steps<boolean> {
   const { id, host } = domain;
   const lookUpDomain = (libvirt: LibvirtConnection, done: Completion<unknown>): void =>
     libvirt.lookup(id.name, done);
-  // Undefining a domain that libvirtd still takes for active would make it delete the TPM state.
-  const undefineIfOff: LibvirtRequest = (libvirt, done) =>
-    libvirt.state(id, (stateOutcome) => {
-      if (stateOutcome.ok && stateOutcome.value.state === 'off') libvirt.undefine(id, done);
-      else done(stateOutcome.ok ? { ok: true, value: undefined } : stateOutcome);
-    });
   for (let tries = 0; tries < UNDEFINE_ATTEMPTS_MAX && !domain.isDetached; tries++) {
     if (host.findQemu(id.name) !== null || domain.record.incoming?.isFinishing === false) break;
-    yield* tryCall<void>((done) => domain.ask(undefineIfOff, done));
+    yield* tryCall<void>((done) =>
+      domain.ask((libvirt, next) => domain.run(undefineIfOff(domain, libvirt), next), done),
+    );
     const lookupOutcome = yield* tryCall((done) => domain.ask(lookUpDomain, done));
     if (lookupOutcome.ok && lookupOutcome.value === null) return true;
     yield* sleep(host.clock, UNDEFINE_RETRY_DELAY_MS);
   }
   return false;
+}
+
+function* undefineIfOff({ id, host, record }: Domain, libvirt: LibvirtConnection): Steps<void> {
+  // libvirtd accepts an edit even while QEMU is frozen.
+  yield* keepDefinitionIfChanged(host, libvirt, id, record.outgoing?.definitionChecksum);
+  // Undefining a domain that libvirtd still takes for active would make it delete the TPM state.
+  const { state } = yield* call<DomainState>((done) => libvirt.state(id, done));
+  if (state === 'off') yield* call<void>((done) => libvirt.undefine(id, done));
 }

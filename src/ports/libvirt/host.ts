@@ -52,6 +52,8 @@ export interface LibvirtDriverHost {
   findQemu(name: string, uuid?: string): ProcessId | null;
   /** Whether libvirt ended the domain's last QEMU because it had migrated. Throws if it cannot tell. */
   hasMigrated(name: string): boolean;
+  /** Durably stores a definition that is about to be dropped, and tells the operator where. */
+  keepDefinition(id: DomainId, xml: string, done: Completion<void>): void;
   /** Reports the progress of the QEMU that libvirt is starting, until the returned function is called. */
   readonly watchQemuStartProgress?: (
     name: string,
@@ -119,6 +121,8 @@ export interface OutgoingDomainRecord {
   readonly wasRunning: boolean;
   /** QEMU's `downtime-limit` before the migration. */
   readonly downtimeLimitMs: number;
+  /** Of the definition that the destination has. */
+  readonly definitionChecksum?: number;
 }
 
 export interface IncomingDomainRecord {

@@ -241,7 +241,7 @@ export class HostDomains {
       case 'defineDomain':
         return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
       case 'undefineDomain':
-        return this.#withLibvirt(done, (libvirt) => libvirt.undefine(vm, done));
+        return this.#withLibvirt(done, (libvirt) => libvirt.undefine(vm, action.spec, done));
       case 'setAutostart':
         return this.#withLibvirt(done, (libvirt) =>
           libvirt.setAutostart(vm, action.autostart, done),

@@ -9,6 +9,7 @@ import {
 import type { HostProcess, LibvirtDriverHost } from '../../../ports/libvirt/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM, type QemuSettings } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { REAL_RECORD_FILES } from '../../host-records.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process-control.ts';
@@ -23,6 +24,7 @@ import { libvirtDaemon } from './daemon.ts';
 import { hasMigrated } from './domain-log.ts';
 import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
+import { keepDefinition, type WarningLogger } from './keep-aside.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlCheck } from './peer-xml.ts';
@@ -37,6 +39,7 @@ const SIGTERM_BIT = 1n << 14n;
 export interface RealHostOptions extends QemuSettings {
   readonly dataDir: string;
   readonly libvirt?: LibvirtSettings | undefined;
+  readonly logger?: WarningLogger;
 }
 
 export function realDomainHost(
@@ -66,6 +69,8 @@ export function realDomainHost(
     checkXml: peerXmlCheck(options),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
     hasMigrated: (name) => hasMigrated(socket, name),
+    keepDefinition: (id, xml, done) =>
+      completeFromPromise(() => keepDefinition(dataDir, id, xml, options.logger), done),
     watchQemuStartProgress: (name, onProgress) => {
       const pid = (): number | null => {
         const qemuLookup = attempt(() => findQemu(socket, name));

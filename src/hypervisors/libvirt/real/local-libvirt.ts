@@ -9,7 +9,9 @@ import { pathExists } from '../../storage/storage.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
+import type { RealHostOptions } from './host.ts';
 import { hasSocket, libvirtRootOf } from './installation.ts';
+import { moveSavedMemoryAside } from './keep-aside.ts';
 import { RealOverlaySearch, refuseUnknownOverlays } from './overlays.ts';
 import { activeDomains } from './running-domains.ts';
 
@@ -18,21 +20,26 @@ export function hasLibvirt(settings: LibvirtSettings | undefined): boolean {
 }
 
 export function realLocalLibvirt(
-  {
-    dataDir,
-    libvirt,
-  }: { readonly dataDir: string; readonly libvirt?: LibvirtSettings | undefined },
+  { dataDir, libvirt, logger }: RealHostOptions,
   driver: Omit<
     LocalLibvirtDependencies,
-    'isPresent' | 'isSaved' | 'wasActiveAtDaemonStop' | 'checkFilesAllowed' | 'activeDomains'
+    | 'isPresent'
+    | 'isSaved'
+    | 'moveSavedMemoryAside'
+    | 'wasActiveAtDaemonStop'
+    | 'checkFilesAllowed'
+    | 'activeDomains'
   >,
 ): LocalLibvirt {
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
+  const savedMemoryFileOf = (name: string): string =>
+    `${libvirtRootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`;
   return new HostLibvirt({
     ...driver,
     isPresent: () => hasLibvirt(libvirt),
-    isSaved: (name) =>
-      pathExists(`${libvirtRootOf(socket)}/var/lib/libvirt/qemu/save/${name}.save`),
+    isSaved: (name) => pathExists(savedMemoryFileOf(name)),
+    moveSavedMemoryAside: (name, done) =>
+      completeFromPromise(() => moveSavedMemoryAside(name, savedMemoryFileOf(name), logger), done),
     wasActiveAtDaemonStop: (name) =>
       pathExists(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`),
     activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),

@@ -28,7 +28,7 @@ export type DomainAction =
   /** As `LocalLibvirt.activeDomains`. Answered by `activeDomainsRead`. */
   | { readonly type: 'readActiveDomains'; readonly paths: readonly string[] }
   | { readonly type: 'defineDomain'; readonly xml: string }
-  | { readonly type: 'undefineDomain' }
+  | { readonly type: 'undefineDomain'; readonly spec: DomainSpec }
   | { readonly type: 'setAutostart'; readonly autostart: boolean }
   /** Writes the definition to the log. */
   | { readonly type: 'putDomain'; readonly domain: LoggedDomain }

@@ -133,7 +133,7 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     }
     if (home !== self) {
       const isLeftoverDefinition = home !== null && owner !== self && !local.isActive;
-      return isLeftoverDefinition ? { type: 'undefineDomain' } : null;
+      return isLeftoverDefinition ? { type: 'undefineDomain', spec } : null;
     }
     if ((owner ?? self) !== self) return null;
     const xml = withPersistentTpmXml(local.xml);

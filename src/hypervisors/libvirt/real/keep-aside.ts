@@ -1,0 +1,53 @@
+/** Keeps what libvirt would delete with a definition, and nobody could recreate. */
+import { mkdir, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { Logger } from 'pino';
+import type { DomainId } from '../../../ports/libvirt/daemon.ts';
+import { definitionChecksum } from '../../../protocols/libvirt/definition.ts';
+
+export type WarningLogger = Pick<Logger, 'warn'> | undefined;
+
+export const DEFINITIONS_PER_DOMAIN_MAX = 16;
+
+/** Implements `LibvirtDriverHost.keepDefinition`. */
+export async function keepDefinition(
+  dataDir: string,
+  { name, uuid }: DomainId,
+  xml: string,
+  logger: WarningLogger,
+): Promise<void> {
+  const directory = join(dataDir, 'dropped-definitions', uuid);
+  const fileName = `${definitionChecksum(xml)}.xml`;
+  const file = join(directory, fileName);
+  await mkdir(directory, { recursive: true, mode: 0o700 });
+  const earlierNames = await readdir(directory);
+  await writeFile(file, xml, { mode: 0o600, flush: true });
+  // libvirt may refuse again and again to drop the definition.
+  if (earlierNames.includes(fileName)) return;
+  const what = `this host's definition of "${name}" is not the cluster's, and gives way to it`;
+  logger?.warn(
+    { vm: name },
+    `${what}. It may have an edit that you need, so it is kept as ${file}`,
+  );
+  await removeOldest(earlierNames.map((each) => join(directory, each)));
+}
+
+async function removeOldest(files: readonly string[]): Promise<void> {
+  const dated = await Promise.all(
+    files.map(async (file) => ({ file, modifiedMs: (await stat(file)).mtimeMs })),
+  );
+  dated.sort((a, b) => b.modifiedMs - a.modifiedMs);
+  for (const { file } of dated.slice(DEFINITIONS_PER_DOMAIN_MAX - 1)) await rm(file);
+}
+
+/** libvirt neither restores nor deletes the file under its new name. */
+export async function moveSavedMemoryAside(
+  name: string,
+  file: string,
+  logger: WarningLogger,
+): Promise<void> {
+  const keptFile = `${file}.${Date.now()}`;
+  await rename(file, keptFile);
+  const what = `"${name}" has run elsewhere since its memory was saved here, so that no longer matches its disks`;
+  logger?.warn({ vm: name }, `${what}. It is kept as ${keptFile}, which you may delete`);
+}
