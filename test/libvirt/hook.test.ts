@@ -1,7 +1,16 @@
 /** Runs the installed hook as libvirt does, against an agent that answers as the test says. */
 import assert from 'node:assert/strict';
 import { execFile, execFileSync, spawnSync } from 'node:child_process';
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  renameSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -14,6 +23,7 @@ import { withMigrationId } from '../../src/protocols/libvirt/hook.ts';
 import { element, formatXml } from '../../src/protocols/libvirt/xml.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
+import { until } from '../util/until.ts';
 
 const UUID = '11111111-2222-4333-8444-555555555555';
 const NAME = `it's "a" $(vm)`;
@@ -136,6 +146,35 @@ test('while libvirt resets file owners after a stop, the hook makes writable sha
   assert.equal(readOnlyAfter('stopped stopped prepare'), '');
   assert.equal(readOnlyAfter('stopped'), `${image}\n${nvram}\n`);
 });
+
+for (const place of ['default', 'named']) {
+  test(`a TPM state at its ${place} path comes back after libvirt deleted it, at the latest before a start`, async (t) => {
+    const { root, run } = await installed(t);
+    const state = join(root, place === 'named' ? 'R&D tpm' : `var/lib/libvirt/swtpm/${UUID}`);
+    const [file, copy] = [join(state, 'tpm2/tpm2-00.permall'), `${state}.dwcp-copy`];
+    mkdirSync(join(state, 'tpm2'), { recursive: true });
+    writeFileSync(file, 'keys');
+    const source = place === 'named' ? [element('source', { type: 'dir', path: state })] : [];
+    const tpm = element('tpm', {}, [element('backend', { type: 'emulator' }, source)]);
+    const xml = element('domain', {}, [
+      ...withMigrationId(domain(UUID), 'allowed').children,
+      element('devices', {}, [tpm]),
+    ]);
+    assert.equal(await run('release', xml), '0');
+    renameSync(state, join(root, 'deleted'));
+    await until(() => existsSync(file), 'the state is back');
+
+    // The host went down before the state was back.
+    renameSync(state, copy);
+    assert.equal(await run('prepare', xml), '0');
+    assert.equal(readFileSync(file, 'utf8'), 'keys');
+
+    renameSync(join(root, 'deleted'), copy);
+    writeFileSync(file, 'newer keys');
+    assert.equal(await run('prepare', xml), '0');
+    assert.deepEqual([readFileSync(file, 'utf8'), existsSync(copy)], ['newer keys', false]);
+  });
+}
 
 test('a disk is refused if an unknown qcow2 overlay in its directory uses it as a backing file', async (t) => {
   const directory = temporary(t);

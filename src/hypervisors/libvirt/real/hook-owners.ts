@@ -11,15 +11,18 @@
 export const SHARED_PATHS_DIRECTORY = 'shared';
 
 /** Shell functions. They use `$pipes`, `$uuid` and `$protected`, and read the rest of the domain's XML. */
-export const IMAGE_OWNER_SHELL_FUNCTIONS: string = String.raw`# The NVRAM and the top image of each disk. libvirt leaves read-only and shareable disks alone.
+export const IMAGE_OWNER_SHELL_FUNCTIONS: string = String.raw`unescape_xml() {
+  sed "s/&lt;/</g; s/&gt;/>/g; s/&quot;/\"/g; s/&apos;/'/g; s/&amp;/\&/g"
+}
+
+# The NVRAM and the top image of each disk. libvirt leaves read-only and shareable disks alone.
 written_files() {
   sed -n -E "
     s/^    <nvram[^>]*>(.+)<\/nvram>/\1/p
     /^    <(disk|nvram)[ >]|^      <(readonly|shareable)\/>/ { z; h; }
     /^      <source file='/ { s/^[^']*'([^']*)'.*/\1/; h; }
     /^      <source pool='/ { s/.* volume='([^']*)'.*/\1/; h; }
-    /^    <\/(disk|nvram)>/ { g; /./p; }" |
-    sed "s/&lt;/</g; s/&gt;/>/g; s/&quot;/\"/g; s/&apos;/'/g; s/&amp;/\&/g"
+    /^    <\/(disk|nvram)>/ { g; /./p; }" | unescape_xml
 }
 
 # The XML has only the name of a pool's volume. A migration has listed its path.

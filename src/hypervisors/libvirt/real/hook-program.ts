@@ -5,6 +5,7 @@
 import { MIGRATION_ID_ELEMENT } from '../../../protocols/libvirt/hook.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { IMAGE_OWNER_SHELL_FUNCTIONS } from './hook-owners.ts';
+import { TPM_STATE_SHELL_FUNCTIONS } from './hook-tpm.ts';
 
 export const UUID_PATTERN: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const START_QUERY_PIPE_NAME = 'questions';
@@ -16,8 +17,8 @@ const START_QUERY_TIMEOUT_SECONDS = 30;
 export function renderHookScript(directory: string, uuids: readonly string[]): string {
   return `#!/bin/sh
 # Written by the dwcp agent, which overwrites any change. It keeps libvirt from starting a second
-# copy of these domains of the cluster, and from giving their shared images to root. It leaves
-# all other domains alone.
+# copy of these domains of the cluster, from giving their shared images to root, and from deleting
+# their TPM state. It leaves all other domains alone.
 managed='
 ${uuids.filter((uuid) => UUID_PATTERN.test(uuid)).join('\n')}
 '
@@ -25,9 +26,11 @@ pipes=${shellQuote(directory)}
 
 ${IMAGE_OWNER_SHELL_FUNCTIONS}
 
+${TPM_STATE_SHELL_FUNCTIONS}
+
 # Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
 case $2 in prepare | migrate | stopped | release) ;; *) exit 0 ;; esac
-PATH=/usr/bin:/bin uuid= migration=- answer=
+PATH=/usr/bin:/bin root=\${0%/etc/libvirt/*} uuid= migration=- answer=
 while IFS= read -r line; do
   case $line in
     '  <uuid>'*) [ "$uuid" ] || { uuid=\${line#*>}; uuid=\${uuid%<*}; } ;;
@@ -36,10 +39,10 @@ while IFS= read -r line; do
   esac
 done
 # Not in the data directory, whose disk may be full. A libvirtd that was killed sends no "release".
-protected=\${0%/etc/libvirt/*}/run/libvirt/dwcp-$uuid.protected
+protected=$root/run/libvirt/dwcp-$uuid.protected
 case $2 in prepare | release) end_protection ;; esac
 case $managed in *"\${uuid:-none}"*) ;; *) exit 0 ;; esac
-case $2 in stopped) protect_owners; exit 0 ;; release) exit 0 ;; esac
+case $2 in stopped) protect_owners; exit 0 ;; release) copy_tpm_state; exit 0 ;; esac
 case $migration in '' | *' '*) migration=- ;; esac
 if [ "$2" = migrate ]; then
   # A refusal in "prepare" could make libvirt delete the TPM state.
@@ -57,7 +60,7 @@ if mkfifo -m 600 "$pipes/$$" 2>/dev/null; then
     answer=$(timeout ${START_QUERY_TIMEOUT_SECONDS} head -n 1 <&3)
   rm -f "$pipes/$$"
 fi
-[ "$answer" = ${ALLOW_START_ANSWER} ] && exit 0
+[ "$answer" = ${ALLOW_START_ANSWER} ] && { restore_tpm_state; exit; }
 printf 'dwcp: %s\\n' "\${answer:-the agent does not answer, so \\"$1\\" may be running on another host. Start the agent. If dwcp was removed and the domain runs nowhere else, delete $0.}" >&2
 exit 1
 `;
