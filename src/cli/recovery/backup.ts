@@ -1,5 +1,5 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. */
-import { renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, renameSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { DwcpError } from '../../util/errors.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { readText } from '../files.ts';
@@ -9,10 +9,21 @@ export async function backUp(file: string, options: ConnectionOptions): Promise<
   const { text, vms, documents, isCurrent } = await withAgent(options, (client) =>
     client.recovery({ type: 'backup' }),
   );
-  replaceFile(file, text);
+  storeBackup(file, text, isCurrent);
   const staleWarning = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
   const savedText = `saved ${formatVmAndDocumentCounts(vms, documents)} in ${file}${staleWarning}`;
   printResult(options, { file, vms, documents, isCurrent }, savedText);
+}
+
+/** A backup that was taken without a quorum replaces no other, because that one may be newer. */
+export function storeBackup(file: string, text: string, isCurrent: boolean): void {
+  if (isCurrent || !existsSync(file) || statSync(file).size === 0) return replaceFile(file, text);
+  const otherFile = `${file}.no-quorum`;
+  replaceFile(otherFile, text);
+  const what = `${file} was not replaced: there is no quorum, so this host may lack changes that it has`;
+  throw new DwcpError('ERR_DWCP_NO_QUORUM', what, {
+    hint: `What this host knows was saved in ${otherFile}. Back up again once there is a quorum.`,
+  });
 }
 
 export async function restoreBackup(file: string, options: ConnectionOptions): Promise<void> {
