@@ -300,6 +300,22 @@ test('a VM survives the question where its VNC console listens, with or without 
   }
 });
 
+test('an open image that a snapshot could put on top of a disk refuses a migration, or aborts one that has begun', async () => {
+  const source = await start(`-nodefaults
+    -blockdev driver=file,filename=${image('base')},node-name=base -device virtio-blk,drive=base`);
+  const { qmp } = source;
+  const watched = await readWatchedVmConfig(qmp);
+  const filename = join(directory, 'top.qcow2');
+  execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', filename, '1M']);
+  const file = { driver: 'file', filename };
+  await qmp.ask('blockdev-add', { driver: 'qcow2', 'node-name': 'top', backing: null, file });
+  const change = await describeChangeSince(watched, qmp, queryBlockDevices(qmp));
+  assert.equal(change, `unused image ${filename} was added`);
+  await assert.rejects(describe(source), /top.qcow2 open for no device/);
+  await qmp.ask('blockdev-snapshot', { node: 'base', overlay: 'top' });
+  await describe(source);
+});
+
 test('500 concurrent QMP queries are all answered, and a later stop command overtakes them', async () => {
   const { qmp } = await launch(MACHINE.split(' '));
   const asked = Array.from({ length: 500 }, () => qmp.ask<{ running: boolean }>('query-status'));

@@ -4,7 +4,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
-import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
+import { canBecomeOverlay, queryBlockDevices, queryBlockNodes, unusedImagesOf } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import type { RunningVm } from './running-vm.ts';
 
@@ -46,13 +46,8 @@ export async function reportUnmigratedFeatures(
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  const blocksAndOptionsJson = JSON.stringify([blocks, options]);
-  for (const { drv, file } of nodes) {
-    if (
-      !/^(?:file|host_device)$/.test(drv) ||
-      blocksAndOptionsJson.includes(JSON.stringify(file).slice(1, -1))
-    )
-      continue;
+  for (const file of unusedImagesOf(nodes, [blocks, options])) {
+    if (canBecomeOverlay(file, nodes)) throw spareOverlayError(file);
     warnings.warn(`QEMU has the image ${file} open for no device, and the destination does not`);
   }
   for (const { id, type } of devicesAndObjects.filter((part) => WATCHDOG_TYPES.test(part.type))) {
@@ -65,6 +60,14 @@ export async function reportUnmigratedFeatures(
   );
   for (const { name, value } of droppedOptions)
     warnings.warn(`the destination QEMU runs without -${name}${value === null ? '' : ` ${value}`}`);
+}
+
+/** QEMU accepts a snapshot until it is frozen, and the destination would write to the backing file. */
+function spareOverlayError(file: string): DwcpError {
+  const what = `QEMU has the image ${file} open for no device, and a snapshot onto it during the switchover would be lost`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'Wait until that snapshot or backup has been taken, or close the image with blockdev-del.',
+  });
 }
 
 /** Monitors on Unix sockets migrate, and one on stdio has nobody to lose. */

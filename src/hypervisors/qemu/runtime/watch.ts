@@ -7,7 +7,14 @@ import { isDeepStrictEqual } from 'node:util';
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { qomChildrenOf } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import { driveName, type QmpBlockInfo, queryBlockDevices } from './blocks.ts';
+import {
+  canBecomeOverlay,
+  driveName,
+  type QmpBlockInfo,
+  queryBlockDevices,
+  queryBlockNodes,
+  unusedImagesOf,
+} from './blocks.ts';
 import { differsFromDefault } from './compare.ts';
 import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
@@ -41,8 +48,9 @@ async function buildWatchedVmConfig(
   blocksQuery: Promise<readonly QmpBlockInfo[]>,
   networksQuery: Promise<readonly UserNetwork[]>,
 ): Promise<WatchedVmConfig> {
-  const [blocks, networks, objects, chardevs] = await Promise.all([
+  const [blocks, nodes, networks, objects, chardevs] = await Promise.all([
     blocksQuery,
+    queryBlockNodes(qmp),
     networksQuery,
     readObjects(qmp),
     qomChildrenOf(qmp, '/chardevs'),
@@ -54,9 +62,11 @@ async function buildWatchedVmConfig(
       name === undefined || isDwcpName(name) ? [] : [`bitmap ${name} of drive ${driveName(block)}`],
     ),
   );
+  const overlays = unusedImagesOf(nodes, blocks).filter((file) => canBecomeOverlay(file, nodes));
   return Object.fromEntries([
     ...settings.filter(differsFromDefault).map(({ name, value }) => [name, value]),
     ...bitmaps.map((name) => [name, true]),
+    ...overlays.map((file) => [`unused image ${file}`, true]),
     ...objects.map(({ id, type }) => [`object ${id}`, type]),
     ...chardevs.map(({ path, type }) => [`chardev ${path.split('/').at(-1)}`, type]),
     ...networks.map(() => [USER_NETWORK_KEY, true]),
