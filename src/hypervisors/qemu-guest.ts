@@ -90,7 +90,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       if ('qmpPath' in options) {
         const runningQemu = inspectRunningQemu(dataDir, options.qmpPath);
         await awaitStarted(runningQemu.process);
-        refuseStaleOpenImages(dataDir, name, runningQemu.process.pid);
+        await refuseStaleOpenImages(dataDir, name, runningQemu.process.pid);
         const { guest } = await manageQemu({
           ...commonOptions,
           ...runningQemu,
@@ -126,7 +126,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       const started = await (networks?.boot(ram, launch) ?? launch(ram)).finally(() => ram.close());
       const monitors = readMonitors(readCommandLine(args), '/', '');
       const { guest } = await manageQemu({ ...commonOptions, args, monitors, qemu, ...started });
-      refuseStaleOpenImages(dataDir, name, started.process.pid);
+      await refuseStaleOpenImages(dataDir, name, started.process.pid);
       return guest;
     } catch (error) {
       await killRunProcesses(runDirectory);

@@ -21,6 +21,7 @@ import { isChrooted } from '../confinement/confinement.ts';
 import { checkTapsUnchanged } from '../network/changes.ts';
 import { checkRelativeDiskPaths, refuseRunningBlockJobs } from '../preflight.ts';
 import { checkDisks } from './disks.ts';
+import { refuseHiddenOpenFiles } from './open-files.ts';
 
 export interface SourceVmToCheck {
   /** A snapshot, which repeats its answers. */
@@ -58,6 +59,8 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
     await checkRamIsReadable(pid, vm.memoryBytes);
   const { copied, shared } = readDiskParameters({ disks, launch });
   const copiedAndSharedFiles = [...copied, ...shared].map(({ file }) => file);
+  // Only the open files show a snapshot that is taken just before the freeze.
+  if (copiedAndSharedFiles.length > 0) await refuseHiddenOpenFiles(name, pid);
   await checkDisks(
     drives,
     new Set([...vm.sharedDisks, ...copiedAndSharedFiles]),

@@ -7,6 +7,7 @@ import { checkImagesCurrent } from '../../../../protocols/vmm/disks/records.ts';
 import { openFdPathsOf } from '../../../image-files.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
+import { refuseHiddenOpenFiles } from '../../checks/open-files.ts';
 import { nodeSettings } from '../../launch/block-nodes.ts';
 import { driveSettings } from '../../launch/drive-names.ts';
 
@@ -32,11 +33,14 @@ export function refuseStaleImagesInArgs(
  * Throws if a running QEMU has an out-of-date disk image open. This also covers files that no
  * argument names, such as backing files.
  */
-export function refuseStaleOpenImages(dataDir: string, vm: string, pid: number): void {
-  checkImagesCurrent(
-    ImageRecords.forStaleImageChecks(dataDir).checked(vm),
-    openFdPathsOf(pid) ?? [],
-  );
+export async function refuseStaleOpenImages(
+  dataDir: string,
+  vm: string,
+  pid: number,
+): Promise<void> {
+  const records = ImageRecords.forStaleImageChecks(dataDir);
+  if (records.of(vm).some(({ state }) => state !== 'here')) await refuseHiddenOpenFiles(vm, pid);
+  checkImagesCurrent(records, openFdPathsOf(pid) ?? []);
 }
 
 /**
