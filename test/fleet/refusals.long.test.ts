@@ -7,6 +7,7 @@ import { cpSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { forgetDirectoryOrigin } from '../../src/actors/assembly/directory-origin.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
 import { type DwcpNode, startNode } from '../../src/index.ts';
@@ -91,6 +92,8 @@ test('a host may rejoin from a new address, but halts if started from an old cop
   await until(() => addresses().includes(`a 127.0.0.1:${port}`), 'the log has the new address');
   await moved.stop();
   const before = addresses();
+  await assert.rejects(start('a', { disk: 'old-a' }), /may have forgotten votes/);
+  await forgetDirectoryOrigin(join(directory, 'old-a'));
   await start('a', { disk: 'old-a' });
   await until(
     () => halts.some((reason) => reason.includes('old-a is a copy')),

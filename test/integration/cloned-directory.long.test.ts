@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { cpSync, renameSync, rmSync } from 'node:fs';
 import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
+import { forgetDirectoryOrigin } from '../../src/actors/assembly/directory-origin.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
@@ -33,6 +34,8 @@ test('an agent started on an old copy of its data directory exits, and the rest 
   await cluster.crash('c');
   rmSync(directory, { recursive: true });
   renameSync(`${directory}-copy`, directory);
+  // As after a rolled-back snapshot, which the directory itself does not show.
+  await forgetDirectoryOrigin(directory);
   // The log may refuse the copy before its agent is ready.
   await cluster
     .restart('c')

@@ -31,6 +31,7 @@ import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/own-facts.ts';
 import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDownActors } from './assembly.ts';
+import { markDirectoryAsOriginal, refuseCopiedDirectory } from './directory-origin.ts';
 import { keepPeersFileUpdated, optionsToJoinFormerPeers } from './former-peers.ts';
 import { FileBackedHostIdentity } from './host-identity.ts';
 import { confinePathsAfterUpgrade } from './path-confinement.ts';
@@ -115,6 +116,7 @@ export async function startNodeFrom(
     await storage.close();
   };
   try {
+    await refuseCopiedDirectory(options.dataDir);
     const rdma = rdmaPlan(options, dependencies.rdmaUnavailableReason);
     const renewal = await loadRenewal(options, credentials);
     const joinOptions = await optionsToJoinFormerPeers(options);
@@ -154,6 +156,8 @@ export async function startNodeFrom(
       };
       spawnNode(host, { ...options, ...joinOptions, log, warn, rdma, protocols }, ports, done);
     });
+    // Not earlier, because a directory that is refused stays as it was.
+    await markDirectoryAsOriginal(options.dataDir);
     await new Promise<void>((done) => whenRecoveredVmsListed(node.view, dependencies.clock, done));
     if (halt.error !== null) throw halt.error;
     node.view.credentialsExpireWithin = (ms) => credentialsExpireWithin(credentials, ms);

@@ -1,5 +1,7 @@
 /** The admin service's method for recovery. Requests and answers travel as JSON. */
+
 import { z } from 'zod';
+import { forgetDirectoryOrigin } from '../../actors/assembly/directory-origin.ts';
 import { REJOIN_KEY } from '../../actors/consensus/owner-records.ts';
 import type { DwcpNode } from '../../api.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
@@ -71,6 +73,7 @@ export async function prepareRejoin(dataDir: string): Promise<void> {
   const disk = new NodeDisk(dataDir);
   try {
     await toPromise<void>((done) => forgetCluster(disk, REJOIN_KEY, done));
+    await forgetDirectoryOrigin(dataDir);
   } finally {
     await new Promise<void>((resolve) => disk.close(() => resolve()));
     await lock.release();

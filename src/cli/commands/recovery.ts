@@ -59,6 +59,23 @@ export function addHostRecoveryCommands(host: Command): void {
     .action(async (options: ConnectionOptions) => {
       await (await import('../recovery/rejoin.ts')).rejoin(options);
     });
+  addCommand(
+    host,
+    'confirm-data',
+    "accept this host's data directory after you moved it with its agent stopped",
+    'dwcp host confirm-data --is-current',
+  )
+    .option('--is-current', '(required) confirm that no agent has run on the original since')
+    .option('--config <file>', `the agent's configuration file (${CONFIG_DEFAULT_HELP})`)
+    .action(async (options: ConnectionOptions & { readonly isCurrent?: true }) => {
+      if (!options.isCurrent) {
+        throw confirmationRequiredError(
+          'accepting a data directory needs --is-current, which confirms that it lacks nothing',
+          'With an older copy, a VM could run twice. For that, run instead: dwcp host rejoin',
+        );
+      }
+      await (await import('../recovery/confirm-data.ts')).confirmDataDirectory(options);
+    });
 }
 
 export function addBackupCommands(program: Command): void {
