@@ -11,18 +11,20 @@ const DIRECT_ACCESS = {
   '/proc, /sys and /dev, without following a link to a disk': `
     control-group host-memory image-files process-control process-progress storage/calls
     system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
-    qemu/network/configure qemu/network/devices qemu/network/open-interfaces vmm/find-process
-    vmm/direct/touched-pages vmm/handover/process-storage vmm/memory vmm/volumes/devices
-    vmm/volumes/host`,
+    qemu/checks/open-files qemu/network/configure qemu/network/devices
+    qemu/network/open-interfaces vmm/find-process vmm/direct/touched-pages
+    vmm/handover/process-storage vmm/memory vmm/volumes/devices vmm/volumes/host`,
   'the data directory': `
-    actors/standalone host-records memory-guest memory/guest-files short-path used-mounts
-    system/link-samples libvirt/real/snapshots qemu/network/pending-commands qemu/passed-sockets
-    qemu/real/files qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
+    actors/assembly/directory-origin libvirt/real/keep-aside actors/standalone host-records
+    memory-guest memory/guest-files short-path used-mounts system/link-samples
+    libvirt/real/snapshots qemu/network/pending-commands qemu/passed-sockets qemu/real/files
+    qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
     qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,
   "the host's configuration, and libvirt's own directories": `
     system/host-files systemd-scope libvirt/disks/real-host libvirt/real/daemon
-    libvirt/real/domain-files libvirt/real/hook libvirt/real/installation libvirt/real/needs
-    libvirt/real/running-domains libvirt/real/stream-socket libvirt/real/switch-ports`,
+    libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation
+    libvirt/real/needs libvirt/real/running-domains libvirt/real/stream-socket
+    libvirt/real/switch-ports`,
   "the files with a VM's RAM": `
     memory/memory libvirt/real/backing-directory libvirt/real/ram qemu/direct/early-ram
     qemu/direct/huge-pages qemu/direct/own-ram vmm/digests/ram-digests vmm/direct/other-writers

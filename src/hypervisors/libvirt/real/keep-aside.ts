@@ -1,9 +1,10 @@
 /** Keeps what libvirt would delete with a definition, and nobody could recreate. */
-import { mkdir, readdir, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rm, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Logger } from 'pino';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import { definitionChecksum } from '../../../protocols/libvirt/definition.ts';
+import { storage } from '../../storage/storage.ts';
 
 export type WarningLogger = Pick<Logger, 'warn'> | undefined;
 
@@ -47,7 +48,7 @@ export async function moveSavedMemoryAside(
   logger: WarningLogger,
 ): Promise<void> {
   const keptFile = `${file}.${Date.now()}`;
-  await rename(file, keptFile);
+  await storage.rename(file, keptFile);
   const what = `"${name}" has run elsewhere since its memory was saved here, so that no longer matches its disks`;
   logger?.warn({ vm: name }, `${what}. It is kept as ${keptFile}, which you may delete`);
 }
