@@ -1,7 +1,7 @@
 /** The lists in .ci agree with the checkout, so that no test is left out of CI by accident. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { existsSync, readFileSync } from 'node:fs';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { readBugs } from '../../sim/museum/bug.ts';
@@ -10,6 +10,7 @@ import { checkout } from '../../src/util/checkout.ts';
 const read = (path: string) => readFileSync(join(checkout, path), 'utf8');
 const promise: Record<string, string> = JSON.parse(read('.ci/promise.json'));
 const stages = read('.ci/stages');
+const covered: readonly string[] = stages.match(/(?<=^ +covers .*)\S+/gm) ?? [];
 
 test('each long test of the gate exists, and names the fault that it catches', () => {
   for (const [file, fault] of Object.entries(promise)) {
@@ -28,10 +29,16 @@ test('every other long test outside the labs is in a stage', () => {
 });
 
 test('every path that a stage covers exists', () => {
-  const paths = stages.match(/(?<=^ +covers .*)\S+/gm) ?? [];
-  assert.ok(paths.length > 0);
   assert.deepEqual(
-    paths.filter((path) => !existsSync(join(checkout, path))),
+    covered.filter((path) => !existsSync(join(checkout, path))),
+    [],
+  );
+});
+
+test('a change anywhere in src calls for a stage', () => {
+  const parts = readdirSync(join(checkout, 'src')).map((name) => `src/${name}`);
+  assert.deepEqual(
+    parts.filter((part) => !covered.includes(part)),
     [],
   );
 });
