@@ -1,7 +1,7 @@
 // Builds an earlier release from this checkout's git history, once, and prints its directory.
 // The compatibility tests run it, to test against exactly what users have.
 //
-//   node scripts/release.mjs 3fe6deb
+//   node scripts/release.mjs 311fc38e
 import { spawnSync } from 'node:child_process';
 import { existsSync, mkdirSync, renameSync, rmSync } from 'node:fs';
 import { dirname, join } from 'node:path';

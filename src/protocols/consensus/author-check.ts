@@ -11,8 +11,8 @@ import type { OwnershipMachine } from '../ownership/machine.ts';
 import type { SignedCommandApplication } from './application.ts';
 
 /**
- * The reply to a command that the cluster does not support yet. It equals the reply of an older
- * release that cannot decode the command, so that all replicas give the same result.
+ * The reply to a command that the cluster does not support yet. It equals the reply to a command
+ * that cannot be decoded, so that all replicas give the same result.
  */
 const UNKNOWN_COMMAND_REPLY = { ok: false, code: 'unknownVm', vm: null } as const;
 
