@@ -8,6 +8,7 @@ import type { ElectOptions, Term } from './api/elections.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
+  DifferenceDecision,
   GuestStatus,
   MigrationProgress,
   MigrationReceipt,
@@ -78,6 +79,11 @@ export interface DwcpNode extends AsyncDisposable {
    * it is adopted again, or it is undefined.
    */
   release(guestName: string): Promise<void>;
+  /**
+   * Decides about a VM that arrived different. `resume`, on its destination, lets it run as it is.
+   * `discardCopy`, on its source, destroys the frozen copy that was kept there.
+   */
+  resolveDifference(guestName: string, decision: DifferenceDecision): Promise<void>;
   /** The VMs on this host. */
   guests(): readonly GuestStatus[];
   /** This host's links to other hosts. */

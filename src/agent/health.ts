@@ -3,6 +3,7 @@
 import type { Logger } from 'pino';
 import type { DwcpNode, GroupMember } from '../api.ts';
 import type { WaitingVm } from '../ports/vms.ts';
+import { differenceError } from '../protocols/migration/difference.ts';
 
 export interface Health {
   /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
@@ -36,6 +37,7 @@ export function healthOf(node: DwcpNode): Health {
       ...hostProblems,
       ...(node.fencingProblems?.() ?? []),
       ...members.flatMap(describeUnreachableHost),
+      ...members.flatMap(describeDifferences),
       ...describeWaitingVms(node.waitingVms?.() ?? []),
       ...guestsWithUnknownOutcome.map(
         ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
@@ -79,6 +81,13 @@ function describeUnreachableHost({
   const vmCountText = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
   const suggestedCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
   return [`${host} is unreachable, with ${vmCountText}; see: ${suggestedCommand}`];
+}
+
+function describeDifferences({ host, record }: GroupMember): readonly string[] {
+  return [
+    ...(record?.differentVms ?? []).map((vm) => differenceError(vm, host, 'arrived')),
+    ...(record?.keptCopies ?? []).map((vm) => differenceError(vm, host, 'kept')),
+  ].map(({ message, hint }) => `${message}. ${hint}`);
 }
 
 function describeHostShutdown({

@@ -163,6 +163,9 @@ export interface VmOwner {
   readonly movingTo: string | null;
 }
 
+/** See {@link DwcpNode.resolveDifference}. */
+export type DifferenceDecision = 'resume' | 'discardCopy';
+
 /** The options of {@link DwcpNode.claim}. */
 export interface ClaimTerms {
   /**

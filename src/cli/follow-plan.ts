@@ -49,7 +49,7 @@ export async function followPlan(
     const what = `memory or disks differed after the switchover: ${mismatchedMigrations.map(({ vm, to }) => `${vm} on ${to}`).join(', ')}`;
     const unmovedSuffix = unmovedVms.length === 0 ? '' : `; not migrated: ${names}`;
     throw new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what + unmovedSuffix, {
-      hint: 'These VMs run at their destinations. Restart them and check their data.',
+      hint: 'See what to decide with: dwcp status --check',
     });
   }
   if (unmovedVms.length === 0) return;

@@ -40,7 +40,7 @@ export const DEFAULT_HINTS_BY_CODE: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_NOT_OWNER:
     'See which host owns the VM with "dwcp status --json", and run the command there.',
   ERR_DWCP_VERIFY_FAILED: 'Test the memory of both hosts, and report a bug if it is sound.',
-  ERR_DWCP_ARRIVED_DIFFERENT: 'Restart the VM and check its data.',
+  ERR_DWCP_ARRIVED_DIFFERENT: 'See what to decide with: dwcp status --check',
   ERR_DWCP_PLACEMENT: 'Fix the rule that is named, and plan again.',
   ERR_DWCP_STORAGE: 'Check the free space and the permissions of the data directory.',
   ERR_DWCP_CONFLICT: 'Read the document again, and repeat the change if it is still needed.',

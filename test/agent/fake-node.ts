@@ -143,6 +143,10 @@ export class FakeNode implements DwcpNode {
     this.calls.push(['release', guestName]);
     return Promise.resolve();
   }
+  resolveDifference(guestName: string, decision: string): Promise<void> {
+    this.calls.push(['resolveDifference', guestName, decision]);
+    return Promise.resolve();
+  }
   adopt(guest: GuestHandle): Promise<string> {
     this.calls.push(['adopt', guest.name]);
     return Promise.resolve(guest.name);

@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Subject } from 'rxjs';
+import { decodeReport, encodeReport } from '../../src/actors/sync/record-wire.ts';
 import { healthOf, logQuorumChanges } from '../../src/agent/health.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
 import { WebUiAccess } from '../../src/agent/web-ui/access.ts';
 import type { NodeEvent } from '../../src/api.ts';
 import { refuseMisspelledOptions } from '../../src/hypervisors/qemu/misspelled.ts';
+import type { HostReport } from '../../src/ports/group/host-record.ts';
 import { FakeNode } from './fake-node.ts';
 
 test('/ready returns 503 without a quorum, while /health still returns 200', async (t) => {
@@ -17,6 +19,24 @@ test('/ready returns 503 without a quorum, while /health still returns 200', asy
   assert.equal(await statusOf('/ready'), 200);
   node.groupView = { ...node.groupView, leader: null };
   assert.deepEqual([await statusOf('/ready'), await statusOf('/health')], [503, 200]);
+});
+
+test("health reports another host's paused VM and kept copy as problems, with their commands", () => {
+  const node = new FakeNode();
+  const report = decodeReport(
+    encodeReport({
+      ...decodeReport(new Uint8Array()),
+      differentVms: ['db', 'a\nb'],
+      keptCopies: ['web'],
+    } as HostReport),
+  );
+  const record = { ...(report ?? assert.fail()), ageMs: 0, isStale: false };
+  const [member = assert.fail()] = node.groupMembers();
+  node.groupMembers = () => [{ ...member, host: 'b', record }];
+  const [paused = '', kept = '', ...others] = healthOf(node).problems;
+  assert.match(paused, /^"db" is paused on b.*dwcp vm resolve db --resume$/);
+  assert.match(kept, /^b keeps a frozen copy of "web".*dwcp vm resolve web --discard-copy$/);
+  assert.deepEqual(others, []);
 });
 
 test('health reports a dead host as a problem unless it is drained and empty, and warns about a two-voter cluster', () => {

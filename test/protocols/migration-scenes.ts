@@ -10,6 +10,10 @@ export function advanceTo(phase: string, world: MigrationWorld): MigrationWorld 
 export function assertMigrated(world: MigrationWorld): void {
   const story = world.trace.join('\n');
   assert.equal(world.settledBy, 'moved', story);
+  if (world.verification?.differentPages) {
+    assert.deepEqual(world.guest.copies, { source: 'stopped', destination: 'stopped' }, story);
+    return;
+  }
   assert.deepEqual(world.guest.copies, { source: 'killed', destination: 'running' }, story);
   assert.ok(world.isSettled, `no record is left:\n${story}`);
 }

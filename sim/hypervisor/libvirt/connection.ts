@@ -95,6 +95,16 @@ export class SimConnection implements LibvirtConnection {
     this.#callOnDomain('start', id, done, (domain, reply) => this.#daemon.start(domain, reply));
   }
 
+  suspend(id: DomainId, done: Completion<void>): void {
+    this.#modify('suspend', id, done, (domain, reply) =>
+      domain.ask(
+        reply,
+        (qemu) => qemu.run('stop'),
+        () => reply(succeeded(undefined)),
+      ),
+    );
+  }
+
   resume(id: DomainId, done: Completion<void>): void {
     this.#callOnDomain('resume', id, done, (domain, reply) => this.#daemon.resume(domain, reply));
   }

@@ -7,6 +7,7 @@
 import type {
   ClaimReceipt,
   ClaimTerms,
+  DifferenceDecision,
   GroupChange,
   GroupMember,
   MigrateOptions,
@@ -35,7 +36,7 @@ import {
 } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
 import { guestName, nodeId, operatorName, path } from '../../util/input/name.ts';
-import { listOf, validateInput } from '../../util/input/validator.ts';
+import { listOf, type Validator, validateInput } from '../../util/input/validator.ts';
 import { agentUnavailableError } from '../calls.ts';
 import type { GroupChangeMessage } from '../consensus/changes.ts';
 import { validateVmSpec } from '../definitions/definition.ts';
@@ -61,6 +62,11 @@ export interface CommandDependencies {
   readonly placement: SpawnedPlacement;
   readonly vms: VmSubsystem;
 }
+
+const differenceDecision: Validator<DifferenceDecision> = {
+  allowed: '"resume" or "discardCopy"',
+  read: (value) => (value === 'resume' || value === 'discardCopy' ? value : null),
+};
 
 export class NodeCommands {
   readonly #dependencies: CommandDependencies;
@@ -166,6 +172,15 @@ export class NodeCommands {
         discardCopy,
         resumeCopy,
       },
+    }));
+  }
+
+  resolveDifference(vm: string, decision: DifferenceDecision, done: Completion<void>): void {
+    this.#tellOrFail<NodeMessage>(this.#dependencies.actor, done, () => ({
+      type: 'resolveDifference',
+      done,
+      guestName: validateGuestName(vm),
+      decision: validateInput(differenceDecision, 'the decision', decision),
     }));
   }
 

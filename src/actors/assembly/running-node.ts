@@ -8,6 +8,7 @@ import type {
   ClaimReceipt,
   ClaimTerms,
   ContentCacheCounters,
+  DifferenceDecision,
   DwcpNode,
   GroupChange,
   GroupMember,
@@ -190,6 +191,12 @@ export class RunningNode implements DwcpNode {
 
   release(guestName: string): Promise<void> {
     return this.#calls.begin((done) => this.#node.commands.release(guestName, done));
+  }
+
+  resolveDifference(guestName: string, decision: DifferenceDecision): Promise<void> {
+    return this.#calls.begin((done) =>
+      this.#node.commands.resolveDifference(guestName, decision, done),
+    );
   }
 
   guests(): readonly GuestStatus[] {

@@ -48,12 +48,9 @@ export function mismatchErrorOf(receipt: MigrationReceipt): DwcpError | null {
   const damagedDisks = disks.filter(({ verified }) => verified === false).map(({ name }) => name);
   const where =
     damagedDisks.length === 0 ? 'in its memory' : `at least on disk ${damagedDisks.join(', ')}`;
-  const what = `"${guest}" now runs on ${to}, but ${differentPages} of ${comparedPages} compared pages differ from what it had on ${from}, ${where}`;
-  const remedy =
-    damagedDisks.length === 0
-      ? 'Restart the VM and check its data.'
-      : `Stop the VM and check its file systems. The images from before the switchover are still on ${from}.`;
+  const what = `"${guest}" arrived different on ${to}: ${differentPages} of ${comparedPages} compared pages differ from what it had on ${from}, ${where}`;
+  const keptImages = damagedDisks.length === 0 ? '' : ' and its images';
   return new DwcpError('ERR_DWCP_ARRIVED_DIFFERENT', what, {
-    hint: `${remedy} The log of ${from} names the first page. Look for a device or process that writes to the VM without going through QEMU, and for bad memory; --verify strict keeps a VM at its source when its memory differs.`,
+    hint: `${to} pauses the VM, unless it runs dwcp 0.3.0. ${from} keeps its frozen process${keptImages}, and its log names the first page. Look for bad memory, and for a device or process that writes to the VM without going through QEMU. See what to decide with: dwcp status --check`,
   });
 }

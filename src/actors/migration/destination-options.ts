@@ -32,6 +32,8 @@ export interface DestinationSessionOptions
   readonly publishStatus: (status: SessionStatus) => void;
   /** Called when this host has become the VM's owner, so that the node starts managing the VM. */
   readonly onGuestReceived: (received: ReceivedGuest) => void;
+  /** Called after that, if the VM turns out to differ from its source. */
+  readonly onDifferenceFound: () => void;
   readonly onFinished: Completion<DestinationResult>;
 }
 

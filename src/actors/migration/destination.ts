@@ -286,6 +286,8 @@ export class DestinationSession {
         if (recoveredGuest !== null) return context.effect(() => recoveredGuest.kill(done));
         return context.effect(() => requirePrepared(incoming).discard(done));
       }
+      case 'pauseForDifference':
+        return context.effect(this.#options.onDifferenceFound);
       case 'abandonStart':
         return context.effect(() => effect.slowProcess.abandon?.());
       case 'digests': {

@@ -4,6 +4,7 @@ import type { MigrateOptions } from '../../api.ts';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
+import { DIFFERENCE_MARKS } from '../../protocols/migration/difference.ts';
 import type {
   ArrivalRecord,
   FreezeRecord,
@@ -127,9 +128,11 @@ export function decodeQueuedMigration(record: StoredRecord): QueuedMigrationReco
 
 export function decodeGuestRecord(record: StoredRecord): GuestRecord {
   const fields = parseRecordFields(record);
+  const difference = DIFFERENCE_MARKS.find((mark) => mark === fields['difference']);
   return {
     epoch: readCountField(record, fields, 'epoch'),
     reference: readGuestReference(record, fields),
+    ...(difference && { difference }),
   };
 }
 

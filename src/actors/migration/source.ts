@@ -424,6 +424,7 @@ export class SourceSession {
     if (this.#outgoing !== null)
       context.effect(() => this.#options.guest?.handover?.onMigrationEnded());
     if (result.type !== 'moved') this.#cutovers.answer(failed(result.error), context);
+    else if (result.isCopyKept) context.effect(() => this.#migrationSide.detach());
     const nowUs = context.nowUs();
     this.#report.sample(nowUs);
     const { migrationId } = this.#options.parameters;

@@ -2,6 +2,8 @@
 
 import type { Guest, GuestReference, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
+import type { DifferenceMark } from '../../protocols/migration/difference.ts';
+import type { GuestRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import type { ReceivedGuest } from '../migration/destination-options.ts';
 import { encodeRecordValue } from '../migration/records.ts';
@@ -20,6 +22,7 @@ import type {
   RecordRemoved,
 } from './messages.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
+import type { RecoveredGuest } from './recovery.ts';
 
 export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
@@ -71,7 +74,10 @@ export class GuestTable {
       case 'recordRemoved':
         return this.#onRecordRemoved(message, context);
       case 'observed':
+        if (message.state === 'running') this.#pauseIfDifferent(message.guest, context);
         return this.#onStateObserved(message.guest, message.state, message.workload);
+      case 'differenceFound':
+        return this.markDifferent(message.guestName, 'arrived', context);
       case 'confirmedState':
         return message.isRunning ? undefined : this.#resumeUnlessMigrating(message.guest, context);
       case 'poll':
@@ -115,7 +121,7 @@ export class GuestTable {
     }));
     // `#track` deletes the stored note that says that the VM is off. Write the VM's record first,
     // so that a crash in between leaves at least one of the two.
-    context.effect(() => this.#store(guest, epoch, onRecorded));
+    context.effect(() => this.#store({ reference: guest.reference, epoch }, onRecorded));
     this.#unrecordedGuests.add(guest);
     this.#track(guest, epoch, 'running', context);
     this.#poller.pollState(guest, context);
@@ -234,11 +240,38 @@ export class GuestTable {
    * Starts managing a VM that already has a durable record. It is shown as running until the first
    * poll is answered.
    */
-  manage(guest: Guest, epoch: number, context: NodeContext): void {
+  manage({ guest, epoch, difference }: RecoveredGuest, context: NodeContext): void {
     this.#protectFromOrphanCleanup(guest, context);
-    this.#track(guest, epoch, 'running', context);
+    const managed = this.#track(guest, epoch, 'running', context);
+    if (difference) this.setDifference(managed, difference);
     this.#poller.pollState(guest, context);
   }
+
+  /** Keeps the VM paused, or its copy frozen, until an operator decides. */
+  markDifferent(name: string, mark: DifferenceMark, context: NodeContext): void {
+    const managed = this.#guests.get(name);
+    if (managed === undefined) return;
+    this.setDifference(managed, mark);
+    this.#pauseIfDifferent(managed.guest, context);
+    this.storeRecord(managed, this.#reportFailure, context);
+  }
+
+  /** Takes effect at once, and lasts beyond this agent after `storeRecord`. */
+  setDifference(managed: ManagedGuest, mark: DifferenceMark | null): void {
+    managed.difference = mark;
+    this.#options.view.setDifference(managed.guest.reference.name, mark);
+  }
+
+  /** Repeated whenever the VM is seen running, which covers a failed pause and an agent's crash. */
+  #pauseIfDifferent(guest: Guest, context: NodeContext): void {
+    const managed = this.#guests.get(guest.reference.name);
+    if (managed?.guest === guest && managed.difference === 'arrived')
+      context.effect(() => guest.pause(this.#reportFailure));
+  }
+
+  readonly #reportFailure: Completion<void> = (outcome) => {
+    if (!outcome.ok) reportFault(this.#options, outcome.error);
+  };
 
   /**
    * Marks the VM so that the startup cleanup of orphaned processes never kills it, even if its
@@ -248,24 +281,27 @@ export class GuestTable {
     context.effect(() => this.#options.hypervisors.get(reference.kind)?.markManaged?.(reference));
   }
 
-  #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): void {
+  #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): ManagedGuest {
     const { name } = guest.reference;
     this.#options.view.machineFactsByVm.set(name, guest.description.machine);
     const initialFields = { migrationId: null, hasExited: false, needsResume: false };
     if (this.#guests.size === 0) this.#poller.pollLater(context);
     const offsetUs = firstFreePollOffsetUs(this.#guests.values(), POLL_INTERVAL_US);
-    this.#guests.set(name, {
+    const managed = {
       guest,
       epoch,
       recordedEpoch: epoch,
       pollStaggerUs: offsetUs,
+      difference: null,
       ...initialFields,
-    });
+    };
+    this.#guests.set(name, managed);
     this.#releasedVms.forget(name);
     context.effect(() => this.#options.offRecords.drop(name));
     const notifyExited = context.listener<null>(() => ({ type: 'guestExited', guest }));
     context.effect(() => guest.onExit(() => void notifyExited(null)));
     this.#onStateObserved(guest, state, null);
+    return managed;
   }
 
   /**
@@ -285,6 +321,7 @@ export class GuestTable {
     this.#options.view.removeGuest(name);
     this.#options.view.machineFactsByVm.delete(name);
     this.#options.view.vmsExitedInMigration.delete(name);
+    this.#options.view.setDifference(name, null);
   }
 
   /**
@@ -329,12 +366,8 @@ export class GuestTable {
     const managed = this.#guests.get(guest.reference.name);
     if (managed?.guest !== guest) return;
     managed.needsResume = managed.migrationId !== null;
-    if (managed.needsResume) return;
-    context.effect(() =>
-      guest.unfreeze((outcome) => {
-        if (!outcome.ok) reportFault(this.#options, outcome.error);
-      }),
-    );
+    if (managed.needsResume || managed.difference !== null) return;
+    context.effect(() => guest.unfreeze(this.#reportFailure));
   }
 
   /** Kills the local copy of a VM that this host no longer owns according to the log. */
@@ -394,17 +427,20 @@ export class GuestTable {
    * registered again. With the old epoch, a restarted agent could not unregister the VM.
    */
   #recordEpoch(managed: ManagedGuest, context: NodeContext): void {
-    const { guest, epoch, recordedEpoch } = managed;
-    managed.recordedEpoch = epoch;
-    context.effect(() => {
-      if (epoch !== recordedEpoch) this.#store(guest, epoch, () => {});
-      this.#options.offRecords.drop(guest.reference.name);
-    });
+    if (managed.epoch !== managed.recordedEpoch) this.storeRecord(managed, () => {}, context);
+    context.effect(() => this.#options.offRecords.drop(managed.guest.reference.name));
   }
 
-  #store({ reference }: Guest, epoch: number, done: Completion<void>): void {
-    const value = encodeRecordValue({ kind: 'guest', value: { reference, epoch } });
-    this.#options.storage.put(`guest/${reference.name}`, value, done);
+  storeRecord(managed: ManagedGuest, done: Completion<void>, context: NodeContext): void {
+    const { guest, epoch, difference } = managed;
+    managed.recordedEpoch = epoch;
+    const record = { reference: guest.reference, epoch, ...(difference && { difference }) };
+    context.effect(() => this.#store(record, done));
+  }
+
+  #store(record: GuestRecord, done: Completion<void>): void {
+    const value = encodeRecordValue({ kind: 'guest', value: record });
+    this.#options.storage.put(`guest/${record.reference.name}`, value, done);
   }
 
   #onStateObserved(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {

@@ -1,6 +1,7 @@
 /** What the node keeps about one of its VMs, and what it shows of that. */
 import type { GuestStatus } from '../../api.ts';
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
+import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import type { NodeView } from '../view/view.ts';
 import type { GuestState } from './messages.ts';
@@ -16,6 +17,8 @@ export interface ManagedGuest {
   /** Shifts the VM's periodic checks against those of other VMs. */
   readonly pollStaggerUs: number;
   hasExited: boolean;
+  /** Set while an operator has to decide about a difference that a migration found. */
+  difference: DifferenceMark | null;
   /** An operator asked to stop the VM, so its exit is not reported as a fault. */
   isStopping?: true;
   /** The guest is shutting down with this host. If it migrated now, it would stay off. */

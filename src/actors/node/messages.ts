@@ -24,6 +24,7 @@ import type { ReceivedGuest } from '../migration/destination-options.ts';
 import type { DescriptionForMigration } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
 import type { ClaimEvent } from './custody/claims.ts';
+import type { DifferenceMessage } from './custody/differences.ts';
 import type { ReleasedVmMessage } from './custody/released-vms.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
 import type { DryRunMessage } from './migrations/dry-run.ts';
@@ -163,6 +164,7 @@ export type GuestMessage =
   | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
   | { readonly type: 'headStartOver'; readonly name: string }
+  | { readonly type: 'differenceFound'; readonly guestName: string }
   /** Whether a guest runs, asked after the log confirmed this host as its owner. */
   | { readonly type: 'confirmedState'; readonly guest: Guest; readonly isRunning: boolean }
   | {
@@ -252,6 +254,7 @@ export type NodeMessage =
   | MigrationSessionReport
   | LinkModeMessage
   | UnresponsiveVmMessage
+  | DifferenceMessage
   | { readonly type: 'govern' };
 
 export type NodeContext = ActorContext<NodeMessage>;

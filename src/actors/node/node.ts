@@ -7,6 +7,7 @@ import { migrationIdOfAttempt } from '../ids.ts';
 import { PLACEHOLDER_PARAMETERS } from '../migration/parameters.ts';
 import { BandwidthTable } from './bandwidth.ts';
 import { VmClaimRunner } from './custody/claims.ts';
+import { DifferenceResolver } from './custody/differences.ts';
 import { CpuBandwidthGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
 import { LinkTable } from './links.ts';
@@ -50,6 +51,7 @@ export class NodeState {
   readonly #operatorCommands: OperatorCommands;
   readonly #heldMigrations: HeldMigrations;
   readonly #claims: VmClaimRunner;
+  readonly #differences: DifferenceResolver;
   readonly #queue: MigrationQueue;
   readonly #dryRuns: DryRuns;
   readonly #inbox: MigrationInbox;
@@ -102,6 +104,7 @@ export class NodeState {
         : new CpuBandwidthGovernor(options.cpuBudget, options.view.links, bandwidth, context);
     const tables = { guests, links, sessions, admission };
     this.#claims = new VmClaimRunner({ options, ...tables });
+    this.#differences = new DifferenceResolver(options, guests);
     this.#dryRuns = new DryRuns(options, tables);
     this.#inbox = new MigrationInbox(options, { ...tables, dryRuns: this.#dryRuns });
     const { hypervisors, recovery, view } = options;
@@ -170,6 +173,10 @@ export class NodeState {
       case 'claimInput':
       case 'reviewClaims':
         return this.#claims.receive(message, context);
+      case 'resolveDifference':
+      case 'resumeChecked':
+      case 'differenceResolved':
+        return this.#differences.receive(message, context);
       case 'linkMode':
         return this.#linkModes.report(message.peer, message.status);
       case 'setLinkMode':
@@ -217,6 +224,7 @@ export class NodeState {
       case 'guestExited':
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
+        this.#differences.guestExited(message.guest.reference.name, context);
         return this.#operatorCommands.cancelMigrationIfVmExited(message.guest.reference.name);
       case 'guestRecorded':
       case 'released':
@@ -225,6 +233,7 @@ export class NodeState {
       case 'releasedQueried':
       case 'recordRemoved':
       case 'headStartOver':
+      case 'differenceFound':
       case 'observed':
       case 'confirmedState':
       case 'imagesRead':
@@ -286,6 +295,7 @@ export class NodeState {
     if (outcome.ok && outcome.value.willRequeue)
       this.#queue.refused(migrationIdOfAttempt(migrationId));
     this.#sessions.sourceFinished(migrationId, outcome, context);
+    if (session !== undefined) this.#differences.guestExited(session.guestName, context);
     const hasVmStayedOnSource = outcome.ok && outcome.value.result.type === 'stayed';
     if (!hasVmStayedOnSource || session === undefined) return;
     this.#ownership.onMigrationFailed(session.guestName, context);
@@ -330,7 +340,7 @@ export class NodeState {
       this.#ownership.proposeUntilApplied({ type: 'unregister', vm: name, host, epoch }, context);
     }
     this.#guests.watchReleasedVms(context);
-    for (const { guest, epoch } of recovery.guests) this.#guests.manage(guest, epoch, context);
+    for (const recovered of recovery.guests) this.#guests.manage(recovered, context);
     for (const frozenMigration of recovery.frozenMigrations)
       this.#recoverFrozenMigration(frozenMigration, context);
     for (const arrival of recovery.arrivals) this.#recoverArrivedMigration(arrival, context);
@@ -352,8 +362,8 @@ export class NodeState {
     if (unresponsive.type === 'arrival') {
       return this.#recoverArrivedMigration({ record: unresponsive.record, guest }, context);
     }
-    const { epoch, freezeRecord } = unresponsive;
-    if (guest !== null) this.#guests.manage(guest, epoch, context);
+    const { epoch, difference, freezeRecord } = unresponsive;
+    if (guest !== null) this.#guests.manage({ guest, epoch, difference }, context);
     else if (
       freezeRecord ||
       !this.#guests.keepIfMigratedAway(unresponsive.reference, epoch, context)
@@ -375,6 +385,12 @@ export class NodeState {
     context: NodeContext,
   ): void {
     const { migrationId, guestName, epoch, reference, to, postcopy, isOutdated = false } = record;
+    const managed = this.#guests.get(guestName);
+    if (managed?.difference === 'kept') {
+      // The migration is over. Its id keeps everything but the operator away from the copy.
+      managed.migrationId = migrationId;
+      return;
+    }
     const parameters = {
       ...PLACEHOLDER_PARAMETERS,
       migrationId,

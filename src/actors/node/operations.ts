@@ -192,6 +192,7 @@ export class OperatorCommands {
     const managed = this.#dependencies.guests.get(name);
     const entry = ownership.get(name);
     if (managed?.migrationId !== null || entry?.owner !== id || entry.migration !== null) return;
+    if (managed.difference !== null) return;
     managed.isShuttingDownWithHost = true;
     context.effect(() => managed.guest.unpause?.(() => {}));
   }

@@ -9,6 +9,7 @@ import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type {
   ArrivalRecord,
   FreezeRecord,
+  GuestRecord,
   IncomingMigrationRecord,
   OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
@@ -66,7 +67,7 @@ export interface RecoveredNodeState {
   readonly faults: readonly DwcpError[];
 }
 
-export interface RecoveredGuest {
+export interface RecoveredGuest extends Pick<GuestRecord, 'difference'> {
   readonly guest: Guest;
   readonly epoch: number;
 }
@@ -163,16 +164,18 @@ class StartupVmRecovery {
     return this.#buildRecoveredState();
   }
 
-  *#recoverGuest({ reference, epoch }: RestartRecoveryRecords['guests'][number]): Steps<void> {
+  *#recoverGuest(record: GuestRecord): Steps<void> {
+    const { reference, ...facts } = record;
+    const { epoch } = facts;
     const { name } = reference;
     const found = yield* tryCall<FoundGuest>((done) =>
       findGuest(this.#hypervisors, reference, done),
     );
     if (!found.ok) {
       const freezeRecord = this.#freezeRecords.find(({ guestName }) => guestName === name) ?? null;
-      return this.#markUnresponsive({ type: 'guest', reference, epoch, freezeRecord }, found.error);
+      return this.#markUnresponsive({ type: 'guest', ...record, freezeRecord }, found.error);
     }
-    if (found.value !== null) return void this.#guests.set(name, { guest: found.value, epoch });
+    if (found.value !== null) return void this.#guests.set(name, { guest: found.value, ...facts });
     // A frozen VM was in a migration of dwcp's, whose outcome the log knows.
     const isFrozen = this.#frozenGuestNames.has(name);
     const migratedAway = isFrozen ? null : migratedAwayFault(this.#hypervisors, reference);

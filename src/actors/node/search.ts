@@ -3,19 +3,17 @@
  * running, so its name and ownership stay untouched until it responds or exits.
  */
 import type { Guest, GuestReference } from '../../ports/hypervisor.ts';
-import type { ArrivalRecord, FreezeRecord } from '../../protocols/migration/types.ts';
+import type { ArrivalRecord, FreezeRecord, GuestRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { NodeContext } from './messages.ts';
 import type { Hypervisors } from './recovery.ts';
 
 export type UnresponsiveGuest =
-  | {
+  | (GuestRecord & {
       readonly type: 'guest';
-      readonly reference: GuestReference;
-      readonly epoch: number;
       /** The record of the migration that froze the VM for switchover, if any. */
       readonly freezeRecord: FreezeRecord | null;
-    }
+    })
   | {
       readonly type: 'arrival';
       readonly reference: GuestReference;

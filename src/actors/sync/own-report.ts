@@ -1,11 +1,14 @@
 /** Builds this host's resource report, and decides which changes must be gossiped immediately. */
 import type { HostReport } from '../../ports/group/host-record.ts';
+import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
 
 const FREE_MEMORY_CHANGE_FRACTION = 0.1;
 const LOAD_CHANGE_FRACTION = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
 const CREDENTIAL_EXPIRY_LEAD_TIME_MS = 300_000;
+/** Keeps the report small. Further VMs appear as these are resolved. */
+const REPORTED_DIFFERENCES_MAX = 16;
 
 export function buildOwnHostReport({
   figures,
@@ -15,13 +18,20 @@ export function buildOwnHostReport({
 }: ProtocolDependencies): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  const { shutdownStage } = view;
+  const { shutdownStage, differenceByVm } = view;
+  const vmsMarked = (mark: DifferenceMark): string[] =>
+    [...differenceByVm.keys()]
+      .filter((vm) => differenceByVm.get(vm) === mark)
+      .slice(0, REPORTED_DIFFERENCES_MAX);
+  const [differentVms, keptCopies] = [vmsMarked('arrived'), vmsMarked('kept')];
   const report: HostReport = {
     ...figures(),
     labels,
     guests: guests.length,
     guestBytes,
     ...(shutdownStage && { shutdown: shutdownStage }),
+    ...(differentVms.length > 0 && { differentVms }),
+    ...(keptCopies.length > 0 && { keptCopies }),
     ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_LEAD_TIME_MS) && {
       hasExpiringCredentials: true,
     }),

@@ -9,6 +9,7 @@ import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
+import { guestName } from '../../util/input/name.ts';
 import { isSafeCounter, tryDecode } from '../membership/wire.ts';
 
 /**
@@ -90,6 +91,10 @@ export function recordFromWire({ report, ageMs, isStale }: dwcp.IShownRecord): H
 function reportFromWire(wire: dwcp.IRecordReport): HostReport {
   const load = wire.load ?? 0;
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
+  const [differentVms, keptCopies] = [
+    validVmNames(wire.differentVms),
+    validVmNames(wire.keptCopies),
+  ];
   return {
     labels: replaceControlChars(wire.labels ?? {}),
     processors: wire.processors ?? 0,
@@ -101,7 +106,13 @@ function reportFromWire(wire: dwcp.IRecordReport): HostReport {
     versions: replaceControlChars(wire.versions ?? {}),
     ...(shutdown && { shutdown }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
+    ...(differentVms.length > 0 && { differentVms }),
+    ...(keptCopies.length > 0 && { keptCopies }),
   };
+}
+
+function validVmNames(names: readonly string[] | null | undefined): string[] {
+  return (names ?? []).filter((name) => guestName.read(name) !== null);
 }
 
 /** Replaces control characters, because another host's text is printed to terminals. */

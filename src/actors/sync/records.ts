@@ -47,7 +47,7 @@ class HostRecordActor {
       bootCount: group.bootCount,
       random: random.stream('records'),
     });
-    view.onShutdownAnnounced = context.listener<void>(() => ({ type: 'announce' }));
+    view.onReportChanged = context.listener<void>(() => ({ type: 'announce' }));
     view.hostRecordOf = (host) => this.#recordOf(host, context.nowUs());
     context.setTimer('round', context.nowUs(), { type: 'round' });
   }

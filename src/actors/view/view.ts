@@ -18,6 +18,7 @@ import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { cipherName } from '../../protocols/link/encryption.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
+import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
@@ -84,7 +85,10 @@ export class NodeView {
   };
   /** How far this host's own shutdown has come. Null unless it has begun. */
   shutdownStage: ShutdownStage | null = null;
-  onShutdownAnnounced: () => void = () => {};
+  /** Called for a change that other hosts must learn at once from this host's report. */
+  onReportChanged: () => void = () => {};
+  /** The VMs and frozen copies here that wait for a decision, because a migration found a difference. */
+  readonly differenceByVm: Map<string, DifferenceMark> = new Map();
   /** Why each VM that this host is restarting has not started. */
   restartErrorByVm: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
@@ -138,7 +142,13 @@ export class NodeView {
   announceShutdown(stage: ShutdownStage): void {
     if (this.shutdownStage === stage) return;
     this.shutdownStage = stage;
-    this.onShutdownAnnounced();
+    this.onReportChanged();
+  }
+
+  setDifference(vm: string, mark: DifferenceMark | null): void {
+    if (mark !== null) this.differenceByVm.set(vm, mark);
+    else if (!this.differenceByVm.delete(vm)) return;
+    this.onReportChanged();
   }
 
   unfinishedMigrations(): readonly MigrationStatus[] {

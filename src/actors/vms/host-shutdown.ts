@@ -90,7 +90,11 @@ class ShutdownActor {
     const { view, adoption } = this.#dependencies;
     const nowUs = context.nowUs();
     context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
-    const managedVms = [...view.guests.values()].map(
+    // A kept copy never ends by itself, and has nothing to shut down.
+    const guests = [...view.guests.values()].filter(
+      ({ name }) => view.differenceByVm.get(name) !== 'kept',
+    );
+    const managedVms = guests.map(
       ({ name, state }): LocalVm => ({
         name,
         state: state === 'running' || state === 'paused' ? state : 'other',

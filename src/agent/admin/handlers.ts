@@ -127,6 +127,14 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       await node.release(request.guest);
       return {};
     },
+    resumeDifferentVm: async ({ vm }) => {
+      await node.resolveDifference(vm, 'resume');
+      return {};
+    },
+    discardKeptCopy: async ({ vm }) => {
+      await node.resolveDifference(vm, 'discardCopy');
+      return {};
+    },
     proposePlan,
     proposeHeldPlan: proposePlan,
     cutoverPlan: ({ id }) => node.placement.cutover(id),

@@ -13,6 +13,8 @@ const ACTION_VERBS_BY_METHOD: Readonly<Record<string, string>> = {
   startVm: 'started',
   stopVm: 'stopped',
   claim: 'claimed',
+  resumeDifferentVm: 'resumed despite its difference',
+  discardKeptCopy: 'rid of its frozen copy',
   migrate: 'migrated',
   migrateHeld: 'migrated',
 } satisfies Partial<Record<MethodName, string>>;

@@ -32,6 +32,7 @@ export function addVmCommands(program: Command): void {
   addAdoptCommand(vm);
   addReleaseCommand(vm);
   addClaimCommand(vm);
+  addResolveCommand(vm);
   addConfirmCommand(vm);
   addSetCommand(vm);
 }
@@ -156,6 +157,31 @@ function addClaimCommand(vm: Command): void {
       const receipt = await withAgent(options, (client) => client.claim(name, options));
       const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${describeFrozenCopyOutcome(receipt)}`;
       printResult(options, { claimed: true, ...receipt }, text);
+    },
+  );
+}
+
+function addResolveCommand(vm: Command): void {
+  const command = addCommand(
+    vm,
+    'resolve <vm>',
+    'decide about a VM that arrived different',
+    'dwcp vm resolve vm1 --discard-copy --config agent.yaml',
+  )
+    .option('--resume', 'on its destination: accept the difference, and let the VM run')
+    .option('--discard-copy', 'on its source: destroy the frozen copy that was kept for rescue');
+  addConnectionOptions(command).action(
+    async (name: string, options: ConnectionOptions & { resume?: true; discardCopy?: true }) => {
+      const { resume = false, discardCopy = false } = options;
+      if (resume === discardCopy) {
+        throw new DwcpError('ERR_DWCP_USAGE', 'give either --resume or --discard-copy', {
+          hint: 'See which decision is open, and on which host, with: dwcp status --check',
+        });
+      }
+      const method = resume ? 'resumeDifferentVm' : 'discardKeptCopy';
+      await withAgent(options, (client) => client.call(method, { vm: name }));
+      const text = resume ? `${name} runs again` : `the frozen copy of ${name} was destroyed`;
+      printResult(options, { guest: name, resumed: resume, discardedCopy: discardCopy }, text);
     },
   );
 }

@@ -178,6 +178,11 @@ export class DomainGuest implements Guest {
     );
   }
 
+  pause(done: Completion<void>): void {
+    const { id } = this.#domain;
+    this.#domain.ask((libvirt, next) => libvirt.suspend(id, next), done);
+  }
+
   unpause(done: Completion<void>): void {
     this.#runSerialized(unpause(this.#domain), done);
   }

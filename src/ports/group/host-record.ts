@@ -23,6 +23,10 @@ export interface HostReport extends HostFigures {
   readonly shutdown?: ShutdownStage;
   /** Present from five minutes before an expired certificate or CRL disconnects the host. */
   readonly hasExpiringCredentials?: true;
+  /** The VMs that are paused there, because they arrived different. At most 16; absent if none. */
+  readonly differentVms?: string[];
+  /** The VMs whose frozen copies it keeps, because they arrived different on another host. */
+  readonly keptCopies?: string[];
 }
 
 /** A host's report as received by this host, after its signature was verified. */

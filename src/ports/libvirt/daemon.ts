@@ -106,6 +106,7 @@ export interface LibvirtConnection {
   /** Keeps NVRAM and TPM state. */
   undefine(domain: DomainId, done: Completion<void>): void;
   start(domain: DomainId, done: Completion<void>): void;
+  suspend(domain: DomainId, done: Completion<void>): void;
   resume(domain: DomainId, done: Completion<void>): void;
   /** Presses the power button. */
   shutdown(domain: DomainId, done: Completion<void>): void;

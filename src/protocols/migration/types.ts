@@ -25,6 +25,7 @@ import type {
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
+import type { DifferenceMark } from './difference.ts';
 
 export type VerifyMode = 'after' | 'strict' | 'off';
 
@@ -245,6 +246,8 @@ export interface OutgoingMigrationRecord {
 export interface GuestRecord {
   readonly reference: GuestReference;
   readonly epoch: number;
+  /** Present until an operator has decided about a difference. */
+  readonly difference?: DifferenceMark | undefined;
 }
 
 export type MigrationRecord =

@@ -67,7 +67,9 @@ function questionsTo(count: number, takeOver: TakeOver): readonly Record<Questio
 }
 
 test('each of 100 idle VMs is polled as often as a single VM would be, with the polls staggered', () => {
-  const asked = questionsTo(100, (table, guest, context) => table.manage(guest, 1, context));
+  const asked = questionsTo(100, (table, guest, context) =>
+    table.manage({ guest, epoch: 1 }, context),
+  );
   const limits = [
     { question: 'images', everyMs: 1_000, atOnce: 21 },
     { question: 'state', everyMs: 3_000, atOnce: 7 },

@@ -126,6 +126,7 @@ export class SimulatedHypervisor implements Hypervisor {
         this.#answer(done, null);
       },
       preflight: (_options, done) => this.#answer(done, undefined),
+      pause: (done) => become('paused', done),
       unfreeze: (done) => become('running', done),
       openOutgoing: (_options, done) => this.#answer(done, this.#outgoing(copy, become)),
       kill: (done) => become('killed', done),

@@ -197,7 +197,7 @@ test('dwcp migrate exits 1 if a copied disk fails verification, and --json still
     );
     const { receipt, error } = JSON.parse(stdout.trim().split('\n').at(-1) ?? '');
     assert.deepEqual([code, error.code], [1, 'ERR_DWCP_ARRIVED_DIFFERENT']);
-    assert.match(error.message, /"vm" now runs on b.*disk vda/);
+    assert.match(error.message, /"vm" arrived different on b.*disk vda/);
     assert.deepEqual(
       [receipt.verified, receipt.differentPages, receipt.disks[0].verified],
       [false, 1, false],

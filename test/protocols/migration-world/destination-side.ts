@@ -182,6 +182,8 @@ export class DestinationSide {
       case 'askProgram':
       case 'abandonProgram':
         throw new Error('this world has no embedding program');
+      case 'pauseForDifference':
+        return guest.set('destination', 'stopped');
       case 'abandonStart':
         return effect.slowProcess.abandon?.();
       default:

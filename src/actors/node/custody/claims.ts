@@ -6,6 +6,7 @@
 import type { ClaimReceipt } from '../../../api.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
+import { differenceError } from '../../../protocols/migration/difference.ts';
 import { frozenCopyUndecidedError } from '../../../protocols/migration/source/claimed-copy.ts';
 import {
   Claim,
@@ -74,6 +75,10 @@ export class VmClaimRunner {
     const review = { type: 'review', nowUs: context.nowUs() } as const;
     switch (message.type) {
       case 'claim':
+        if (this.#dependencies.guests.get(message.guestName)?.difference === 'kept') {
+          const refusal = differenceError(message.guestName, this.#dependencies.options.id, 'kept');
+          return context.effect(() => message.done(failed(refusal)));
+        }
         this.#openClaims.set(message, {
           machine: this.#newClaim(message, review.nowUs),
           pingedLink: null,

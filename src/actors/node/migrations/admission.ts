@@ -1,4 +1,5 @@
 /** Decides whether this host may begin a migration, as source or as destination. */
+import { differenceError } from '../../../protocols/migration/difference.ts';
 import { countTransfers } from '../../../protocols/migration/transfers.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { releasedVmUnmanagedError } from '../../../protocols/vms/adoption.ts';
@@ -33,6 +34,7 @@ export class MigrationAdmission {
   refusalToSend(guestName: string, to: string): DwcpError | null {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return this.notManagedError(guestName);
+    if (managed.difference) return differenceError(guestName, this.#options.id, managed.difference);
     if (managed.migrationId !== null) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;
       return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
@@ -114,6 +116,7 @@ export class MigrationAdmission {
     if (pid !== undefined) return mayAlreadyRunError(guestName, id, pid);
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return null;
+    if (managed.difference) return differenceError(guestName, id, managed.difference);
     const what = `"${id}" already has a VM named "${guestName}"`;
     const hint =
       managed.migrationId === null

@@ -238,6 +238,10 @@ export class SessionTable {
         ? { type: 'received', ...outcome.value, migrationId }
         : { type: 'sessionEnded', migrationId: '' },
     );
+    const differenceFound = context.completion<void>(() => ({
+      type: 'differenceFound',
+      guestName,
+    }));
     const options: DestinationSessionOptions = {
       ...spec,
       to: id,
@@ -248,6 +252,7 @@ export class SessionTable {
       link: this.#links.get(from),
       ...this.#sessionDependencies(migrationId, guestName, context),
       publishStatus: (status) => this.#publish(status, null),
+      onDifferenceFound: () => differenceFound(succeeded(undefined)),
       onGuestReceived: (guest) => received(succeeded(guest)),
       onFinished: context.completion((outcome) => ({
         type: 'destinationFinished',
@@ -284,6 +289,8 @@ export class SessionTable {
     const managed = this.#guests.get(session.guestName);
     if (managed?.migrationId === migrationId) {
       if (result.type === 'stayed') this.#guests.onMigrationFailed(session.guestName, context);
+      else if (result.type === 'moved' && result.isCopyKept)
+        this.#guests.markDifferent(session.guestName, 'kept', context);
       else this.#guests.forget(session.guestName);
     }
     const mismatchError = receipt && mismatchErrorOf(receipt);

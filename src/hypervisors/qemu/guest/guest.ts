@@ -205,6 +205,10 @@ export class QemuGuest implements Guest {
     );
   }
 
+  pause(done: Completion<void>): void {
+    this.process.execute('stop', {}, (stop) => done(stop.ok ? succeeded(undefined) : stop));
+  }
+
   unpause(done: Completion<void>): void {
     this.#run(this.#unpause(), done);
   }

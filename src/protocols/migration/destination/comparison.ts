@@ -68,6 +68,7 @@ export function onLocalDigestsRead(
   );
   if (!outcome.ok) return onDigestError(state, outcome.error);
   const { firstDifferentPages } = state;
+  const wasEqual = state.differentPages === 0;
   const uncomparedRuns = [...block.digests];
   const pagesRead = totalPageCount(outcome.value);
   forEachDifference(
@@ -84,6 +85,8 @@ export function onLocalDigestsRead(
         firstDifferentPages.push(firstPage + index + at);
     },
   );
+  if (wasEqual && state.differentPages > 0 && state.phase === 'committed')
+    state.emit({ type: 'pauseForDifference' });
   state.comparedPages += pagesRead;
   // The image has more data than the source's, and so was read only in part.
   if (uncomparedRuns.length > 0) {

@@ -87,6 +87,8 @@ export type DestinationEffect =
   /** Replaces `resume` for a VM that was paused at the source. Answered with `resumed`. */
   | { readonly type: 'arrivePaused' }
   | { readonly type: 'discard' }
+  /** The resumed VM differs from its source. It must stay paused until an operator decides. */
+  | { readonly type: 'pauseForDifference' }
   /** Makes the pending `prepareIncoming` fail soon, if the process allows it. */
   | { readonly type: 'abandonStart'; readonly slowProcess: SlowProcessReport }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }

@@ -6,6 +6,7 @@ import { DwcpError, type Outcome } from '../../../util/errors.ts';
 import { recordKey } from '../types.ts';
 import { equalityVerdictOf } from '../verdict.ts';
 import { abortAndResumeVm, deleteMigrationRecords } from './abort.ts';
+import { deleteOutgoingRecord } from './outgoing-record.ts';
 import { onVmResumedForReattach } from './reattach.ts';
 import type { SourceState } from './state.ts';
 import type { OperationWithoutResult, PageComparisonResult } from './types.ts';
@@ -34,9 +35,16 @@ function arrivalInDoubtError({ options: { parameters, to } }: SourceState): Dwcp
   });
 }
 
-/** Destroys the source VM as soon as no digests are being read from its frozen memory. */
+/**
+ * Destroys the source VM as soon as no digests are being read from its frozen memory. After a
+ * difference it has the only good memory, so it stays frozen instead, and keeps its records.
+ */
 export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.pendingOperation !== null) return;
+  if (state.differentPages > 0) {
+    deleteOutgoingRecord(state);
+    return finishMigration(state);
+  }
   if (!state.storageHandover.lingers || state.isVmLostOrReassigned) return emitDestroySource(state);
   state.progressText = "waiting for the guest's next write to take over the storage's lock";
   state.pendingOperation = 'linger';
@@ -84,7 +92,8 @@ export function onFreezeRecordDeleted(state: SourceState, outcome: Outcome<void>
 
 function finishMigration(state: SourceState): void {
   if (state.isCommitted && !state.isVmLostOrReassigned) {
-    return state.finish({ type: 'moved', verification: summarizeVerification(state) });
+    const keptCopy = state.differentPages > 0 && ({ isCopyKept: true } as const);
+    return state.finish({ type: 'moved', verification: summarizeVerification(state), ...keptCopy });
   }
   const error = state.failure;
   assert(error !== null, 'a failed migration has an error');

@@ -223,7 +223,12 @@ export type SourceEffect =
   | { readonly type: 'finished'; readonly result: SourceResult };
 
 export type SourceResult =
-  | { readonly type: 'moved'; readonly verification: PageComparisonResult | null }
+  | {
+      readonly type: 'moved';
+      readonly verification: PageComparisonResult | null;
+      /** The frozen process was not destroyed, because the destination's copy differs. */
+      readonly isCopyKept?: true;
+    }
   | { readonly type: 'stayed'; readonly error: DwcpError }
   /**
    * The VM ended or changed owner for a reason other than this migration. Its frozen process on

@@ -1,7 +1,7 @@
 /**
  * Verifies the destination's pages against the memory of the paused source VM. In `strict` mode
  * this happens before the switchover, and a difference aborts the migration. In `after` mode the VM
- * already runs at the destination, so a difference can only be reported.
+ * already runs at the destination, which pauses it on a difference; see difference.ts.
  */
 
 import type { Digests } from '../../../ports/memory.ts';
