@@ -9,7 +9,7 @@ import { missedWritesError } from '../../protocols/migration/errors.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 
 export function mayMissWrites(digests: RamDigestsWithCoverage | null): boolean {
-  return digests?.rescan?.includesGuestRam === true;
+  return digests?.rescan?.missesGuestWrites === true;
 }
 
 /** Outside the pipeline, only the verification can show that no write was missed. */

@@ -54,8 +54,8 @@ export interface RamBlock {
 export interface RamRescan {
   readonly pid: number;
   readonly blocks: readonly RamBlock[];
-  /** False if all of the blocks are video memory. */
-  readonly includesGuestRam: boolean;
+  /** False if QEMU leaves out only video memory, or pages that the guest calls free. */
+  readonly missesGuestWrites: boolean;
 }
 
 /** Digests a QEMU's RAM as it is now. Fails with `ERR_DWCP_UNSUPPORTED` if it cannot be read. */
@@ -64,7 +64,7 @@ export interface RamDigests {
   close(): void;
 }
 
-export type SourceDigestOptions = Pick<OutgoingOptions, 'digestKey' | 'launch'>;
+export type SourceDigestOptions = Pick<OutgoingOptions, 'digestKey' | 'launch' | 'verifies' | 'mayPostcopy'>;
 
 export interface RamDigestsWithCoverage extends RamDigests {
   readonly rescan?: RamRescan | undefined;

@@ -57,7 +57,7 @@ export function dial(t: TestContext, path: string): Socket {
 
 /** This process stands in for the source QEMU. */
 export function rescanOf(blocks: readonly RamBlock[]): RamRescan {
-  return { pid: process.pid, blocks, includesGuestRam: true };
+  return { pid: process.pid, blocks, missesGuestWrites: true };
 }
 
 export interface PipelineOptions {

@@ -65,12 +65,9 @@ const TRACKING_HINT_BY_ERRNO: ReadonlyMap<string | null, string> = new Map([
   ['ENOENT', REBUILD_HINT],
 ]);
 
-export function isKernelTooOld(kernelRelease: string): boolean {
+export function isKernelTooOld(kernelRelease: string, versionMin: { readonly major: number; readonly minor: number } = KERNEL_VERSION_MIN): boolean {
   const [major = 0, minor = 0] = kernelRelease.split('.').map((part) => Number.parseInt(part, 10));
-  return (
-    major < KERNEL_VERSION_MIN.major ||
-    (major === KERNEL_VERSION_MIN.major && minor < KERNEL_VERSION_MIN.minor)
-  );
+  return major < versionMin.major || (major === versionMin.major && minor < versionMin.minor);
 }
 
 /**

@@ -3,6 +3,7 @@
  */
 
 import { closeSync, constants, openSync, statfsSync } from 'node:fs';
+import { release } from 'node:os';
 import { resolve } from 'node:path';
 import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../native.ts';
 import type { DirtyTracker } from '../../../ports/memory.ts';
@@ -14,6 +15,7 @@ import { qomChildrenOf } from '../inventory.ts';
 import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
 import { HUGETLBFS_MAGIC } from '../ram-arguments.ts';
+import { withoutLateStealTime } from './steal-time.ts';
 
 export interface RamFile extends MappedFile {
   /** The id of QEMU's backend object. The destination uses the same id. */
@@ -189,7 +191,7 @@ export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
     const tracker = withOpenFiles(files, (ranges) =>
       trackExternalProcess({ pid, ranges, usesKvm }),
     );
-    return { region, tracker };
+    return { region, tracker: usesKvm ? withoutLateStealTime(tracker, release()) : tracker };
   } catch (error) {
     region.close();
     throw error;

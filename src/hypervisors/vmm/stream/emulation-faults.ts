@@ -48,7 +48,7 @@ function rescanOf(
   video: readonly RamBlock[],
 ): RamRescan | undefined {
   const blocks = [...ram, ...video];
-  return blocks.length === 0 ? undefined : { pid, blocks, includesGuestRam: ram.length > 0 };
+  return blocks.length === 0 ? undefined : { pid, blocks, missesGuestWrites: ram.length > 0 };
 }
 
 async function isEmulatedAndReadable(qmp: QmpClient, pid: number): Promise<boolean> {

@@ -11,6 +11,7 @@ import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts'
 import { memoizingQmpClient } from '../memoizing-qmp.ts';
 import type { QmpClient } from '../qmp.ts';
 import { planRescan } from './emulation-faults.ts';
+import { withHintedRam } from './free-page-hints.ts';
 import { findMemoryBlocks } from './ram-blocks.ts';
 
 const UNCOVERED_MEMORY = "in QEMU's stream, memory modules are verified only if they are DIMMs";
@@ -18,7 +19,7 @@ const UNCOVERED_MEMORY = "in QEMU's stream, memory modules are verified only if 
 export async function openSourceDigests(
   { pid, memoryBytes }: Pick<QemuRamLocation, 'pid' | 'memoryBytes'>,
   monitor: QmpClient,
-  { digestKey: key, launch }: SourceDigestOptions,
+  { digestKey: key, launch, verifies, mayPostcopy }: SourceDigestOptions,
 ): Promise<RamDigestsWithCoverage> {
   const qmp = memoizingQmpClient(monitor);
   const names = readMemoryBlocks(launch);
@@ -34,12 +35,14 @@ export async function openSourceDigests(
   const blocks = names.map((name) => requireBlock(foundBlocks, name));
   const coveredBytes = blocks.length > 0 ? totalSizeBytes(blocks) : memoryBytes;
   const coversAll = coveredBytes >= memoryBytes + (sizes['plugged-memory'] ?? 0);
+  // QEMU asks for no hints if post-copy is allowed.
+  const maySkipFreePages = hasBalloon && verifies && !mayPostcopy;
   // QEMU discards a page that the guest gives to its balloon, and does not send it again. Its
   // content no longer matters, so it gets a marker that matches any page.
   return {
     ...openRamDigests({ pid, memoryBytes, blocks, marksDiscarded: hasBalloon }, key),
     coverageWarning: coversAll ? null : UNCOVERED_MEMORY,
-    rescan,
+    rescan: maySkipFreePages ? await withHintedRam(rescan, qmp, pid) : rescan,
   };
 }
 
