@@ -113,6 +113,7 @@
         'memory/page_set.cc',
         'memory/tracking/process_hold.cc',
         'memory/tracking/outside/punched_pages.cc',
+        'memory/read_back.cc',
         'memory/region.cc',
         'memory/region_pages.cc',
         'memory/tracking/outside/tracked_file.cc',

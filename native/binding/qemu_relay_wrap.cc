@@ -76,6 +76,7 @@ Napi::Function QemuTargetWrap::Define(Napi::Env env) {
   return DefineClass(env, "QemuTarget",
                      {InstanceMethod<&QemuTargetWrap::Ram>("ram"),
                       InstanceMethod<&QemuTargetWrap::LastSequence>("lastSequence"),
+                      InstanceMethod<&QemuTargetWrap::RemoveIntact>("removeIntactPages"),
                       InstanceMethod<&QemuTargetWrap::Finish>("finish"),
                       InstanceMethod<&QemuTargetWrap::Replace>("replace"),
                       InstanceMethod<&QemuTargetWrap::Fed>("fed"),
@@ -105,6 +106,13 @@ Napi::Value QemuTargetWrap::Ram(const Napi::CallbackInfo& info) {
   out.Set("region", RegionWrap::New(info.Env(), Region::Of(state.ram, state.ram->size_bytes())));
   out.Set("blockBytes", block_bytes);
   return out;
+}
+
+void QemuTargetWrap::RemoveIntact(const Napi::CallbackInfo& info) {
+  const auto ram = target_ ? target_->state().ram : nullptr;
+  if (ram == nullptr) throw Napi::TypeError::New(info.Env(), "QEMU's RAM is not open");
+  RemoveIntactPages(
+      info, [ram](const auto&... range) { ram->Visit(range...); }, ram->size_bytes() / kPageBytes);
 }
 
 Napi::Value QemuTargetWrap::LastSequence(const Napi::CallbackInfo& info) {

@@ -33,6 +33,7 @@ class QemuTargetWrap : public Napi::ObjectWrap<QemuTargetWrap> {
 
  private:
   Napi::Value Ram(const Napi::CallbackInfo& info);
+  void RemoveIntact(const Napi::CallbackInfo& info);
   Napi::Value LastSequence(const Napi::CallbackInfo& info);
   void Finish(const Napi::CallbackInfo& info);
   Napi::Value Fed(const Napi::CallbackInfo& info);

@@ -45,6 +45,7 @@ export interface AgentOptions {
   readonly encryption?: 'on' | 'off';
   /** Pages may arrive while a destination QEMU starts. */
   readonly fillsEarly: boolean;
+  readonly beforeScan?: GuestWorld['beforeScan'];
   /** The host's libvirt. Default: none. */
   readonly libvirt: (host: SimHost) => LibvirtMachine | null;
   /** Default: no fencing. */

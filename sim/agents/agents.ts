@@ -100,6 +100,7 @@ export class SimAgents {
       nextInstance: 1,
       allowsQemuFault: this.#options.allowsQemuFault,
       fillsEarly: this.#options.fillsEarly,
+      beforeScan: this.#options.beforeScan,
       hashes: (process, firstPage, pageCount) => {
         this.#hashedMemoryByVm.set(process.vm, process.memory);
         return hashes(process, firstPage, pageCount);

@@ -31,6 +31,8 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasPostcopy?: boolean;
   /** Some migrations on the direct path are throttled. Default false; `drawn` is every second world. */
   readonly hasThrottle?: boolean | 'drawn';
+  /** Pages are damaged just before they are compared, until the healing. Default false. */
+  readonly hasDamagedRam?: boolean;
   /** Some migrations are held. Default false; `drawn` is every second world. */
   readonly hasHolds?: boolean | 'drawn';
 }

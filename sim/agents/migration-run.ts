@@ -18,6 +18,7 @@ import type { SimHost } from '../world/host.ts';
 import type { World } from '../world/world.ts';
 import type { AgentOptions } from './agent-options.ts';
 import { SimAgents } from './agents.ts';
+import { DamagedRam } from './damaged-ram.ts';
 import { Holds } from './holds.ts';
 import type { MigrationInput, MigrationOptions } from './migration-options.ts';
 import { handleProcessFaults } from './process-faults.ts';
@@ -73,6 +74,7 @@ export class MigrationRun {
   readonly vms: string[] = SLOTS.map(({ name }) => name);
   readonly heldCopies: HeldCopies = new HeldCopies();
   readonly #holds: Holds | null;
+  readonly #damagedRam: DamagedRam;
   readonly #slow: SlowMigrations;
   readonly #world: World;
   readonly #hasDisk: boolean;
@@ -116,9 +118,14 @@ export class MigrationRun {
       failsRecord,
       allowsQemuFault,
       encryption,
+      beforeScan: (process) => {
+        if (options.hasDamagedRam && this.#healedUs === null)
+          this.#damagedRam.beforeScan(process, !isQemuOnly);
+      },
       ...options,
       onStarted,
     });
+    this.#damagedRam = new DamagedRam(world, this.agents);
     const holds = has('holds', options.hasHolds);
     const isHealed = (): boolean => this.#healedUs !== null;
     this.#holds = holds ? new Holds(this.agents, this.heldCopies, isHealed) : null;
@@ -148,6 +155,7 @@ export class MigrationRun {
       isManaged: (host, vm) => {
         const node = this.agents.node(this.#world.hostNamed(host));
         const status = node?.view.guests.get(vm);
+        if (node?.view.differenceByVm.has(vm)) return false;
         return status?.state === 'running' && status.migrationId === null;
       },
     };
@@ -202,7 +210,10 @@ export class MigrationRun {
         const done = (outcome: Outcome<ClaimReceipt>): void => {
           // If the copy may be outdated, the claim leaves it frozen and asks the operator to
           // choose.
-          if (outcome.ok || outcome.error.hint?.includes('--resume-copy') !== true) return;
+          const mustChoose = outcome.ok
+            ? outcome.value.isCopyUndecided
+            : outcome.error.hint?.includes('--resume-copy');
+          if (!mustChoose) return;
           node.actor.tell({ ...claim, parameters: { resumeCopy: true }, done: () => {} });
         };
         node.actor.tell({ ...claim, done });
@@ -266,7 +277,11 @@ export class MigrationRun {
             ...(mayPostcopy ? {} : this.#holds?.draw(`m${id}`, host)),
           },
           done: (outcome: Outcome<MigrationReceipt>) => {
-            checkReceipt(this.#world, outcome);
+            checkReceipt(
+              this.#world,
+              outcome,
+              outcome.ok && this.#damagedRam.takeSourceDamage(vm, host.name),
+            );
             answer(outcome);
           },
         });

@@ -3,7 +3,11 @@ import type { MigrationReceipt } from '../../src/api.ts';
 import type { Outcome } from '../../src/util/errors.ts';
 import type { World } from '../world/world.ts';
 
-export function checkReceipt(world: World, outcome: Outcome<MigrationReceipt>): void {
+export function checkReceipt(
+  world: World,
+  outcome: Outcome<MigrationReceipt>,
+  wasSourceDamaged = false,
+): void {
   const receipt = outcome.ok ? outcome.value : null;
   const code = outcome.ok ? null : outcome.error.code;
   const isQemu = receipt?.guest.startsWith('vm-q') ?? false;
@@ -22,7 +26,7 @@ export function checkReceipt(world: World, outcome: Outcome<MigrationReceipt>): 
   world.sometimes('a disk was compared', receipt?.disks[0]?.verified === true);
   world.sometimes('a migration was cancelled', code === 'ERR_DWCP_CANCELLED');
   world.sometimes('a migration lost its peer', code === 'ERR_DWCP_PEER_UNREACHABLE');
-  if (receipt !== null && receipt.differentPages > 0) {
+  if (receipt !== null && receipt.differentPages > 0 && !wasSourceDamaged) {
     world.violate('verification', `${receipt.guest} was moved and differs`);
   }
   if (!outcome.ok && code === 'ERR_DWCP_VERIFY_FAILED') {

@@ -21,6 +21,7 @@ export const EVERY_GUEST = {
   hasPostcopy: true,
   hasThrottle: 'drawn',
   hasHolds: 'drawn',
+  hasDamagedRam: true,
 } as const;
 
 /** A thread loads only its own scenario, because the modules of whole agents take most of a second. */

@@ -41,6 +41,8 @@ export interface GuestWorld {
   readonly allowsQemuFault?: AllowsFault;
   /** Pages may arrive while a destination QEMU starts. Default false. */
   readonly fillsEarly?: boolean;
+  /** An agent is about to read the process's RAM, to compare it. */
+  readonly beforeScan?: ((process: GuestProcess) => void) | undefined;
 }
 
 export type GuestSpec = Pick<

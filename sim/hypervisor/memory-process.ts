@@ -1,6 +1,6 @@
 /** Simulates `MemoryProcess` for the product's memory guest. Every answer has a random delay. */
 import type { GuestReference, WorkloadReport } from '../../src/ports/hypervisor.ts';
-import type { DirtyTracker, Region } from '../../src/ports/memory.ts';
+import type { DirtyTracker } from '../../src/ports/memory.ts';
 import type { MemoryProcess, PageOperations } from '../../src/ports/memory-process.ts';
 import { type Completion, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
@@ -65,7 +65,7 @@ export class SimMemoryProcess implements MemoryProcess {
     this.#guests.kill(this.#process, done);
   }
 
-  map(): Region {
+  map(): SimRegion {
     const process = requireAlive(this.#process);
     return new SimRegion(process.memory, () => process.catchUp());
   }

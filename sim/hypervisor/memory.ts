@@ -170,6 +170,14 @@ export class SimPageSet implements PageSet {
     return this.pages.size;
   }
 
+  firstPages(countMax: number): readonly number[] {
+    return this.sorted().slice(0, countMax);
+  }
+
+  addRange(firstPage: number, pageCount: number): void {
+    for (let page = firstPage; page < firstPage + pageCount; page += 1) this.add(page);
+  }
+
   addAll(): void {
     for (let page = 0; page < this.pageCount; page += 1) this.pages.add(page);
   }

@@ -2,6 +2,8 @@
 
 import { PAGE_HASH_BYTES } from '../../src/ports/memory.ts';
 import type { PageOperations } from '../../src/ports/memory-process.ts';
+import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
+import { succeeded } from '../../src/util/errors.ts';
 import { attempt } from '../../src/util/steps.ts';
 import type { GuestProcess } from './guest-process.ts';
 import type { GuestWorld, HostGuests } from './host-guests.ts';
@@ -13,14 +15,32 @@ export function simPageHost(guests: HostGuests, process: () => GuestProcess): Pa
   return {
     nowUs: () => guests.host.clock.nowUs(),
     later: (run) => guests.later(TURN_US, run),
+    after: (delayMs, run) => guests.later([delayMs * 1000, delayMs * 2000], run),
     randomBytes: (count) => new Uint8Array(count),
     createPageSet: (pageCount) => new SimPageSet(pageCount),
     digestPages: (region, firstPage, pageCount, key) =>
       (region as SimRegion).memory.digests(firstPage, pageCount, key),
     scanDigests: (region, firstPage, pageCount, key, done) =>
       guests.later(TURN_US, () =>
-        done(attempt(() => (region as SimRegion).memory.runs(firstPage, pageCount, key))),
+        done(
+          attempt(() => {
+            guests.world.beforeScan?.(process());
+            (region as SimRegion).catchUp();
+            return (region as SimRegion).memory.runs(firstPage, pageCount, key);
+          }),
+        ),
       ),
+    removeIntactPages: (region, table, pages, key, done) =>
+      guests.later(TURN_US, () => {
+        const { memory } = region as SimRegion;
+        const set = (pages as SimPageSet).pages;
+        for (const page of set) {
+          const recorded = expandDigests(table(page, 1));
+          const isIntact = Buffer.compare(recorded, memory.digests(page, 1, key)) === 0;
+          if (isIntact || recorded.every((byte) => byte === 0xff)) set.delete(page);
+        }
+        done(succeeded(undefined));
+      }),
     hashPages: ({ firstPage }, pageCount) => guests.world.hashes(process(), firstPage, pageCount),
     removeEqualPages: ({ firstPage }, hashes, set) =>
       removeEqual(guests.world, process(), firstPage, hashes, set as SimPageSet),

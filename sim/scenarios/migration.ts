@@ -3,6 +3,7 @@
  * kind of fault.
  */
 
+import { DAMAGED_RAM_PROBES } from '../agents/damaged-ram.ts';
 import { HOLD_PROBES } from '../agents/holds.ts';
 import type { MigrationInput, MigrationOptions } from '../agents/migration-options.ts';
 import { MigrationRun, SLOTS } from '../agents/migration-run.ts';
@@ -126,6 +127,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasDisk && change.hasSharedRam ? DIRECT_DISK_PROBES : []),
       ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
+      ...(change.hasDamagedRam ? DAMAGED_RAM_PROBES : []),
       ...(change.hasHolds ? HOLD_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),
       ...(change.hasQemuFaults ? QEMU_FAULT_PROBES : []),

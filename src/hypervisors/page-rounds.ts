@@ -132,6 +132,10 @@ export class PageRounds {
     this.#begin(done, false);
   }
 
+  resend(firstPage: number, pageCount: number): void {
+    this.#dirtyPages.addRange(firstPage, pageCount);
+  }
+
   notePauseRequested(): void {
     this.#pauseRequestedAtUs = this.#host.nowUs();
   }

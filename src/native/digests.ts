@@ -5,8 +5,10 @@ import {
   type Digests,
   type DigestTable,
   PAGE_DIGEST_BYTES,
+  type PageSet,
   type Region,
 } from '../ports/memory.ts';
+import { assert } from '../util/assert.ts';
 import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
 import { digestKeyBytes } from './memory.ts';
 
@@ -31,6 +33,13 @@ export interface ProcessMemory {
 
 export type ScannedMemory = ProcessMemory | { readonly region: Region };
 
+export type ReadBackArguments = [
+  table: DigestTableHandle,
+  pages: PageSet,
+  key: Uint8Array | null,
+  done: NativeCallback<void>,
+];
+
 export interface DigestAddon {
   scanDigests(
     memory: ScannedMemory,
@@ -40,6 +49,7 @@ export interface DigestAddon {
     done: NativeCallback<NativeDigestRuns>,
   ): void;
   readDigestTable(table: DigestTableHandle, firstPage: number, pageCount: number): NativeDigestRuns;
+  removeIntactPages(...args: [...ReadBackArguments, region: Region]): void;
   probeProcessPage(pid: number, address: bigint): void;
 }
 
@@ -60,9 +70,29 @@ export async function scanDigests(
   );
 }
 
+const handleByTable = new WeakMap<DigestTable, DigestTableHandle>();
+
 export function digestTableOf(handle: DigestTableHandle): DigestTable {
-  return (firstPage, pageCount) =>
+  const table: DigestTable = (firstPage, pageCount) =>
     toDigestRuns(callNative(() => addon.readDigestTable(handle, firstPage, pageCount)));
+  handleByTable.set(table, handle);
+  return table;
+}
+
+/** As `PageOperations.removeIntactPages`. `memory` may also be the RAM of a destination QEMU. */
+export function removeIntactPages(
+  memory: Region | { removeIntactPages(...args: ReadBackArguments): void },
+  table: DigestTable,
+  pages: PageSet,
+  key: DigestKey,
+): Promise<void> {
+  const handle = handleByTable.get(table);
+  assert(handle !== undefined, 'the digests are those of a native receiver');
+  return callNativeAsync((done) => {
+    const args: ReadBackArguments = [handle, pages, digestKeyBytes(key), done];
+    if ('removeIntactPages' in memory) memory.removeIntactPages(...args);
+    else addon.removeIntactPages(...args, memory);
+  });
 }
 
 /** Throws, with an `errno`, unless the page at `address` of process `pid` can be read. */

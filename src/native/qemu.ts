@@ -5,7 +5,7 @@
 import type { DigestKey } from '../ports/memory.ts';
 import type { RamRescan } from '../ports/vmm/ram.ts';
 import { addon, callNative } from './addon.ts';
-import type { DigestTableHandle } from './digests.ts';
+import type { DigestTableHandle, ReadBackArguments } from './digests.ts';
 import { digestKeyBytes, type NativeRegion } from './memory.ts';
 
 export interface QemuAddon {
@@ -135,6 +135,8 @@ export interface QemuTargetEvent {
 export interface NativeQemuFeeder {
   /** The RAM blocks whose pages come separately, as one region. Null before the event `pages`. */
   ram(): { readonly region: NativeRegion; readonly blockBytes: readonly number[] } | null;
+  /** See `removeIntactPages` of digests.ts. Valid after the event `pages`. */
+  removeIntactPages(...args: ReadBackArguments): void;
   /** The sequence number of the last chunk of pages. Valid after the event `ramEnded`. */
   lastSequence(): number;
   /** Ends all writes to QEMU's memory, and gives QEMU the device state. */

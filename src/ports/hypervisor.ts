@@ -253,7 +253,8 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
   readonly memory?: MemoryPath;
   /**
    * True if source and destination memory should by default be compared before the VM resumes
-   * instead of afterwards, provided that this fits into the allowed downtime.
+   * instead of afterwards, provided that this fits into the allowed downtime. That is so if the
+   * destination's hypervisor loads the pages itself, so that they cannot be read back.
    */
   readonly comparesBefore?: boolean;
   /**
@@ -272,6 +273,11 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
    * the equal pages. Completes with their count. Absent when a migration cannot reuse earlier pages.
    */
   compareReceived?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
+  /**
+   * Makes the next round send these pages, dirty or not. Absent if the hypervisor chooses what is
+   * sent. If present, `digests` may also be called between rounds, while the VM runs.
+   */
+  resend?(firstPage: number, pageCount: number): void;
   /**
    * Takes 1 to 99 percent of the VM's CPU time away, until the VM is paused or the migration ends.
    * Fails with `ERR_DWCP_UNSUPPORTED` if this VM cannot or must not be throttled.
@@ -384,13 +390,14 @@ export interface IncomingGuest {
   /** Repeats the admission check for a cutover. Absent if the VM needs nothing but its memory. */
   recheckAdmission?(done: Completion<void>): void;
   /**
-   * Called once the source reports that everything is sent. Completes when the guest could run. In post-copy `resume`
-   * comes first, and this call completes when all memory has arrived.
+   * Called once the source reports that everything is sent. Completes when the guest could run, and fails if
+   * its RAM no longer holds what was received. In post-copy `resume` comes first, and this call completes when all memory has arrived.
    */
   loaded(done: Completion<void>): void;
   /**
    * Digests of the pages as they arrived. What the hypervisor itself writes to memory while
-   * it loads the devices does not count. The answer for a disk may end early.
+   * it loads the devices does not count. The answer for a disk may end early. Before `loaded`, a
+   * source that can `resend` has all of the RAM read this way, starting at page 0.
    */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
   /**

@@ -4,7 +4,15 @@
  */
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference, WorkloadReport } from './hypervisor.ts';
-import type { DigestKey, Digests, DirtyTracker, PageSet, Region } from './memory.ts';
+import type {
+  DigestKey,
+  Digests,
+  DigestTable,
+  DirtyTracker,
+  PageSet,
+  RamRegion,
+  Region,
+} from './memory.ts';
 
 /** A range of pages, starting at `firstPage`, to hash with `key`. */
 export interface PagesToHash {
@@ -18,6 +26,7 @@ export interface PageOperations {
   nowUs(): number;
   /** Runs `run` soon, never inside the call. */
   later(run: () => void): void;
+  after(delayMs: number, run: () => void): void;
   randomBytes(count: number): Uint8Array;
   createPageSet(pageCount: number): PageSet;
   /** Returns a digest of each page. Here and below, holes count as zeros and are not read. */
@@ -29,6 +38,17 @@ export interface PageOperations {
     pageCount: number,
     key: DigestKey,
     done: Completion<Digests>,
+  ): void;
+  /**
+   * Reads `pages` on other threads, and removes from the set those that have the digest which a
+   * receiver's `table` records, or that have none there.
+   */
+  removeIntactPages(
+    region: Region,
+    table: DigestTable,
+    pages: PageSet,
+    key: DigestKey,
+    done: Completion<void>,
   ): void;
   hashPages(pages: PagesToHash, pageCount: number): Uint8Array;
   /** Removes from `set` the pages that match these hashes, and returns how many they are. */
@@ -58,7 +78,7 @@ export interface MemoryProcess {
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Maps the guest's memory into the agent. Throws when the process is gone. */
-  map(): Region;
+  map(): RamRegion;
   trackWrites(region: Region): DirtyTracker;
   /** Calls `listener` when the guest's process is gone, but never after `disconnect`. */
   onProcessExit(listener: () => void): void;

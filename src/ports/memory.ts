@@ -11,11 +11,24 @@ export interface Region {
   close(): void;
 }
 
+export interface RamRegion extends Region {
+  /**
+   * True if a file that backs the RAM was truncated or its file system is full, so that pages read
+   * as zeros.
+   */
+  readonly isLost: boolean;
+  /** No page has been touched yet. */
+  readonly isEmpty: boolean;
+}
+
 /** A set of page indices of one region. */
 export interface PageSet {
   readonly pageCount: number;
   /** How many pages are in the set. */
   size(): number;
+  /** Its lowest pages, in order. */
+  firstPages(countMax: number): readonly number[];
+  addRange(firstPage: number, pageCount: number): void;
   addAll(): void;
   clear(): void;
   /** Adds all pages of `other`, a set of the same region. */

@@ -44,12 +44,17 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
     assert.deepEqual(await processesOn(host), before);
   };
   /** `asked` passes each request on to the host that has the VM. */
-  const migrateAll = async (asked: Host, to: Host): Promise<void> => {
+  const migrateAll = async (asked: Host, to: Host, isToOldHost = false): Promise<void> => {
     for (const [vm, [, memory]] of Object.entries(VMS)) {
       const receipt = await group.ask(asked, (client) =>
         client.migrate(vm, { to, maxDowntimeMs: 5000 }, () => {}),
       );
-      assert.deepEqual([vm, receipt.verified, receipt.memory], [vm, true, memory]);
+      assert.deepEqual(
+        [vm, receipt.verified, receipt.memory],
+        [vm, isToOldHost ? null : true, memory],
+      );
+      if (isToOldHost)
+        assert.match(receipt.unverifiedReason ?? '', /^all pages arrived equal.* 0\.3\.0$/);
     }
     await Promise.all(watches.map((watch) => countsOn(watch, 3)));
   };
@@ -68,9 +73,9 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   await Promise.all(watches.map((watch) => watch.ready()));
 
   await upgrade('host-a');
-  await migrateAll('host-c', 'host-b');
+  await migrateAll('host-c', 'host-b', true);
   await migrateAll('host-a', 'host-a');
-  await migrateAll('host-a', 'host-c');
+  await migrateAll('host-a', 'host-c', true);
   await upgrade('host-b');
   await upgrade('host-c');
   await migrateAll('host-c', 'host-b');

@@ -52,7 +52,10 @@ async function migrated(
 ): Promise<MigrationReceipt> {
   const receipt = await nodes.migrate({ verify: 'strict', maxDowntimeMs: 10_000, ...options });
   const { verified, comparedPages, differentPages } = receipt;
-  assert.deepEqual({ verified, differentPages }, { verified: true, differentPages: 0 });
+  assert.deepEqual(
+    { verified, differentPages },
+    { verified: options.allowPostcopy ? null : true, differentPages: 0 },
+  );
   // QEMU's stream also carries the firmware's pages.
   assert.ok(comparedPages >= PAGES, `${comparedPages} pages were compared`);
   await nodes.countsOn(2);

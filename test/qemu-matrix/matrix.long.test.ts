@@ -71,7 +71,7 @@ test("QEMU 7.2's stream is verified before the switchover if post-copy is allowe
   const reasons = new Set<string>();
   // Whether QEMU misses a write in this run is a matter of chance.
   await migrate(qemu, 'memory-backend-ram', 'datacenter', { allowPostcopy: true }, reasons).then(
-    ({ receipt }) => assert.equal(receipt.verified, true),
+    ({ receipt }) => assert.match(receipt.unverifiedReason ?? '', /^all pages arrived equal/),
     (error) => assert.equal(error.code, 'ERR_DWCP_VERIFY_FAILED', error),
   );
   assert.ok(reasons.has('verifying memory before the VM resumes'), [...reasons].join('\n'));

@@ -3,6 +3,7 @@
 #include <memory>
 
 #include "binding/memory/digest_key.h"
+#include "binding/memory/page_set_wrap.h"
 #include "binding/memory/region_wrap.h"
 #include "binding/native_error.h"
 #include "binding/own_thread.h"
@@ -60,6 +61,13 @@ Napi::Value ReadTable(const Napi::CallbackInfo& info) {
   return ToJavaScript(info.Env(), DigestRuns::Fold(range.count, digest_of));
 }
 
+// JavaScript function removeIntactPages(table, pages, key, done, region).
+void RemoveIntactPagesOfRegion(const Napi::CallbackInfo& info) {
+  const std::shared_ptr<Region> region = RegionWrap::From(info[4]).region();
+  if (!region->mapped()) throw Napi::TypeError::New(info.Env(), "the region is not mapped");
+  RemoveIntactPages(info, ReaderOf(region), region->page_count());
+}
+
 // JavaScript function probeProcessPage(pid, address).
 void Probe(const Napi::CallbackInfo& info) {
   WithNativeErrors(info.Env(),
@@ -92,7 +100,28 @@ Napi::Value WrapDigestTable(Napi::Env env, PageDigests digests) {
       });
 }
 
+void RemoveIntactPages(const Napi::CallbackInfo& info, PageReader read, uint64_t page_count) {
+  const auto table =
+      std::make_shared<PageDigests>(info[0].As<Napi::External<PageDigests>>().Data()->Share(false));
+  const auto pages = std::make_shared<PageSet>(PageSetWrap::From(info[1]).set());
+  if (table->size() != page_count || pages->page_count() != page_count) {
+    throw Napi::RangeError::New(info.Env(), "the pages, their digests and the RAM differ in size");
+  }
+  const auto result =
+      std::make_shared<Napi::ObjectReference>(Napi::Persistent(info[1].As<Napi::Object>()));
+  RunOnOwnThread(
+      "dwcp-read-back", info[3],
+      [read = std::move(read), table, pages, digester = DigesterOf(info[2])] {
+        *pages = FindChangedPages(read, *table, digester, *pages);
+      },
+      [pages, result](Napi::Env env) {
+        PageSetWrap::From(result->Value()).set() = std::move(*pages);
+        return env.Undefined();
+      });
+}
+
 void RegisterDigests(Napi::Env env, Napi::Object exports) {
+  exports.Set("removeIntactPages", Napi::Function::New<RemoveIntactPagesOfRegion>(env));
   exports.Set("scanDigests", Napi::Function::New<Scan>(env));
   exports.Set("readDigestTable", Napi::Function::New<ReadTable>(env));
   exports.Set("probeProcessPage", Napi::Function::New<Probe>(env));

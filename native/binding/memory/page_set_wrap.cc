@@ -26,6 +26,8 @@ void PageSetWrap::Register(Napi::Env env, Napi::Object exports) {
                            InstanceMethod<&PageSetWrap::Clear>("clear"),
                            InstanceMethod<&PageSetWrap::Include>("include"),
                            InstanceMethod<&PageSetWrap::Exclude>("exclude"),
+                           InstanceMethod<&PageSetWrap::AddRange>("addRange"),
+                           InstanceMethod<&PageSetWrap::FirstPages>("firstPages"),
                            InstanceMethod<&PageSetWrap::Add>("add"),
                            InstanceMethod<&PageSetWrap::Has>("has")}));
 }
@@ -64,6 +66,26 @@ const PageSet& PageSetWrap::OtherArgument(const Napi::CallbackInfo& info) const 
     throw Napi::RangeError::New(info.Env(), "the page set and the region differ in size");
   }
   return other;
+}
+
+void PageSetWrap::AddRange(const Napi::CallbackInfo& info) {
+  const uint64_t first = PageArgument(info);
+  const auto count = static_cast<uint64_t>(info[1].As<Napi::Number>().Int64Value());
+  if (count > set_.page_count() - first) {
+    throw Napi::RangeError::New(info.Env(), "no such page in the set");
+  }
+  set_.AddRange(first, count);
+}
+
+Napi::Value PageSetWrap::FirstPages(const Napi::CallbackInfo& info) {
+  const uint32_t count_max = info[0].As<Napi::Number>();
+  const uint64_t end = set_.page_count();
+  Napi::Array pages = Napi::Array::New(info.Env());
+  for (uint64_t page = set_.NextIn(0, end); page < end && pages.Length() < count_max;
+       page = set_.NextIn(page + 1, end)) {
+    pages.Set(pages.Length(), static_cast<double>(page));
+  }
+  return pages;
 }
 
 void PageSetWrap::Add(const Napi::CallbackInfo& info) { set_.Add(PageArgument(info)); }

@@ -24,7 +24,9 @@ class PageSetWrap : public Napi::ObjectWrap<PageSetWrap> {
   void Include(const Napi::CallbackInfo& info);
   void Exclude(const Napi::CallbackInfo& info);
   const PageSet& OtherArgument(const Napi::CallbackInfo& info) const;
-  // Single-page access, for tests and for repairing individual pages.
+  void AddRange(const Napi::CallbackInfo& info);
+  Napi::Value FirstPages(const Napi::CallbackInfo& info);
+  // Single-page access, for tests.
   void Add(const Napi::CallbackInfo& info);
   Napi::Value Has(const Napi::CallbackInfo& info);
   uint64_t PageArgument(const Napi::CallbackInfo& info) const;

@@ -8,6 +8,8 @@
 #include <algorithm>
 #include <mutex>
 #include <string>
+#include <system_error>
+#include <utility>
 
 #include "memory/page_kernels.h"
 
@@ -102,50 +104,75 @@ int ProcessRam::Write(uint64_t first, uint64_t count, const uint8_t* bytes) {
   });
 }
 
-int ProcessRam::Clear(uint64_t first, uint64_t count) {
-  return Change(first, count, [&](const MappedBlock& block, uint64_t address, uint64_t part) {
-    int error = 0;
-    for (uint64_t done = 0; done < part && error == 0; done += kPagemapPages) {
-      error = ClearAt(block, address + done * kPageBytes, std::min(kPagemapPages, part - done));
-    }
-    return error;
-  });
-}
-
 int ProcessRam::WriteAt(uint64_t address, uint64_t count, const uint8_t* bytes) const {
   const iovec from = Pages(reinterpret_cast<uint64_t>(bytes), count), to = Pages(address, count);
   return ErrorOf(process_vm_writev(pid_, &from, 1, &to, 1, 0), count);
 }
 
+template <typename Visitor>
+int ProcessRam::ReadAt(uint64_t address, uint64_t count, Visitor visit) const {
+  alignas(64) uint8_t found[kReadBackPages][kPageBytes];
+  int error = 0;
+  while (count > 0 && error == 0) {
+    const uint64_t run = std::min(count, kReadBackPages);
+    const iovec from = Pages(address, run), to{found, from.iov_len};
+    error = ErrorOf(process_vm_readv(pid_, &to, 1, &from, 1, 0), run);
+    for (uint64_t i = 0; i < run && error == 0; i++, count--, address += kPageBytes) {
+      error = visit(address, found[i]);
+    }
+  }
+  return error;
+}
+
+template <typename Visitor>
+int ProcessRam::ReadDataAt(const MappedBlock& block, uint64_t address, uint64_t count,
+                           Visitor visit) const {
+  uint64_t entries[kPagemapPages];
+  int error = 0;
+  for (uint64_t part; count > 0 && error == 0; count -= part, address += part * kPageBytes) {
+    part = std::min(count, kPagemapPages);
+    const auto entry_bytes = static_cast<ssize_t>(part * sizeof entries[0]);
+    const auto offset = static_cast<off_t>(address / kPageBytes * sizeof entries[0]);
+    // A file may have pages that the process has not mapped, and a private mapping the reverse.
+    const auto mark_present = [&](uint64_t index) { entries[index] = kPresentOrSwapped; };
+    const bool is_known =
+        (block.is_anonymous || block.tmpfs) &&
+        pread(pagemap_fd_, entries, entry_bytes, offset) == entry_bytes &&
+        (block.is_anonymous || block.tmpfs->ForEachDataPage(address, part, mark_present));
+    if (!is_known) std::fill_n(entries, part, kPresentOrSwapped);
+    for (uint64_t at = 0, end; at < part && error == 0; at = end + 1) {
+      for (end = at; end < part && (entries[end] & kPresentOrSwapped) != 0;) end++;
+      error = ReadAt(address + at * kPageBytes, end - at, visit);
+    }
+  }
+  return error;
+}
+
 // The pages almost always are zero already, and writing would allocate them. So only those that may
 // hold data are read, and only those that do are written.
-int ProcessRam::ClearAt(const MappedBlock& block, uint64_t address, uint64_t count) const {
-  uint64_t entries[kPagemapPages];
-  const auto entry_bytes = static_cast<ssize_t>(count * sizeof entries[0]);
-  const auto offset = static_cast<off_t>(address / kPageBytes * sizeof entries[0]);
-  // A file may have pages that the process has not mapped, and a private mapping the reverse.
-  const auto mark_present = [&](uint64_t index) { entries[index] = kPresentOrSwapped; };
-  const bool is_known =
-      (block.is_anonymous || block.tmpfs) &&
-      pread(pagemap_fd_, entries, entry_bytes, offset) == entry_bytes &&
-      (block.is_anonymous || block.tmpfs->ForEachDataPage(address, count, mark_present));
-  if (!is_known) std::fill_n(entries, count, kPresentOrSwapped);
-  alignas(64) uint8_t found[kReadBackPages][kPageBytes];
-  for (uint64_t at = 0; at < count;) {
-    uint64_t run = 0;
-    while (run < kReadBackPages && at + run < count && entries[at + run] & kPresentOrSwapped) run++;
-    if (run == 0) {
-      at++;
-      continue;
-    }
-    const iovec from = Pages(address + at * kPageBytes, run), to{found, from.iov_len};
-    int error = ErrorOf(process_vm_readv(pid_, &to, 1, &from, 1, 0), run);
-    for (uint64_t i = 0; i < run && error == 0; i++, at++) {
-      if (!IsZeroPage(found[i])) error = WriteAt(address + at * kPageBytes, 1, kZeroPage);
-    }
-    if (error != 0) return error;
-  }
-  return 0;
+int ProcessRam::Clear(uint64_t first, uint64_t count) {
+  return Change(first, count, [&](const MappedBlock& block, uint64_t address, uint64_t part) {
+    return ReadDataAt(block, address, part, [this](uint64_t at, const uint8_t* bytes) {
+      return IsZeroPage(bytes) ? 0 : WriteAt(at, 1, kZeroPage);
+    });
+  });
+}
+
+void ProcessRam::Visit(uint64_t first, uint64_t end, bool skips_holes,
+                       const PageVisitor& visit) const {
+  uint64_t part_first = first;
+  const auto read_part = [&](const MappedBlock& block, uint64_t address, uint64_t part) {
+    const uint64_t base = std::exchange(part_first, part_first + part);
+    const auto found = [&](uint64_t at, const uint8_t* bytes) {
+      visit(base + (at - address) / kPageBytes, bytes);
+      return 0;
+    };
+    return skips_holes ? ReadDataAt(block, address, part, found) : ReadAt(address, part, found);
+  };
+  const int error = ForEachPart(first, end - first, read_part);
+  // The death of the process is reported elsewhere.
+  if (error != 0 && error != ESRCH)
+    throw std::system_error(error, std::generic_category(), "process_vm_readv");
 }
 
 bool ProcessRam::StopWrites() {

@@ -6,6 +6,7 @@
 #include <shared_mutex>
 #include <vector>
 
+#include "memory/read_back.h"
 #include "memory/region.h"
 #include "qemu/pages/tmpfs_mapping.h"
 
@@ -29,6 +30,8 @@ class ProcessRam final : public PageFile {
   int Read(uint64_t page, uint8_t* to) override;
   int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override;
   int Clear(uint64_t first, uint64_t count) override;
+  // A PageReader.
+  void Visit(uint64_t first, uint64_t end, bool skips_holes, const PageVisitor& visit) const;
   // Waits for the writes in progress, and ignores all later ones. A page that is resent late must
   // not undo what the devices or the guest have written since. Returns false if a write found
   // the process gone. Such a write is no error, because its death is noticed and reported
@@ -42,7 +45,12 @@ class ProcessRam final : public PageFile {
   template <typename Work>
   int Change(uint64_t first, uint64_t count, Work work);
   int WriteAt(uint64_t address, uint64_t count, const uint8_t* bytes) const;
-  int ClearAt(const MappedBlock& block, uint64_t address, uint64_t count) const;
+  // Calls `visit(address, bytes)` for each page, until it returns an error.
+  template <typename Visitor>
+  int ReadAt(uint64_t address, uint64_t count, Visitor visit) const;
+  // The same, except for the pages that are known to be zeros.
+  template <typename Visitor>
+  int ReadDataAt(const MappedBlock& block, uint64_t address, uint64_t count, Visitor visit) const;
 
   const pid_t pid_;
   const std::vector<MappedBlock> blocks_;

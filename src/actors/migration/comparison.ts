@@ -25,10 +25,12 @@ export function summarizeVerification(
       comparison: null,
     };
   }
-  const { comparedPages, differentPages, complete, earlyEndReason } = verification;
-  const verified = equalityVerdictOf(differentPages, complete);
+  const { comparedPages, differentPages, complete, earlyEndReason, unreadRamReason } = verification;
+  const verified = equalityVerdictOf(differentPages, complete && unreadRamReason === undefined);
   const cause = earlyEndReason === null ? '' : `: ${earlyEndReason}`;
-  const incompleteReason = `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
+  const incompleteReason = complete
+    ? `all pages arrived equal, but the destination did not read its RAM back, because ${unreadRamReason}`
+    : `${comparedPages === 0 ? 'no' : `only ${comparedPages}`} pages were compared${cause}`;
   return {
     comparedPages,
     differentPages,

@@ -297,6 +297,13 @@ export class DestinationSession {
         );
         return context.effect(() => this.#readPageDigests(firstPage, pageCount, done));
       }
+      case 'earlyDigests': {
+        const { block, pageCount } = effect;
+        const done = context.completion<Digests>((outcome) =>
+          toInputMessage({ type: 'earlyDigests', block, outcome }),
+        );
+        return context.effect(() => this.#readPageDigests(block.firstPage, pageCount, done));
+      }
       case 'finished':
         return this.#finish(effect.result, context);
       default:

@@ -358,6 +358,19 @@ export class SourceSession {
           requireOpened(outgoing).digests(firstPage, pageCount, onDigests),
         );
       }
+      case 'earlyDigests': {
+        const { serial, firstPage, pageCount } = effect;
+        const onDigests = context.completion<Digests>((outcome) =>
+          toInputMessage({ type: 'earlyDigests', serial, outcome }),
+        );
+        return context.effect(() =>
+          requireOpened(outgoing).digests(firstPage, pageCount, onDigests),
+        );
+      }
+      case 'resend':
+        return context.effect(() => {
+          for (const run of effect.runs) requireOpened(outgoing).resend?.(...run);
+        });
       case 'abortGuest': {
         const aborted = done('abortGuest');
         this.#returnPathReceiver = null;

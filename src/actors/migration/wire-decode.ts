@@ -63,6 +63,11 @@ function decode(migrationId: string, envelope: dwcp.IEnvelope): MigrationMessage
   }
   if (envelope.recheck) return { type: 'recheck', serial: envelope.recheck.serial ?? 0 };
   if (envelope.rechecked) return decodeRecheckReply(envelope.rechecked);
+  if (envelope.earlyDigests) {
+    const { firstPage, digests } = decodeDigestBlock(envelope.earlyDigests.block ?? {});
+    return { type: 'earlyDigests', serial: envelope.earlyDigests.serial ?? 0, firstPage, digests };
+  }
+  if (envelope.earlyResult) return decodeEarlyResult(envelope.earlyResult);
   if (envelope.copied) return { type: 'copied' };
   if (envelope.starting) return { type: 'starting' };
   if (envelope.started) return { type: 'started' };
@@ -216,10 +221,23 @@ function decodePrepareReply(reply: dwcp.IPrepareReply): MigrationMessage {
     type: 'prepareReply',
     outcome: succeeded(endpoint),
     ...(!hasDigestAbilities(reply) && { lacksDigestAbilities: true }),
+    ...(!reply.readsRamBack && { lacksReadBack: true }),
   };
 }
 
-function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage {
+function decodeEarlyResult(wire: dwcp.IEarlyResult): MigrationMessage {
+  const { serial, firstPage, different, errorCode: code, errorMessage, errorHint } = wire;
+  return {
+    type: 'earlyResult',
+    serial: serial ?? 0,
+    firstPage: requireWholeNumber(firstPage, 'firstPage'),
+    outcome: code
+      ? failed(decodePeerError(code, errorMessage, errorHint))
+      : succeeded(different ?? new Uint8Array()),
+  };
+}
+
+function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage & { type: 'digestBlock' } {
   const digests = decodeDigests(block);
   if (typeof digests === 'string') requireValidMessage(false, digests);
   return {

@@ -64,6 +64,7 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
           migrationId,
           endpointJson,
           ...DIGEST_ABILITIES,
+          readsRamBack: true,
           ...PREPARE_REPLY_FOR_0_3_0,
         },
       };
@@ -84,6 +85,17 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
           heldDowntimeMs: message.heldDowntimeMs ?? null,
         },
       };
+    case 'earlyDigests': {
+      const { serial, firstPage, digests } = message;
+      return {
+        earlyDigests: { serial, block: { migrationId, firstPage, ...encodeDigests(digests) } },
+      };
+    }
+    case 'earlyResult': {
+      const { serial, firstPage, outcome } = message;
+      const result = outcome.ok ? { different: outcome.value } : errorFields(outcome);
+      return { earlyResult: { migrationId, serial, firstPage, ...result } };
+    }
     case 'copied':
       return { copied: { migrationId } };
     case 'starting':

@@ -226,6 +226,9 @@ export class NodeState {
         this.#claims.guestExited(message.guest.reference.name);
         this.#differences.guestExited(message.guest.reference.name, context);
         return this.#operatorCommands.cancelMigrationIfVmExited(message.guest.reference.name);
+      case 'differenceFound':
+        this.#guests.receive(message, context);
+        return this.#operatorCommands.cancelMigrationIfVmDiffers(message.guestName);
       case 'guestRecorded':
       case 'released':
       case 'killed':
@@ -233,7 +236,6 @@ export class NodeState {
       case 'releasedQueried':
       case 'recordRemoved':
       case 'headStartOver':
-      case 'differenceFound':
       case 'observed':
       case 'confirmedState':
       case 'imagesRead':

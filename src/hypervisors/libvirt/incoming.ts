@@ -232,15 +232,14 @@ export class DomainIncoming implements IncomingGuest {
   /** The source says "copied" only after Perform has returned, so there is nothing to wait for. */
   loaded(done: Completion<void>): void {
     const error = this.#failure ?? this.#domain.exitError();
-    this.#answer(
-      done,
-      error === null ? attempt(() => this.#memory?.revokeWriteAccess()) : failed(error),
-    );
+    if (error !== null) return this.#answer(done, failed(error));
+    if (this.#memory === null) return this.#answer(done, succeeded(undefined));
+    this.#memory.finishReceiving((outcome) => this.#answer(done, outcome));
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     if (this.#memory !== null && !this.#isClosed)
-      return this.#memory.digests(firstPage, pageCount, done);
+      return this.#memory.digests(firstPage, pageCount, (read) => this.#answer(done, read));
     const receivedDigests = this.#isClosed
       ? this.#receivedPageDigests
       : this.#streamFeeder.fedPageDigests();

@@ -99,19 +99,14 @@ export class MemoryGuest implements Guest {
 
   /** Starts receiving into this empty guest. If that fails, the guest is killed. */
   openIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const open = () =>
-      new MemoryIncoming(this, this.#process, { ...options, isResumedMigration: false });
-    this.#open(open, (opened) => {
+    this.resumeIncoming(options, (opened) => {
       if (!opened.ok) this.kill(() => {});
       done(opened);
     });
   }
 
   resumeIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    this.#open(
-      () => new MemoryIncoming(this, this.#process, { ...options, isResumedMigration: true }),
-      done,
-    );
+    this.#open(() => new MemoryIncoming(this, this.#process, options), done);
   }
 
   kill(done: Completion<void>): void {

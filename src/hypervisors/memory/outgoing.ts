@@ -91,6 +91,10 @@ export class MemoryOutgoing implements OutgoingMigration {
     );
   }
 
+  resend(firstPage: number, pageCount: number): void {
+    this.#rounds.resend(firstPage, pageCount);
+  }
+
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#rounds.digests(firstPage, pageCount, done);
   }

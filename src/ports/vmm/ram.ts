@@ -2,18 +2,8 @@
 
 import type { Completion } from '../../util/errors.ts';
 import type { OutgoingOptions } from '../hypervisor.ts';
-import type { Digests, DirtyTracker, Region } from '../memory.ts';
+import type { Digests, DirtyTracker, RamRegion } from '../memory.ts';
 import type { PageOperations } from '../memory-process.ts';
-
-export interface RamRegion extends Region {
-  /**
-   * True if a file that backs the RAM was truncated or its file system is full, so that pages read
-   * as zeros.
-   */
-  readonly isLost: boolean;
-  /** No page has been touched yet. */
-  readonly isEmpty: boolean;
-}
 
 /** The RAM of a destination QEMU, mapped into the agent. */
 export interface DestinationRam {
@@ -64,7 +54,10 @@ export interface RamDigests {
   close(): void;
 }
 
-export type SourceDigestOptions = Pick<OutgoingOptions, 'digestKey' | 'launch' | 'verifies' | 'mayPostcopy'>;
+export type SourceDigestOptions = Pick<
+  OutgoingOptions,
+  'digestKey' | 'launch' | 'verifies' | 'mayPostcopy'
+>;
 
 export interface RamDigestsWithCoverage extends RamDigests {
   readonly rescan?: RamRescan | undefined;

@@ -41,6 +41,7 @@ import {
   onIncomingFailed,
   onSourceAborted,
 } from './destination/discard.ts';
+import { onEarlyDigests, onEarlyDigestsRead } from './destination/early-comparison.ts';
 import {
   onLinkRestored as linkIsBack,
   onLinkDown,
@@ -161,6 +162,8 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
       return onDiscardDone(state, input.outcome);
     case 'digests':
       return onLocalDigestsRead(state, input.firstPage, input.outcome);
+    case 'earlyDigests':
+      return onEarlyDigestsRead(state, input.block, input.outcome);
     case 'incomingProgress':
       return onVmProcessStartProgress(state, input.slowProcess);
     case 'incomingStarted':
@@ -219,6 +222,8 @@ function onSourceMessage(state: DestinationState, message: MigrationMessage): vo
       return reportResumeOutcome(state);
     case 'abort':
       return onSourceAborted(state, message.errorCode, message.reason);
+    case 'earlyDigests':
+      return onEarlyDigests(state, message);
     case 'digestBlock':
       return onDigestBlock(state, message);
     case 'prepareRequest':

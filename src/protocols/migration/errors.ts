@@ -47,3 +47,11 @@ export function outdatedDigestsError(): DwcpError {
     hint: 'Upgrade both hosts to 0.3.0 or later, and start the migration again.',
   });
 }
+
+/** `pages` are the first few that differ. */
+export function damagedRamError(vm: string, pages: readonly number[]): DwcpError {
+  const what = `memory verification of "${vm}" failed: the destination's RAM no longer holds what it received, first in page ${pages.slice(0, 4).join(', ')}`;
+  return new DwcpError('ERR_DWCP_VERIFY_FAILED', what, {
+    hint: "Test the destination's memory, and look there for a process that writes to the RAM of the VM.",
+  });
+}

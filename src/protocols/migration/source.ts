@@ -5,7 +5,7 @@
  * never because of a timeout, a lost link or an error.
  *
  * The steps are in source/: precopy, freeze, outcome, settlement. Verification runs before the freeze
- * step in `strict` mode, and otherwise after the outcome. Until `fenced` is sent, abort.ts can end
+ * step in `strict` mode, and otherwise before the pause and after the outcome. Until `fenced` is sent, abort.ts can end
  * any step and interruption.ts handles a broken link. hold.ts delays the end of pre-copy.
  */
 
@@ -17,6 +17,11 @@ import { protocolViolation } from './errors.ts';
 import { abortUnlessIrreversible, cancelMigration, onPeerAborted } from './source/abort.ts';
 import { needsResumeOrDiscardChoice, provesNeverRanAtDestination } from './source/claimed-copy.ts';
 import { askWhetherVmResumed, enterResumeUnconfirmed } from './source/confirmation.ts';
+import {
+  onEarlyComparisonTimeout,
+  onEarlyDigestsComputed,
+  onEarlyResult,
+} from './source/early-comparison.ts';
 import {
   onPeerProcessStarted,
   onPeerStartProgress,
@@ -233,6 +238,8 @@ function handleInput(state: SourceState, input: SourceInput): void {
       return onOperationDone(state, input.operation, input.outcome);
     case 'digests':
       return onDigestsComputed(state, input.firstPage, input.outcome);
+    case 'earlyDigests':
+      return onEarlyDigestsComputed(state, input.serial, input.outcome);
     case 'outgoingFailed':
       return onOutgoingFailed(state, input.error);
     case 'cancel':
@@ -294,6 +301,8 @@ function onDestinationMessage(state: SourceState, message: MigrationMessage): vo
       return onPeerLoaded(state);
     case 'resumed':
       return onPeerResumed(state, message.isWhole);
+    case 'earlyResult':
+      return onEarlyResult(state, message);
     case 'verifyResult':
       return onVerifyResult(state, message);
     case 'migrationFailed':
@@ -418,6 +427,7 @@ function onTimer(state: SourceState, id: string): void {
   if (id === 'propose') return proposePrepare(state);
   if (id === 'outcome') return onSwitchoverOutcomeTimeout(state);
   if (id === 'ask') return proposeAbortToLearnOwner(state);
+  if (id === 'compareEarly') return onEarlyComparisonTimeout(state);
   if (id === 'headStart') return onHeadStartOver(state);
   if (id === 'verify' && isVerifying(state)) {
     onVerificationFailed(state, timeoutError(`${to} did not finish the verification in time`));

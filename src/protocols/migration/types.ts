@@ -97,6 +97,12 @@ export interface MigrationParameters {
   readonly cutoverAt?: number;
 }
 
+export interface EarlyDigestBlock {
+  readonly serial: number;
+  readonly firstPage: number;
+  readonly digests: Digests;
+}
+
 export type MigrationMessage =
   | { readonly type: 'prepareRequest'; readonly parameters: MigrationParameters }
   | {
@@ -104,6 +110,8 @@ export type MigrationMessage =
       readonly outcome: Outcome<IncomingEndpoint>;
       /** The destination does not promise keyed digests in runs. Only a dry run may go on. */
       readonly lacksDigestAbilities?: true;
+      /** A destination of 0.3.0 neither reads its RAM back nor answers `earlyDigests`. */
+      readonly lacksReadBack?: true;
     }
   | {
       readonly type: 'roundDone';
@@ -116,6 +124,15 @@ export type MigrationMessage =
   /** Asks the destination to repeat its admission check, before the cutover of a held migration. */
   | { readonly type: 'recheck'; readonly serial: number }
   | { readonly type: 'rechecked'; readonly serial: number; readonly outcome: Outcome<void> }
+  /** Digests of the running VM's memory. `serial` counts the source's comparisons. */
+  | ({ readonly type: 'earlyDigests' } & EarlyDigestBlock)
+  /** The outcome has a bit for each page of the block, set if it differs. It is empty if none does. */
+  | {
+      readonly type: 'earlyResult';
+      readonly serial: number;
+      readonly firstPage: number;
+      readonly outcome: Outcome<Uint8Array>;
+    }
   | { readonly type: 'copied' }
   /**
    * Sent by the source after a broken link is back: the migration continues, and the destination

@@ -49,7 +49,7 @@ test('the VM stays paused and its copy frozen across restarts, until each is res
   connect(a, b);
   await assert.rejects(migrate(b, { to: 'a' }, 'm2'), /is paused on b/);
   await assert.rejects(ask(a, claimBy('operator')), /a keeps a frozen copy/);
-  await assert.rejects(resolve(a, 'resume'), /has not paused/);
+  await assert.rejects(resolve(a, 'resume'), /has no paused VM/);
   await assert.rejects(resolve(b, 'discardCopy'), /keeps no frozen copy/);
   assert.deepEqual(marks(a, b), ['kept', 'arrived']);
   assert.deepEqual([states(a), states(b)], [['fenced'], ['paused']]);

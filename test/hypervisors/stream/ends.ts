@@ -32,10 +32,11 @@ export function openFeeder(
   ramPages: number,
   link: object,
   memoryBlocks: readonly string[] = [],
+  verify: IncomingOptions['verify'] = 'after',
 ): Destination {
   const events: string[] = [];
   const description = { memoryBytes: ramPages * PAGE_BYTES, launch: { memoryBlocks } };
-  const incoming = { ...TRANSFER, link, description, onReturnPathBytes: () => {} };
+  const incoming = { ...TRANSFER, link, description, verify, onReturnPathBytes: () => {} };
   const feeder = new QemuFeeder(
     {
       incoming: incoming as unknown as IncomingOptions,

@@ -121,7 +121,7 @@ test('a control stream with a malformed frame or RAM layout is refused', async (
     ),
   ]) {
     const qemu = startFakeQemu(t);
-    const { events } = openFeeder(t, qemu, 1, link);
+    const { events } = openFeeder(t, qemu, 1, link, [], 'off');
     dial(t, `${qemu.path}.c`).write(Buffer.concat([bytes, DEVICES]));
     await until(() => events.length > 0, `${bytes.toString('hex')} is refused`);
     assert.match(events.join(), /frame|layout/);

@@ -1,7 +1,7 @@
 /**
  * Writes that bypass QEMU and preserve their page's CRC must be detected on every data path and on
- * disks. Each write happens after its page was sent and before the bandwidth limit is lifted, so it
- * is always lost.
+ * disks. Each write happens after its page was sent and before the bandwidth limit is lifted, so no
+ * round sees it.
  */
 
 import assert from 'node:assert/strict';
@@ -81,7 +81,7 @@ function migration({ a }: Hosts, options: Partial<MigrateOptions>) {
 }
 
 for (const { dataPath, mode } of FAULTY_WAYS) {
-  test(`verification finds a lost write, both before and after the switchover (${dataPath}, ${mode})`, () =>
+  test(`verification finds a lost write, and the default repairs it or pauses the VM (${dataPath}, ${mode})`, () =>
     withHosts(async (hosts) => {
       await start(hosts, LOUD, dataPath);
       await assert.rejects(disturbed(hosts, migration(hosts, { verify: 'strict' }), damageSource), {
@@ -98,32 +98,55 @@ for (const { dataPath, mode } of FAULTY_WAYS) {
         damageSource,
       );
       const { memory, verified, differentPages, comparison } = receipt;
+      // Only on the direct path can the page be sent again.
+      const found = dataPath === 'direct' ? [true, 0] : [false, 1];
       assert.deepEqual(
         [memory, verified, differentPages, comparison],
-        [dataPath, false, 1, 'keyed'],
+        [dataPath, ...found, 'keyed'],
       );
+      if (dataPath === 'direct') return;
       const status = (await hosts.a.migrations()).find(({ phase }) => phase === 'completed');
       assert.equal(status?.error?.code, 'ERR_DWCP_ARRIVED_DIFFERENT');
+      await resolveDifference(hosts);
     }, mode));
 }
 
-test('strict verification finds a write by another process to the RAM at the destination', () =>
-  withHosts(async (hosts) => {
-    await start(hosts, LOUD);
-    const damageDestination = async () => {
-      const path = ramFileOf(processesOf(hosts.cluster, 1)[0]);
-      const isWritten = () =>
-        readFileSync(path).readBigUInt64LE((FIRST_NOISE_PAGE + 1) * PAGE_BYTES) !== 0n;
-      await until(isWritten, 'the page lands');
-      damage(path, FIRST_NOISE_PAGE);
-    };
-    await assert.rejects(
-      disturbed(hosts, migration(hosts, { verify: 'strict' }), damageDestination),
-      {
-        code: 'ERR_DWCP_VERIFY_FAILED',
-      },
-    );
-  }));
+async function resolveDifference({ a, b, watch }: Hosts): Promise<void> {
+  const problems = async () => [
+    ...(await a.status()).health.problems,
+    ...(await b.status()).health.problems,
+  ];
+  await until(async () => (await problems()).length === 4, 'both hosts show both problems');
+  await until(async () => (await b.guests())[0]?.state === 'paused', 'the VM is paused');
+  assert.equal((await a.guests())[0]?.state, 'fenced');
+  await b.call('resumeDifferentVm', { vm: 'vm' });
+  await a.call('discardKeptCopy', { vm: 'vm' });
+  await until(async () => (await problems()).length === 0, 'the cluster is healthy');
+  assert.deepEqual(await a.guests(), []);
+  await countsOn(watch, 10);
+}
+
+async function damageDestination({ cluster }: Hosts): Promise<void> {
+  const path = ramFileOf(processesOf(cluster, 1)[0]);
+  const isWritten = () =>
+    readFileSync(path).readBigUInt64LE((FIRST_NOISE_PAGE + 1) * PAGE_BYTES) !== 0n;
+  await until(isWritten, 'the page lands');
+  damage(path, FIRST_NOISE_PAGE);
+}
+
+for (const dataPath of ['direct', 'stream'] as const) {
+  test(`a write by another process to the RAM at the destination never reaches the VM (${dataPath})`, () =>
+    withHosts(async (hosts) => {
+      await start(hosts, LOUD, dataPath);
+      const migrate = (verify: 'strict' | 'after') =>
+        disturbed(hosts, migration(hosts, { verify }), damageDestination);
+      await assert.rejects(migrate('strict'), { code: 'ERR_DWCP_VERIFY_FAILED' });
+      await until(() => processesOf(hosts.cluster, 1).length === 0, 'the destination is gone');
+      if (dataPath === 'direct') assert.equal((await migrate('after')).verified, true);
+      else await assert.rejects(migrate('after'), { code: 'ERR_DWCP_VERIFY_FAILED' });
+      await countsOn(hosts.watch, 10);
+    }));
+}
 
 test("strict verification finds data at the destination where the source's RAM has a hole", () =>
   withHosts(async (hosts) => {

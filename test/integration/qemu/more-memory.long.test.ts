@@ -65,7 +65,7 @@ function filledDimm(id: string, size: string, address: string): readonly string[
   ];
 }
 
-test("DIMMs are verified in QEMU's stream, parsed or not, even if one has the size of the base memory", () =>
+test("DIMMs are compared in QEMU's stream, parsed or not, even if one has the size of the base memory", () =>
   withHosts(async (hosts) => {
     const dimms = [
       ...filledDimm('small', '32M', '0x100000000'),
@@ -78,7 +78,7 @@ test("DIMMs are verified in QEMU's stream, parsed or not, even if one has the si
     ] as const) {
       const options = { to, allowPostcopy, maxDowntimeMs: 30_000 };
       const { verified, comparedPages, rawBytes } = await from.migrate('vm', options, () => {});
-      assert.deepEqual([verified, comparedPages], [true, 2.5 * PAGES]);
+      assert.deepEqual([verified, comparedPages], [allowPostcopy ? null : true, 2.5 * PAGES]);
       assert.ok(rawBytes > 2 * 2 ** 20, 'the DIMMs held their data');
       await countsOn(hosts.watch, 2);
     }
@@ -113,5 +113,5 @@ test('an emulated VM whose later memory backend is the larger would crash QEMU, 
     await countsOn(hosts.watch, 2);
     await tell(operatorsDir(hosts.cluster), 'stop', {});
     const { verified, comparedPages } = await migrate();
-    assert.deepEqual([verified, comparedPages], [true, 5 * PAGES]);
+    assert.deepEqual([verified, comparedPages], [null, 5 * PAGES]);
   }));

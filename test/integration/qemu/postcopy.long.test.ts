@@ -107,7 +107,7 @@ test('allowing post-copy does not turn compression off', () =>
     ]);
     const options = { to: 'b', allowPostcopy: true, maxDowntimeMs: 30_000 };
     const receipt = await hosts.a.migrate(GUEST, options, () => {});
-    assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
+    assert.deepEqual([receipt.memory, receipt.differentPages], ['stream', 0]);
     assert.ok(
       receipt.compressedPages >= 4096 && receipt.wireBytes < 4 * MIB,
       JSON.stringify(receipt),

@@ -91,7 +91,7 @@ test("with the direct-memory and encoding-v3 feature flags off, a VM migrates th
     assert.match(receipt.memoryReason ?? '', /direct-memory/);
   }));
 
-test("RAM sent in QEMU's unmodified stream is verified before the resume if the downtime limit allows, else afterwards", () =>
+test("RAM sent in QEMU's unmodified stream is compared before the resume if the downtime limit allows, else afterwards", () =>
   withHosts(async (hosts) => {
     const unshared = ['-object', 'memory-backend-ram,id=mem0,size=64M'];
     await start(hosts, [...MACHINE, ...unshared, ...COUNTER]);
@@ -103,7 +103,8 @@ test("RAM sent in QEMU's unmodified stream is verified before the resume if the 
       // With post-copy allowed, the stream is not parsed.
       const options = { to, maxDowntimeMs, allowPostcopy: true };
       const receipt = await from.migrate('vm', options, (now) => reports.push(now.reason));
-      assert.deepEqual([receipt.memory, receipt.verified], ['stream', true]);
+      assert.deepEqual([receipt.memory, receipt.verified], ['stream', null]);
+      assert.match(receipt.unverifiedReason ?? '', /^all pages arrived equal.*not parsed$/);
       assert.equal(reports.includes('verifying memory before the VM resumes'), isBefore);
       await countsOn(hosts.watch, 10);
     }

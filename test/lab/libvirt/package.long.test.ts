@@ -29,7 +29,7 @@ test('the package of 0.3.0 is upgraded host by host while domains keep running a
     await Promise.all(lab.hosts.map((host) => host.install(old)));
     await lab.startAgents();
     await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
-    const migrate = async (from: string, to: string): Promise<void> => {
+    const migrate = async (from: string, to: string, isToOldHost = false): Promise<void> => {
       const output = await lab.dwcp(
         from,
         'migrate',
@@ -41,14 +41,15 @@ test('the package of 0.3.0 is upgraded host by host while domains keep running a
         '--json',
       );
       const { receipt } = JSON.parse(output.slice(output.lastIndexOf('\n') + 1));
-      assert.equal(receipt.verified, true, receipt.unverifiedReason);
-      t.diagnostic(`web, ${from} to ${to}: verified, ${receipt.memory}`);
+      if (isToOldHost) assert.match(receipt.unverifiedReason, /^all pages arrived equal/);
+      else assert.equal(receipt.verified, true, receipt.unverifiedReason);
+      t.diagnostic(`web, ${from} to ${to}: ${receipt.memory}`);
       await keepsWriting(lab.host(to), WEB);
     };
     t.diagnostic(await upgrade(lab, a));
-    await migrate('a', 'b');
+    await migrate('a', 'b', true);
     await migrate('b', 'a');
-    await migrate('a', 'b');
+    await migrate('a', 'b', true);
     t.diagnostic(await upgrade(lab, b));
     t.diagnostic(await upgrade(lab, c));
     await migrate('b', 'c');

@@ -3,7 +3,7 @@
  * gives outside a session.
  */
 
-import { PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
+import { type Digests, PAGE_DIGEST_BYTES, PAGE_HASH_BYTES } from '../../../src/ports/memory.ts';
 import {
   type DestinationEffect,
   type DestinationInput,
@@ -163,16 +163,13 @@ export class DestinationSide {
         });
       case 'digests': {
         const { firstPage, pageCount } = effect;
-        const scripted = this.#options.digestsOf?.('destination', firstPage, pageCount);
-        if (scripted)
-          return later('digests', () =>
-            step({ type: 'digests', firstPage, outcome: succeeded(scripted) }),
-          );
-        const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
-        const damaged = (this.#options.damagedPage ?? -1) - firstPage;
-        if (damaged >= 0 && damaged < pageCount) digests[damaged * PAGE_DIGEST_BYTES] = 1;
-        const outcome = succeeded([perPageDigestRun(digests)]);
+        const outcome = succeeded(this.#digests(firstPage, pageCount));
         return later('digests', () => step({ type: 'digests', firstPage, outcome }));
+      }
+      case 'earlyDigests': {
+        const { block, pageCount } = effect;
+        const outcome = succeeded(this.#digests(block.firstPage, pageCount));
+        return later('digests early', () => step({ type: 'earlyDigests', block, outcome }));
       }
       case 'finished':
         this.machine = null;
@@ -189,6 +186,15 @@ export class DestinationSide {
       default:
         return this.#world.perform('destination', effect, step);
     }
+  }
+
+  #digests(firstPage: number, pageCount: number): Digests {
+    const scripted = this.#options.digestsOf?.('destination', firstPage, pageCount);
+    if (scripted) return scripted;
+    const digests = new Uint8Array(pageCount * PAGE_DIGEST_BYTES);
+    const damaged = (this.#options.damagedPage ?? -1) - firstPage;
+    if (damaged >= 0 && damaged < pageCount) digests[damaged * PAGE_DIGEST_BYTES] = 1;
+    return [perPageDigestRun(digests)];
   }
 
   /**

@@ -35,6 +35,8 @@ export interface WorldOptions {
   readonly mayMissWrites?: boolean;
   /** As `OutgoingMigration.uncompared`. */
   readonly uncompared?: string;
+  /** The source can send pages again, so the hosts compare their RAM before the pause. */
+  readonly canResend?: boolean;
   /** The guest does not converge, and may be moved by post-copy. */
   readonly postcopy?: boolean;
   /** The disks that migrate with the guest. */

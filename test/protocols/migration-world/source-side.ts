@@ -129,8 +129,9 @@ export class SourceSide {
         return later('opens', () => {
           this.#hasWritten = false;
           this.#world.attempts.streamed = this.#world.attempts.prepared;
-          const { uncompared, mayMissWrites } = this.#options;
-          const outgoing = { uncompared, mayMissWrites } as OutgoingMigration;
+          const { uncompared, mayMissWrites, canResend } = this.#options;
+          const resend = canResend ? () => {} : undefined;
+          const outgoing = { uncompared, mayMissWrites, resend } as unknown as OutgoingMigration;
           this.step({ type: 'opened', outcome: succeeded(outgoing) });
         });
       case 'round':
@@ -202,6 +203,13 @@ export class SourceSide {
         );
         return later('digests', () => this.step({ type: 'digests', firstPage, outcome }));
       }
+      case 'earlyDigests': {
+        const { serial, pageCount } = effect;
+        const outcome = succeeded([{ pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) }]);
+        return later('digests early', () => this.step({ type: 'earlyDigests', serial, outcome }));
+      }
+      case 'resend':
+        return;
       case 'abortGuest':
       case 'unfreeze':
         return later(effect.type, () => {

@@ -1,7 +1,10 @@
 /** Carries out `dwcp vm resolve`, an operator's decision about a VM that arrived different. */
 import type { DifferenceDecision } from '../../../api.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
-import { mayResumeDifferentVm } from '../../../protocols/migration/difference.ts';
+import {
+  type DifferenceMark,
+  mayResumeDifferentVm,
+} from '../../../protocols/migration/difference.ts';
 import { recordKey } from '../../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
@@ -15,17 +18,24 @@ interface Resolution {
   readonly done: Completion<void>;
 }
 
-export interface ResolveCommand {
+interface ResolveCommand {
   readonly type: 'resolveDifference';
   readonly guestName: string;
   readonly decision: DifferenceDecision;
   readonly done: Completion<void>;
 }
 
+interface Resolved extends Resolution {
+  readonly type: 'differenceResolved';
+  /** What the VM was marked as, and stays after a failure. */
+  readonly mark: DifferenceMark | null;
+  readonly outcome: Outcome<void>;
+}
+
 export type DifferenceMessage =
   | ResolveCommand
   | (Resolution & { readonly type: 'resumeChecked'; readonly outcome: Outcome<OwnershipAnswer> })
-  | (Resolution & { readonly type: 'differenceResolved'; readonly outcome: Outcome<void> });
+  | Resolved;
 
 /** Short, because an operator is waiting. */
 const OWNER_QUERY_TIMEOUT_MS = 5_000;
@@ -46,7 +56,7 @@ export class DifferenceResolver {
       case 'resumeChecked':
         return this.#resumeIfOwner(message, message.outcome, context);
       case 'differenceResolved':
-        return this.#finish(message, message.outcome, context);
+        return this.#finish(message, context);
     }
   }
 
@@ -60,7 +70,7 @@ export class DifferenceResolver {
   #begin({ guestName: vm, decision, done }: ResolveCommand, context: NodeContext): void {
     const { id: host, ownership } = this.#options;
     const managed = this.#guests.get(vm);
-    if (managed?.difference !== (decision === 'resume' ? 'arrived' : 'kept'))
+    if (managed === undefined || this.#openDecision(managed) !== decision)
       return context.effect(() => done(failed(nothingToResolveError(vm, host, decision))));
     if (decision === 'discardCopy') return this.#discardCopy({ managed, done }, context);
     const answered = context.completion<OwnershipAnswer>((outcome) => {
@@ -71,20 +81,28 @@ export class DifferenceResolver {
     context.effect(() => ownership.propose(query, OWNER_QUERY_TIMEOUT_MS, answered));
   }
 
+  /** Any paused VM may be resumed, because its mark is lost if the agent dies before storing it. */
+  #openDecision({ guest, difference, migrationId }: ManagedGuest): DifferenceDecision | null {
+    if (difference !== null) return difference === 'kept' ? 'discardCopy' : 'resume';
+    const isPaused = this.#options.view.guests.get(guest.reference.name)?.state === 'paused';
+    return isPaused && migrationId === null ? 'resume' : null;
+  }
+
   #resumeIfOwner(
     { managed, done }: Resolution,
     answer: Outcome<OwnershipAnswer>,
     context: NodeContext,
   ): void {
     if (!answer.ok) return context.effect(() => done(answer));
-    const { guest, epoch } = managed;
+    const { guest, epoch, difference } = managed;
     const { name } = guest.reference;
-    const isUndecided = this.#guests.get(name) === managed && managed.difference === 'arrived';
+    const isUndecided =
+      this.#guests.get(name) === managed && this.#openDecision(managed) === 'resume';
     if (!isUndecided || !mayResumeDifferentVm(this.#options.id, epoch, answer.value.vm))
       return context.effect(() => done(failed(notResumableError(name))));
     // The stored mark stays until the VM runs, so a crash leaves the decision open.
     this.#guests.setDifference(managed, null);
-    const resumed = this.#completion({ managed, done }, context);
+    const resumed = this.#completion({ managed, done }, difference, context);
     context.effect(() => (guest.unpause ? guest.unpause(resumed) : guest.unfreeze(resumed)));
   }
 
@@ -97,26 +115,26 @@ export class DifferenceResolver {
       yield* call<void>((done) => storage.remove(recordKey('guest', guest.reference.name), done));
       yield* call<void>((done) => storage.remove(recordKey('fence', migrationId ?? ''), done));
     }
-    const discarded = this.#completion(resolution, context);
+    const discarded = this.#completion(resolution, 'kept', context);
     context.effect(() => runStepsWithoutClock(discard(), discarded));
   }
 
-  #completion({ managed, done }: Resolution, context: NodeContext): Completion<void> {
-    return context.completion((outcome) => ({
-      type: 'differenceResolved',
-      managed,
-      done,
-      outcome,
-    }));
+  #completion(
+    { managed, done }: Resolution,
+    mark: DifferenceMark | null,
+    context: NodeContext,
+  ): Completion<void> {
+    return context.completion((outcome) => {
+      return { type: 'differenceResolved', managed, done, mark, outcome };
+    });
   }
 
-  #finish({ managed, done }: Resolution, outcome: Outcome<void>, context: NodeContext): void {
+  #finish({ managed, done, mark, outcome }: Resolved, context: NodeContext): void {
     const { name } = managed.guest.reference;
     if (this.#guests.get(name) === managed) {
-      if (managed.difference === 'kept') {
-        if (outcome.ok) this.#guests.forget(name);
-      } else if (outcome.ok) return this.#guests.storeRecord(managed, done, context);
-      else this.#guests.setDifference(managed, 'arrived');
+      if (!outcome.ok) this.#guests.setDifference(managed, mark);
+      else if (mark === 'kept') this.#guests.forget(name);
+      else return this.#guests.storeRecord(managed, done, context);
     }
     context.effect(() => done(outcome));
   }
@@ -125,7 +143,7 @@ export class DifferenceResolver {
 function nothingToResolveError(vm: string, host: string, decision: DifferenceDecision): DwcpError {
   const what =
     decision === 'resume'
-      ? `${host} has not paused a VM "${vm}" for a difference`
+      ? `${host} has no paused VM "${vm}"`
       : `${host} keeps no frozen copy of "${vm}" after a difference`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: 'See which decision is open, and on which host, with: dwcp status --check',

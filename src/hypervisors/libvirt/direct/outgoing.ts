@@ -13,9 +13,8 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DomainQemu } from '../../../ports/libvirt/host.ts';
 import type { DeviceStateCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
-import type { Digests } from '../../../ports/memory.ts';
+import type { Digests, RamRegion } from '../../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
-import type { RamRegion } from '../../../ports/vmm/ram.ts';
 import {
   DirectDomainSource,
   type DirectEffect,
@@ -131,6 +130,10 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   freezeForSwitchover(done: Completion<void>): void {
     this.#openedDeviceStateMigration.freezeForSwitchover(done);
+  }
+
+  resend(firstPage: number, pageCount: number): void {
+    this.#pageRounds.resend(firstPage, pageCount);
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {

@@ -213,7 +213,9 @@ export class QemuIncoming implements IncomingQemu {
       case 'sendReturn':
         return this.#transfers.feeder.sendToSource(effect.bytes);
       case 'revoke':
-        return this.#runAndSendOutcome('revoked', () => this.#transfers.revokeWriteAccess());
+        return this.#transfers.finishReceiving((outcome) =>
+          this.#runner.send({ type: 'revoked', outcome }),
+        );
       case 'settle':
         return this.#runAndSendOutcome('settled', () => this.#qemu.guest.recordImagesAsCurrent());
       case 'relaunch':
@@ -283,7 +285,7 @@ export class QemuIncoming implements IncomingQemu {
     });
   }
 
-  #runAndSendOutcome(type: 'revoked' | 'settled' | 'reconnected', work: () => void): void {
+  #runAndSendOutcome(type: 'settled' | 'reconnected', work: () => void): void {
     this.#runner.send({ type, outcome: attempt(work) });
   }
 

@@ -11,7 +11,7 @@ import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import type { DestinationDataPath } from '../../../protocols/qemu/destination/data-path.ts';
 import { encodeQemuEndpoint, type QemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
-import { type Completion, DwcpError } from '../../../util/errors.ts';
+import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
 import { DeviceStatePipe } from '../../vmm/direct/device-pipe.ts';
@@ -85,9 +85,10 @@ export class IncomingTransfers {
     return { path: 'stream', takesPages: this.feeder.acceptsSeparatePages === true, reason };
   }
 
-  /** Revokes the source's RDMA write access to the RAM. Throws unless that certainly succeeded. */
-  revokeWriteAccess(): void {
-    this.#arrivingMemory?.revokeWriteAccess();
+  /** As `ArrivingMemory.finishReceiving`. The feeder of a stream does that by itself. */
+  finishReceiving(done: Completion<void>): void {
+    if (this.#arrivingMemory === null) done(succeeded(undefined));
+    else this.#arrivingMemory.finishReceiving(done);
   }
 
   hashReceived(firstPage: number, pageCount: number, key: Uint8Array): Uint8Array {

@@ -111,6 +111,10 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#runner.freezeForSwitchover(done);
   }
 
+  resend(firstPage: number, pageCount: number): void {
+    this.#rounds.resend(firstPage, pageCount);
+  }
+
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     this.#rounds.digests(firstPage, pageCount, done);
   }

@@ -1,6 +1,6 @@
 /**
  * The destination side of a migration in which dwcp copies the RAM itself (the "direct path"). It
- * writes the pages into the shared RAM of a QEMU that is still waiting for its device state.
+ * writes the pages into the shared RAM of a waiting QEMU or memory guest, and reads them back.
  */
 
 import type { IncomingOptions } from '../../../ports/hypervisor.ts';
@@ -9,6 +9,7 @@ import {
   type Digests,
   type DigestTable,
   PAGE_DIGEST_BYTES,
+  type PageSet,
 } from '../../../ports/memory.ts';
 import type { PageReceiver } from '../../../ports/transport.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
@@ -18,16 +19,22 @@ import {
   perPageDigestRun,
   totalPageCount,
 } from '../../../protocols/migration/digest-runs.ts';
+import { damagedRamError } from '../../../protocols/migration/errors.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { attempt } from '../../../util/steps.ts';
+import { RamReadBack } from '../../read-back.ts';
 import { digestOfZeros, fillMissingDigests } from '../digests/received-digests.ts';
+
+/** More than QEMU writes while it loads the device state. */
+const LOADING_WRITES_PAGES_MAX = 4096;
 
 export class ArrivingMemory {
   /** The RAM was untouched. */
   readonly wasRamUntouched: boolean;
   readonly #ram: DestinationRam;
+  readonly #options: IncomingOptions;
   readonly #digestKey: DigestKey;
   readonly #receiver: PageReceiver;
   /**
@@ -37,17 +44,25 @@ export class ArrivingMemory {
   #earlierAttemptDigests: Uint8Array | null = null;
   #zeroPageDigest: Uint8Array | null = null;
   #receivedDigests: DigestTable | null = null;
+  /** Null until the source compares the RAM before the pause. */
+  #readBack: RamReadBack | null = null;
+  #hasAllPages = false;
   #isClosed = false;
 
   /** Takes ownership of the region, and closes it even if the constructor throws. */
-  constructor(ram: DestinationRam, options: IncomingOptions) {
-    const { link, transferId, epoch, digestKey, onFailure } = options;
+  constructor(
+    ram: DestinationRam,
+    options: IncomingOptions,
+    transferId: number = pagesTransferId(options.transferId),
+  ) {
+    const { link, epoch, digestKey, onFailure } = options;
     const { region } = ram;
     this.#ram = ram;
+    this.#options = options;
     this.#digestKey = digestKey;
     try {
       this.wasRamUntouched = region.isEmpty;
-      const transfer = { transferId: pagesTransferId(transferId), epoch, digestKey };
+      const transfer = { transferId, epoch, digestKey };
       this.#receiver = link.receivePages(
         { ...transfer, region, isZeroCopy: true, isEmpty: this.wasRamUntouched },
         (event) => {
@@ -79,10 +94,36 @@ export class ArrivingMemory {
   }
 
   /**
-   * Revokes the source's write access. Throws if a RAM file lost pages, or if an RDMA device can
-   * still write.
+   * Called once all pages are written. Revokes the source's write access, and reads back the pages
+   * that have arrived since the RAM was compared. May complete inside the call.
    */
-  revokeWriteAccess(): void {
+  finishReceiving(done: Completion<void>): void {
+    this.#hasAllPages = true;
+    const revoked = attempt(() => this.#revokeWriteAccess());
+    if (!revoked.ok || this.#readBack === null) return done(revoked);
+    this.#readBack.finish('rest', (read) =>
+      done(
+        read.ok
+          ? attempt(() => this.#throwIfDamaged(read.value.changed, read.value.suspects))
+          : read,
+      ),
+    );
+  }
+
+  /** QEMU loads the device state meanwhile, so a change to a page that it has touched is its own. */
+  #throwIfDamaged(changed: PageSet, suspects: PageSet): void {
+    const changedPages = changed.firstPages(LOADING_WRITES_PAGES_MAX);
+    const mayBeQemus = changedPages.length < LOADING_WRITES_PAGES_MAX;
+    const damagedPages = [
+      ...suspects.firstPages(LOADING_WRITES_PAGES_MAX),
+      ...changedPages.filter((page) => !(mayBeQemus && this.#ram.isTouchedByQemu?.(page))),
+    ];
+    if (damagedPages.length > 0)
+      throw damagedRamError(this.#options.description.name, damagedPages);
+  }
+
+  /** Throws if a RAM file lost pages, or if an RDMA device can still write. */
+  #revokeWriteAccess(): void {
     if (this.#ram.region.isLost) {
       const what = 'a RAM file of the destination QEMU was truncated, or its file system is full';
       throw new DwcpError('ERR_DWCP_NO_ROOM', what, {
@@ -99,23 +140,47 @@ export class ArrivingMemory {
     );
   }
 
-  /**
-   * Digests of the RAM itself, valid from when QEMU has loaded until the VM runs. Loading the
-   * device state writes to RAM: KVM updates kvmclock's wall clock, and vmgenid its identifier. So
-   * for a page that QEMU has touched, the digest of the received content is used. Every other page
-   * is hashed as it is now, which also exposes a write by another process.
-   */
+  /** Digests of the RAM itself, valid until the VM runs. May complete inside the call. */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
     const { host, region } = this.#ram;
-    host.scanDigests(region, firstPage, pageCount, this.#digestKey, (scannedDigests) =>
-      done(
-        scannedDigests.ok
-          ? attempt(() => this.#withoutQemusWrites(scannedDigests.value, firstPage))
-          : scannedDigests,
-      ),
+    if (!this.#hasAllPages && firstPage === 0) {
+      const begun = attempt(() => this.#beginReadBack());
+      if (!begun.ok) return done(begun);
+    }
+    const readBack = this.#hasAllPages ? null : this.#readBack;
+    const check = (scanned: Digests): Digests => {
+      if (readBack === null) return this.#withoutQemusWrites(scanned, firstPage);
+      forEachDifference(this.receivedDigests()(firstPage, pageCount), scanned, (index, count) =>
+        readBack.suspect(firstPage + index, count),
+      );
+      return scanned;
+    };
+    host.scanDigests(region, firstPage, pageCount, this.#digestKey, (scanned) =>
+      done(scanned.ok ? attempt(() => check(scanned.value)) : scanned),
     );
   }
 
+  /** The source is about to have every page read, so only later writes are left to read back. */
+  #beginReadBack(): void {
+    const { host, region } = this.#ram;
+    const table = this.#receivedDigests ?? this.#receiver.digestTable();
+    this.#receivedDigests = table;
+    const pageCount = region.sizeBytes / PAGE_BYTES;
+    this.#readBack?.stop();
+    this.#receiver.takeWrittenChunks(host.createPageSet(pageCount));
+    this.#readBack = new RamReadBack({
+      host,
+      receiver: this.#receiver,
+      pageCount,
+      removeIntactPages: (pages, done) =>
+        host.removeIntactPages(region, table, pages, this.#digestKey, done),
+    });
+  }
+
+  /**
+   * Loading the device state writes to RAM: KVM updates kvmclock's wall clock, and vmgenid its
+   * identifier. So for a page that QEMU has touched, the digest of the received content is used.
+   */
   #withoutQemusWrites(scannedDigests: Digests, firstPage: number): Digests {
     const { isTouchedByQemu } = this.#ram;
     const receivedDigests = this.receivedDigests()(firstPage, totalPageCount(scannedDigests));
@@ -169,6 +234,7 @@ export class ArrivingMemory {
     if (this.#isClosed) return;
     this.#isClosed = true;
     this.#receivedDigests = null;
+    this.#readBack?.stop();
     this.#receiver.close();
     this.#ram.region.close();
   }

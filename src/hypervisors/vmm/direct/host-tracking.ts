@@ -65,7 +65,10 @@ const TRACKING_HINT_BY_ERRNO: ReadonlyMap<string | null, string> = new Map([
   ['ENOENT', REBUILD_HINT],
 ]);
 
-export function isKernelTooOld(kernelRelease: string, versionMin: { readonly major: number; readonly minor: number } = KERNEL_VERSION_MIN): boolean {
+export function isKernelTooOld(
+  kernelRelease: string,
+  versionMin: { readonly major: number; readonly minor: number } = KERNEL_VERSION_MIN,
+): boolean {
   const [major = 0, minor = 0] = kernelRelease.split('.').map((part) => Number.parseInt(part, 10));
   return major < versionMin.major || (major === versionMin.major && minor < versionMin.minor);
 }

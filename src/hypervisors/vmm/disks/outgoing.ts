@@ -53,6 +53,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   readonly comparesBefore: boolean;
   readonly uncompared: string | null;
   readonly pageHashKey?: Uint8Array;
+  readonly resend?: NonNullable<OutgoingMigration['resend']>;
   readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
   readonly #dependencies: OutgoingWithDisksDependencies;
   /** On the direct path this includes memory modules, which the description leaves out. */
@@ -74,6 +75,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
     this.comparesBefore = memory.comparesBefore ?? false;
     this.uncompared = memory.uncompared ?? null;
     if (memory.pageHashKey) this.pageHashKey = memory.pageHashKey;
+    if (memory.resend) this.resend = memory.resend.bind(memory);
     if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
     this.#totalMemoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);

@@ -10,17 +10,21 @@ import {
   type NativeRegion,
   openQemuTarget,
   type QemuTargetEvent,
+  removeIntactPages,
   replaceTargetQemu,
 } from '../../../native.ts';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { DigestTable } from '../../../ports/memory.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
-import { protocolViolation } from '../../../protocols/migration/errors.ts';
+import { damagedRamError, protocolViolation } from '../../../protocols/migration/errors.ts';
 import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
+import { nativePageOperations } from '../../memory/page-host.ts';
+import { RamReadBack } from '../../read-back.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';
 
@@ -29,12 +33,21 @@ import { canAccessProcessMemory } from '../digests/ram-digests.ts';
  * meanwhile.
  */
 const LAST_PAGES_POLL_MS = 1;
+/**
+ * QEMU may pause the VM at any moment, so the RAM is read again all the time: 400 MiB a second,
+ * which takes a small share of a core.
+ */
+const SWEPT_PAGES_PER_TURN = 1024;
+/** So little RAM is read in full during the pause, which takes under 20 ms. */
+const READ_IN_PAUSE_BYTES_MAX = 128 * 2 ** 20;
 
 interface SeparatePageTransfer {
   readonly receiver: PageReceiver;
   readonly region: NativeRegion;
   /** Where the guest's memory begins in the region. Null if that is not clear. */
   readonly firstRamPage: number | null;
+  /** Null if verification is off. */
+  readonly readBack: RamReadBack | null;
 }
 
 export class QemuFeeder implements MigrationStreamFeeder {
@@ -120,6 +133,7 @@ export class QemuFeeder implements MigrationStreamFeeder {
     this.#isClosed = true;
     this.#fedDigestTable = null;
     this.#controlStream.close();
+    this.#separatePages?.readBack?.stop();
     this.#separatePages?.receiver.close();
     this.#separatePages?.region.close();
     this.#qemuTarget.close();
@@ -179,18 +193,48 @@ export class QemuFeeder implements MigrationStreamFeeder {
       },
     );
     const firstRamPage = firstRamPageOf(description, blockBytes);
-    this.#separatePages = { receiver, region, firstRamPage };
+    this.#separatePages = { receiver, region, firstRamPage, readBack: null };
+    if (this.#options.incoming.verify === 'off') return;
+    const table = receiver.digestTable();
+    const readBack = new RamReadBack({
+      host: nativePageOperations,
+      receiver,
+      pageCount: region.sizeBytes / PAGE_BYTES,
+      sweptPages: SWEPT_PAGES_PER_TURN,
+      removeIntactPages: (pages, done) =>
+        completeFromPromise(
+          () => removeIntactPages(this.#qemuTarget, table, pages, digestKey),
+          done,
+        ),
+    });
+    this.#separatePages = { ...this.#separatePages, readBack };
   }
 
   /** Pages travel on other connections than the device state, which may get here first. */
   #awaitLastPages(): void {
     // The transfer of pages could not be opened, which was reported.
     if (this.#separatePages === null) return;
-    const { receiver, firstRamPage } = this.#separatePages;
+    const pages = this.#separatePages;
+    const { receiver, region, readBack } = pages;
     if (!receiver.isWritten?.(this.#qemuTarget.lastSequence())) {
       setTimeout(() => this.#runOrFailTransfer(() => this.#awaitLastPages()), LAST_PAGES_POLL_MS);
       return;
     }
+    if (readBack === null) return this.#releaseDeviceState(pages);
+    // The device state waits, because loading it writes to the RAM.
+    const { verify, description } = this.#options.incoming;
+    const readsAll = verify === 'strict' || region.sizeBytes <= READ_IN_PAUSE_BYTES_MAX;
+    readBack.finish(readsAll ? 'all' : 'rest', (read) =>
+      this.#runOrFailTransfer(() => {
+        if (!read.ok) throw read.error;
+        const { changed } = read.value;
+        if (changed.size() > 0) throw damagedRamError(description.name, changed.firstPages(4));
+        this.#releaseDeviceState(pages);
+      }),
+    );
+  }
+
+  #releaseDeviceState({ receiver, firstRamPage }: SeparatePageTransfer): void {
     this.#qemuTarget.finish();
     if (firstRamPage === null) return;
     // A page that arrives from now on no longer reaches QEMU.

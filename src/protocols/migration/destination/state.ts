@@ -126,6 +126,7 @@ export class DestinationState {
   isDiscarding = false;
 
   // Verifying the received data against the source's page digests
+  pendingEarlyBlockCount = 0;
   pendingDigestBlocks: DigestBlock[] = [];
   isComparing = false;
   /**

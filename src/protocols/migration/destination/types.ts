@@ -8,6 +8,7 @@ import type {
   ArrivalRecord,
   CommonEffect,
   CommonInput,
+  EarlyDigestBlock,
   IncomingMigrationRecord,
   MigrationParameters,
 } from '../types.ts';
@@ -50,6 +51,11 @@ export type DestinationInput =
   | { readonly type: 'resumed'; readonly outcome: Outcome<GuestReference> }
   | { readonly type: 'discarded'; readonly outcome: Outcome<void> }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
+  | {
+      readonly type: 'earlyDigests';
+      readonly block: EarlyDigestBlock;
+      readonly outcome: Outcome<Digests>;
+    }
   /** Without `slowProcess`, it is the embedder's program that takes long. */
   | { readonly type: 'incomingProgress'; readonly slowProcess?: SlowProcessReport }
   | { readonly type: 'incomingStarted'; readonly reference: GuestReference }
@@ -92,6 +98,8 @@ export type DestinationEffect =
   /** Makes the pending `prepareIncoming` fail soon, if the process allows it. */
   | { readonly type: 'abandonStart'; readonly slowProcess: SlowProcessReport }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
+  /** Reads the RAM that `block` covers. Answered with the input of the same name. */
+  | { readonly type: 'earlyDigests'; readonly block: EarlyDigestBlock; readonly pageCount: number }
   | { readonly type: 'finished'; readonly result: DestinationResult };
 
 export type DestinationResult =

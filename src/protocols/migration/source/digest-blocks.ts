@@ -9,6 +9,9 @@ import {
 } from '../types.ts';
 import type { SourceState } from './state.ts';
 
+/** One piece waits behind the one that is being sent, so that neither host idles. */
+export const UNSENT_DIGEST_PIECES_MAX = 2;
+
 /** What a run adds to a message besides its digests, at most, counted in digests. */
 const RUN_OVERHEAD_IN_DIGESTS = 2;
 
@@ -40,7 +43,7 @@ export function sendDigestBlocks(state: SourceState): void {
   }
 }
 
-function takeBlockOfRuns(piece: DigestRun[]): Digests {
+export function takeBlockOfRuns(piece: DigestRun[]): Digests {
   const block: DigestRun[] = [];
   for (let pagesLeft = DIGEST_BLOCK_PAGES; pagesLeft > 0 && piece[0] !== undefined; ) {
     const run = takeDigestRun(

@@ -65,6 +65,7 @@ export function onHeldMigrationRoundDone(
 function beginRoundSeries(state: SourceState, hold: HeldMigrationState, atUs: number): void {
   hold.roundCountAtSeriesStart = state.round;
   hold.roundSeriesBeganUs = atUs;
+  state.roundOfEarlyComparison = null;
   state.convergenceLadder.forgetRounds();
 }
 

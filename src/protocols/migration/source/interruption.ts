@@ -10,6 +10,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { StartOverError } from '../errors.ts';
 import { keepsPagesOnAgentRestart, survivesAgentRestart } from '../types.ts';
 import { abortUnlessIrreversible } from './abort.ts';
+import { abandonEarlyComparison } from './early-comparison.ts';
 import { announceVmFrozen } from './freeze.ts';
 import { tryReturnToHold } from './hold.ts';
 import { reattachAfterRestart, repeatHashRequests, restartCopyFromScratch } from './reattach.ts';
@@ -57,6 +58,7 @@ export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusa
   }
   state.linkOutage = { sinceUs: state.nowUs, error };
   state.linkOutageCount += 1;
+  abandonEarlyComparison(state);
   tryReturnToHold(state, error);
   state.isRoundInterrupted = true;
   state.logDecision(

@@ -11,6 +11,7 @@ import type { LadderDecision } from '../ladder.ts';
 import { keepsPagesOnAgentRestart, type MigrationMessage } from '../types.ts';
 import { cannotHoldMigrationError } from '../unholdable.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
+import { beginEarlyComparison, isEarlyComparisonDue } from './early-comparison.ts';
 import { awaitPeerProcessStart } from './early-start.ts';
 import { freezeForSwitchover, freezeRecordOf } from './freeze.ts';
 import { onHeldMigrationRoundDone, resetDowntimePrediction, tryReturnToHold } from './hold.ts';
@@ -78,7 +79,7 @@ function askDestinationToPrepare(state: SourceState): void {
 
 export function onPrepareReply(
   state: SourceState,
-  { outcome, lacksDigestAbilities }: MigrationMessage & { type: 'prepareReply' },
+  { outcome, lacksDigestAbilities, lacksReadBack }: MigrationMessage & { type: 'prepareReply' },
 ): void {
   const awaitsPrepareReply = state.phase === 'preparing' || state.phase === 'reattaching';
   if (!awaitsPrepareReply || state.isOutgoingOpen || state.pendingOperation !== null) return;
@@ -92,6 +93,7 @@ export function onPrepareReply(
     keepsPagesOnAgentRestart(state.options.parameters) || outcome.value['holdsPages'] === true;
   state.isPeerProcessStarting = outcome.value['isStarting'] === true;
   state.peerStartSlowSinceUs = null;
+  state.lacksPeerReadBack = lacksReadBack ?? false;
   recordOutgoingMigration(state);
   state.pendingOperation = 'openOutgoing';
   const { startOverReason } = state;
@@ -108,6 +110,10 @@ export function onOutgoingOpened(
   const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
   if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
   state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
+  state.unreadRamReason = whyRamIsNotReadBack(state, prefersStrictVerify);
+  state.canCompareEarly =
+    outcome.ok && outcome.value?.resend !== undefined && !state.lacksPeerReadBack;
+  state.roundOfEarlyComparison = null;
   state.mayMissWrites = outcome.ok && outcome.value?.mayMissWrites === true;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
@@ -132,6 +138,11 @@ export function onOutgoingOpened(
   state.isReattaching = false;
   state.enterPhase('precopy', 'sending all memory');
   startNextRound(state);
+}
+
+function whyRamIsNotReadBack(state: SourceState, doesQemuLoadPages: boolean): string | null {
+  if (state.lacksPeerReadBack) return `${state.options.to} runs dwcp 0.3.0`;
+  return doesQemuLoadPages ? "QEMU's migration stream was not parsed" : null;
 }
 
 export function onRoundDone(state: SourceState, input: SourceInput & { type: 'roundDone' }): void {
@@ -170,7 +181,7 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
   if (state.isPeerProcessStarting) return awaitPeerProcessStart(state, rate);
   const { hold } = state;
   const measurements = {
-    round: state.round - (hold?.roundCountAtSeriesStart ?? 0),
+    round: state.round - (state.roundOfEarlyComparison ?? hold?.roundCountAtSeriesStart ?? 0),
     ...rate,
     scanMs: Math.floor(scanUs / 1000),
     remainingBytes,
@@ -186,6 +197,8 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
   const { hold } = state;
   assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
   state.etaMs = decision.etaMs;
+  if (decision.action === 'stopAndCopy' && isEarlyComparisonDue(state))
+    return beginEarlyComparison(state);
   state.progressText = decision.reason;
   state.logDecision(decision.action, decision.reason);
   if (decision.action === 'round') return startNextRound(state);

@@ -113,5 +113,7 @@ function summarizeVerification(state: SourceState): PageComparisonResult | null 
   });
   const complete = comparedPages === pageCount && state.uncomparedMemoryText === null;
   const earlyEndReason = state.verifyEndedEarlyReason ?? state.uncomparedMemoryText;
-  return { comparedPages, differentPages, complete, earlyEndReason, disks };
+  const { unreadRamReason } = state;
+  const result = { comparedPages, differentPages, complete, earlyEndReason, disks };
+  return unreadRamReason === null ? result : { ...result, unreadRamReason };
 }

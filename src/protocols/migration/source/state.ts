@@ -14,6 +14,7 @@ import { type PageRegion, pageCountOf, pageRegionsOf } from '../page-space.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
 import { HeldMigrationState } from './hold-state.ts';
 import {
+  type EarlyComparison,
   IRREVERSIBLE_PHASES,
   NO_STORAGE_HANDOVER,
   type SourceEffect,
@@ -212,6 +213,15 @@ export class SourceState {
   postcopyError: DwcpError | null = null;
 
   // Verification
+  /** The destination is of 0.3.0. */
+  lacksPeerReadBack = false;
+  /** Why the destination does not read its RAM back; null if it does. */
+  unreadRamReason: string | null = null;
+  canCompareEarly = false;
+  /** The latest one, which may have ended. */
+  earlyComparison: EarlyComparison | null = null;
+  /** The round after which both hosts' RAM was compared. Null while that is still to do. */
+  roundOfEarlyComparison: number | null = null;
   /** The resumed VM has had its head start (`HEAD_START_US`). */
   isHeadStartOver = false;
   nextPageToDigest = 0;

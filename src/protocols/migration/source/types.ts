@@ -5,7 +5,7 @@ import type {
   OutgoingMigration,
   RoundReport,
 } from '../../../ports/hypervisor.ts';
-import type { DigestKey, Digests } from '../../../ports/memory.ts';
+import type { DigestKey, DigestRun, Digests } from '../../../ports/memory.ts';
 import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
@@ -83,6 +83,7 @@ export type SourceOperation =
   | 'flushStorage'
   | 'openOutgoing'
   | 'compareReceived'
+  | 'compareEarly'
   | 'round'
   | 'help'
   | 'stopAndCopy'
@@ -108,6 +109,17 @@ export type OperationWithoutResult =
   | 'unfreeze'
   | 'postcopy'
   | 'destroySource';
+
+/** The progress of a comparison of both hosts' RAM while the VM runs. */
+export interface EarlyComparison {
+  readonly serial: number;
+  isDigesting: boolean;
+  nextPageToDigest: number;
+  readonly unsentPieces: DigestRun[][];
+  nextPageToSend: number;
+  /** Keyed by the block's first page. */
+  readonly pageCountByUnansweredBlock: Map<number, number>;
+}
 
 export interface RoundRates {
   readonly dirtyBytesPerSec: number;
@@ -147,6 +159,7 @@ export type SourceInput =
       readonly outcome: Outcome<void>;
     }
   | { readonly type: 'digests'; readonly firstPage: number; readonly outcome: Outcome<Digests> }
+  | { readonly type: 'earlyDigests'; readonly serial: number; readonly outcome: Outcome<Digests> }
   /**
    * The transfer failed in the background, rather than as the result of an operation that this
    * state machine requested.
@@ -217,6 +230,17 @@ export type SourceEffect =
    */
   | { readonly type: 'postcopy' }
   | { readonly type: 'digests'; readonly firstPage: number; readonly pageCount: number }
+  /** As `digests`, while the VM runs. */
+  | {
+      readonly type: 'earlyDigests';
+      readonly serial: number;
+      readonly firstPage: number;
+      readonly pageCount: number;
+    }
+  | {
+      readonly type: 'resend';
+      readonly runs: readonly (readonly [firstPage: number, pageCount: number])[];
+    }
   | { readonly type: 'abortGuest' }
   | { readonly type: 'unfreeze' }
   | { readonly type: 'destroySource' }
@@ -245,6 +269,8 @@ export interface PageComparisonResult {
    * covered every page, or if the cause is unknown.
    */
   readonly earlyEndReason: string | null;
+  /** Why the destination compared the pages as they arrived, and not its RAM. */
+  readonly unreadRamReason?: string;
   /**
    * The migrated disks. `isEqual` is null if a disk was only partly verified and showed no
    * difference.

@@ -11,7 +11,11 @@ import { protocolViolation } from '../errors.ts';
 import { regionIndexAt } from '../page-space.ts';
 import { HEAD_START_US, type MigrationMessage } from '../types.ts';
 import { abortAndResumeVm, beginAbort } from './abort.ts';
-import { digestPiecePageCountAt, sendDigestBlocks } from './digest-blocks.ts';
+import {
+  digestPiecePageCountAt,
+  sendDigestBlocks,
+  UNSENT_DIGEST_PIECES_MAX,
+} from './digest-blocks.ts';
 import { freezeForSwitchover } from './freeze.ts';
 import { destroySource, destroySourceWhenIdle } from './settlement.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
@@ -30,9 +34,6 @@ const VERIFY_TIMEOUT_US = 120_000_000;
  * wait long, because the VM cannot migrate back while its old process is kept here.
  */
 const VERIFY_AFTER_OUTAGE_TIMEOUT_US = 5_000_000;
-
-/** One piece waits behind the one that is being sent, so that neither host idles. */
-const UNSENT_DIGEST_PIECES_MAX = 2;
 
 /** The assumed rate at which both hosts hash memory, including first-touch page faults. */
 const COMPARED_BYTES_PER_MS = 500_000;

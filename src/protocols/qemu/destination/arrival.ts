@@ -110,7 +110,8 @@ function onStreamEnded(
   { event, canFeedReplacement }: ArrivalInput & { readonly type: 'streamEnded' },
 ): void {
   const error = event.type === 'failed' ? event.error : null;
-  if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE') return handleFailure(state, error);
+  if (error?.code === 'ERR_DWCP_PEER_UNREACHABLE' || error?.code === 'ERR_DWCP_VERIFY_FAILED')
+    return handleFailure(state, error);
   // Treat the end of the stream as QEMU's death and start a replacement, because a dying QEMU
   // closes its stream before its exit is noticed.
   if (state.options.isDirect && mayReplaceQemu(state, canFeedReplacement))
