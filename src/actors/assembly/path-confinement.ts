@@ -12,6 +12,7 @@ import {
 } from '../../hypervisors/qemu/startup/inherited-paths.ts';
 import type { DefinedVm, VmSpec } from '../../ports/vms.ts';
 import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { toPromise } from '../../util/promised.ts';
 import type { SpawnedNode } from './spawn.ts';
 
@@ -40,11 +41,19 @@ async function pathsInUse({ log, vms }: SpawnedNode): Promise<readonly Inherited
   const names = new Set([...specByVm.keys(), ...machine.list().map(({ vm }) => vm)]);
   return [...names]
     .filter((vm) => vms.knowledge.domains.get(vm) === null)
-    .map((vm) => {
-      const images = machine.histories.get(vm)?.images ?? [];
-      const paths = [...definedPathsOf(specByVm.get(vm)), ...images.map(({ file }) => file)];
-      return { vm, paths: [...new Set(paths)], isComplete: machine.get(vm) === null };
-    });
+    .map((vm) => inheritedPathsOf(vm, specByVm.get(vm), machine));
+}
+
+export function inheritedPathsOf(
+  vm: string,
+  spec: VmSpec | undefined,
+  machine: OwnershipMachine,
+): InheritedVmPaths {
+  const images = machine.histories.get(vm)?.images ?? [];
+  // The former files of a disk include its backing files.
+  const diskFiles = images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]);
+  const paths = [...new Set([...definedPathsOf(spec), ...diskFiles])];
+  return { vm, paths, isComplete: machine.get(vm) === null };
 }
 
 function definedPathsOf(spec: VmSpec | undefined): readonly string[] {
