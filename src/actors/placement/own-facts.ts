@@ -44,7 +44,11 @@ export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: num
   const offer = dependencies.probe?.offer();
   const machine = { ...hardware, ...offer?.machine };
   const cpuFeatures = offer?.cpuFeatures ?? {};
-  const guests = [...view.guests.values()];
+  // A kept copy only takes memory. As a VM it would block every start and failover of the real one.
+  const guests = [...view.guests.values()].filter((guest) => !view.isKeptCopy(guest.name));
+  const keptBytes = [...view.guests.values()]
+    .filter((guest) => view.isKeptCopy(guest.name))
+    .reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
   const heldBytesByVm = heldMigrationBytesByVm(view);
   return {
     ...limits,
@@ -55,7 +59,9 @@ export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: num
     movesMax: migrationsMax,
     memoryBytes: Math.max(
       0,
-      Math.min(measuredBytes, limits.memoryBytes || measuredBytes) - sumBytes(heldBytesByVm),
+      Math.min(measuredBytes, limits.memoryBytes || measuredBytes) -
+        sumBytes(heldBytesByVm) -
+        keptBytes,
     ),
     heldCopies: heldBytesByVm,
     plans: plans.running(),

@@ -151,6 +151,11 @@ export class NodeView {
     this.onReportChanged();
   }
 
+  /** Whether this host's process of the VM is a source's frozen copy, which never runs again. */
+  isKeptCopy(vm: string): boolean {
+    return this.differenceByVm.get(vm) === 'kept';
+  }
+
   unfinishedMigrations(): readonly MigrationStatus[] {
     return [...this.migrations.values()].filter(({ phase }) => !FINAL_PHASES.has(phase));
   }

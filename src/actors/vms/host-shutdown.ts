@@ -91,9 +91,7 @@ class ShutdownActor {
     const nowUs = context.nowUs();
     context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     // A kept copy never ends by itself, and has nothing to shut down.
-    const guests = [...view.guests.values()].filter(
-      ({ name }) => view.differenceByVm.get(name) !== 'kept',
-    );
+    const guests = [...view.guests.values()].filter(({ name }) => !view.isKeptCopy(name));
     const managedVms = guests.map(
       ({ name, state }): LocalVm => ({
         name,

@@ -9,6 +9,7 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
+import { differenceError } from '../../protocols/migration/difference.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
@@ -312,6 +313,8 @@ export class VmSubsystem implements StartChecks {
   }
 
   #check(vm: string, spec: StoredSpec): DwcpError | null {
+    const { self, view } = this.#dependencies;
+    if (view.isKeptCopy(vm)) return differenceError(vm, self, 'kept');
     if (spec.kind === 'libvirt') return this.domains.check(vm, spec);
     return this.#dependencies.ports.check(vm, spec);
   }
