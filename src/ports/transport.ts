@@ -35,8 +35,6 @@ export type * from './transport/storage.ts';
 export type * from './transport/transfers.ts';
 
 export interface BulkTransport {
-  /** What a link's handshake offers for this transport. Default none. */
-  readonly features?: readonly string[];
   /**
    * `onRefused` reports connections that ended before they joined a link, such as port scans and
    * floods.

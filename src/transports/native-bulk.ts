@@ -57,8 +57,6 @@ export function createNativeBulkTransport(options: NativeBulkOptions = {}): Bulk
 }
 
 class NativeBulkTransport implements BulkTransport {
-  /** Without these, a host of 0.3.0 neither sends zero-copy over TCP nor compresses byte streams. */
-  readonly features: readonly string[] = ['tcp-direct', 'compressed-bytes'];
   readonly #engine: NativeEngine;
   readonly #streams = new Map<number, NativeBulkStream>();
   readonly #transferListeners = new Map<number, Listener<EngineEvent>>();

@@ -40,7 +40,6 @@ export class LinkHandshakeFactory {
         ...ENCRYPTION_FEATURES,
         ...contentCacheFeatures(links.bulk),
         ...rdmaFeatures(rdma),
-        ...(links.bulk.features ?? []),
       ],
       lastPeerIncarnation: this.#lastPeerIncarnation,
       requiredFeatures: [

@@ -13,6 +13,8 @@ export const FEATURES_FOR_0_3_0: readonly string[] = [
   'memory-blocks',
   'large-disks',
   'volumes',
+  'tcp-direct',
+  'compressed-bytes',
 ];
 
 /** Without this field, 0.3.0 takes the refusal of a stream to mean that headers are unsupported. */
