@@ -10,6 +10,7 @@ import {
 } from '../../src/native.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { fc } from '../util/fast-check.ts';
+import { seed } from '../util/seed.ts';
 
 const MIB = 2 ** 20;
 
@@ -265,7 +266,7 @@ test('the SIMD and scalar kernels find the same differing words between two page
     const page = randomBytes(PAGE_BYTES);
     const other = Buffer.from(page);
     for (let edits = i * 3; edits > 0; edits -= 1) {
-      const at = Math.floor(Math.random() * PAGE_BYTES);
+      const at = (seed + i * 7919 + edits * 104_729) % PAGE_BYTES;
       other[at] = (other[at] as number) ^ 1;
     }
     const words = pageDeltaCodec.differentWords(page, other, true);
