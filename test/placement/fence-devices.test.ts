@@ -18,7 +18,7 @@ const HOSTS = ['a', 'b', 'c'];
 const SPEC = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 } as const;
 const FENCING = { hosts: { a: { agent: 'fence' } }, afterMs: 1_000, timeoutMs: 2_000 };
 
-type Device = 'working' | 'alwaysOff' | 'hanging' | 'unsupported';
+type Device = 'working' | 'alwaysOff' | 'hanging' | 'unreachable' | 'unsupported';
 
 /** The VM db runs on a, whose device the test controls. */
 class Site {
@@ -47,6 +47,10 @@ class Site {
     assert.equal(this.group.world.violation, null);
   }
 
+  awaitsDistrust(): void {
+    this.group.until(() => this.problems.length === 2, 'the distrust', 20);
+  }
+
   /** Cuts the power of a, whose links then time out. Returns whether db is booted again. */
   failsOver(): boolean {
     this.#hasPower = false;
@@ -63,6 +67,7 @@ class Site {
   }
 
   #status(): Outcome<PowerState> {
+    if (this.device === 'unreachable') return failed(new DwcpError('ERR_DWCP_TIMEOUT', 'no route'));
     if (this.device === 'unsupported')
       return failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'it needs unfencing'));
     return succeeded(this.device === 'working' && this.#hasPower ? 'on' : 'off');
@@ -94,6 +99,7 @@ class Site {
 
 test('a device that calls a linked host off causes no failover, even after the other agents restart', () => {
   const site = new Site('alwaysOff');
+  site.awaitsDistrust();
   assert.match(site.problems.join(), /^b will not fence a.* "off" while a was running.*,c will/);
   for (const name of HOSTS) site.group.host(name).crash();
   for (const name of ['b', 'c']) site.group.agents.restart(site.group.host(name));
@@ -105,7 +111,7 @@ test('a device that has worked is distrusted once its host is known to have run 
   const site = new Site('working', 1_000);
   assert.deepEqual(site.problems, []);
   site.device = 'alwaysOff';
-  site.group.until(() => site.problems.length === 2, 'the distrust', 20);
+  site.awaitsDistrust();
   assert.equal(site.failsOver(), false);
 });
 
@@ -114,8 +120,15 @@ test('a device that reports a real power loss before the link breaks stays trust
   assert.deepEqual([site.failsOver(), site.problems], [true, []]);
 });
 
+test('a device whose first answer is a real power loss stays trusted', () => {
+  const site = new Site('unreachable', 100);
+  site.device = 'working';
+  assert.deepEqual([site.failsOver(), site.problems], [true, []]);
+});
+
 test('a repaired device is trusted again within a minute, even without periodic tests', () => {
   const site = new Site('alwaysOff', 0);
+  site.awaitsDistrust();
   site.device = 'working';
   site.group.until(() => site.problems.length === 0, 'the trust', 62);
   assert.equal(site.failsOver(), true);

@@ -26,7 +26,6 @@ export type FenceDeviceEffect =
 interface Device {
   readonly host: string;
   testDueUs: number;
-  hasReportedOn: boolean;
   /** When it reported "off" for a host that may just have lost its power. */
   doubt: { readonly sinceUs: number; readonly bootCount: number | undefined } | null;
   distrustReason: string | null;
@@ -53,7 +52,7 @@ export class FenceDeviceTrust {
   constructor(knowledge: Knowledge, hosts: readonly string[], monitorMs: number) {
     this.#knowledge = knowledge;
     this.#intervalUs = monitorMs === 0 ? Number.POSITIVE_INFINITY : monitorMs * 1000;
-    const untested = { testDueUs: 0, hasReportedOn: false, doubt: null, distrustReason: null };
+    const untested = { testDueUs: 0, doubt: null, distrustReason: null };
     this.#devices = new Map(hosts.map((host) => [host, { host, ...untested }]));
   }
 
@@ -104,19 +103,19 @@ export class FenceDeviceTrust {
       return code === UNSUPPORTED_AGENT_CODE ? distrust(device, message) : [];
     }
     if (outcome.value === 'on') return this.#isUp(host) ? trust(device) : [];
-    // A link outlives its host by seconds, so a device that has worked gets the benefit of the doubt.
-    if (!device.hasReportedOn && this.#knowledge.isLinkUpTo(host))
-      return distrust(device, falseOffReason(host));
+    // A link outlives its host by seconds, so only a record that the host writes later disproves "off".
     device.doubt ??= { sinceUs: nowUs, bootCount: this.#bootCountOf(host) };
     return [];
   }
 
   #review(device: Device, nowUs: number): Effects {
     const { host, doubt } = device;
-    const isUp = this.#isUp(host);
-    // Cables change while a host is down, so it is tested as soon as it is back.
-    if (!isUp) device.testDueUs = 0;
-    if (!isUp || doubt?.bootCount !== this.#bootCountOf(host)) device.doubt = null;
+    const hasRebooted = doubt !== null && doubt.bootCount !== this.#bootCountOf(host);
+    if (!this.#isUp(host) || hasRebooted) {
+      device.doubt = null;
+      // Cables change while a host is down, so it is tested as soon as it is back.
+      device.testDueUs = 0;
+    }
     if (device.doubt === null) return [];
     const ageMs = this.#knowledge.hostRecordOf(host)?.ageMs ?? Number.POSITIVE_INFINITY;
     const hasRunSince = nowUs - ageMs * 1000 > device.doubt.sinceUs + RECORD_TRANSIT_US;
@@ -146,7 +145,6 @@ export class FenceDeviceTrust {
 
 function trust(device: Device): Effects {
   const wasDistrusted = device.distrustReason !== null;
-  device.hasReportedOn = true;
   device.doubt = null;
   device.distrustReason = null;
   return wasDistrusted ? [{ type: 'trust', host: device.host }] : [];
