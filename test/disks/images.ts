@@ -1,12 +1,22 @@
 /** Creates disk images for tests, and reads their content through QEMU itself. */
 
 import { execFileSync, spawnSync } from 'node:child_process';
-import { openSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  appendFileSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  truncateSync,
+  writeFileSync,
+} from 'node:fs';
 import { dirname } from 'node:path';
+import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import type { ImageStore } from '../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import type { ReservationChange } from '../../src/protocols/vmm/disks/records.ts';
 import type { TargetOverwriteEvidence } from '../../src/protocols/volumes/overwrite.ts';
 import { until } from '../util/until.ts';
 
@@ -106,4 +116,13 @@ export async function contentOf(qmp: Qmp, device: string, scratch: string): Prom
   const content = readFileSync(scratch);
   rmSync(scratch);
   return content;
+}
+
+/** Also makes the changes that an agent would await. */
+export function applyAtOnce(store: ImageStore, changes: readonly ReservationChange[]): void {
+  for (const change of changes) {
+    if (change.type === 'createFile') appendFileSync(change.file, '', { mode: 0o600 });
+    else if (change.type === 'resizeFile') truncateSync(change.file, change.sizeBytes);
+    else applyImageChanges(store, [change]);
+  }
 }

@@ -5,6 +5,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import {
@@ -52,6 +53,25 @@ test('a new image is recorded before it is opened, without an fsync on the event
   assert.equal(await reserve(), 'opened');
   assert.deepEqual(states(), ['arriving']);
   assert.deepEqual([blockingSync.mock.callCount(), nameSync.mock.callCount()], [0, 1]);
+});
+
+test('a new image is created and sized without the short time limit of the event loop', async (context) => {
+  const { file, reserve } = destination(context);
+  const opens = context.mock.method(blockingStorage, 'open').mock;
+  const truncates = context.mock.method(blockingStorage, 'truncate').mock;
+  assert.deepEqual([await reserve(), fs.statSync(file).size], ['opened', 3 * MIB]);
+  const creates = opens.calls.filter((call) => (call.arguments[1] ?? 0) & fs.constants.O_CREAT);
+  assert.deepEqual([creates, truncates.calls], [[], []]);
+});
+
+test('a file that appears while a new image is being created stays', async (context) => {
+  const { file, files, reserve, states } = destination(context);
+  files.create = (path, done) => {
+    fs.writeFileSync(path, 'precious');
+    REAL_IMAGE_FILE_OPERATIONS.create(path, done);
+  };
+  assert.match(await reserve(), /changed while it was being reserved/);
+  assert.deepEqual([fs.readFileSync(file, 'utf8'), states()], ['precious', []]);
 });
 
 test('two migrations cannot reserve the same target image path, even before the first has stored its record', async (context) => {
@@ -111,7 +131,10 @@ test('a partial image is emptied off the event loop before its space is reserved
     records.write({ ...record, state: 'arriving', isAbandoned: true });
   const full = { ...files.freeSpaceFor(file), freeBytes: 0, sizeBytes: 0 };
   files.freeSpaceFor = () => full;
-  files.resize = (path) => assert.notEqual(path, partial);
+  files.resize = (path, sizeBytes, done) => {
+    assert.notEqual(path, partial);
+    REAL_IMAGE_FILE_OPERATIONS.resize(path, sizeBytes, done);
+  };
   assert.equal(await reserve(), 'opened');
   assert.deepEqual([fs.existsSync(partial), records.of('old')], [false, []]);
 });

@@ -30,7 +30,7 @@ import { chooseTargets, targetFile } from '../../src/protocols/vmm/disks/targets
 import { systemClock } from '../../src/system/clock.ts';
 import { type Completion, DwcpError, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { copiedDisk, MIB, unused } from './images.ts';
+import { applyAtOnce, copiedDisk, MIB, unused } from './images.ts';
 
 const NO_SPACE_ERROR = { code: 'ERR_DWCP_NO_ROOM' };
 let directory: string;
@@ -64,7 +64,7 @@ function choose(vm: string, mib: number, target: string | null = null): TargetIm
 
 function copying(vm: string, mib: number): TargetImage {
   const target = choose(vm, mib);
-  applyImageChanges(store, reserveImage(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
+  applyAtOnce(store, reserveImage(target, { vm, migrationId: 'm', epoch: 1 }, store.files));
   appendFileSync(target.file, Buffer.alloc(mib * MIB, 1));
   freeMib -= mib;
   return target;

@@ -20,7 +20,6 @@ import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { unwrapSizeLimitedPath } from '../../src/hypervisors/vmm/definition.ts';
 import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/disk-parameters.ts';
-import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { REAL_IMAGE_FILE_OPERATIONS as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import type {
@@ -30,10 +29,10 @@ import type {
 } from '../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import {
-  type ImageChange,
   keepImageForRetry,
   markImagesCurrent,
   markImagesOutdated,
+  type ReservationChange,
   reserveImage,
   undoImageReservation,
 } from '../../src/protocols/vmm/disks/records.ts';
@@ -44,13 +43,13 @@ import {
   targetFile,
 } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { copiedDisk, MIB, unused } from './images.ts';
+import { applyAtOnce, copiedDisk, MIB, unused } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
 let directory: string;
 let store: ImageStore;
 const MIGRATION = { vm: 'vm1', migrationId: 'm', epoch: 3 };
-const apply = (changes: readonly ImageChange[]): void => applyImageChanges(store, changes);
+const apply = (changes: readonly ReservationChange[]): void => applyAtOnce(store, changes);
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-images-'));

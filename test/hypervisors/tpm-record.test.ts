@@ -1,4 +1,4 @@
-/** A real swtpm whose record is damaged. A process with QEMU's arguments stands in for its VM. */
+/** A swtpm's record and state under faults. A process with QEMU's arguments stands in for its VM. */
 import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -12,9 +12,12 @@ import {
   killAgentStartedSwtpm,
   killSwtpmOfQemu,
   makeTpmStateCurrent,
+  writeTpmRecord,
 } from '../../src/hypervisors/qemu/tpm/record.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
+import { blockingStorage, storage } from '../../src/hypervisors/storage/storage.ts';
 import { isListening } from '../../src/hypervisors/vmm/find-process.ts';
+import { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 
 const withSwtpm = { skip: spawnSync('swtpm', ['--version']).status !== 0 && 'swtpm is missing' };
@@ -43,12 +46,12 @@ test(
   withSwtpm,
   async (t) => {
     const { runDirectory, socket, state, isAlive, pid } = await damaged(t);
-    assert.throws(() => makeTpmStateCurrent(runDirectory, pid, 'db'), /tpm\.json: it is damaged/);
+    await assert.rejects(makeTpmStateCurrent(runDirectory, pid, 'db'), /tpm\.json: it is damaged/);
     const client = connect(socket).on('error', () => {});
     t.after(() => client.destroy());
     await once(client, 'connect');
     await until(() => swtpmsListeningAt(socket)[0]?.hasClient === true, 'swtpm has its client');
-    makeTpmStateCurrent(runDirectory, pid, 'db');
+    await makeTpmStateCurrent(runDirectory, pid, 'db');
     assert.ok(state.isCurrent);
     await killSwtpmOfQemu(runDirectory, pid, true);
     assert.deepEqual([isAlive(), state.isMarkedOutdated], [false, true]);
@@ -64,3 +67,44 @@ test(
     assert.deepEqual([ended.isAlive(), other.isAlive()], [false, true]);
   },
 );
+
+/** The state and record of a swtpm that has ended. */
+function recorded(t: TestContext) {
+  const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-tpm-record-'));
+  t.after(() => rmSync(runDirectory, { recursive: true }));
+  const state = TpmState.create(runDirectory, '2.0');
+  writeFileSync(state.file, 'keys');
+  const ended = { pid: spawnSync('true').pid, startTicks: 0 };
+  const settings = { version: '2.0', keys: [], handsOverLock: false } as const;
+  writeTpmRecord(runDirectory, { ...settings, process: ended, statePath: state.path });
+  return { runDirectory, state, pid: ended.pid };
+}
+
+test('a slow flush delays making a TPM state current, and a kill meanwhile does not remove the state', async (t) => {
+  const { runDirectory, state, pid } = recorded(t);
+  const blockingFlushes = t.mock.method(blockingStorage, 'syncPath').mock;
+  let killed: Promise<void> | undefined;
+  const killDuringFlush = async (): Promise<void> => {
+    killed = killSwtpmOfQemu(runDirectory, pid, false);
+    await Promise.race([killed, once(spawn('sleep', ['0.1']), 'exit')]);
+  };
+  t.mock.method(storage, 'syncPath', killDuringFlush, { times: 1 });
+  await makeTpmStateCurrent(runDirectory, pid, 'db');
+  await killed;
+  assert.deepEqual([state.isCurrent, blockingFlushes.callCount()], [true, 0]);
+});
+
+test('a TPM state that the VM leaves while its storage hangs is marked outdated once that answers', async (t) => {
+  const { runDirectory, state, pid } = recorded(t);
+  await makeTpmStateCurrent(runDirectory, pid, 'db');
+  const hang = (): never => {
+    throw new DwcpError('ERR_DWCP_STORAGE', 'no answer', { errno: 'ETIMEDOUT' });
+  };
+  t.mock.method(blockingStorage, 'readlink', hang, { times: 1 });
+  let hasEnded = false;
+  void killSwtpmOfQemu(runDirectory, pid, true).then(() => {
+    hasEnded = true;
+  });
+  await until(() => hasEnded, 'the kill ends');
+  assert.ok(state.isMarkedOutdated);
+});

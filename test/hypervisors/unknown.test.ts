@@ -184,14 +184,12 @@ test('a failure to read a process from /proc is thrown, not treated as an exit o
 test('a failure to read a TPM state is thrown, not treated as an absent, unowned or unused state', async () => {
   const state = TpmState.create(dataDir, '2.0');
   writeFileSync(state.file, 'keys');
-  state.makeCurrent('db', true);
+  await state.makeCurrent('db', true);
   const errno = 'ESTALE';
   await whileFailing('stat', errno, () =>
     assert.throws(() => TpmState.current(dataDir, ['2.0']), { errno }),
   );
-  await whileFailing('readlink', errno, () =>
-    assert.throws(() => state.removeIfUnused(), { errno }),
-  );
+  await whileFailing('readlink', errno, () => assert.rejects(state.removeIfUnused(), { errno }));
   await whileFailing('readFile', errno, () => assert.throws(() => state.vm, { errno }));
 });
 

@@ -11,10 +11,10 @@ import type {
 import type { CopiedDisk } from '../../../src/ports/vmm/disk-parameters.ts';
 import {
   checkImagesCurrent,
-  type ImageChange,
   keepImageForRetry,
   markImagesCurrent,
   markImagesOutdated,
+  type ReservationChange,
   reserveImage,
   undoImageReservation,
 } from '../../../src/protocols/vmm/disks/records.ts';
@@ -92,7 +92,7 @@ class Image {
     return refuses(() => checkImagesCurrent(this.records.checked(this.migration.vm), [FILE]));
   }
 
-  apply(changes: readonly ImageChange[]): void {
+  apply(changes: readonly ReservationChange[]): void {
     for (const change of changes) {
       if (change.type === 'writeRecord') this.records.write(change.record);
       if (change.type === 'removeRecord') this.records.remove(change.file);

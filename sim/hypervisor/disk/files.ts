@@ -38,12 +38,14 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
         const images = files.flatMap((file) => storage.find(file) ?? []);
         return succeeded(new Map(images.map((image) => [image.path, fingerprintOfImage(image)])));
       }),
-    create: (path) => {
+    create: (path, done) => {
       if (storage.find(path) === null) storage.create({ path, format: 'raw', pageCount: 0 });
+      done(succeeded(undefined));
     },
     syncParentDirectory: (_, done) => storage.records.sync([], done),
-    resize: (path, sizeBytes) => {
+    resize: (path, sizeBytes, done) => {
       storage.rewrite({ path, format: 'raw', pageCount: sizeBytes / PAGE_BYTES });
+      done(succeeded(undefined));
     },
     empty: (path, done) => {
       storage.rewrite({ path, format: 'raw', pageCount: 0 });

@@ -3,7 +3,7 @@
  * one is overdue, other calls on its mount are refused at once. So a hang takes few threads, and
  * no later call overtakes one that may still take effect.
  */
-import { readlinkSync } from 'node:fs';
+import { constants as fileConstants, readlinkSync } from 'node:fs';
 import { constants } from 'node:os';
 import { getSystemErrorMap } from 'node:util';
 import { type NativeStorageCall, startStorageCall } from '../../native.ts';
@@ -36,7 +36,7 @@ export interface StorageAnswer {
 
 export interface StorageLimits {
   readonly answerMs: number;
-  /** For what takes longer the larger a file is. */
+  /** For what takes longer the larger a file is, or the busier its disk. */
   readonly bulkMs: number;
   /** For a caller that holds up the event loop. */
   readonly blockingMs: number;
@@ -51,7 +51,18 @@ interface Call {
   isAbandoned: boolean;
 }
 
-const BULK_OPERATIONS = ['fsync', 'fdatasync', 'truncate', 'ftruncate', 'unlink', 'hashSamples'];
+const BULK_OPERATIONS = [
+  'fsync',
+  'fdatasync',
+  'truncate',
+  'ftruncate',
+  'write',
+  'rename',
+  'link',
+  'symlink',
+  'unlink',
+  'hashSamples',
+];
 /** These are never refused, because a descriptor would leak. */
 const CLOSING_OPERATIONS = ['close', 'disconnect'];
 const THREADS_MAX = 512;
@@ -188,7 +199,8 @@ export function openFileFrom(path: string, { bytes, place }: StorageAnswer): Ope
   return { path, place, fd: Number(bytes.readBigInt64LE()) };
 }
 
-function isBulk({ operation }: StorageRequest): boolean {
+function isBulk({ operation, numbers: [flags = 0] = [] }: StorageRequest): boolean {
+  if (operation === 'open') return (flags & fileConstants.O_CREAT) !== 0;
   return BULK_OPERATIONS.includes(operation);
 }
 

@@ -40,7 +40,7 @@ export interface GuestFiles {
   /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
   placeFilesAndChownImages(): void;
   /** Makes this QEMU's TPM state the one that the VM's next start uses. Absent in simulations. */
-  adoptTpmState?(): void;
+  adoptTpmState?(done: Completion<void>): void;
   /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */
   release(): void;
 }

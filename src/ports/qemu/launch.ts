@@ -122,12 +122,9 @@ export interface LaunchedQemu {
 export interface ArrivingGuest extends Guest {
   readonly process: QemuProcess;
   /** Takes over the files that only the VM's owner may change. Call it after the commit. */
-  beforeResume(): void;
-  /**
-   * Records that the VM's current images are now on this host. Throws when the record cannot be
-   * written.
-   */
-  recordImagesAsCurrent(): void;
+  beforeResume(done: () => void): void;
+  /** Records that the VM's current images are now on this host. May call `done` at once. */
+  recordImagesAsCurrent(done: Completion<void>): void;
   arrivePaused(done: Completion<Guest>): void;
 }
 

@@ -52,9 +52,9 @@ export type ImageFingerprints = ReadonlyMap<string, string>;
 export interface ImageFiles extends ImageFileQueries {
   sample(files: readonly string[], done: Completion<ImageFingerprints>): void;
   /** Creates an empty file unless there is one. Its name is durable after `syncParentDirectory`. */
-  create(file: string): void;
+  create(file: string, done: Completion<void>): void;
   syncParentDirectory(file: string, done: Completion<void>): void;
-  resize(file: string, sizeBytes: number): void;
+  resize(file: string, sizeBytes: number, done: Completion<void>): void;
   /** Truncates a file without blocking the agent. Until `done`, `inspect` reports it as busy. */
   empty(file: string, done: Completion<void>): void;
   /** Whether any file is being emptied on the file system that holds, or would hold, `file`. */

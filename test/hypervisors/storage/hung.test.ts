@@ -70,6 +70,15 @@ test('a hang behind a link blocks the mount that it leads to, and not the one wi
   assert.ok(blockingStorage.lstat(join(healthy, 'link')).isSymbolicLink());
 });
 
+test('creating a file may take longer than looking one up', async (t) => {
+  const { heal, disk } = hungStorage(t);
+  const { storage } = openStorage({ ...LIMITS, answerMs: 50, bulkMs: 60_000 });
+  const creation = assert.rejects(storage.createFile(disk, ''), (error) => !isHang(error));
+  await assert.rejects(storage.stat(disk), isHang);
+  heal();
+  await creation;
+});
+
 test('a process ends by itself while one of its calls hangs', (t) => {
   const { disk } = hungStorage(t);
   const module = new URL('../../../src/hypervisors/storage/storage.js', import.meta.url);

@@ -82,6 +82,11 @@ test("the RESUME event completes a resume without waiting for the command's repl
   assert.deepEqual(give({ type: 'settled', outcome: OK }, cont()), ['answerResume']);
 });
 
+test('a resume that comes after the arrival has ended fails, and does not run the VM', () => {
+  const give = arrival('direct', SHUT, COMPLETED, { type: 'end', how: 'detach' });
+  assert.deepEqual(give({ type: 'resume' }), ['answerResume failed']);
+});
+
 test('a link that is lost while QEMU starts the guest does not fail the resume', () => {
   assert.deepEqual(resuming()(LINK_LOST, cont()), ['reportFailure', ...RUNS]);
 });

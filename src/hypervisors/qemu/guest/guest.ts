@@ -59,6 +59,7 @@ export class QemuGuest implements Guest {
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
   #vmChangeCountAtLastPoll: number | null = null;
   #isFirstPoll = true;
+  #hasTpmAdoptionFailed = false;
   #onExit: (error: DwcpError | null) => void = () => {};
   #exitResult: { readonly error: DwcpError | null } | null = null;
 
@@ -165,20 +166,33 @@ export class QemuGuest implements Guest {
 
   /**
    * Records that no migration is in progress, so that dwcp will not undo a later pause or shutdown.
-   * The next poll restores QEMU's settings. Throws if the record cannot be written.
+   * The next poll restores QEMU's settings.
    */
-  recordImagesAsCurrent(): void {
+  recordImagesAsCurrent(done: Completion<void>): void {
     this.settings.end();
-    this.#recordOwnPauseCause(() => {
-      this.#dependencies.disks.recordImagesAsCurrent();
-      this.#dependencies.files.adoptTpmState?.();
-      this.#dependencies.files.placeFilesAndChownImages();
-    });
+    const recorded = attempt(() =>
+      this.#recordOwnPauseCause(() => {
+        this.#dependencies.disks.recordImagesAsCurrent();
+        this.#dependencies.files.placeFilesAndChownImages();
+      }),
+    );
+    this.#adoptTpmState((adopted) => done(recorded.ok ? adopted : recorded));
   }
 
   /** A failure must not keep the VM paused, and `recordImagesAsCurrent` tries again. */
-  beforeResume(): void {
-    attempt(() => this.#dependencies.files.adoptTpmState?.());
+  beforeResume(done: () => void): void {
+    this.#adoptTpmState(done);
+  }
+
+  #adoptTpmState(done: Completion<void>): void {
+    const { files } = this.#dependencies;
+    if (files.adoptTpmState === undefined) return done(succeeded(undefined));
+    this.#hasTpmAdoptionFailed = false;
+    files.adoptTpmState((adopted) => {
+      this.#hasTpmAdoptionFailed = !adopted.ok;
+      if (!adopted.ok) this.#countPossibleVmChange();
+      done(adopted);
+    });
   }
 
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
@@ -248,6 +262,8 @@ export class QemuGuest implements Guest {
       runs: isRunning,
       cause: isRunning ? 'own' : process.pauseCause(),
     });
+    if (isRunning && this.#hasTpmAdoptionFailed && !this.settings.isMigrating)
+      this.#adoptTpmState(() => {});
     return isRunning ? 'running' : 'paused';
   }
 
@@ -282,8 +298,8 @@ export class QemuGuest implements Guest {
   }
 
   *#unfreeze(): Steps<void> {
-    this.beforeResume();
-    yield* this.#rollBackMigration(() => this.recordImagesAsCurrent());
+    yield* tryCall<void>((done) => this.#adoptTpmState(done));
+    yield* this.#rollBackMigration((done) => this.recordImagesAsCurrent(done));
     // Stop the NBD server that a disk migration may have left. A failure is harmless: the VM runs,
     // and the next migration cleans up.
     yield* tryCall<void>((done) => this.#dependencies.disks.stopNbdServer(done));
@@ -293,7 +309,7 @@ export class QemuGuest implements Guest {
    * Resumes a VM that a migration paused. QEMU's original migration settings are restored only
    * afterwards, so that this adds nothing to the downtime.
    */
-  *#rollBackMigration(writeRecord: () => void): Steps<void> {
+  *#rollBackMigration(writeRecord: (done: Completion<void>) => void): Steps<void> {
     try {
       yield* call<void>((done) => {
         this.#rollbackWaiters.push(done);
@@ -302,7 +318,7 @@ export class QemuGuest implements Guest {
     } finally {
       this.settings.end();
     }
-    const recorded = attempt(writeRecord);
+    const recorded = yield* tryCall(writeRecord);
     yield* this.settings.restore();
     if (!recorded.ok) throw recorded.error;
   }
@@ -318,12 +334,14 @@ export class QemuGuest implements Guest {
     if (!blockActivationOutcome.ok && isDisconnection(blockActivationOutcome.error)) {
       throw this.process.exitError() ?? blockActivationOutcome.error;
     }
-    this.recordImagesAsCurrent();
+    yield* call<void>((done) => this.recordImagesAsCurrent(done));
     yield* this.settings.restore();
     return this;
   }
 
   *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
+    // An adoption that a slow disk delays must not take effect after the next owner's.
+    yield* tryCall<void>((done) => this.#adoptTpmState(done));
     if (this.#runState.isResumingAfterMigration) {
       const what = `"${this.reference.name}" is still being resumed after its last migration`;
       const hint = 'Its QEMU is slow to answer. Try again once the VM runs.';
@@ -333,14 +351,18 @@ export class QemuGuest implements Guest {
     // operator's pause. Resuming it is safe: the replicated log has just accepted this migration,
     // which proves that this host owns the VM.
     if (this.process.pauseCause() !== 'own')
-      yield* this.#rollBackMigration(() => this.#recordOwnPauseCause());
+      yield* this.#rollBackMigration((done) => done(attempt(() => this.#recordOwnPauseCause())));
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
       ...this.#dependencies,
       reclaim: (done: Completion<void>) =>
         this.#run(
-          this.#rollBackMigration(() =>
-            this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesAsCurrent()),
+          this.#rollBackMigration((recorded) =>
+            recorded(
+              attempt(() =>
+                this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesAsCurrent()),
+              ),
+            ),
           ),
           done,
         ),
@@ -386,7 +408,7 @@ export class QemuGuest implements Guest {
         for (const done of this.#rollbackWaiters.splice(0)) done(effect.outcome);
         return;
       case 'settle':
-        attempt(() => this.recordImagesAsCurrent());
+        this.recordImagesAsCurrent(() => {});
         return this.#restoreSettingsIfDue();
       case 'restoreSettings':
         return this.#restoreSettingsIfDue();

@@ -61,6 +61,7 @@ export class QemuIncoming implements IncomingQemu {
   readonly #runner: StateMachineRunner<ArrivalTag, ArrivalInput, ArrivalEffect>;
   #currentQemu: WaitingQemu | null;
   #onLoaded: Completion<void> = () => {};
+  #isLoadRequested = false;
   /** The answer to a load that has succeeded, while the network hook still runs. */
   #deferredLoadCompletion: (() => void) | null = null;
   #onResumed: Completion<Guest> = () => {};
@@ -136,6 +137,7 @@ export class QemuIncoming implements IncomingQemu {
 
   loaded(done: Completion<void>): void {
     this.#onLoaded = done;
+    this.#isLoadRequested = true;
     this.#runner.send({ type: 'load' });
   }
 
@@ -155,8 +157,12 @@ export class QemuIncoming implements IncomingQemu {
 
   resume(done: Completion<Guest>): void {
     this.#onResumed = done;
-    this.#currentQemu?.guest.beforeResume();
-    this.#runner.send({ type: 'resume' });
+    const resume = (): void => this.#runner.send({ type: 'resume' });
+    const guest = this.#currentQemu?.guest;
+    if (guest !== undefined && this.#isLoadRequested) return guest.beforeResume(resume);
+    // Post-copy cannot wait: `Arrival` knows it by a resume that comes before the load request.
+    guest?.beforeResume(() => {});
+    resume();
   }
 
   arrivePaused(done: Completion<Guest>): void {
@@ -217,14 +223,13 @@ export class QemuIncoming implements IncomingQemu {
           this.#runner.send({ type: 'revoked', outcome }),
         );
       case 'settle':
-        return this.#runAndSendOutcome('settled', () => this.#qemu.guest.recordImagesAsCurrent());
+        return this.#qemu.guest.recordImagesAsCurrent((outcome) =>
+          this.#runner.send({ type: 'settled', outcome }),
+        );
       case 'relaunch':
         return this.#relaunch();
       case 'reconnect':
-        return this.#runAndSendOutcome('reconnected', () => {
-          this.#transfers.feeder.replace(this.#qemu.streamPath);
-          this.#runner.listen(this.process);
-        });
+        return this.#reconnect();
       case 'checkAlive':
         return void this.process.exitError();
       case 'keepDigests':
@@ -285,8 +290,12 @@ export class QemuIncoming implements IncomingQemu {
     });
   }
 
-  #runAndSendOutcome(type: 'settled' | 'reconnected', work: () => void): void {
-    this.#runner.send({ type, outcome: attempt(work) });
+  #reconnect(): void {
+    const outcome = attempt(() => {
+      this.#transfers.feeder.replace(this.#qemu.streamPath);
+      this.#runner.listen(this.process);
+    });
+    this.#runner.send({ type: 'reconnected', outcome });
   }
 
   #answer<T>(done: Completion<T>, outcome: Outcome<T>): void {

@@ -6,6 +6,7 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles } from '../../../ports/qemu/guest.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { chownImagesToVmUser } from '../disks/confined-images.ts';
@@ -38,7 +39,8 @@ export function guestFiles(
       if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));
       attempt(() => chownImagesToVmUser(dataDirectoryOf(runDirectory), name, pid));
     },
-    adoptTpmState: () => makeTpmStateCurrent(runDirectory, pid, name),
+    adoptTpmState: (done) =>
+      completeFromPromise(() => makeTpmStateCurrent(runDirectory, pid, name), done),
     release: () => run.release(),
   };
 }

@@ -2,7 +2,7 @@
 
 import { dirname, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { blockingStorage, pathExists } from '../../storage/storage.ts';
+import { pathExists, storage } from '../../storage/storage.ts';
 import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsListeningAt } from './find-swtpm.ts';
@@ -60,24 +60,20 @@ export async function withBootTpm(
   // A generation is used in place, so that swtpm's lock keeps a second copy of the VM from starting.
   const state = boot.currentState?.isInGenerationDirectory
     ? boot.currentState
-    : createFirstStateGeneration(client.vm, boot);
+    : await createFirstStateGeneration(client.vm, boot);
   return startSwtpm({ ...client, account, binary: boot.binary, state });
 }
 
-function createFirstStateGeneration(
+async function createFirstStateGeneration(
   vm: string,
   { directory, currentState }: TpmBootPlan,
-): TpmState {
+): Promise<TpmState> {
   const state = TpmState.create(directory, currentState?.version ?? '2.0');
   if (currentState !== null) {
-    const { mode } = blockingStorage.stat(currentState.file);
-    blockingStorage.createFile(
-      state.file,
-      blockingStorage.readFile(currentState.file),
-      mode & 0o777,
-    );
+    const { mode } = await storage.stat(currentState.file);
+    await storage.createFile(state.file, await storage.readFile(currentState.file), mode & 0o777);
   }
-  state.makeCurrent(vm, true);
+  await state.makeCurrent(vm, true);
   return state;
 }
 

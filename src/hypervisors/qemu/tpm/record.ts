@@ -1,12 +1,13 @@
 /** Which swtpm serves a QEMU. It is recorded in the run directory, so that it outlives the agent. */
 
 import { join, resolve } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host-records.ts';
 import { kill, type ProcessIdentity } from '../../process-control.ts';
 import { type RecordRead, readRecordFile } from '../../record-file.ts';
-import { blockingStorage, pathExists, storage } from '../../storage/storage.ts';
+import { isHang, pathExists, storage } from '../../storage/storage.ts';
 import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import {
@@ -40,6 +41,10 @@ const schema: z.ZodType<TpmRecord> = z.object({
 });
 
 const TPM_RECORD_FILE = 'tpm.json';
+const MARK_RETRY_MS = 1_000;
+
+/** The end of the last change to each QEMU's TPM state, by run directory. */
+const lastChanges = new Map<string, Promise<unknown>>();
 
 /**
  * Null if no swtpm was recorded. If the record is unreadable, the swtpm is looked up in `/proc`.
@@ -102,12 +107,23 @@ export function tpmStateOf(
  * Makes this QEMU's TPM state the one that the VM's next start uses. Call it only on the VM's
  * owner. Under post-copy the state arrives after the commit, so an early call does nothing.
  */
-export function makeTpmStateCurrent(runDirectory: string, pid: number, vm: string): void {
-  const record = readTpmRecord(runDirectory, pid);
-  const state = tpmStateOf(record);
-  if (state?.isInGenerationDirectory && pathExists(state.file)) {
-    state.makeCurrent(vm, record?.own?.isShared ?? false);
-  }
+export function makeTpmStateCurrent(runDirectory: string, pid: number, vm: string): Promise<void> {
+  return afterEarlierChanges(runDirectory, async () => {
+    const record = readTpmRecord(runDirectory, pid);
+    const state = tpmStateOf(record);
+    if (state?.isInGenerationDirectory && pathExists(state.file))
+      await state.makeCurrent(vm, record?.own?.isShared ?? false);
+  });
+}
+
+/** A clean-up must not remove a generation that is about to become current. */
+function afterEarlierChanges(runDirectory: string, change: () => Promise<void>): Promise<void> {
+  const changed = (lastChanges.get(runDirectory) ?? Promise.resolve()).then(change);
+  const ended: Promise<unknown> = changed
+    .catch(() => {})
+    .then(() => lastChanges.get(runDirectory) === ended && lastChanges.delete(runDirectory));
+  lastChanges.set(runDirectory, ended);
+  return changed;
 }
 
 /**
@@ -133,11 +149,19 @@ async function killSwtpmAndCleanUp(
   // Storage that hangs or fails must not keep a QEMU from being killed.
   await new Promise((resolve) => kill(record.process, resolve));
   const state = tpmStateOf(record);
-  if (hasVmLeft) attempt(() => state?.markOutdated());
-  attempt(() => state?.removeIfUnused());
-  if (state !== null && record.own?.hasMadeDirectory)
-    await storage.rmdir(state.directory).catch(() => {});
-  attempt(() => blockingStorage.remove(join(runDirectory, TPM_RECORD_FILE)));
+  await afterEarlierChanges(runDirectory, async () => {
+    if (state !== null && hasVmLeft) await markOutdatedOnceStorageAnswers(state);
+    await state?.removeIfUnused().catch(() => {});
+    if (state !== null && record.own?.hasMadeDirectory)
+      await storage.rmdir(state.directory).catch(() => {});
+    await storage.remove(join(runDirectory, TPM_RECORD_FILE)).catch(() => {});
+  });
+}
+
+/** Without the mark, the VM could boot here with an old TPM state. */
+async function markOutdatedOnceStorageAnswers(state: TpmState): Promise<void> {
+  while (await state.markOutdated().then(() => false, isHang))
+    await sleep(MARK_RETRY_MS, undefined, { ref: false });
 }
 
 /** Spares the swtpm of an adopted QEMU, which may outlive its run directory. */

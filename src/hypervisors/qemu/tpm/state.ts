@@ -13,7 +13,7 @@
 import { createHash, randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { readOrNull } from '../../failed-reads.ts';
-import { blockingStorage, pathExists } from '../../storage/storage.ts';
+import { blockingStorage, pathExists, storage } from '../../storage/storage.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];
@@ -96,7 +96,7 @@ export class TpmState {
    * Makes this generation the current one. Only the VM's owner may. A former state that could be
    * the only copy of some TPM stays in the directory.
    */
-  makeCurrent(vm: string, isPreviousStateRedundant: boolean): void {
+  async makeCurrent(vm: string, isPreviousStateRedundant: boolean): Promise<void> {
     const former = this.#readCurrentState();
     if (former?.path === this.path) return;
     const name = basename(this.path);
@@ -109,28 +109,28 @@ export class TpmState {
       !isPreviousStateRedundant &&
       !pathExists(backupPath)
     ) {
-      blockingStorage.link(link, backupPath);
+      await storage.link(link, backupPath);
     }
-    recreateFile(join(this.path, 'vm'), vm);
+    await recreateFile(join(this.path, 'vm'), vm);
     const temporaryLink = join(this.path, 'link');
-    blockingStorage.remove(temporaryLink);
-    blockingStorage.symlink(join(name, basename(this.file)), temporaryLink);
-    if (pathExists(this.file)) blockingStorage.syncPath(this.file);
-    blockingStorage.rename(temporaryLink, link);
-    blockingStorage.syncPath(this.directory);
-    if (isOutdated && former?.isInGenerationDirectory) blockingStorage.removeTree(former.path);
-    blockingStorage.remove(join(this.directory, 'left'));
+    await storage.remove(temporaryLink);
+    await storage.symlink(join(name, basename(this.file)), temporaryLink);
+    if (pathExists(this.file)) await storage.syncPath(this.file);
+    await storage.rename(temporaryLink, link);
+    await storage.syncPath(this.directory);
+    if (isOutdated && former?.isInGenerationDirectory) await storage.removeTree(former.path);
+    await storage.remove(join(this.directory, 'left'));
   }
 
-  markOutdated(): void {
+  async markOutdated(): Promise<void> {
     if (!this.isCurrent) return;
     const markerPath = join(this.path, 'left');
-    recreateFile(markerPath, this.#hashStateFile());
-    blockingStorage.syncPath(markerPath);
+    await recreateFile(markerPath, this.#hashStateFile());
+    await storage.syncPath(markerPath);
   }
 
   /** Removes a generation that never became current, or that another has succeeded. */
-  removeIfUnused(): void {
+  async removeIfUnused(): Promise<void> {
     if (!this.isInGenerationDirectory || this.isCurrent) return;
     if (
       this.vm !== null &&
@@ -141,9 +141,8 @@ export class TpmState {
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
     const isLinked = blockingStorage.lstatIfPresent(link)?.isSymbolicLink();
-    if (isLinked && dirname(linkTargetOf(link)) === basename(this.path))
-      blockingStorage.remove(link);
-    blockingStorage.removeTree(this.path);
+    if (isLinked && dirname(linkTargetOf(link)) === basename(this.path)) await storage.remove(link);
+    await storage.removeTree(this.path);
   }
 
   #readCurrentState(): TpmState | null {
@@ -156,9 +155,9 @@ export class TpmState {
 }
 
 /** The directory may belong to the VM's user, so a link that lies there must not be followed. */
-function recreateFile(path: string, text: string): void {
-  blockingStorage.remove(path);
-  blockingStorage.createFile(path, text);
+async function recreateFile(path: string, text: string): Promise<void> {
+  await storage.remove(path);
+  await storage.createFile(path, text);
 }
 
 /** Empty if `path` is no link. */

@@ -67,10 +67,6 @@ function applyChange({ files, records }: ImageStore, change: ImageChange): void 
       return records.remove(change.file);
     case 'createDirectory':
       return records.createDirectory(change.vm);
-    case 'createFile':
-      return files.create(change.file);
-    case 'resizeFile':
-      return files.resize(change.file, change.sizeBytes);
     case 'removeFile':
       return files.remove(change.file);
   }

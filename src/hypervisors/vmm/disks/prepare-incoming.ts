@@ -8,6 +8,7 @@ import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.t
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type {
   DestinationImage,
+  FoundImage,
   ImageRecord,
   ReadOnlyImageStore,
   TargetImage,
@@ -224,11 +225,23 @@ class IncomingPreparation {
       this.#undoByTarget.set(target, undoImageReservation(target, files));
       for (const change of reserveImage(target, this.#migration, files)) {
         if (change.type === 'writeRecord') yield* this.#writeTargetRecord(target, change.record);
-        else if (change.type === 'resizeFile' && change.sizeBytes === 0)
-          yield* this.#emptyTarget(target);
-        else applyImageChanges(host, [change]);
+        else if (change.type === 'createFile') yield* this.#createTarget(target, found);
+        else if (change.type !== 'resizeFile') applyImageChanges(host, [change]);
+        else if (change.sizeBytes === 0) yield* this.#emptyTarget(target);
+        else yield* call<void>((done) => files.resize(change.file, change.sizeBytes, done));
       }
     }
+  }
+
+  *#createTarget(target: TargetImage, found: FoundImage | null): Steps<void> {
+    if (found !== null) return;
+    const { files } = this.#dependencies.host;
+    yield* call<void>((done) => files.create(target.file, done));
+    const created = files.inspect(target.file);
+    if (created?.fileBytes === 0 && !created.isBusy) return;
+    // The file is somebody else's now, and must stay.
+    this.#undoByTarget.delete(target);
+    throw targetChangedError(target);
   }
 
   /** Until its record is written, nothing keeps a VM from starting on an image. */

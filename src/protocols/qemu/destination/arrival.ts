@@ -52,7 +52,7 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
     case 'revoked':
       return onWriteAccessRevoked(state, input.outcome);
     case 'resume':
-      return resume(state);
+      return state.isOver && !state.hasGivenUp ? refuseLateResume(state) : resume(state);
     case 'settled':
       return onCompletionRecorded(state, input.outcome);
     case 'end':
@@ -80,6 +80,13 @@ function handleInput(state: ArrivalState, input: ArrivalInput): void {
       if (input.tag === 'kill') state.giveUp(state.deferredPostcopyFailure ?? QEMU_GONE_TEXT);
       if (input.tag === 'failureReason') handleFailure(state, loadFailureFromReply(input.outcome));
   }
+}
+
+/** The arrival may end while the agent takes over the VM's files, which precedes the resume. */
+function refuseLateResume(state: ArrivalState): void {
+  const what = 'the VM was not resumed on the destination: the agent there stopped waiting for it';
+  const hint = 'See where the VM is and whether it runs with: dwcp status';
+  state.emit({ type: 'answerResume', failure: new DwcpError('ERR_DWCP_CLOSED', what, { hint }) });
 }
 
 function onWriteAccessRevoked(state: ArrivalState, outcome: Outcome<unknown>): void {

@@ -29,7 +29,12 @@ export type RecordWrite = { readonly type: 'writeRecord'; readonly record: Image
 export type ImageChange =
   | RecordWrite
   | { readonly type: 'createDirectory'; readonly vm: string }
-  | { readonly type: 'removeRecord' | 'createFile' | 'removeFile'; readonly file: string }
+  | { readonly type: 'removeRecord' | 'removeFile'; readonly file: string };
+
+/** A reservation also has changes that must be awaited, because a busy disk delays them. */
+export type ReservationChange =
+  | ImageChange
+  | { readonly type: 'createFile'; readonly file: string }
   | { readonly type: 'resizeFile'; readonly file: string; readonly sizeBytes: number };
 
 type ImageChanges = readonly ImageChange[];
@@ -42,11 +47,11 @@ export function reserveImage(
   target: TargetImage,
   migration: MigrationIdentity,
   files: ImageFileQueries,
-): ImageChanges {
+): readonly ReservationChange[] {
   const { disk, file, holds } = target;
   if (holds === 'medium') return [];
   if (holds !== 'zeros' || files.isDevice(file)) return [arrivingRecordWrite(target, migration, 0)];
-  const emptyImageChanges: ImageChanges = [
+  const emptyImageChanges: readonly ReservationChange[] = [
     { type: 'createDirectory', vm: migration.vm },
     { type: 'createFile', file },
     arrivingRecordWrite(target, migration, 0),

@@ -34,13 +34,15 @@ export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
   whyCannotCreate: unusableImagePathReason,
   freeSpaceFor,
   sample: (files, done) => completeFromPromise(() => readImageFingerprints(files), done),
-  create: (file) =>
-    blockingStorage.close(
-      blockingStorage.open(file, constants.O_WRONLY | constants.O_CREAT, 0o600),
+  create: (file, done) =>
+    completeFromPromise(
+      () => storage.open(file, constants.O_WRONLY | constants.O_CREAT, 0o600).then(storage.close),
+      done,
     ),
   syncParentDirectory: (file, done) =>
     completeFromPromise(() => storage.syncPath(dirname(file)), done),
-  resize: (file, sizeBytes) => blockingStorage.truncate(file, sizeBytes),
+  resize: (file, sizeBytes, done) =>
+    completeFromPromise(() => storage.truncate(file, sizeBytes), done),
   empty,
   isFreeingSpaceFor,
   remove: (file) => blockingStorage.remove(file),
