@@ -16,7 +16,10 @@ export interface ReadBackOptions {
   readonly receiver: Pick<PageReceiver, 'takeWrittenChunks'>;
   readonly pageCount: number;
   readonly removeIntactPages: (pages: PageSet, done: Completion<void>) => void;
-  /** How many pages each turn also reads again, going round the RAM. Default 0. */
+  /**
+   * How many pages each turn also reads again, going round the RAM. The sweep rests once it has
+   * read all RAM since the last page arrived. Default 0.
+   */
   readonly sweptPages?: number;
 }
 
@@ -27,6 +30,8 @@ export class RamReadBack {
   /** Like those, but found by the caller. */
   readonly #suspectPages: PageSet;
   #nextSweptPage = 0;
+  /** What the sweep has left to read before it rests. */
+  #unsweptPageCount = 0;
   #failure: DwcpError | null = null;
   #isReading = false;
   #isStopped = false;
@@ -72,7 +77,8 @@ export class RamReadBack {
     host.after(READ_INTERVAL_MS, () => {
       if (this.#isStopped || this.#failure !== null) return;
       const firstPage = this.#nextSweptPage;
-      const count = Math.min(sweptPages, pageCount - firstPage);
+      const count = Math.min(sweptPages, pageCount - firstPage, this.#unsweptPageCount);
+      this.#unsweptPageCount -= count;
       this.#nextSweptPage = (firstPage + count) % pageCount;
       this.#read(firstPage, count, () => (this.#afterRead ?? (() => this.#readLater()))());
     });
@@ -101,6 +107,7 @@ export class RamReadBack {
     const { host, receiver, pageCount } = this.#options;
     const written = host.createPageSet(pageCount);
     receiver.takeWrittenChunks(written);
+    if (written.size() > 0) this.#unsweptPageCount = pageCount;
     this.#changedPages.exclude(written);
     this.#suspectPages.exclude(written);
     return written;

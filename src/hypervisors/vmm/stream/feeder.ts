@@ -34,8 +34,8 @@ import { canAccessProcessMemory } from '../digests/ram-digests.ts';
  */
 const LAST_PAGES_POLL_MS = 1;
 /**
- * QEMU may pause the VM at any moment, so the RAM is read again all the time: 400 MiB a second,
- * which takes a small share of a core.
+ * QEMU may pause the VM at any moment, so the RAM is read again while pages arrive: 400 MiB a
+ * second, which takes a small share of a core.
  */
 const SWEPT_PAGES_PER_TURN = 1024;
 /** So little RAM is read in full during the pause, which takes under 20 ms. */
