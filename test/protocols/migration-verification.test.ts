@@ -156,3 +156,25 @@ test('a host that does not offer keyed digests in runs is refused, and the VM st
   for (const field of ['digestKey', 'usesDigestKey', 'takesDigestRuns', 'takesDiskRuns'])
     assert.match(migrateWithout(field), /^stayed: .*cannot compare pages/, field);
 });
+
+test('a difference pauses the VM, unless the source runs 0.3.0: then it is only reported', () => {
+  const migrateDamaged = (lostField: string) => {
+    const world = new MigrationWorld({
+      verify: 'after',
+      pageCount: 64,
+      damagedPage: 7,
+      tamper: (effect) => {
+        if (effect.type !== 'send' || effect.message.type !== 'digestBlock') return [effect];
+        const envelope = encodeMessage('m1', effect.message);
+        Reflect.deleteProperty(envelope.digestBlock ?? {}, lostField);
+        const decoded = decodeMessage('m1', envelope);
+        assert.ok(decoded.ok && decoded.value !== null);
+        return [{ ...effect, message: decoded.value }];
+      },
+    });
+    while (world.advance(0));
+    return [world.verification?.differentPages, world.guest.copies.destination];
+  };
+  assert.deepEqual(migrateDamaged('nothing'), [1, 'stopped']);
+  assert.deepEqual(migrateDamaged('keepsCopy'), [1, 'running']);
+});

@@ -7,6 +7,7 @@ import type { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
 import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
+import { mayDifferFalsely } from '../../protocols/compat/migration.ts';
 import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   JSON_FIELD_BYTES_MAX,
@@ -245,6 +246,7 @@ function decodeDigestBlock(block: dwcp.IDigestBlock): MigrationMessage & { type:
     firstPage: requireWholeNumber(block.firstPage, 'firstPage'),
     digests,
     last: block.last ?? false,
+    ...(mayDifferFalsely(block) && { mayDifferFalsely: true }),
   };
 }
 

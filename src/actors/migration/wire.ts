@@ -133,7 +133,9 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
       return { abort: { migrationId, errorCode: message.errorCode, reason: message.reason } };
     case 'digestBlock': {
       const { firstPage, digests, last } = message;
-      return { digestBlock: { migrationId, firstPage, ...encodeDigests(digests), last } };
+      return {
+        digestBlock: { migrationId, firstPage, ...encodeDigests(digests), last, keepsCopy: true },
+      };
     }
     case 'verifyResult':
       return {

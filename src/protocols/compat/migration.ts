@@ -1,6 +1,7 @@
 /**
  * What a host of 0.3.0 listens for in a migration. Without it, that host takes this one for an older
- * release, and refuses, warns or does less. Nothing here is read, so this file goes with 0.3.0.
+ * release, and refuses, warns or does less. Also what this host must allow for in such a
+ * peer. This file goes with 0.3.0.
  */
 
 /** In the launch data of plain QEMU: the source can send pages while the destination QEMU starts. */
@@ -14,3 +15,11 @@ export const HONOURED_FOR_0_3_0: readonly string[] = [
   ...['attachments', 'confinement', 'namedFiles', 'settings', 'bitmaps'],
   ...['snapshots', 'checkpoints', 'portData'],
 ];
+
+/**
+ * Whether a `DigestBlock` comes from a source of 0.3.0. Its healthy VM can differ, after free-page
+ * hints or a late update of steal time, and it destroys its copy whatever the result.
+ */
+export function mayDifferFalsely(block: { readonly keepsCopy?: boolean | null }): boolean {
+  return !block.keepsCopy;
+}

@@ -182,6 +182,8 @@ export type MigrationMessage =
       readonly firstPage: number;
       readonly digests: Digests;
       readonly last: boolean;
+      /** A difference is only reported, and does not pause the VM; see compat/migration.ts. */
+      readonly mayDifferFalsely?: true;
     }
   /** The counts are cumulative. The message that covers every page is the final result. */
   | {

@@ -85,7 +85,12 @@ export function onLocalDigestsRead(
         firstDifferentPages.push(firstPage + index + at);
     },
   );
-  if (wasEqual && state.differentPages > 0 && state.phase === 'committed')
+  if (
+    wasEqual &&
+    state.differentPages > 0 &&
+    state.phase === 'committed' &&
+    !block.mayDifferFalsely
+  )
     state.emit({ type: 'pauseForDifference' });
   state.comparedPages += pagesRead;
   // The image has more data than the source's, and so was read only in part.
@@ -115,10 +120,7 @@ function onDigestError(state: DestinationState, error: DwcpError): void {
   onComparisonEnded(state);
 }
 
-/**
- * The source sends all ones for a page that the guest gave to the balloon. That is honoured only
- * with keyed digests, because a real page could have this value as its CRC.
- */
+/** The source sends all ones for a page that the guest gave to the balloon. */
 function isBalloonedPageDigest(digest: Uint8Array): boolean {
   return digest.every((byte) => byte === 0xff);
 }

@@ -138,4 +138,5 @@ export interface DigestBlock {
   readonly firstPage: number;
   readonly digests: Digests;
   readonly last: boolean;
+  readonly mayDifferFalsely?: true;
 }
