@@ -161,11 +161,17 @@ export class Claim {
     if (entry.epoch !== this.#ownershipAtRequest?.epoch)
       return this.#refuse({ type: 'overtaken' }, entry);
     if (input.type === 'ownerReplied') return this.#refuse({ type: 'ownerAnswers' }, entry);
-    const awaitsOperatorChoice =
-      entry.owner === this.#knowledge.self && this.#knowledge.source()?.copy === 'undecided';
-    return awaitsOperatorChoice
-      ? this.#applyOperatorChoice(entry)
-      : this.#checkClaim(entry, input.nowUs);
+    const ownCopy = entry.owner === this.#knowledge.self ? this.#knowledge.source()?.copy : null;
+    if (ownCopy === 'undecided') return this.#applyOperatorChoice(entry);
+    // The receipt that asks for a choice can reach the operator before the migration hears of the claim.
+    const isChoiceEarly =
+      entry.by.type === 'claimed' &&
+      isFrozenCopyInDoubt(ownCopy ?? null) &&
+      this.#request.frozenCopyChoice !== null;
+    if (!isChoiceEarly || input.nowUs >= this.#request.linkDownDeadlineUs)
+      return this.#checkClaim(entry, input.nowUs);
+    this.#phases.enter('awaitingOwner');
+    return [{ type: 'awaitOwner', owner: entry.owner }];
   }
 
   /**

@@ -83,3 +83,17 @@ test('a repeated claim gets a missed result only while that result still holds',
   assert.equal(repeat({ history }), 'ownVm');
   assert.equal(repeat({ claimWithoutReceipt: earlier(0) }), 'ownVm');
 });
+
+test('a choice that arrives before the migration has heard of the claim waits for it', () => {
+  const scene = new Scene();
+  scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'a', operator: 'ann' });
+  const migration: { migrationId: string; copy: 'unknown' | 'undecided' } = {
+    migrationId: 'm',
+    copy: 'unknown',
+  };
+  const [step, late] = [1, 2].map(() => claim(scene, { source: () => migration }, 'discard'));
+  assert.equal(step?.(REVIEW), 'awaitOwner');
+  assert.equal(late?.({ type: 'review', nowUs: 10 }), 'ownVm');
+  migration.copy = 'undecided';
+  assert.equal(step?.(REVIEW), 'discardCopy, claimed');
+});
