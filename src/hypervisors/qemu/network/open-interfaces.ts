@@ -4,18 +4,16 @@ import { readdirSync } from 'node:fs';
 import { blockingStorage } from '../../storage/storage.ts';
 import { allPids, linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 
-/** Also in a chroot, or for a node that was made elsewhere. */
-const DEVICE_PATH_PATTERN = /\/dev\/|(?:tap|tun)\d*(?: \(deleted\))?$/;
-
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
 export function interfaceNamesByFd(pid: number): ReadonlyMap<string, string> {
+  // Only its device number identifies a macvtap, and asking for that also asks the VM's storage.
+  const hasMacvtaps = ['macvtap', 'ipvtap'].some(
+    (kind) => namesIn(`/sys/class/${kind}`).length > 0,
+  );
   return new Map(
-    openCharDevicesOf(pid).flatMap(([fd, device]) => {
+    namesIn(`/proc/${pid}/fd`).flatMap((fd) => {
       const tap = /^iff:\s*(\S+)/m.exec(readTextOrEmpty(`/proc/${pid}/fdinfo/${fd}`))?.[1];
-      const macvtap = /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(
-        linkTargetOf(`/sys/dev/char/${device}`),
-      );
-      const name = tap ?? macvtap?.[1];
+      const name = tap ?? (hasMacvtaps ? macvtapAt(`/proc/${pid}/fd/${fd}`) : undefined);
       return name === undefined ? [] : [[fd, name] as const];
     }),
   );
@@ -29,7 +27,8 @@ export function macvtapDeviceNumber(name: string, ifindex: number): string {
 export function isOpenInQemu(device: string): boolean {
   return allPids()
     .filter((pid) => /qemu|kvm/.test(linkTargetOf(`/proc/${pid}/exe`)))
-    .some((pid) => openCharDevicesOf(pid).some(([, open]) => open === device));
+    .flatMap((pid) => namesIn(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`))
+    .some((path) => charDeviceNumberAt(path) === device);
 }
 
 /** The numbers of the character device at `path`, as `MAJOR:MINOR`. Null for anything else. */
@@ -44,16 +43,17 @@ export function charDeviceNumberAt(path: string): string | null {
   }
 }
 
-function openCharDevicesOf(pid: number): readonly (readonly [fd: string, device: string])[] {
-  const directory = `/proc/${pid}/fd`;
+function macvtapAt(path: string): string | undefined {
+  const device = charDeviceNumberAt(path);
+  if (device === null) return undefined;
+  return /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(linkTargetOf(`/sys/dev/char/${device}`))?.[1];
+}
+
+/** Empty if a process has ended or belongs to another user, or if a driver is not loaded. */
+function namesIn(directory: string): readonly string[] {
   try {
-    return readdirSync(directory).flatMap((fd) => {
-      // The link comes first, so that the storage of the VM's disks is not asked.
-      if (!DEVICE_PATH_PATTERN.test(linkTargetOf(`${directory}/${fd}`))) return [];
-      const device = charDeviceNumberAt(`${directory}/${fd}`);
-      return device === null ? [] : [[fd, device] as const];
-    });
+    return readdirSync(directory);
   } catch {
-    return []; // The process has ended, or belongs to another user.
+    return [];
   }
 }
