@@ -87,7 +87,6 @@ function compile(root: string, files: readonly string[]): void {
   const compilerOptions = {
     noCheck: true,
     declaration: false,
-    isolatedDeclarations: false,
     sourceMap: false,
     incremental: false,
     tsBuildInfoFile: null,
