@@ -11,8 +11,8 @@ import { realDependencies } from './actors/assembly/real-dependencies.ts';
 import { startNodeFrom } from './actors/assembly/start.ts';
 import type { Agent, StartAgentOptions } from './api/agent.ts';
 import type { DwcpNode, StartNodeOptions } from './api.ts';
-import { memoryGuest } from './hypervisors/memory-guest.ts';
-import { qemuGuest } from './hypervisors/qemu-guest.ts';
+import { memoryGuest } from './hypervisors/memory/memory-guest.ts';
+import { qemuGuest } from './hypervisors/qemu/driver/qemu-guest.ts';
 
 export { defineActor } from './actors/embedder/actors/define.ts';
 export type * from './api/actors.ts';
@@ -29,9 +29,9 @@ export type {
 export type * from './api/status.ts';
 export type * from './api/streams.ts';
 export type { DwcpNode, MigrationSession } from './api.ts';
-export { type LibvirtGuestOptions, libvirtGuest } from './hypervisors/libvirt-guest.ts';
-export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory-guest.ts';
-export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu-guest.ts';
+export { type LibvirtGuestOptions, libvirtGuest } from './hypervisors/libvirt/libvirt-guest.ts';
+export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory/memory-guest.ts';
+export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu/driver/qemu-guest.ts';
 export type { ContentCacheCounters, ContentCacheOptions } from './ports/content-cache.ts';
 export type {
   DefinedDomain,

@@ -1,7 +1,7 @@
 /** The processor time and private memory of the processes that take part in one migration. */
 import { readdirSync, readFileSync } from 'node:fs';
-import { parseStat } from '../../src/hypervisors/process-stat.ts';
-import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/process/find.ts';
+import { parseStat } from '../../src/hypervisors/process/stat.ts';
 
 const ROLES = ['sourceAgent', 'destinationAgent', 'sourceQemu', 'destinationQemu'] as const;
 const SAMPLE_EVERY_MS = 50;

@@ -3,9 +3,9 @@ import { spawn } from 'node:child_process';
 import { closeSync, existsSync, fsyncSync, mkdirSync, openSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
-import { kill, readStartTicks } from '../../src/hypervisors/process-control.ts';
+import { kill, readStartTicks } from '../../src/hypervisors/process/control.ts';
+import { allPids, commandLine } from '../../src/hypervisors/process/find.ts';
 import { AgentOwnedRam } from '../../src/hypervisors/qemu/direct/own-ram.ts';
-import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   launchQemu,
   openQmp,

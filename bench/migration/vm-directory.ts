@@ -2,7 +2,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { allPids, commandLine } from '../../src/hypervisors/vmm/find-process.ts';
+import { allPids, commandLine } from '../../src/hypervisors/process/find.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';
 import { killIfAlive } from '../cluster.ts';
 

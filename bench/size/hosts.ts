@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { fileURLToPath } from 'node:url';
 import type { AdminClient } from '../../src/agent/admin-client.ts';
-import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/process/find.ts';
 import { type DemoCluster, startDemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';

@@ -4,8 +4,8 @@
  */
 import type { Logger } from 'pino';
 import type { DwcpNode, GuestStatus } from '../api.ts';
-import { cgroupPathOf, isInGuestScope } from '../hypervisors/control-group.ts';
-import { orderUnitToStopAfterVms } from '../hypervisors/systemd-scope.ts';
+import { cgroupPathOf, isInGuestScope } from '../hypervisors/process/control-group.ts';
+import { orderUnitToStopAfterVms } from '../hypervisors/process/systemd-scope.ts';
 
 /** Has the unit of each adopted QEMU wait for its guest, if this agent is the host's service. */
 export function delayAdoptedUnitStops(node: DwcpNode, logger: Pick<Logger, 'warn'>): void {

@@ -1,8 +1,8 @@
 /** Validates the VM options that arrive through the admin service, before anything is started. */
 import { z } from 'zod';
 import type { GuestHandle, QemuBinary } from '../api.ts';
-import type { memoryGuest } from '../hypervisors/memory-guest.ts';
-import type { qemuGuest } from '../hypervisors/qemu-guest.ts';
+import type { memoryGuest } from '../hypervisors/memory/memory-guest.ts';
+import type { qemuGuest } from '../hypervisors/qemu/driver/qemu-guest.ts';
 import { DwcpError } from '../util/errors.ts';
 
 const OPTIONS_BYTES_MAX = 64 * 1024;

@@ -3,10 +3,10 @@
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process';
 import { setTimeout as delay } from 'node:timers/promises';
 import { requireConfigFile } from '../agent/config-file.ts';
-import { isInGuestScope } from '../hypervisors/control-group.ts';
+import { isInGuestScope } from '../hypervisors/process/control-group.ts';
+import { allPids, linkTargetOf } from '../hypervisors/process/find.ts';
 import { pressPowerButtons } from '../hypervisors/qemu/guest/power-buttons.ts';
 import { unmanagedQemus } from '../hypervisors/qemu/real/unmanaged-qemus.ts';
-import { allPids, linkTargetOf } from '../hypervisors/vmm/find-process.ts';
 import { DEFAULT_SHUTDOWN, type ShutdownProgress } from '../ports/shutdown.ts';
 import { HOST_FILES } from '../system/host-files.ts';
 import { DwcpError } from '../util/errors.ts';

@@ -3,7 +3,7 @@
  * their start order: first dwcp-vms.service, then libvirt-guests.service with the domains that dwcp
  * does not manage, then the agent, and last libvirt, storage and the network.
  */
-import { VM_SHUTDOWN_UNIT } from '../hypervisors/systemd-scope.ts';
+import { VM_SHUTDOWN_UNIT } from '../hypervisors/process/systemd-scope.ts';
 
 const STOP_AFTER_VMS_DROP_IN = `# At shutdown, this unit stays until dwcp has shut down or migrated the host's VMs.
 [Unit]

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { mapGuestMemory } from '../../src/hypervisors/memory/memory.ts';
+import { memoryGuest } from '../../src/hypervisors/memory/memory-guest.ts';
 import type { NativeMemoryGuest } from '../../src/hypervisors/memory/process.ts';
-import { memoryGuest } from '../../src/hypervisors/memory-guest.ts';
 import {
   createDirtyTracker,
   createPageSet,

@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { freeze } from '../../src/hypervisors/process-control.ts';
+import { freeze } from '../../src/hypervisors/process/control.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { DiskImage } from '../../src/native.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';

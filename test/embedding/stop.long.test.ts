@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { killVms } from '../../bench/migration/vm-directory.ts';
-import { shortenViaSymlink } from '../../src/hypervisors/short-path.ts';
+import { shortenViaSymlink } from '../../src/hypervisors/host/short-path.ts';
 
 const HOST = fileURLToPath(new URL('./stopping-host.js', import.meta.url));
 

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
+import { DEFAULT_QEMU } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import {
   admitIncomingVmFiles,
   checkDefinedVmFilesAllowed,
@@ -14,7 +15,6 @@ import {
   inheritedPathsFileOf,
   writeInheritedPaths,
 } from '../../src/hypervisors/qemu/startup/inherited-paths.ts';
-import { DEFAULT_QEMU } from '../../src/hypervisors/qemu-guest.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dwcp-allowed-'));
 after(() => rmSync(root, { recursive: true }));

@@ -5,7 +5,7 @@ import { mkdtempSync, readFileSync, rmSync, statSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { fingerprintOfImage } from '../../src/hypervisors/image-files.ts';
+import { fingerprintOfImage } from '../../src/hypervisors/storage/image-files.ts';
 import { readFileFingerprint } from '../../src/hypervisors/vmm/disks/contents/content.ts';
 import { hashBootFiles } from '../../src/hypervisors/vmm/disks/contents/named-files.ts';
 import { memoizingQmpClient } from '../../src/hypervisors/vmm/memoizing-qmp.ts';

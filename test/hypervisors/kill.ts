@@ -2,7 +2,7 @@
 import {
   kill as killProcess,
   type ProcessIdentity,
-} from '../../src/hypervisors/process-control.ts';
+} from '../../src/hypervisors/process/control.ts';
 import { toPromise } from '../../src/util/promised.ts';
 
 export function kill(process: ProcessIdentity): Promise<void> {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { mock, test } from 'node:test';
-import { awaitOwnEventLoopTurn } from '../../src/hypervisors/own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../src/hypervisors/host/own-turn.ts';
 
 test('tasks that become ready together run in order, each in its own event loop iteration', async () => {
   const seen: string[] = [];

@@ -4,7 +4,7 @@ import {
   type DirtyTrackedMemory,
   PageRounds,
   type PageRoundsOptions,
-} from '../../src/hypervisors/page-rounds.ts';
+} from '../../src/hypervisors/pages/rounds.ts';
 import { createPageSet } from '../../src/native.ts';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';

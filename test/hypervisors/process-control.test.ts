@@ -9,8 +9,8 @@ import {
   isAlive,
   kill,
   readStartTicks,
-} from '../../src/hypervisors/process-control.ts';
-import { parseStat } from '../../src/hypervisors/process-stat.ts';
+} from '../../src/hypervisors/process/control.ts';
+import { parseStat } from '../../src/hypervisors/process/stat.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 

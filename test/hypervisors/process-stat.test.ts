@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseStat } from '../../src/hypervisors/process-stat.ts';
+import { parseStat } from '../../src/hypervisors/process/stat.ts';
 
 /** Each number is its field's position in proc(5). */
 const NUMBERS = Array.from({ length: 49 }, (_, at) => at + 4).join(' ');

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
-import { kill } from '../../src/hypervisors/process-control.ts';
+import { kill } from '../../src/hypervisors/process/control.ts';
 import {
   type GuestCpu,
   guestCpuSchema,

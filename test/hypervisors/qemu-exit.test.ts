@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { readStartTicks } from '../../src/hypervisors/process-control.ts';
+import { readStartTicks } from '../../src/hypervisors/process/control.ts';
 import { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
 import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { toPromise } from '../../src/util/promised.ts';

@@ -4,7 +4,7 @@ import { accessSync, constants, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { cgroupMountPoint } from '../../src/hypervisors/control-group.ts';
+import { cgroupMountPoint } from '../../src/hypervisors/process/control-group.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-launch-'));

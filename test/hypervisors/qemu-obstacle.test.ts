@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { mkdtempSync, renameSync, rmSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { freeze } from '../../src/hypervisors/process-control.ts';
+import { freeze } from '../../src/hypervisors/process/control.ts';
 import { findDirectPathObstacle } from '../../src/hypervisors/vmm/direct/obstacle.ts';
 import { findRam } from '../../src/hypervisors/vmm/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';

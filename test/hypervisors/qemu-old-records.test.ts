@@ -3,8 +3,8 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { valueIfPresent } from '../../src/hypervisors/host/record-file.ts';
 import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
-import { valueIfPresent } from '../../src/hypervisors/record-file.ts';
 
 test('the oldest run directory opens, and has its migration settings reset once', (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-old-run-'));

@@ -5,6 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { UNCONFINED } from '../../sim/hypervisor/source/launch.ts';
+import { commandLine } from '../../src/hypervisors/process/find.ts';
 import { confinementOf } from '../../src/hypervisors/qemu/confinement/confinement.ts';
 import { describeLaunch } from '../../src/hypervisors/qemu/launch/launch-parameters.ts';
 import {
@@ -13,7 +14,6 @@ import {
 } from '../../src/hypervisors/qemu/startup/host-needs.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { withSecretsInFiles } from '../../src/hypervisors/qemu/startup/secret-files.ts';
-import { commandLine } from '../../src/hypervisors/vmm/find-process.ts';
 import { openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 import { testQemu } from '../disks/images.ts';

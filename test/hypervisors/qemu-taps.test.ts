@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { readTextOrEmpty } from '../../src/hypervisors/process/find.ts';
 import {
   type BridgePort,
   defaultBridgePort,
@@ -18,7 +19,6 @@ import { checkNonTapBackendsAllowed } from '../../src/hypervisors/qemu/network/o
 import { planTap, type TapPlan } from '../../src/hypervisors/qemu/network/plan.ts';
 import { tapOptions } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
 import {
   batchedOutputOf,
   type IpLink,

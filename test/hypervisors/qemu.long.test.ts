@@ -13,7 +13,7 @@ import { connect, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { freeze, isAlive } from '../../src/hypervisors/process-control.ts';
+import { freeze, isAlive } from '../../src/hypervisors/process/control.ts';
 import { checkDisks } from '../../src/hypervisors/qemu/checks/disks.ts';
 import { describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import { readDrives } from '../../src/hypervisors/vmm/inventory.ts';

@@ -1,7 +1,7 @@
 /** The sweep that reads the destination's RAM again while QEMU's stream arrives. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { RamReadBack } from '../../src/hypervisors/read-back.ts';
+import { RamReadBack } from '../../src/hypervisors/pages/read-back.ts';
 import { createPageSet } from '../../src/native.ts';
 import { succeeded } from '../../src/util/errors.ts';
 

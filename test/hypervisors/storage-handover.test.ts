@@ -11,7 +11,7 @@ import {
   kill,
   readStartTicks,
   thaw,
-} from '../../src/hypervisors/process-control.ts';
+} from '../../src/hypervisors/process/control.ts';
 import { QemuStorageHandover } from '../../src/hypervisors/vmm/handover/handover.ts';
 import { processStorage } from '../../src/hypervisors/vmm/handover/process-storage.ts';
 import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';

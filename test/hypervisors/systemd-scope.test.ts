@@ -7,7 +7,7 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { requestScope } from '../../src/hypervisors/systemd-scope.ts';
+import { requestScope } from '../../src/hypervisors/process/systemd-scope.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-scope-'));
 process.env['PATH'] = directory;

@@ -5,14 +5,14 @@ import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { allThreadsStopped, readStartTicks, thaw } from '../../src/hypervisors/process-control.ts';
-import { ThreadThrottle } from '../../src/hypervisors/thread-throttle.ts';
+import { allThreadsStopped, readStartTicks, thaw } from '../../src/hypervisors/process/control.ts';
+import { ThreadThrottle } from '../../src/hypervisors/process/thread-throttle.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { qemu } from '../integration/qemu/counter.ts';
 import { until } from '../util/until.ts';
 
-const MODULE = new URL('../../src/hypervisors/thread-throttle.js', import.meta.url).href;
+const MODULE = new URL('../../src/hypervisors/process/thread-throttle.js', import.meta.url).href;
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-throttle-'));
 let vm: Awaited<ReturnType<typeof launchQemu>>;
 let qmp: Awaited<ReturnType<typeof openQmp>>;

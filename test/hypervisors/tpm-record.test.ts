@@ -7,6 +7,7 @@ import { connect } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { isListening } from '../../src/hypervisors/process/find.ts';
 import { swtpmsListeningAt } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
 import {
   killAgentStartedSwtpm,
@@ -16,7 +17,6 @@ import {
 } from '../../src/hypervisors/qemu/tpm/record.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { blockingStorage, storage } from '../../src/hypervisors/storage/storage.ts';
-import { isListening } from '../../src/hypervisors/vmm/find-process.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 

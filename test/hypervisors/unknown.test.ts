@@ -7,9 +7,8 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
-import { nullIfAbsentOrDenied } from '../../src/hypervisors/failed-reads.ts';
-import { REAL_RECORD_FILES } from '../../src/hypervisors/host-records.ts';
-import { inspectImage, openFdPathsOf } from '../../src/hypervisors/image-files.ts';
+import { listRecordFiles, readRecordFile } from '../../src/hypervisors/host/record-file.ts';
+import { REAL_RECORD_FILES } from '../../src/hypervisors/host/records.ts';
 import { openDomainRecords } from '../../src/hypervisors/libvirt/domain-records.ts';
 import { activeDomains, findQemu } from '../../src/hypervisors/libvirt/real/running-domains.ts';
 import { openSnapshotStore } from '../../src/hypervisors/libvirt/real/snapshots.ts';
@@ -19,17 +18,18 @@ import {
   identifyProcess,
   readStartTicks,
   thaw,
-} from '../../src/hypervisors/process-control.ts';
+} from '../../src/hypervisors/process/control.ts';
+import { commandLine, descriptorLinks } from '../../src/hypervisors/process/find.ts';
 import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
+import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import { memoryBackendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
 import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
-import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu-guest.ts';
-import { listRecordFiles, readRecordFile } from '../../src/hypervisors/record-file.ts';
+import { nullIfAbsentOrDenied } from '../../src/hypervisors/storage/failed-reads.ts';
+import { inspectImage, openFdPathsOf } from '../../src/hypervisors/storage/image-files.ts';
 import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
-import { commandLine, descriptorLinks } from '../../src/hypervisors/vmm/find-process.ts';
 import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
@@ -69,7 +69,7 @@ test('a QEMU with a missing or damaged record is reported gone only if its proce
 test('an agent that is out of file descriptors does not report a live process as dead', () => {
   const program = `
     import { openSync, writeSync } from 'node:fs';
-    import { isAlive } from '${new URL('../../src/hypervisors/process-control.js', import.meta.url)}';
+    import { isAlive } from '${new URL('../../src/hypervisors/process/control.js', import.meta.url)}';
     try { for (;;) openSync('/dev/null'); } catch {}
     writeSync(1, String(isAlive(${JSON.stringify(living)})));`;
   const limited = ['-c', 'ulimit -n 64; exec "$0" --input-type=module -e "$1"'];

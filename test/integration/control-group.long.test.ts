@@ -8,7 +8,7 @@ import { mkdtempSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { cgroupMountPoint, cgroupPathOf } from '../../src/hypervisors/control-group.ts';
+import { cgroupMountPoint, cgroupPathOf } from '../../src/hypervisors/process/control-group.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

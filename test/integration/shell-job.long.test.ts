@@ -15,7 +15,7 @@ import {
   isAlive,
   type ProcessIdentity,
   readStartTicks,
-} from '../../src/hypervisors/process-control.ts';
+} from '../../src/hypervisors/process/control.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';

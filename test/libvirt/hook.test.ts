@@ -17,7 +17,7 @@ import { type TestContext, test } from 'node:test';
 import { libvirtDaemon } from '../../src/hypervisors/libvirt/real/daemon.ts';
 import { hookFileOf, RealHook } from '../../src/hypervisors/libvirt/real/hook.ts';
 import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
-import { refuseLibvirtQemu } from '../../src/hypervisors/libvirt-guest.ts';
+import { refuseLibvirtQemu } from '../../src/hypervisors/qemu/startup/libvirt-qemu.ts';
 import type { DomainStartQuery } from '../../src/ports/domains.ts';
 import { withMigrationId } from '../../src/protocols/libvirt/hook.ts';
 import { element, formatXml } from '../../src/protocols/libvirt/xml.ts';

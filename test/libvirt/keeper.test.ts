@@ -10,7 +10,7 @@ import {
   keeperProcessLabel,
   startJobKeeper,
 } from '../../src/hypervisors/libvirt/real/keeper.ts';
-import { kill } from '../../src/hypervisors/process-control.ts';
+import { kill } from '../../src/hypervisors/process/control.ts';
 import type { ProcessId } from '../../src/ports/libvirt/daemon.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';

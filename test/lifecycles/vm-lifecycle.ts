@@ -5,7 +5,7 @@
  */
 import { closeSync, existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { readTextOrEmpty } from '../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../src/hypervisors/process/find.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { testQemu } from '../disks/images.ts';
 import { Draw } from '../integration/faults/draw.ts';

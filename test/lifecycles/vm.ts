@@ -4,7 +4,7 @@
  */
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
-import { pidsWithArgument } from '../../src/hypervisors/vmm/find-process.ts';
+import { pidsWithArgument } from '../../src/hypervisors/process/find.ts';
 import { openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { Status, VmModel } from './model.ts';

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { appendFileSync, cpSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { readStartTicks } from '../../src/hypervisors/process-control.ts';
+import { readStartTicks } from '../../src/hypervisors/process/control.ts';
 import { type SeparateHosts, startHosts } from '../util/separate-hosts.ts';
 import { anyError, showOnTimeout, until, untilEqual } from '../util/until.ts';
 import { checkout, compile, install, installed, project, uninstall } from './project.ts';

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
-import { readStartTicks } from '../../src/hypervisors/process-control.ts';
+import { readStartTicks } from '../../src/hypervisors/process/control.ts';
 import { checkFenceDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
 import { toPromise } from '../../src/util/promised.ts';

@@ -8,7 +8,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { memoryGuest, memoryHypervisor } from '../../src/hypervisors/memory-guest.ts';
+import { memoryGuest, memoryHypervisor } from '../../src/hypervisors/memory/memory-guest.ts';
 import type {
   Guest,
   IncomingGuest,

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { closeSync, openSync, readSync } from 'node:fs';
 import { test } from 'node:test';
-import { allThreadsStopped, freeze } from '../../src/hypervisors/process-control.ts';
+import { allThreadsStopped, freeze } from '../../src/hypervisors/process/control.ts';
 import {
   bestTrackingBackend,
   createDirtyTracker,

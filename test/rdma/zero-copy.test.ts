@@ -7,7 +7,7 @@ import { fstatSync, readFileSync, writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
-import { allThreadsStopped, readStartTicks } from '../../src/hypervisors/process-control.ts';
+import { allThreadsStopped, readStartTicks } from '../../src/hypervisors/process/control.ts';
 import {
   createPageSet,
   createRegion,

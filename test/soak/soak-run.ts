@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { MigrationReceipt } from '../../src/api.ts';
-import { parseStat } from '../../src/hypervisors/process-stat.ts';
+import { parseStat } from '../../src/hypervisors/process/stat.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import type { Draw } from '../integration/faults/draw.ts';
 import { armFailPoint, disarmFailPoint, isArmed } from '../integration/faults/fail-point.ts';

@@ -9,19 +9,19 @@ const MANAGES_VMS = /^src\/(?:hypervisors|actors|system)\//;
 /** The modules that may use `node:fs`, by what they use it for. None may follow a VM's path with it. */
 const DIRECT_ACCESS = {
   '/proc, /sys and /dev, without following a link to a disk': `
-    control-group host-memory image-files process-control process-progress storage/calls
+    process/control-group host/memory storage/image-files process/control process/progress storage/calls
     system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
     qemu/checks/open-files qemu/network/configure qemu/network/devices
-    qemu/network/open-interfaces vmm/find-process vmm/direct/touched-pages
+    qemu/network/open-interfaces process/find vmm/direct/touched-pages
     vmm/handover/process-storage vmm/memory vmm/volumes/devices vmm/volumes/host`,
   'the data directory': `
-    actors/assembly/directory-origin libvirt/real/keep-aside actors/standalone host-records
-    memory-guest memory/guest-files short-path used-mounts system/link-samples
+    actors/assembly/directory-origin libvirt/real/keep-aside actors/standalone host/records
+    memory/memory-guest memory/guest-files host/short-path storage/used-mounts system/link-samples
     libvirt/real/snapshots qemu/network/pending-commands qemu/passed-sockets qemu/real/files
     qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
     qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,
   "the host's configuration, and libvirt's own directories": `
-    system/host-files systemd-scope libvirt/disks/real-host libvirt/real/daemon
+    system/host-files process/systemd-scope libvirt/disks/real-host libvirt/real/daemon
     libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation
     libvirt/real/needs libvirt/real/running-domains libvirt/real/stream-socket
     libvirt/real/switch-ports`,
@@ -33,13 +33,13 @@ const DIRECT_ACCESS = {
 
 /** These hold up the event loop for a moment when storage hangs. New code awaits `storage` instead. */
 const BLOCKING_ACCESS = `
-  image-files storage/storage libvirt/real/local-libvirt libvirt/real/snapshots qemu/config-files
+  storage/image-files storage/storage libvirt/real/local-libvirt libvirt/real/snapshots qemu/config-files
   qemu/disks/confined-images qemu/host-files/created-files qemu/host-files/directories
   qemu/host-files/dry-run-arguments qemu/host-files/named-paths qemu/host-files/pid-file
   qemu/monitors qemu/network/open-interfaces qemu/runtime/chardevs qemu/startup/allowed-files
   qemu/tpm/arrival qemu/tpm/boot qemu/tpm/find-swtpm qemu/tpm/record
   qemu/tpm/state vmm/allowed-paths vmm/direct/ram-files vmm/disks/images/files vmm/memory
-  vmm/ram-arguments vmm/socket-listener`;
+  vmm/ram-arguments process/socket-listener`;
 
 /** `spawn` waits until its child has entered the directory. These name none of a VM's. */
 const WORKING_DIRECTORY_ACCESS = 'system/commit libvirt/real/keeper qemu/tpm/start-swtpm';

@@ -5,7 +5,7 @@ import { existsSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { commandLine } from '../../src/hypervisors/vmm/find-process.ts';
+import { commandLine } from '../../src/hypervisors/process/find.ts';
 import { ready } from './cluster.ts';
 import { startSeparateCluster } from './separate-hosts.ts';
 import { until } from './until.ts';

@@ -7,8 +7,12 @@
 import { resolve } from 'node:path';
 import { z } from 'zod';
 import type { PeerAddress, StartNodeOptions } from '../../api.ts';
-import { REAL_RECORD_FILES } from '../../hypervisors/host-records.ts';
-import { type RecordRead, readRecordFile, valueIfPresent } from '../../hypervisors/record-file.ts';
+import {
+  type RecordRead,
+  readRecordFile,
+  valueIfPresent,
+} from '../../hypervisors/host/record-file.ts';
+import { REAL_RECORD_FILES } from '../../hypervisors/host/records.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';

@@ -5,17 +5,17 @@
 
 import type { StartNodeOptions } from '../../api.ts';
 import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
-import { memoryGuest } from '../../hypervisors/memory-guest.ts';
-import { requireMounts } from '../../hypervisors/mounts.ts';
-import { isAlive } from '../../hypervisors/process-control.ts';
-import { watchProgress } from '../../hypervisors/process-progress.ts';
+import { memoryGuest } from '../../hypervisors/memory/memory-guest.ts';
+import { isAlive } from '../../hypervisors/process/control.ts';
+import { watchProgress } from '../../hypervisors/process/progress.ts';
 import {
   readTemplateFingerprints,
   refuseChangedTemplates,
 } from '../../hypervisors/qemu/disks/templates.ts';
+import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
-import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu-guest.ts';
-import { UsedMounts } from '../../hypervisors/used-mounts.ts';
+import { requireMounts } from '../../hypervisors/storage/mounts.ts';
+import { UsedMounts } from '../../hypervisors/storage/used-mounts.ts';
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';

@@ -7,7 +7,7 @@ import { pipeline } from 'node:stream/promises';
 import { StringDecoder } from 'node:string_decoder';
 import type { Client, ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { admin } from '#wire';
-import { awaitOwnEventLoopTurn } from '../../hypervisors/own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../hypervisors/host/own-turn.ts';
 import type { Backup, ClusterRecovery, RestoreReport } from '../../ports/recovery.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Encodable } from './messages.ts';

@@ -4,7 +4,7 @@ import type { ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { Logger } from 'pino';
 import type { AdminRpcs, admin } from '#wire';
 import type { DwcpNode, GuestHandle, GuestStatus, LinkMode } from '../../api.ts';
-import { libvirtGuest } from '../../hypervisors/libvirt-guest.ts';
+import { libvirtGuest } from '../../hypervisors/libvirt/libvirt-guest.ts';
 import type { Credentials } from '../../identity/credentials.ts';
 import { bestTrackingBackend } from '../../native.ts';
 import { assert } from '../../util/assert.ts';

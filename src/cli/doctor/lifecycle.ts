@@ -1,7 +1,7 @@
 /** Checks that the host's VMs find their storage at boot, and are shut down before the host is. */
 
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
-import { VM_SHUTDOWN_UNIT } from '../../hypervisors/systemd-scope.ts';
+import { VM_SHUTDOWN_UNIT } from '../../hypervisors/process/systemd-scope.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import { configuredMounts, fileSystemTypesByMount } from '../../system/mount-table.ts';
 import { shellQuote } from '../../util/input/name.ts';

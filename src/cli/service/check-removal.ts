@@ -6,7 +6,7 @@ import type { AdminClient } from '../../agent/admin-client.ts';
 import { DEFAULT_CONFIG_FILE } from '../../agent/config-file.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
-import { readTextIfPresent } from '../../hypervisors/vmm/find-process.ts';
+import { readTextIfPresent } from '../../hypervisors/process/find.ts';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../ports/libvirt/daemon.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { judgePackageRemoval, type PackageRemovalFacts } from './removal.ts';

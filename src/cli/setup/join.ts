@@ -6,7 +6,7 @@ import type { GroupMember } from '../../api.ts';
 import { hookFileOf } from '../../hypervisors/libvirt/real/hook.ts';
 import { parseGuardedUuids } from '../../hypervisors/libvirt/real/hook-program.ts';
 import { isLibvirtInstalled } from '../../hypervisors/libvirt/real/installation.ts';
-import { readTextOrEmpty } from '../../hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../hypervisors/process/find.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { sendCaRequest } from '../../identity/online/exchange.ts';
 import { decodeToken, type JoinToken, sha256 } from '../../identity/online/token.ts';

@@ -3,7 +3,7 @@
  * file to a guest, and virt-install makes a pool of every directory that it is given a disc from.
  * So a pool is left out if it holds files of the system or of a user.
  */
-import { readPools } from '../../hypervisors/libvirt-pools.ts';
+import { readPools } from '../../hypervisors/storage/libvirt-pools.ts';
 import type { Pool } from '../../protocols/libvirt/disks/pool-volumes.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import type { DoctorHost } from '../doctor/host.ts';

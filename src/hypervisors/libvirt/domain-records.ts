@@ -8,7 +8,7 @@ import {
   type RecordRead,
   readRecordFile,
   valueIfPresent,
-} from '../record-file.ts';
+} from '../host/record-file.ts';
 
 /** Leaves room for the endings of a note's file. */
 const FILE_NAME_LENGTH_MAX = 246;

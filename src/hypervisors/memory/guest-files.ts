@@ -6,11 +6,11 @@
 import { existsSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
-import { REAL_RECORD_FILES } from '../host-records.ts';
-import { identifyProcess } from '../process-control.ts';
-import { listRecordFiles, readRecordFile, valueIfPresent } from '../record-file.ts';
-import { shortenViaSymlink } from '../short-path.ts';
-import { allPids, commandLine } from '../vmm/find-process.ts';
+import { listRecordFiles, readRecordFile, valueIfPresent } from '../host/record-file.ts';
+import { REAL_RECORD_FILES } from '../host/records.ts';
+import { shortenViaSymlink } from '../host/short-path.ts';
+import { identifyProcess } from '../process/control.ts';
+import { allPids, commandLine } from '../process/find.ts';
 import { type GuestProcessInfo, guestProcessSchema } from './control.ts';
 
 export interface GuestPidFile {

@@ -13,7 +13,7 @@ import type {
 import type { Digests } from '../../ports/memory.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { PageRounds } from '../page-rounds.ts';
+import { PageRounds } from '../pages/rounds.ts';
 
 export class MemoryOutgoing implements OutgoingMigration {
   readonly #guest: Guest;

@@ -3,7 +3,7 @@ import { createDirtyTracker } from '../../native.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
-import * as processControl from '../process-control.ts';
+import * as processControl from '../process/control.ts';
 import {
   connectControl,
   type GuestControlClient,

@@ -6,7 +6,7 @@
 
 import { join } from 'node:path';
 import { z } from 'zod';
-import { expandShortSymlink } from '../short-path.ts';
+import { expandShortSymlink } from '../host/short-path.ts';
 import { blockingStorage } from '../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';

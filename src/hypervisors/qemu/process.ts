@@ -13,8 +13,8 @@ import type {
 } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError, toPromise } from '../../util/promised.ts';
-import * as processControl from '../process-control.ts';
-import { ThreadThrottle } from '../thread-throttle.ts';
+import * as processControl from '../process/control.ts';
+import { ThreadThrottle } from '../process/thread-throttle.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
 import { openQmp, stderrSuffix, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';

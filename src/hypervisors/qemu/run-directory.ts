@@ -12,13 +12,13 @@ import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
-import { fileChangeStampOf, REAL_RECORD_FILES } from '../host-records.ts';
 import {
   listRecordFiles,
   type RecordRead,
   readRecordFile,
   valueIfPresent,
-} from '../record-file.ts';
+} from '../host/record-file.ts';
+import { fileChangeStampOf, REAL_RECORD_FILES } from '../host/records.ts';
 import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
 import { type Monitor, monitorsSchema } from './monitors.ts';

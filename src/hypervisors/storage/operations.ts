@@ -2,8 +2,8 @@
 
 import { constants } from 'node:fs';
 import { dirname, isAbsolute } from 'node:path';
-import { isHang } from '../failed-reads.ts';
 import { type OpenFile, openFileFrom, type StorageAnswer, type StorageRequest } from './calls.ts';
+import { isHang } from './failed-reads.ts';
 import { type FileIdentity, FileStatus } from './file-status.ts';
 
 export type Operation<T> = Generator<StorageRequest, T, StorageAnswer>;

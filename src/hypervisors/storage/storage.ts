@@ -3,12 +3,13 @@
  * them in `/proc/PID/fd`. If their storage hangs, a call fails with an error that names the path,
  * and for which `isHang` holds.
  */
-import { isHang, readOrNull } from '../failed-reads.ts';
+
 import { type OpenFile, type StorageAnswer, StorageCalls, type StorageLimits } from './calls.ts';
+import { isHang, readOrNull } from './failed-reads.ts';
 import * as operations from './operations.ts';
 
-export { isHang } from '../failed-reads.ts';
 export type { OpenFile } from './calls.ts';
+export { isHang } from './failed-reads.ts';
 export type { FileStatus } from './file-status.ts';
 
 type Operations = typeof operations;

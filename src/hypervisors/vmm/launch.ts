@@ -8,16 +8,16 @@ import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../../ports/vmm/progr
 import { DwcpError } from '../../util/errors.ts';
 import { toPromise } from '../../util/promised.ts';
 import { attempt } from '../../util/steps.ts';
-import { moveOutOfAgentCgroup } from '../control-group.ts';
-import { awaitOwnEventLoopTurn } from '../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../host/own-turn.ts';
 import {
   identifyProcess,
   isAlive,
   kill,
   type ProcessIdentity,
   pollUntil,
-} from '../process-control.ts';
-import { type OverdueReason, watchProgress } from '../process-progress.ts';
+} from '../process/control.ts';
+import { moveOutOfAgentCgroup } from '../process/control-group.ts';
+import { type OverdueReason, watchProgress } from '../process/progress.ts';
 import { storage } from '../storage/storage.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';

@@ -3,8 +3,8 @@
 import { constants, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { readWholeFile } from '../../native.ts';
+import { linkTargetOf } from '../process/find.ts';
 import { blockingStorage, type FileStatus, nullUnlessHung, withFile } from '../storage/storage.ts';
-import { linkTargetOf } from './find-process.ts';
 
 /** The unit of `st_blocks`. */
 const STAT_BLOCK_BYTES = 512;

@@ -1,8 +1,8 @@
 /** Asks the storage of a QEMU's files before QEMU is made to, because its VM is paused while it waits. */
 import { constants } from 'node:fs';
-import { openFdPathsOf } from '../image-files.ts';
+import { linkTargetOf, readTextOrEmpty } from '../process/find.ts';
+import { openFdPathsOf } from '../storage/image-files.ts';
 import { requireStorageAnswers } from '../storage/storage.ts';
-import { linkTargetOf, readTextOrEmpty } from './find-process.ts';
 
 const STORED_FILE_PATTERN = /^\/(?!(?:dev|proc|sys)\/|memfd:)/;
 

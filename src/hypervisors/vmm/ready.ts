@@ -8,9 +8,9 @@ import { readdirSync, rmSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { uptime } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { ProcessIdentity } from '../process-control.ts';
-import { parseStat } from '../process-stat.ts';
-import { readTextOrEmpty } from './find-process.ts';
+import type { ProcessIdentity } from '../process/control.ts';
+import { readTextOrEmpty } from '../process/find.ts';
+import { parseStat } from '../process/stat.ts';
 
 export const READY_SOCKET_SUFFIX: string = '.ready';
 

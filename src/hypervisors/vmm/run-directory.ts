@@ -5,7 +5,7 @@ import { mkdirSync } from 'node:fs';
 import { rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
-import { expandShortSymlink, shortenViaSymlink } from '../short-path.ts';
+import { expandShortSymlink, shortenViaSymlink } from '../host/short-path.ts';
 
 /** A placeholder for the VM's run directory, so that two QEMUs on one host never share a path. */
 export const RUN_DIRECTORY_PLACEHOLDER = '@RUN@';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { FirstRoundSlices } from '../../../src/hypervisors/first-round.ts';
+import { FirstRoundSlices } from '../../../src/hypervisors/pages/first-round.ts';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { createPageSet } from '../../../src/native.ts';
 import { toPromise } from '../../../src/util/promised.ts';

@@ -4,8 +4,8 @@ import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { test } from 'node:test';
+import { descriptorLinks } from '../../../src/hypervisors/process/find.ts';
 import { trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
-import { descriptorLinks } from '../../../src/hypervisors/vmm/find-process.ts';
 import { until } from '../../util/until.ts';
 import { startRamHolder } from './ram-holder.ts';
 

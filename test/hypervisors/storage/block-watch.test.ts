@@ -3,9 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { qemuGuest } from '../../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { BlockDeviceWatch } from '../../../src/hypervisors/qemu/real/block-watch.ts';
-import { qemuGuest } from '../../../src/hypervisors/qemu-guest.ts';
 import { fetchDemoQemu } from '../../../src/lab/linux-guest.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 

@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { createInterface } from 'node:readline';
 import { describe, it } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../../src/hypervisors/process/find.ts';
 import { namespacesLeft, processesWith } from '../../lab/host-state.ts';
 import { until } from '../../util/until.ts';
 

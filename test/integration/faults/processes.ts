@@ -1,7 +1,7 @@
 /** Finds processes through /proc. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { basename } from 'node:path';
-import { allThreadsStopped, readStartTicks } from '../../../src/hypervisors/process-control.ts';
+import { allThreadsStopped, readStartTicks } from '../../../src/hypervisors/process/control.ts';
 
 export interface FoundProcess {
   readonly pid: number;

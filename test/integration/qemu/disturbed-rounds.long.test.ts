@@ -3,7 +3,7 @@ import { rmSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../../src/api.ts';
-import { descriptorLinks, readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
+import { descriptorLinks, readTextOrEmpty } from '../../../src/hypervisors/process/find.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { until, untilEqual } from '../../util/until.ts';

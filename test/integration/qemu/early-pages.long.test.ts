@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { linkTargetOf } from '../../../src/hypervisors/vmm/find-process.ts';
+import { linkTargetOf } from '../../../src/hypervisors/process/find.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';

@@ -11,7 +11,7 @@ import {
   linkTargetOf,
   pidsWithArgument,
   readTextOrEmpty,
-} from '../../../src/hypervisors/vmm/find-process.ts';
+} from '../../../src/hypervisors/process/find.ts';
 import { effectiveIdsOf } from '../../../src/hypervisors/vmm/host/account.ts';
 import { MIB, makeQcow2 } from '../../disks/images.ts';
 import { clientOf, ready, settled } from '../../util/cluster.ts';

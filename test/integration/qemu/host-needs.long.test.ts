@@ -5,7 +5,7 @@ import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
-import { readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../../src/hypervisors/process/find.ts';
 import { effectiveIdsOf } from '../../../src/hypervisors/vmm/host/account.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { ready, settled } from '../../util/cluster.ts';

@@ -4,7 +4,7 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { pidsWithArgument } from '../../../src/hypervisors/vmm/find-process.ts';
+import { pidsWithArgument } from '../../../src/hypervisors/process/find.ts';
 import { launchQemu, qmpArgument } from '../../../src/hypervisors/vmm/launch.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import { TickWatch } from '../../../src/lab/tick-watch.ts';

@@ -16,7 +16,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
-import { commandLine } from '../../../src/hypervisors/vmm/find-process.ts';
+import { commandLine } from '../../../src/hypervisors/process/find.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { ready } from '../../util/cluster.ts';

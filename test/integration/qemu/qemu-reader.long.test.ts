@@ -8,7 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import type { MigrationReceipt } from '../../../src/api.ts';
-import { isAlive } from '../../../src/hypervisors/process-control.ts';
+import { isAlive } from '../../../src/hypervisors/process/control.ts';
 import { AgentOwnedRam } from '../../../src/hypervisors/qemu/direct/own-ram.ts';
 import { findRam, trackRam } from '../../../src/hypervisors/vmm/direct/ram-files.ts';
 import { launchQemu, openQmp } from '../../../src/hypervisors/vmm/launch.ts';

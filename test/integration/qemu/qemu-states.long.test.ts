@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { AdminClient } from '../../../src/agent/admin-client.ts';
 import type { MigrationProgress } from '../../../src/api.ts';
-import { allPids, commandLine } from '../../../src/hypervisors/vmm/find-process.ts';
+import { allPids, commandLine } from '../../../src/hypervisors/process/find.ts';
 import type { DemoCluster } from '../../../src/lab/cluster.ts';
 import type { QemuBinary } from '../../../src/ports/vmm/host.ts';
 import { ready } from '../../util/cluster.ts';

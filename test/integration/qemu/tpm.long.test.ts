@@ -15,7 +15,7 @@ import {
   commandLine,
   linkTargetOf,
   readTextOrEmpty,
-} from '../../../src/hypervisors/vmm/find-process.ts';
+} from '../../../src/hypervisors/process/find.ts';
 import { clientOf, ready, settled } from '../../util/cluster.ts';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';

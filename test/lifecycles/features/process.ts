@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { connect } from 'node:net';
-import { readTextOrEmpty } from '../../../src/hypervisors/vmm/find-process.ts';
+import { readTextOrEmpty } from '../../../src/hypervisors/process/find.ts';
 import { askTpm, hexOf, TPM2 } from '../../integration/qemu/tpm-driver.ts';
 import type { Feature, Vm } from './feature.ts';
 

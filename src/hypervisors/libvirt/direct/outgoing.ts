@@ -26,7 +26,7 @@ import type { Request } from '../../../protocols/vmm/source/requests.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { PageRounds } from '../../page-rounds.ts';
+import { PageRounds } from '../../pages/rounds.ts';
 import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';

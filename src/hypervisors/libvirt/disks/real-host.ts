@@ -6,7 +6,8 @@ import type { DomainDiskHost, ReadOnlyFileComparer } from '../../../ports/libvir
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { chownImage } from '../../image-files.ts';
+import { commandLine } from '../../process/find.ts';
+import { chownImage } from '../../storage/image-files.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import {
   findLostFiles,
@@ -17,7 +18,6 @@ import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/name
 import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
 import { realDiskHost, realProcessDisks, reservedTargetsOf } from '../../vmm/disks/images/host.ts';
 import type { ImageHost } from '../../vmm/disks/images/qcow2-server.ts';
-import { commandLine } from '../../vmm/find-process.ts';
 import { parseDrives } from '../../vmm/inventory.ts';
 
 /** libvirtd gives this directory to the user that it runs QEMU as. */

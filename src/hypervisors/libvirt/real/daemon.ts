@@ -13,7 +13,7 @@ import type {
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
-import { readPools } from '../../libvirt-pools.ts';
+import { readPools } from '../../storage/libvirt-pools.ts';
 import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
 import { startJobKeeper } from './keeper.ts';
 import { type PoolAccess, withPoolVolumeRefresh } from './pool-volumes.ts';

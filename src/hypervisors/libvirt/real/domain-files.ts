@@ -11,9 +11,9 @@ import {
 import { find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { outcomeOf } from '../../../util/errors.ts';
-import { readOrNull } from '../../failed-reads.ts';
-import { readPools } from '../../libvirt-pools.ts';
-import { readTextIfPresent } from '../../vmm/find-process.ts';
+import { readTextIfPresent } from '../../process/find.ts';
+import { readOrNull } from '../../storage/failed-reads.ts';
+import { readPools } from '../../storage/libvirt-pools.ts';
 import { libvirtRootOf } from './installation.ts';
 
 /** The definitions, and the state of running domains, which has their hot-plugged disks. */

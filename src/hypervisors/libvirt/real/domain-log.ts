@@ -3,7 +3,7 @@
  * a migration's source. Unlike the domain's state, the log outlasts an undefine and a reboot.
  */
 import { closeSync, fstatSync, openSync, readSync } from 'node:fs';
-import { readOrNull } from '../../failed-reads.ts';
+import { readOrNull } from '../../storage/failed-reads.ts';
 import { libvirtRootOf } from './installation.ts';
 
 const TAIL_BYTES = 64 << 10;

@@ -10,7 +10,7 @@ import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/da
 import type { HookState } from '../../../ports/libvirt/host.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
-import { readTextIfPresent } from '../../vmm/find-process.ts';
+import { readTextIfPresent } from '../../process/find.ts';
 import { SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
 import {
   ALLOW_START_ANSWER,

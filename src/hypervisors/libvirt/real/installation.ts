@@ -2,7 +2,7 @@
 import { existsSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { DEFAULT_LIBVIRT_SOCKET } from '../../../ports/libvirt/daemon.ts';
-import { readTextOrEmpty } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
 
 /** The monolithic daemon, and the modular one that runs QEMU. */
 export const LIBVIRT_DAEMON_NAMES: readonly string[] = ['libvirtd', 'virtqemud'];

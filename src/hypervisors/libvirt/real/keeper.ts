@@ -5,9 +5,9 @@ import type { Socket } from 'node:net';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
 import { assert } from '../../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { identifyProcess } from '../../process-control.ts';
-import { parseStat } from '../../process-stat.ts';
-import { allPids, readTextIfPresent } from '../../vmm/find-process.ts';
+import { identifyProcess } from '../../process/control.ts';
+import { allPids, readTextIfPresent } from '../../process/find.ts';
+import { parseStat } from '../../process/stat.ts';
 
 /** The environment variable that holds a keeper's label. */
 const KEEPER_LABEL_ENV_VARIABLE = 'DWCP_KEEPER_OF';

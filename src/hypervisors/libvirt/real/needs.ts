@@ -10,7 +10,7 @@ import type {
 } from '../../../ports/vmm/needs.ts';
 import { QEMU_USER_PLACEHOLDER } from '../../../protocols/libvirt/needs.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
-import { readTextOrEmpty } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
 import { findUnmetHostNeeds, findUnmetNeeds, isHostNeed } from '../../vmm/host/needs.ts';
 import { openChannel } from './daemon.ts';
 import { hookFileOf } from './hook.ts';

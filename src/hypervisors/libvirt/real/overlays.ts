@@ -6,7 +6,7 @@
 import { dirname, resolve } from 'node:path';
 import type { DomainOverlay } from '../../../ports/domains.ts';
 import { outdatedDomainFilesError } from '../../../protocols/vms/domains/boot.ts';
-import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
 import {
   type BackingFileByOverlay,

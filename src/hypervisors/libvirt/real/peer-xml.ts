@@ -23,7 +23,7 @@ import {
 import { attributeAt, descendants, find, findAll, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { readPools } from '../../libvirt-pools.ts';
+import { readPools } from '../../storage/libvirt-pools.ts';
 import {
   checkPathAllowed,
   checkQcow2References,

@@ -13,8 +13,9 @@ import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
-import { freeMemoryBytes } from '../../free-memory.ts';
+import { freeMemoryBytes } from '../../host/free-memory.ts';
 import { nativePageOperations } from '../../memory/page-host.ts';
+import { linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
 import {
   localWriteTrackingHost,
   probeWriteTrackingProblem,
@@ -30,7 +31,6 @@ import {
 } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { isPageTouchedBy } from '../../vmm/direct/touched-pages.ts';
-import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { HUGETLBFS_MAGIC } from '../../vmm/ram-arguments.ts';

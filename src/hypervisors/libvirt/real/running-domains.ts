@@ -13,11 +13,11 @@ import {
 } from '../../../protocols/libvirt/disks/pool-volumes.ts';
 import { escapeXml, find, parseXml, textAt } from '../../../protocols/libvirt/xml.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
-import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
-import { readPools } from '../../libvirt-pools.ts';
-import { identifyProcess } from '../../process-control.ts';
+import { identifyProcess } from '../../process/control.ts';
+import { readTextIfPresent } from '../../process/find.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
+import { readPools } from '../../storage/libvirt-pools.ts';
 import { storage } from '../../storage/storage.ts';
-import { readTextIfPresent } from '../../vmm/find-process.ts';
 import { libvirtRootOf } from './installation.ts';
 
 /** If some storage hangs, disks are compared by their paths alone. */

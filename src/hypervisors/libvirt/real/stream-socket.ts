@@ -17,7 +17,7 @@ import {
 import { basename, join } from 'node:path';
 import type { StreamSocket } from '../../../ports/libvirt/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { readStartTicks } from '../../process-control.ts';
+import { readStartTicks } from '../../process/control.ts';
 
 /** The kernel allows 107, and the direct path appends two bytes for a second socket. */
 const STREAM_SOCKET_PATH_BYTES_MAX = 105;

@@ -1,13 +1,13 @@
 /** The check that the destination will have every disk that a VM writes to. */
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { workingDirectoryOf } from '../../process/find.ts';
 import { type DriveDefinition, deviceIdOf } from '../../vmm/definition.ts';
 import {
   findLostFiles,
   imageChainOf,
   refuseLostFiles,
 } from '../../vmm/disks/contents/lost-files.ts';
-import { workingDirectoryOf } from '../../vmm/find-process.ts';
 
 /**
  * Refuses the migration if the VM has a writable disk that is not declared as shared between hosts,

@@ -1,8 +1,8 @@
 /** What limits a QEMU on its host: its account, its root directory and its sandbox. */
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
+import { commandLine, linkTargetOf, readTextIfPresent } from '../../process/find.ts';
 import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, linkTargetOf, readTextIfPresent } from '../../vmm/find-process.ts';
 import {
   type Account,
   accountNamed,

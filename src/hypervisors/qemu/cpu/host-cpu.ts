@@ -2,7 +2,7 @@
 import { execFile } from 'node:child_process';
 import type { CpuNeeds } from '../../../ports/hypervisor.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
-import { readTextOrEmpty } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
 import { type CpuProperties, enabledFeatures, type GuestCpu } from './guest-cpu.ts';
 
 const PROBE_TIMEOUT_MS = 30_000;

@@ -3,7 +3,7 @@ import { fstatSync, readlinkSync, statfsSync, statSync } from 'node:fs';
 import { createRegion, createThpRegion, type NativeRegion } from '../../../native.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { attempt } from '../../../util/steps.ts';
-import { commandLine, readTextOrEmpty } from '../../vmm/find-process.ts';
+import { commandLine, readTextOrEmpty } from '../../process/find.ts';
 import { type MappedFile, sharedFiles } from '../../vmm/memory.ts';
 import { HUGETLBFS_MAGIC, type RamPart, ramParts } from '../../vmm/ram-arguments.ts';
 

@@ -6,7 +6,7 @@
 import { closeSync, openSync } from 'node:fs';
 import { mapRegion, type NativeRegion } from '../../../native.ts';
 import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
-import { isAlive, type ProcessIdentity } from '../../process-control.ts';
+import { isAlive, type ProcessIdentity } from '../../process/control.ts';
 import {
   type CommandOption,
   OptionSettings,

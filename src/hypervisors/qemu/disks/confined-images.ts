@@ -7,7 +7,8 @@ import { dirname } from 'node:path';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { chownImage, openFdPathsOf } from '../../image-files.ts';
+import { commandLine, workingDirectoryOf } from '../../process/find.ts';
+import { chownImage, openFdPathsOf } from '../../storage/image-files.ts';
 import { blockingStorage, storage } from '../../storage/storage.ts';
 import {
   type CommandOption,
@@ -17,7 +18,6 @@ import {
 } from '../../vmm/command-line.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
-import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import {
   type Account,
   effectiveIdsOf,

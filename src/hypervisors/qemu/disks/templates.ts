@@ -8,7 +8,7 @@ import type { BackingFileFingerprint } from '../../../ports/vms.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import { compareContent, readFileFingerprint } from '../../vmm/disks/contents/content.ts';

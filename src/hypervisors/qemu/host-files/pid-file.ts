@@ -5,9 +5,9 @@
 
 import { uptime } from 'node:os';
 import { basename, resolve } from 'node:path';
+import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { blockingStorage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 
 const PID_FILE_BYTES_MAX = 16;
 

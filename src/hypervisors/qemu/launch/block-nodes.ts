@@ -2,7 +2,7 @@
 
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { isDevice } from '../../image-files.ts';
+import { isDevice } from '../../storage/image-files.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import type { MediumDefinition } from '../../vmm/definition.ts';
 

@@ -6,9 +6,9 @@
 import { resolve } from 'node:path';
 import { QEMU_LAUNCH_FOR_0_3_0 } from '../../../protocols/compat/migration.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 import type { LiveVmDefinition } from '../../vmm/definition.ts';
-import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';

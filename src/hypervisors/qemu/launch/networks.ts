@@ -1,7 +1,7 @@
 /** The host-side backends of a VM's NICs. */
 import { DwcpError } from '../../../util/errors.ts';
+import { descriptorLinks } from '../../process/find.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
-import { descriptorLinks } from '../../vmm/find-process.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { tapOptions } from '../network/tap-options.ts';
 

@@ -2,8 +2,8 @@
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { DwcpError } from '../../../util/errors.ts';
+import { linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
-import { linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 import { parseAttachments, type TapAttachment } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
 

@@ -1,5 +1,5 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
-import { readTextOrEmpty } from '../../vmm/find-process.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
 import {
   batchedOutputOf,
   findLinkByName,

@@ -1,8 +1,8 @@
 /** Finds the taps and macvtaps that a process has open. */
 
 import { readdirSync } from 'node:fs';
+import { allPids, linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
 import { blockingStorage } from '../../storage/storage.ts';
-import { allPids, linkTargetOf, readTextOrEmpty } from '../../vmm/find-process.ts';
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
 export function interfaceNamesByFd(pid: number): ReadonlyMap<string, string> {

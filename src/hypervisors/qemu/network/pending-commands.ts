@@ -8,9 +8,9 @@ import { rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
-import { REAL_RECORD_FILES } from '../../host-records.ts';
-import { isAlive, type ProcessIdentity } from '../../process-control.ts';
-import { listRecordFiles, readRecordFile } from '../../record-file.ts';
+import { listRecordFiles, readRecordFile } from '../../host/record-file.ts';
+import { REAL_RECORD_FILES } from '../../host/records.ts';
+import { isAlive, type ProcessIdentity } from '../../process/control.ts';
 import { type Command, runProgram } from '../../vmm/host/iproute.ts';
 
 export interface PendingCommandList {

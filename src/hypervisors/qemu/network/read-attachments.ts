@@ -1,6 +1,7 @@
 /** Reads from the kernel how a running QEMU's taps are connected, whoever set them up. */
+
+import { linkTargetOf } from '../../process/find.ts';
 import type { OptionSettings } from '../../vmm/command-line.ts';
-import { linkTargetOf } from '../../vmm/find-process.ts';
 import {
   findLinkByName,
   type IpLink,

@@ -8,7 +8,7 @@ import type { InterfaceNeed } from '../../../ports/vmm/needs.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { ProcessIdentity } from '../../process-control.ts';
+import type { ProcessIdentity } from '../../process/control.ts';
 import { type OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import { linkInfoDataOf, readLinks, readVlans, runIproute } from '../../vmm/host/iproute.ts';
 import {

@@ -21,7 +21,8 @@ import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
-import { valueIfPresent } from '../../record-file.ts';
+import { valueIfPresent } from '../../host/record-file.ts';
+import { commandLine, descriptorLinks, workingDirectoryOf } from '../../process/find.ts';
 import { isHang } from '../../storage/storage.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
@@ -36,7 +37,6 @@ import {
 import { describeNamedFiles, hashBootFiles } from '../../vmm/disks/contents/named-files.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../vmm/disks/images/files.ts';
-import { commandLine, descriptorLinks, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { parseDrives, readDevices, readDrives, resolveImagePath } from '../../vmm/inventory.ts';
 import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
 import { requireOpenFilesAnswer } from '../../vmm/open-storage.ts';

@@ -1,8 +1,8 @@
 /** Finds the QEMUs that dwcp started, without an agent and without its records. */
 import { systemClock } from '../../../system/clock.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { isInGuestScope } from '../../control-group.ts';
-import { allPids, commandLine } from '../../vmm/find-process.ts';
+import { isInGuestScope } from '../../process/control-group.ts';
+import { allPids, commandLine } from '../../process/find.ts';
 import { openQmp } from '../../vmm/launch.ts';
 import type { UnmanagedQemus } from '../guest/power-buttons.ts';
 

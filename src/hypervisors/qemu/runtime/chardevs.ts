@@ -3,9 +3,9 @@
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
+import { descriptorLinks } from '../../process/find.ts';
 import { blockingStorage } from '../../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import { descriptorLinks } from '../../vmm/find-process.ts';
 import { qomChildrenOf, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readObjects } from './objects.ts';

@@ -1,7 +1,7 @@
 /** What the inspections of a source QEMU's run-time state have in common. */
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
-import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 export interface RunningVm {

@@ -20,7 +20,7 @@ import {
 } from '../../../protocols/qemu/source/direct.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
-import { PageRounds } from '../../page-rounds.ts';
+import { PageRounds } from '../../pages/rounds.ts';
 import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 

@@ -4,8 +4,8 @@
  */
 import { join } from 'node:path';
 import { z } from 'zod';
-import { REAL_RECORD_FILES } from '../../host-records.ts';
-import { readRecordFile } from '../../record-file.ts';
+import { readRecordFile } from '../../host/record-file.ts';
+import { REAL_RECORD_FILES } from '../../host/records.ts';
 
 export interface InheritedVmPaths {
   readonly vm: string;

@@ -2,11 +2,11 @@
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { FileNeed } from '../../../ports/vmm/needs.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
+import { workingDirectoryOf } from '../../process/find.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
 import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { imageChainOf, isFirmware, parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
-import { workingDirectoryOf } from '../../vmm/find-process.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 

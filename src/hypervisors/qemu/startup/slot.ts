@@ -24,7 +24,7 @@ import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
-import { reserveMemory, smallPagesBytes } from '../../free-memory.ts';
+import { reserveMemory, smallPagesBytes } from '../../host/free-memory.ts';
 import { openRamDigests } from '../../vmm/digests/ram-digests.ts';
 import { destinationRam, findRam, type RamFile } from '../../vmm/direct/ram-files.ts';
 import { isPageTouchedBy } from '../../vmm/direct/touched-pages.ts';

@@ -2,8 +2,8 @@
 
 import { dirname, join, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
+import { isListening } from '../../process/find.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
-import { isListening } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsListeningAt } from './find-swtpm.ts';
 import { tpmStateOf } from './record.ts';

@@ -6,16 +6,16 @@
 import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { attempt } from '../../../util/steps.ts';
-import { type ProcessIdentity, readStartTicks } from '../../process-control.ts';
-import { blockingStorage } from '../../storage/storage.ts';
-import { OptionSettings } from '../../vmm/command-line.ts';
+import { type ProcessIdentity, readStartTicks } from '../../process/control.ts';
 import {
   allPids,
   commandLine,
   descriptorLinks,
   linkTargetOf,
   readTextIfPresent,
-} from '../../vmm/find-process.ts';
+} from '../../process/find.ts';
+import { blockingStorage } from '../../storage/storage.ts';
+import { OptionSettings } from '../../vmm/command-line.ts';
 import type { TpmVersion } from './state.ts';
 
 /** The options with which swtpm encrypts its state: on disk, and for a migration. */

@@ -4,11 +4,11 @@ import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { attempt } from '../../../util/steps.ts';
-import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host-records.ts';
-import { kill, type ProcessIdentity } from '../../process-control.ts';
-import { type RecordRead, readRecordFile } from '../../record-file.ts';
+import { type RecordRead, readRecordFile } from '../../host/record-file.ts';
+import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host/records.ts';
+import { kill, type ProcessIdentity } from '../../process/control.ts';
+import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { isHang, pathExists, storage } from '../../storage/storage.ts';
-import { commandLine, workingDirectoryOf } from '../../vmm/find-process.ts';
 import { tpmSocketOf } from './arguments.ts';
 import {
   allSwtpms,

@@ -12,7 +12,7 @@
 
 import { createHash, randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
-import { readOrNull } from '../../failed-reads.ts';
+import { readOrNull } from '../../storage/failed-reads.ts';
 import { blockingStorage, pathExists, storage } from '../../storage/storage.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;

@@ -10,7 +10,7 @@ import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
-import { readTextOrEmpty } from '../find-process.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
 import { type MappedFile, readSmaps, sharedFiles } from '../memory.ts';
 
 export interface QemuRamLocation {

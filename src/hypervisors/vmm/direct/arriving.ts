@@ -24,7 +24,7 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { attempt } from '../../../util/steps.ts';
-import { RamReadBack } from '../../read-back.ts';
+import { RamReadBack } from '../../pages/read-back.ts';
 import { digestOfZeros, fillMissingDigests } from '../digests/received-digests.ts';
 
 /** More than QEMU writes while it loads the device state. */

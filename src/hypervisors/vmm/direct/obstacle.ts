@@ -3,7 +3,7 @@
  * shared files that only QEMU writes, and a kernel that tracks QEMU's writes.
  */
 import { DwcpError } from '../../../util/errors.ts';
-import { awaitOwnEventLoopTurn } from '../../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../host/own-turn.ts';
 import { acceleratorOf } from '../accelerator.ts';
 import type { QmpClient } from '../qmp.ts';
 import { SHARED_RAM_EXAMPLE_ARGS } from '../ram-arguments.ts';

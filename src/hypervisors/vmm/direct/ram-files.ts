@@ -9,8 +9,8 @@ import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../n
 import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageOperations } from '../../memory/page-host.ts';
+import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
 import { blockingStorage, nullUnlessHung } from '../../storage/storage.ts';
-import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../find-process.ts';
 import { qomChildrenOf } from '../inventory.ts';
 import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';

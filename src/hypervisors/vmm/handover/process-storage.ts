@@ -6,9 +6,9 @@ import { fileURLToPath } from 'node:url';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
-import { cephThreadIds, type ProcessIdentity } from '../../process-control.ts';
+import { cephThreadIds, type ProcessIdentity } from '../../process/control.ts';
+import { linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
 import { storage, withFile } from '../../storage/storage.ts';
-import { linkTargetOf, workingDirectoryOf } from '../find-process.ts';
 import { resolveImagePath } from '../inventory.ts';
 
 const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import { readTextIfPresent } from '../find-process.ts';
+import { readTextIfPresent } from '../../process/find.ts';
 
 /** A user or a group. `name` is null for a number that the host's database lacks. */
 export interface NamedId {

@@ -1,6 +1,6 @@
 /** Tells whether a TCP port is in use, without binding it or connecting to it. */
 import { isIPv4 } from 'node:net';
-import { readTextOrEmpty } from '../find-process.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
 
 /** A line of `/proc/net/tcp` for a listening socket, with its address and port in hexadecimal. */
 const LISTENING_ROW_PATTERN = /^ *\d+: ([0-9A-F]+):([0-9A-F]{4}) \S+ 0A /gm;

@@ -24,7 +24,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { nativePageOperations } from '../../memory/page-host.ts';
-import { RamReadBack } from '../../read-back.ts';
+import { RamReadBack } from '../../pages/read-back.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';
 

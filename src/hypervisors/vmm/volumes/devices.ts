@@ -3,7 +3,7 @@
 import { readdir, readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { kernelBootId } from '../../../system/boot-id.ts';
-import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
 import { STORAGE_ISSUED_NAMES_MAX } from './schemas.ts';
 

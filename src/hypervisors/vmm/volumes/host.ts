@@ -11,7 +11,7 @@ import { kernelBootId } from '../../../system/boot-id.ts';
 import { systemClock } from '../../../system/clock.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { nullIfAbsentOrDenied } from '../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import { type CephAccess, findCephImage } from './ceph.ts';
 import {

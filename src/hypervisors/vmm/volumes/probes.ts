@@ -7,7 +7,7 @@ import { randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import type { ProbeTokenPurpose, VolumeIdentity } from '../../../ports/volumes.ts';
-import { mountIdOf } from '../../image-files.ts';
+import { mountIdOf } from '../../storage/image-files.ts';
 import { isHang, nullUnlessHung, type OpenFile, storage, withFile } from '../../storage/storage.ts';
 import { KeyedSerialQueue } from './keyed-serial-queue.ts';
 

@@ -3,8 +3,8 @@
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
 import type { SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
-import { sha256 } from '../../sha256.ts';
 import { storage, withFile } from '../../storage/storage.ts';
+import { sha256 } from '../sha256.ts';
 
 const MIB = 2 ** 20;
 /** Hosts compare their samples, so every release must take the same ones. */

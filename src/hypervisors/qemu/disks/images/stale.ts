@@ -4,7 +4,7 @@
  */
 import { resolve } from 'node:path';
 import { checkImagesCurrent } from '../../../../protocols/vmm/disks/records.ts';
-import { openFdPathsOf } from '../../../image-files.ts';
+import { openFdPathsOf } from '../../../storage/image-files.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
 import { refuseHiddenOpenFiles } from '../../checks/open-files.ts';

@@ -7,7 +7,7 @@ import { constants } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
 import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
-import { fingerprintOfImage, imageStatusOf } from '../../../image-files.ts';
+import { fingerprintOfImage, imageStatusOf } from '../../../storage/image-files.ts';
 import { type FileStatus, nullUnlessHung, storage, withFile } from '../../../storage/storage.ts';
 import { hashFile } from './hash-file.ts';
 

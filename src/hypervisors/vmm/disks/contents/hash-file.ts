@@ -5,8 +5,8 @@
 
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
-import { sha256 } from '../../../sha256.ts';
 import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
+import { sha256 } from '../../sha256.ts';
 
 const CHUNK_BYTES = 2 ** 20;
 /** The event loop hashes the digests of this many skipped chunks in about a millisecond. */

@@ -7,10 +7,10 @@ import { basename, dirname, join } from 'node:path';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { imageStatusOf, openFdPathsOf } from '../../../image-files.ts';
+import { linkTargetOf, workingDirectoryOf } from '../../../process/find.ts';
+import { imageStatusOf, openFdPathsOf } from '../../../storage/image-files.ts';
 import { nullUnlessHung, storage } from '../../../storage/storage.ts';
 import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../../definition.ts';
-import { linkTargetOf, workingDirectoryOf } from '../../find-process.ts';
 import { resolveImagePath } from '../../inventory.ts';
 
 /** For each such path, the path in `/proc` of the file that QEMU has. Null if that is unknown. */

@@ -13,14 +13,14 @@ import type {
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
-import { readOrNull } from '../../../failed-reads.ts';
+import { readOrNull } from '../../../storage/failed-reads.ts';
 import {
   fileIdentityOf,
   fingerprintOfImage,
   inspectImage,
   isDevice,
   isNetworkFileSystem,
-} from '../../../image-files.ts';
+} from '../../../storage/image-files.ts';
 import { blockingStorage, storage } from '../../../storage/storage.ts';
 
 export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {

@@ -9,8 +9,8 @@ import type { DiskHost, ProcessDisks, SourceImage } from '../../../../ports/vmm/
 import type { TargetImage } from '../../../../ports/vmm/disk-images.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
-import { openFdPathsOf } from '../../../image-files.ts';
-import { awaitOwnEventLoopTurn } from '../../../own-turn.ts';
+import { awaitOwnEventLoopTurn } from '../../../host/own-turn.ts';
+import { openFdPathsOf } from '../../../storage/image-files.ts';
 import { requireOpenFilesAnswer } from '../../open-storage.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from './files.ts';

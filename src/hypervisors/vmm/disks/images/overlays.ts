@@ -2,7 +2,7 @@
 
 import { constants } from 'node:fs';
 import { dirname, isAbsolute, join, resolve } from 'node:path';
-import { nullIfAbsentOrDenied } from '../../../failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../../storage/failed-reads.ts';
 import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
 
 const QCOW2_MAGIC = 0x514649fb;

@@ -17,14 +17,14 @@ import type {
 } from '../../../../ports/vmm/disk-images.ts';
 import { type Completion, succeeded } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
-import { REAL_RECORD_FILES } from '../../../host-records.ts';
-import { fileIdentityOf, fileIdentityOrThrow, isDevice } from '../../../image-files.ts';
 import {
   listRecordFiles,
   type RecordRead,
   readRecordFile,
   valueIfPresent,
-} from '../../../record-file.ts';
+} from '../../../host/record-file.ts';
+import { REAL_RECORD_FILES } from '../../../host/records.ts';
+import { fileIdentityOf, fileIdentityOrThrow, isDevice } from '../../../storage/image-files.ts';
 import { type RecordIndex, sharedRecordIndex } from './record-index.ts';
 
 const schema = z.object({

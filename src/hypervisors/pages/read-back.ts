@@ -3,11 +3,11 @@
  * were recorded as they were written. It keeps up with the transfer, so that little is left to read
  * while the VM is paused.
  */
-import type { PageSet } from '../ports/memory.ts';
-import type { PageOperations } from '../ports/memory-process.ts';
-import type { PageReceiver } from '../ports/transport.ts';
-import { type Completion, type DwcpError, failed, succeeded } from '../util/errors.ts';
-import { attempt } from '../util/steps.ts';
+import type { PageSet } from '../../ports/memory.ts';
+import type { PageOperations } from '../../ports/memory-process.ts';
+import type { PageReceiver } from '../../ports/transport.ts';
+import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { attempt } from '../../util/steps.ts';
 
 const READ_INTERVAL_MS = 10;
 

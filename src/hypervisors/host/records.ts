@@ -14,10 +14,10 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
-import { syncPaths } from '../native.ts';
-import type { RecordFiles } from '../ports/storage.ts';
-import { completeFromPromise } from '../util/promised.ts';
-import { attempt } from '../util/steps.ts';
+import { syncPaths } from '../../native.ts';
+import type { RecordFiles } from '../../ports/storage.ts';
+import { completeFromPromise } from '../../util/promised.ts';
+import { attempt } from '../../util/steps.ts';
 
 let failedStatCount = 0;
 

@@ -5,18 +5,18 @@
 
 import { execFile } from 'node:child_process';
 import { dirname, join, resolve } from 'node:path';
-import type { GuestDescription, Hypervisor } from '../ports/hypervisor.ts';
-import type { XmlElement } from '../ports/libvirt/xml.ts';
-import { parseXml } from '../protocols/libvirt/xml.ts';
-import { HOST_FILES, type HostFiles, nullOnError } from '../system/host-files.ts';
-import { configuredMounts, fileSystemTypesByMount } from '../system/mount-table.ts';
-import { type Completion, DwcpError } from '../util/errors.ts';
-import { shellQuote } from '../util/input/name.ts';
-import { completeFromPromise } from '../util/promised.ts';
+import type { GuestDescription, Hypervisor } from '../../ports/hypervisor.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
+import { parseXml } from '../../protocols/libvirt/xml.ts';
+import { HOST_FILES, type HostFiles, nullOnError } from '../../system/host-files.ts';
+import { configuredMounts, fileSystemTypesByMount } from '../../system/mount-table.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
+import { shellQuote } from '../../util/input/name.ts';
+import { completeFromPromise } from '../../util/promised.ts';
+import { descriptorLinks } from '../process/find.ts';
 import { readPools } from './libvirt-pools.ts';
-import { nullUnlessHung, requireStorageAnswers, storage } from './storage/storage.ts';
+import { nullUnlessHung, requireStorageAnswers, storage } from './storage.ts';
 import { UsedMounts } from './used-mounts.ts';
-import { descriptorLinks } from './vmm/find-process.ts';
 
 const AUTOMOUNT_TIMEOUT_MS = 5_000;
 /** The kernel's limit. */

@@ -1,15 +1,5 @@
-/** Domains of this host's libvirt, as VMs of the cluster. */
-import type { DomainHandle, DomainOptions } from '../ports/domains.ts';
-import { DwcpError } from '../util/errors.ts';
-import { shellQuote } from '../util/input/name.ts';
-
-/** The options of {@link libvirtGuest}. */
-export type LibvirtGuestOptions = DomainOptions;
-
-/** Describes a domain for `node.adopt`. A domain that is shut off is adopted too, and stays off. */
-export function libvirtGuest(options: LibvirtGuestOptions): DomainHandle {
-  return { name: options.name, domain: options };
-}
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
 
 /** Refuses to control a QEMU behind the back of libvirt, which gives each one a master key. */
 export function refuseLibvirtQemu(args: readonly string[]): void {

@@ -1,7 +1,7 @@
 /** Finds a running QEMU by an argument on its command line, and reads what `/proc` shows of it. */
 
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
-import { readOrNull } from '../failed-reads.ts';
+import { readOrNull } from '../storage/failed-reads.ts';
 
 /** A process's command-line arguments; empty if the process is gone. */
 export function commandLine(pid: number): readonly string[] {

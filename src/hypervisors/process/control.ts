@@ -4,10 +4,10 @@
  */
 
 import { readdirSync, readFileSync } from 'node:fs';
-import type { OnProgress } from '../ports/vmm/progress.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { watchProgress } from './process-progress.ts';
-import { type ProcessStat, parseStat } from './process-stat.ts';
+import type { OnProgress } from '../../ports/vmm/progress.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { watchProgress } from './progress.ts';
+import { type ProcessStat, parseStat } from './stat.ts';
 
 export interface ProcessIdentity {
   readonly pid: number;

@@ -1,7 +1,7 @@
 /** Tells a process that is slow from one that hangs, by its processor time and its memory. */
 import { readFileSync } from 'node:fs';
-import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
-import { parseStat } from './process-stat.ts';
+import { type OnProgress, SLOW_PROCESS_WAIT_MS_MAX } from '../../ports/vmm/progress.ts';
+import { parseStat } from './stat.ts';
 
 interface ResourceUsage {
   readonly cpuTicks: number;

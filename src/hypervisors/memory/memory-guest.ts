@@ -12,7 +12,7 @@ import type {
   Hypervisor,
   IncomingGuest,
   IncomingOptions,
-} from '../ports/hypervisor.ts';
+} from '../../ports/hypervisor.ts';
 import {
   type Completion,
   DwcpError,
@@ -20,13 +20,14 @@ import {
   type Outcome,
   outcomeOf,
   succeeded,
-} from '../util/errors.ts';
-import { integerInRange, numberInRange, type Range } from '../util/input/number.ts';
-import { validateInput } from '../util/input/validator.ts';
-import { PAGE_BYTES } from '../util/pages.ts';
-import { moveOutOfAgentCgroup } from './control-group.ts';
-import { type HostMemorySettings, memoryShortageError } from './free-memory.ts';
-import type { MemoryGuest } from './memory/guest.ts';
+} from '../../util/errors.ts';
+import { integerInRange, numberInRange, type Range } from '../../util/input/number.ts';
+import { validateInput } from '../../util/input/validator.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
+import { type HostMemorySettings, memoryShortageError } from '../host/free-memory.ts';
+import { allThreadsStopped, identifyProcess, isAlive, kill } from '../process/control.ts';
+import { moveOutOfAgentCgroup } from '../process/control-group.ts';
+import type { MemoryGuest } from './guest.ts';
 import {
   type GuestPidFile,
   guestDirectory,
@@ -35,13 +36,12 @@ import {
   readGuestPidFile,
   removeGuestFiles,
   writeGuestPidFile,
-} from './memory/guest-files.ts';
-import { connectToGuest, openFrozenGuest } from './memory/process.ts';
-import { allThreadsStopped, identifyProcess, isAlive, kill } from './process-control.ts';
+} from './guest-files.ts';
+import { connectToGuest, openFrozenGuest } from './process.ts';
 
 // The path is relative to dist/src/hypervisors.
 const GUEST_BINARY_PATH = fileURLToPath(
-  new URL('../../../native/build/Release/dwcp-guest', import.meta.url),
+  new URL('../../../../native/build/Release/dwcp-guest', import.meta.url),
 );
 
 /** A test VM: a process whose workload keeps writing and checking its own memory. */

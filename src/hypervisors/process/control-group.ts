@@ -4,8 +4,8 @@
  */
 import { mkdirSync, readdirSync, readFileSync, rmdirSync, writeFile } from 'node:fs';
 import { dirname, join } from 'node:path';
+import { allPids } from './find.ts';
 import { requestScope, wasBootedWithSystemd } from './systemd-scope.ts';
-import { allPids } from './vmm/find-process.ts';
 
 /** The parent of the VMs' cgroups on a host without systemd, directly under the cgroup v2 root. */
 const GUESTS_CGROUP_NAME = 'dwcp-guests';

@@ -1,51 +1,56 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
-import type { Guest, GuestHandle, GuestHostSettings, Hypervisor } from '../ports/hypervisor.ts';
-import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
-import { DEFAULT_DIRECT_UNDER_KVM } from '../ports/vmm/host.ts';
-import { systemClock } from '../system/clock.ts';
-import { DwcpError } from '../util/errors.ts';
-import { commandArgument, path } from '../util/input/name.ts';
-import { listOf, validateInput } from '../util/input/validator.ts';
-import { completeFromPromise } from '../util/promised.ts';
-import { attempt } from '../util/steps.ts';
-import type { HostMemorySettings } from './free-memory.ts';
-import { refuseLibvirtQemu } from './libvirt-guest.ts';
-import { awaitOwnEventLoopTurn } from './own-turn.ts';
-import { identifyProcess } from './process-control.ts';
-import { inlineConfigFiles } from './qemu/config-files.ts';
-import { admitAccount } from './qemu/confinement/admission.ts';
-import { resolveConfinement, withoutConfinement } from './qemu/confinement/confinement.ts';
-import { withConsolePortsReserved } from './qemu/consoles/placement.ts';
-import { AgentOwnedRam } from './qemu/direct/own-ram.ts';
-import { checkImageOwners } from './qemu/disks/confined-images.ts';
-import { refuseStaleImagesInArgs, refuseStaleOpenImages } from './qemu/disks/images/stale.ts';
-import { QemuHypervisor } from './qemu/driver/hypervisor.ts';
-import { withAppendingOutputs } from './qemu/host-files/created-files.ts';
-import { portableArguments } from './qemu/launch-arguments.ts';
-import { readMonitors } from './qemu/monitors.ts';
-import { parseDefinedTaps } from './qemu/network/defined-taps.ts';
-import { PendingCommands } from './qemu/network/pending-commands.ts';
-import { type ArgsAndDescriptors, VmNetworks } from './qemu/network/vm-networks.ts';
-import { QemuRunDirectories } from './qemu/run-directory.ts';
-import { admitIncomingVmFiles, checkDefinedVmFilesAllowed } from './qemu/startup/allowed-files.ts';
-import { checkDestination } from './qemu/startup/dry-run.ts';
-import { type ProvisionedStartOptions, provisionAndLaunch } from './qemu/startup/host-needs.ts';
-import { RealLauncher } from './qemu/startup/launcher.ts';
-import { killRunProcesses, type ManageQemuOptions, manageQemu } from './qemu/startup/managed.ts';
-import { filesNeededOnArrival } from './qemu/startup/needed-files.ts';
-import { withSecretsInFiles } from './qemu/startup/secret-files.ts';
-import { checkTpmBoot, withBootTpm } from './qemu/tpm/boot.ts';
-import { readCommandLine } from './vmm/command-line.ts';
-import { HASH_TIMEOUT_MS, requireSameFiles } from './vmm/disks/contents/same-files.ts';
-import { realDiskHost, reservedTargetsOf } from './vmm/disks/images/host.ts';
-import { commandLine, workingDirectoryOf } from './vmm/find-process.ts';
-import { requireHostNeedsMet } from './vmm/host/needs.ts';
-import { DEFAULT_QEMU, launchQemu, type RunningQemu } from './vmm/launch.ts';
-import { withExplicitHugePages } from './vmm/ram-arguments.ts';
-import { awaitStarted } from './vmm/ready.ts';
-import { makeRunDirectory, removeRunDirectory } from './vmm/run-directory.ts';
-import { socketListenerPid } from './vmm/socket-listener.ts';
+import type {
+  Guest,
+  GuestHandle,
+  GuestHostSettings,
+  Hypervisor,
+} from '../../../ports/hypervisor.ts';
+import type { NetworkSettings, QemuBinary } from '../../../ports/vmm/host.ts';
+import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
+import { systemClock } from '../../../system/clock.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { commandArgument, path } from '../../../util/input/name.ts';
+import { listOf, validateInput } from '../../../util/input/validator.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
+import { attempt } from '../../../util/steps.ts';
+import type { HostMemorySettings } from '../../host/free-memory.ts';
+import { awaitOwnEventLoopTurn } from '../../host/own-turn.ts';
+import { identifyProcess } from '../../process/control.ts';
+import { commandLine, workingDirectoryOf } from '../../process/find.ts';
+import { socketListenerPid } from '../../process/socket-listener.ts';
+import { readCommandLine } from '../../vmm/command-line.ts';
+import { HASH_TIMEOUT_MS, requireSameFiles } from '../../vmm/disks/contents/same-files.ts';
+import { realDiskHost, reservedTargetsOf } from '../../vmm/disks/images/host.ts';
+import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
+import { DEFAULT_QEMU, launchQemu, type RunningQemu } from '../../vmm/launch.ts';
+import { withExplicitHugePages } from '../../vmm/ram-arguments.ts';
+import { awaitStarted } from '../../vmm/ready.ts';
+import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
+import { inlineConfigFiles } from '../config-files.ts';
+import { admitAccount } from '../confinement/admission.ts';
+import { resolveConfinement, withoutConfinement } from '../confinement/confinement.ts';
+import { withConsolePortsReserved } from '../consoles/placement.ts';
+import { AgentOwnedRam } from '../direct/own-ram.ts';
+import { checkImageOwners } from '../disks/confined-images.ts';
+import { refuseStaleImagesInArgs, refuseStaleOpenImages } from '../disks/images/stale.ts';
+import { withAppendingOutputs } from '../host-files/created-files.ts';
+import { portableArguments } from '../launch-arguments.ts';
+import { readMonitors } from '../monitors.ts';
+import { parseDefinedTaps } from '../network/defined-taps.ts';
+import { PendingCommands } from '../network/pending-commands.ts';
+import { type ArgsAndDescriptors, VmNetworks } from '../network/vm-networks.ts';
+import { QemuRunDirectories } from '../run-directory.ts';
+import { admitIncomingVmFiles, checkDefinedVmFilesAllowed } from '../startup/allowed-files.ts';
+import { checkDestination } from '../startup/dry-run.ts';
+import { type ProvisionedStartOptions, provisionAndLaunch } from '../startup/host-needs.ts';
+import { RealLauncher } from '../startup/launcher.ts';
+import { refuseLibvirtQemu } from '../startup/libvirt-qemu.ts';
+import { killRunProcesses, type ManageQemuOptions, manageQemu } from '../startup/managed.ts';
+import { filesNeededOnArrival } from '../startup/needed-files.ts';
+import { withSecretsInFiles } from '../startup/secret-files.ts';
+import { checkTpmBoot, withBootTpm } from '../tpm/boot.ts';
+import { QemuHypervisor } from './hypervisor.ts';
 
 export { DEFAULT_QEMU };
 

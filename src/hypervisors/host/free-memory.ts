@@ -2,17 +2,17 @@
  * Computes the memory that this host can give to another VM. The kernel's "available" figure is too
  * high, because VMs take RAM only on first touch. Trusting it would get a VM OOM-killed.
  */
-import { DwcpError } from '../util/errors.ts';
-import { type InterruptibleWork, runToCompletion } from '../util/slices.ts';
-import { totalSizeBytes } from '../util/total-size.ts';
-import { formatBytes } from '../util/units.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { type InterruptibleWork, runToCompletion } from '../../util/slices.ts';
+import { totalSizeBytes } from '../../util/total-size.ts';
+import { formatBytes } from '../../util/units.ts';
+import type { RamPart } from '../vmm/ram-arguments.ts';
 import {
   memAvailableBytes,
   readHugePagePools,
   smallPagesTotalBytes,
   untouchedVmRamBytes,
-} from './host-memory.ts';
-import type { RamPart } from './vmm/ram-arguments.ts';
+} from './memory.ts';
 
 export interface HostMemorySettings {
   /** How many times its memory the host may promise to VMs. Default 1. */

@@ -1,7 +1,7 @@
 /** A read that failed says nothing about what is there, so it must not count as "nothing". */
 
-import { DwcpError } from '../util/errors.ts';
-import { toDwcpError } from '../util/promised.ts';
+import { DwcpError } from '../../util/errors.ts';
+import { toDwcpError } from '../../util/promised.ts';
 
 const ABSENT_ERRNOS = [
   'ENOENT',

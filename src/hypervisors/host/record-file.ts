@@ -3,9 +3,9 @@
  * written, so each caller decides what either means.
  */
 
-import type { RecordFiles } from '../ports/storage.ts';
-import { AssertionError } from '../util/assert.ts';
-import { DwcpError } from '../util/errors.ts';
+import type { RecordFiles } from '../../ports/storage.ts';
+import { AssertionError } from '../../util/assert.ts';
+import { DwcpError } from '../../util/errors.ts';
 
 export type RecordRead<T> =
   | { readonly type: 'present'; readonly value: T }

@@ -4,7 +4,7 @@
  * scan.
  */
 
-import type { OutgoingOptions, RoundReport, TransferProgress } from '../ports/hypervisor.ts';
+import type { OutgoingOptions, RoundReport, TransferProgress } from '../../ports/hypervisor.ts';
 import {
   type DigestKey,
   type Digests,
@@ -13,13 +13,13 @@ import {
   PAGE_HASH_KEY_BYTES,
   type PageSet,
   type Region,
-} from '../ports/memory.ts';
-import type { PageOperations } from '../ports/memory-process.ts';
-import type { PageSender, SendEvent } from '../ports/transport.ts';
-import { assert } from '../util/assert.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
-import { PAGE_BYTES } from '../util/pages.ts';
-import { attempt } from '../util/steps.ts';
+} from '../../ports/memory.ts';
+import type { PageOperations } from '../../ports/memory-process.ts';
+import type { PageSender, SendEvent } from '../../ports/transport.ts';
+import { assert } from '../../util/assert.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { PAGE_BYTES } from '../../util/pages.ts';
+import { attempt } from '../../util/steps.ts';
 import { FirstRoundSlices } from './first-round.ts';
 
 /** One slice waits behind the one that is being sent, so that the link never idles. */

@@ -1,7 +1,7 @@
 /** Finds a running QEMU by the socket that it listens on. */
 import { basename, resolve } from 'node:path';
 import { blockingStorage, isHang } from '../storage/storage.ts';
-import { allPids, descriptorLinks, listeningSockets, workingDirectoryOf } from './find-process.ts';
+import { allPids, descriptorLinks, listeningSockets, workingDirectoryOf } from './find.ts';
 
 /**
  * The process that listens on a Unix socket; null if there is none or we may not inspect it. The

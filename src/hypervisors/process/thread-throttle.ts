@@ -1,12 +1,12 @@
 /** Slows the vCPU threads of one process, by running `dwcp-throttle` (`native/throttle/main.cc`). */
 import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
-import { THROTTLE_LEASE_MS, type Throttle } from '../ports/vmm/process.ts';
-import { type Completion, DwcpError } from '../util/errors.ts';
-import { completeFromPromise } from '../util/promised.ts';
+import { THROTTLE_LEASE_MS, type Throttle } from '../../ports/vmm/process.ts';
+import { type Completion, DwcpError } from '../../util/errors.ts';
+import { completeFromPromise } from '../../util/promised.ts';
 
 const THROTTLE_PROGRAM_PATH = fileURLToPath(
-  new URL('../../../native/build/Release/dwcp-throttle', import.meta.url),
+  new URL('../../../../native/build/Release/dwcp-throttle', import.meta.url),
 );
 
 interface ThrottleProcess {

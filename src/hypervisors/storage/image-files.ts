@@ -1,7 +1,7 @@
 /** Inspects disk image files and block devices on this host. */
 
 import { constants, readdirSync, readFileSync } from 'node:fs';
-import type { FoundImage } from '../ports/vmm/disk-images.ts';
+import type { FoundImage } from '../../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
 import {
   blockingStorage,
@@ -10,7 +10,7 @@ import {
   type OpenFile,
   storage,
   withFile,
-} from './storage/storage.ts';
+} from './storage.ts';
 
 const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;

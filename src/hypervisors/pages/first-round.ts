@@ -3,9 +3,9 @@
  * is sent. Until then the guest writes to it without page faults, and those writes need no second
  * copy. That nearly halves both the faults and the second round.
  */
-import type { PageSet, TrackedSlice } from '../ports/memory.ts';
-import type { PageOperations } from '../ports/memory-process.ts';
-import { type Completion, succeeded } from '../util/errors.ts';
+import type { PageSet, TrackedSlice } from '../../ports/memory.ts';
+import type { PageOperations } from '../../ports/memory-process.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
 
 export interface SliceTrackedMemory {
   readonly host: Pick<PageOperations, 'createPageSet' | 'nowUs'>;
