@@ -26,7 +26,7 @@ export function describeCluster(cluster: ClusterView): readonly string[] {
   const pendingUpgradeText =
     upgradeWaitsFor.length === 0
       ? 'cluster identity not known yet'
-      : `cluster ${identity ?? 'without an identity'}: the upgrade to data format ${identity === null ? 3 : 4} waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise start each of these hosts with dwcp 0.3.0 or later, or remove it`;
+      : `cluster ${identity ?? 'without an identity'}: the upgrade to the next data format waits for ${upgradeWaitsFor.join(', ')}: that is normal in the first seconds of a new cluster; otherwise start each of these hosts with this release of dwcp, or remove it`;
   return [
     identity === null || upgradeWaitsFor.length > 0 ? pendingUpgradeText : `cluster ${identity}`,
     ...disagreeing.map((host) => `  the replicated state of ${host} differs from this host's`),

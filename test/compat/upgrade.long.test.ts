@@ -43,6 +43,7 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
     await group.gathered();
     assert.deepEqual(await processesOn(host), before);
   };
+  const awaitedHosts = async () => (await group.status('host-a')).group.cluster.upgradeWaitsFor;
   /** `asked` passes each request on to the host that has the VM. */
   const migrateAll = async (asked: Host, to: Host, isToOldHost = false): Promise<void> => {
     for (const [vm, [, memory]] of Object.entries(VMS)) {
@@ -77,10 +78,16 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   await migrateAll('host-a', 'host-a');
   await migrateAll('host-a', 'host-c', true);
   await upgrade('host-b');
+  await until(async () => (await awaitedHosts()).join() === 'host-c', 'only host-c is awaited');
   await upgrade('host-c');
+  await until(async () => (await awaitedHosts()).length === 0, 'the new data format');
   await migrateAll('host-c', 'host-b');
 
   await group.stop('host-a');
+  await assert.rejects(group.embed('host-a', old), {
+    code: 'ERR_DWCP_CORRUPT',
+    hint: /written by another version of dwcp/,
+  });
   await using reader = await group.embed('host-a');
   const notes = await reader.documents('notes', NUMBERS).list(PATIENT);
   assert.deepEqual(notes, [{ name: 'x', value: 7, revision }]);

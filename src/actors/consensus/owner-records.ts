@@ -5,6 +5,7 @@
 
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
+import { FORMATS } from '../../protocols/ownership/formats.ts';
 import {
   buildStartNonce,
   DIRECTORY_ID_BYTES,
@@ -88,11 +89,9 @@ const BOOT_KEY = 'owner/life';
  * The markers stored in the `voters` field instead of the list of initial voters. A release that
  * lacks the format cannot parse its marker, and so refuses the data directory.
  */
-const FORMAT_BY_MARKER: ReadonlyMap<unknown, number> = new Map([
-  ['data format 3', 3],
-  ['data format 4', 4],
-  ['data format 5', 5],
-]);
+const FORMAT_BY_MARKER: ReadonlyMap<unknown, number> = new Map(
+  FORMATS.map(({ number }) => [`data format ${number}`, number]),
+);
 
 export interface OwnerRecordsOptions {
   readonly storage: Storage;

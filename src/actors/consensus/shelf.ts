@@ -242,10 +242,9 @@ export class Shelf<T> {
     }
     if (code !== 'full') return changeRejectedError(code);
     const { format, upgrade } = applied.machine;
-    return quotaExceededError(
-      format.hasByteQuotas ? TOTAL_DOCUMENT_BYTES_MAX : FORMAT_3_QUOTA_CHARS,
-      upgrade.hostsBlockingUpgrade(),
-    );
+    return format.hasByteQuotas
+      ? quotaExceededError(TOTAL_DOCUMENT_BYTES_MAX, [])
+      : quotaExceededError(FORMAT_3_QUOTA_CHARS, upgrade.hostsBlockingUpgrade());
   }
 }
 

@@ -75,5 +75,15 @@ export const FORMAT_5: DataFormat = {
   hasLeases: true,
 };
 
-export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5];
-export const LATEST_FORMAT: DataFormat = FORMAT_5;
+/** Follows format 4 or 5, whichever the cluster has. */
+export const FORMAT_6: DataFormat = {
+  ...FORMAT_5,
+  number: 6,
+  isSupportedBy: (nonce) =>
+    nonce.endsWith(NONCE_MARKS.format6 + NONCE_MARKS.format5 + NONCE_MARKS.format4),
+  isAutomatic: true,
+  snapshotMark: '.v6',
+};
+
+export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];
+export const LATEST_FORMAT: DataFormat = FORMAT_6;

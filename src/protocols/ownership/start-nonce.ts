@@ -5,16 +5,14 @@
 
 import { NONCE_MARKS } from '../compat/announcements.ts';
 
-const { format3, format4, format5 } = NONCE_MARKS;
+const { format3, format4, format5, format6 } = NONCE_MARKS;
 
 export const DIRECTORY_ID_BYTES = 8;
 export const NONCE_BYTES = 8;
-/** The mark of format 5 takes the place of the other random digits. */
-const NONCE_RANDOM_DIGITS = 2 * NONCE_BYTES - format5.length;
 
 /** `directoryId` is random, and the same for all starts on one data directory. */
 export function buildStartNonce(directoryId: string, random: string): string {
-  return `${format3}${directoryId}.${random.slice(0, NONCE_RANDOM_DIGITS)}${format5}${format4}`;
+  return `${format3}${directoryId}.${random}${format6}${format5}${format4}`;
 }
 
 /** Null for a nonce from before data format 3. */
@@ -23,8 +21,8 @@ export function directoryIdOf(nonce: string): string | null {
   return nonce.startsWith(format3) && end > 0 ? nonce.slice(format3.length, end) : null;
 }
 
-/** The cluster id that an agent proposes: the random digits of its nonce, filled up to 128 bits. */
+/** The cluster id that an agent proposes: the 128 random bits of its nonce. */
 export function clusterIdFromNonce(nonce: string): string {
-  const rest = nonce.slice(format3.length).replace(format4, '');
-  return rest.replace(format5, '000').replace('.', '');
+  const [directoryId, random] = nonce.slice(format3.length).split('.');
+  return `${directoryId}${random}`;
 }

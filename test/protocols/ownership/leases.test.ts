@@ -10,6 +10,7 @@ import {
   type LeaseCommand,
   type LeaseId,
 } from '../../../src/ports/ownership/collections.ts';
+import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { FORMAT_5 } from '../../../src/protocols/ownership/formats.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
@@ -62,9 +63,21 @@ function write(machine: OwnershipMachine, lease: LeaseId, ifRevision?: number): 
   return result?.verdict;
 }
 
-function begin(machine: OwnershipMachine, host: string, hasLeases = true): boolean {
+/** An upgraded cluster of 0.3.0, which has not used leases yet. */
+function inFormat4(engine: EngineName = 'raft'): LoggedVm {
+  const log = new LoggedVm(engine, false);
+  begin(log.machine, 'c', 5);
+  log.upgrade();
+  return log;
+}
+
+/** Starts an agent that supports the formats up to `format`. */
+function begin(machine: OwnershipMachine, host: string, format: 4 | 5 | 6 = 6): boolean {
   const bootCount = (machine.lastBootOf(host)?.bootCount ?? 0) + 1;
-  const nonce = buildStartNonce(host, `${bootCount}`).replace('.v5', hasLeases ? '.v5' : '');
+  const nonce = buildStartNonce(host, `${bootCount}`).replace(
+    '.v6.v5',
+    { 4: '', 5: '.v5', 6: '.v6.v5' }[format],
+  );
   return machine.apply({ type: 'begin', host, bootCount, nonce }).ok;
 }
 
@@ -167,9 +180,9 @@ test('a forced recovery ends every lease term, and new tokens exceed those of th
 });
 
 test('leases are enabled by one log entry once every host supports them, and a host without them is then refused', () => {
-  const { machine } = new LoggedVm();
+  const { machine } = inFormat4();
   const cluster = machine.upgrade.identity ?? '';
-  assert.ok(begin(machine, 'b', false));
+  assert.ok(begin(machine, 'b', 4));
   assertUnknown(machine, takeOver(machine, 'a'));
   assert.deepEqual(machine.upgrade.hostsWithout(FORMAT_5), ['b']);
   begin(machine, 'b');
@@ -177,13 +190,13 @@ test('leases are enabled by one log entry once every host supports them, and a h
   const before = copyOf(machine);
   acquire(machine, 'a');
   assert.deepEqual([before.format.number, copyOf(machine).format.number], [4, 5]);
-  assert.deepEqual([begin(copyOf(before), 'b', false), begin(machine, 'b', false)], [true, false]);
+  assert.deepEqual([begin(copyOf(before), 'b', 4), begin(machine, 'b', 4)], [true, false]);
   machine.restore(before.encode());
   assert.deepEqual([machine.format.number, machine.leases.get('job')], [4, null]);
 });
 
 test('a host with data format 4 can connect only until leases are enabled', () => {
-  const { machine } = new LoggedVm();
+  const { machine } = inFormat4();
   const log = new AppliedLog({ initialVoters: machine.hosts.initialVoters }, () => {});
   log.machine.restore(machine.encode());
   const known = { identity: machine.upgrade.identity, directoryId: 'a', starts: [] };
@@ -206,7 +219,28 @@ test('a host with data format 4 can connect only until leases are enabled', () =
   assert.deepEqual([gate.refusalOf('b')?.code, gate.refusalOf('c')], ['ERR_DWCP_VERSION', null]);
 });
 
-test('a valid cluster id is derived from a nonce that carries the lease support marker', () => {
+test('format 6 follows format 4 or 5 at one entry, once no host runs 0.3.0, and keeps the leases', () => {
+  for (const before of [4, 5]) {
+    const log = inFormat4();
+    const { machine } = log;
+    if (before === 5) acquire(machine, 'a');
+    log.upgrade();
+    assert.deepEqual(
+      [machine.format.number, machine.upgrade.hostsBlockingUpgrade()],
+      [before, ['c']],
+    );
+    begin(machine, 'c');
+    assert.equal(machine.format.number, before);
+    log.upgrade();
+    const copy = copyOf(machine);
+    assert.deepEqual(
+      [copy.format.number, copy.leases.holderOf('job'), begin(copy, 'c', 5)],
+      [6, before === 5 ? 'a' : null, false],
+    );
+  }
+});
+
+test('a valid cluster id is derived from a nonce with all its marks', () => {
   assert.ok(isClusterId(clusterIdFromNonce(buildStartNonce('a'.repeat(16), 'b'.repeat(16)))));
 });
 
@@ -220,7 +254,7 @@ test('a lease guard is encoded after the batch, so that a batch without one keep
 });
 
 test('under PBFT the log grants no leases', () => {
-  const log = new LoggedVm('pbft');
+  const log = inFormat4('pbft');
   assert.equal(log.apply(takeOver(log.machine, 'a')), 'notVouched');
   assert.equal(log.machine.format.number, 4);
 });
