@@ -10,16 +10,19 @@
 import { realDependencies } from './actors/assembly/real-dependencies.ts';
 import { startNodeFrom } from './actors/assembly/start.ts';
 import type { Agent, StartAgentOptions } from './api/agent.ts';
-import type { DwcpNode, StartNodeOptions } from './api.ts';
+import type { DwcpNode } from './api/node.ts';
+import type { StartNodeOptions } from './api.ts';
 import { memoryGuest } from './hypervisors/memory/memory-guest.ts';
 import { qemuGuest } from './hypervisors/qemu/driver/qemu-guest.ts';
 
 export { defineActor } from './actors/embedder/actors/define.ts';
+export type * from './api/actor-definition.ts';
 export type * from './api/actors.ts';
 export type * from './api/agent.ts';
 export type * from './api/documents.ts';
 export type * from './api/each-vm.ts';
 export type * from './api/elections.ts';
+export type { DwcpNode, MigrationSession } from './api/node.ts';
 export type {
   IdentityFiles,
   LinkModeRules,
@@ -28,7 +31,6 @@ export type {
 } from './api/node-options.ts';
 export type * from './api/status.ts';
 export type * from './api/streams.ts';
-export type { DwcpNode, MigrationSession } from './api.ts';
 export { type LibvirtGuestOptions, libvirtGuest } from './hypervisors/libvirt/libvirt-guest.ts';
 export { type MemoryGuestOptions, memoryGuest } from './hypervisors/memory/memory-guest.ts';
 export { type QemuGuestOptions, qemuGuest } from './hypervisors/qemu/driver/qemu-guest.ts';

@@ -9,7 +9,7 @@ import { simHostSigner } from '../../sim/fleet/host-signer.ts';
 import { SteadyFleet } from '../../sim/fleet/steady-fleet.ts';
 import { encodeMembership } from '../../src/actors/membership/wire.ts';
 import { encodeRecords, encodeReport } from '../../src/actors/sync/record-wire.ts';
-import { committableWithHugePagesBytes } from '../../src/hypervisors/host/free-memory.ts';
+import { committableWithHugePagesBytes } from '../../src/hypervisors/vmm/host/free-memory.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { Credentials } from '../../src/identity/credentials.ts';
 import { CertificateHostSigner } from '../../src/identity/host-signer.ts';

@@ -6,8 +6,9 @@
 import { createHash } from 'node:crypto';
 import { createNactHost } from '../../src/actors/host/nact-host.ts';
 import type { ActorRef } from '../../src/actors/host/system.ts';
+import type { ModeRules } from '../../src/actors/link/options.ts';
 import type { LinkCommand, LinkModeStatus, LinkReport } from '../../src/actors/link/reports.ts';
-import { type ModeRules, spawnLinks } from '../../src/actors/link/spawn.ts';
+import { spawnLinks } from '../../src/actors/link/spawn.ts';
 import type { LinkMode } from '../../src/api.ts';
 import type { NodeIdentity } from '../../src/identity/authority.ts';
 import {

@@ -1,8 +1,8 @@
 /** Two processes with a link between them, and pages that move while its mode is changed. */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
+import type { ModeRules } from '../../src/actors/link/options.ts';
 import type { LinkModeStatus } from '../../src/actors/link/reports.ts';
-import type { ModeRules } from '../../src/actors/link/spawn.ts';
 import type { LinkMode, LinkModeChange } from '../../src/api.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { withCleanUp } from '../../src/lab/interruption.ts';

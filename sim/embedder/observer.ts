@@ -1,6 +1,6 @@
 /** Runs the test's own code beside the hosts: `setUp`, `operator` and `invariant`. */
 
-import type { DwcpNode } from '../../src/api.ts';
+import type { DwcpNode } from '../../src/api/node.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { validateInput } from '../../src/util/input/validator.ts';
 import type { PendingCallObserver } from '../../src/util/pending-calls.ts';

@@ -1,7 +1,8 @@
 /** The options of `simulateCluster`, and their validation. */
 import type * as fs from 'node:fs/promises';
 import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
-import type { DwcpNode, StartNodeOptions } from '../../src/api.ts';
+import type { DwcpNode } from '../../src/api/node.ts';
+import type { StartNodeOptions } from '../../src/api.ts';
 import type { Fencing } from '../../src/ports/vms.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { guestName } from '../../src/util/input/name.ts';

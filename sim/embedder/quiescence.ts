@@ -1,7 +1,7 @@
 /** Tells whether dwcp itself has come to rest: every node is back, and every VM runs under its agent. */
 import { migrationIdOfAttempt } from '../../src/actors/ids.ts';
 import type { NodeView } from '../../src/actors/view/view.ts';
-import type { DwcpNode } from '../../src/api.ts';
+import type { DwcpNode } from '../../src/api/node.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';

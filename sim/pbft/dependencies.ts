@@ -3,7 +3,7 @@
  * that sign instantly.
  */
 import type { Keyring, OpenedKeys, PbftDependencies } from '../../src/actors/pbft/options.ts';
-import type { VoterKey } from '../../src/ports/group/signatures.ts';
+import type { VoterKey } from '../../src/ports/ownership/types.ts';
 import type { Storage } from '../../src/ports/storage.ts';
 import type { Signer } from '../../src/protocols/consensus/hand-over.ts';
 import { openPbftLogOfEra } from '../../src/storage/pbft-log/open.ts';

@@ -19,8 +19,9 @@ import { toPromise } from '../util/promised.ts';
 import type { AppliedReadIndex, ReplicaCommand, ReplicaStatus } from './consensus/messages.ts';
 import { createNactHost } from './host/nact-host.ts';
 import type { ActorHost, ActorRef } from './host/system.ts';
+import type { ListeningPorts, PeerOptions } from './link/options.ts';
 import type { LinkReport } from './link/reports.ts';
-import { type ListeningPorts, type PeerOptions, spawnLinks } from './link/spawn.ts';
+import { spawnLinks } from './link/spawn.ts';
 import { discardingActor, PeerLinks, Router } from './router.ts';
 
 export interface StandaloneReplicaOptions {

@@ -3,7 +3,8 @@
  * as soon as the host begins to shut down.
  */
 import type { Logger } from 'pino';
-import type { DwcpNode, GuestStatus } from '../api.ts';
+import type { DwcpNode } from '../api/node.ts';
+import type { GuestStatus } from '../api.ts';
 import { cgroupPathOf, isInGuestScope } from '../hypervisors/process/control-group.ts';
 import { orderUnitToStopAfterVms } from '../hypervisors/process/systemd-scope.ts';
 

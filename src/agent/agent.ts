@@ -4,7 +4,8 @@
 
 import { mkdirSync } from 'node:fs';
 import type { Logger } from 'pino';
-import type { DwcpNode, GuestHandle, StartNodeOptions } from '../api.ts';
+import type { DwcpNode } from '../api/node.ts';
+import type { GuestHandle, StartNodeOptions } from '../api.ts';
 import { Credentials } from '../identity/credentials.ts';
 import { DwcpError } from '../util/errors.ts';
 import { MigrationForwarder } from './admin/forwarding.ts';

@@ -1,7 +1,8 @@
 /** What is wrong with the cluster as this host sees it, for `status`, `/ready`, the web UI and the log. */
 
 import type { Logger } from 'pino';
-import type { DwcpNode, GroupMember } from '../api.ts';
+import type { DwcpNode } from '../api/node.ts';
+import type { GroupMember } from '../api.ts';
 import type { WaitingVm } from '../ports/vms.ts';
 import { differenceError } from '../protocols/migration/difference.ts';
 

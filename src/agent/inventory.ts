@@ -1,5 +1,7 @@
 /** Every VM of the cluster with its state: those of other hosts, of dead hosts, and stopped ones. */
-import type { DwcpNode, GuestStatus, VmOwner } from '../api.ts';
+
+import type { DwcpNode } from '../api/node.ts';
+import type { GuestStatus, VmOwner } from '../api.ts';
 import type { GuestKind } from '../ports/guest-kinds.ts';
 
 export interface ClusterVm {

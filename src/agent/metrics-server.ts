@@ -4,7 +4,7 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
-import type { DwcpNode } from '../api.ts';
+import type { DwcpNode } from '../api/node.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { DwcpError } from '../util/errors.ts';
 import { formatAddress } from '../util/input/address.ts';

@@ -6,16 +6,16 @@
 import type { Logger } from 'pino';
 import { Counter, Histogram, Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
-import type { DwcpNode, MigrationStatus } from '../api.ts';
+import type { DwcpNode } from '../api/node.ts';
+import type { MigrationStatus } from '../api.ts';
 import { countAnomalies } from './telemetry/anomalies.ts';
 import { addCacheSeries } from './telemetry/cache.ts';
-import { counter } from './telemetry/counter.ts';
 import { addExpirySeries } from './telemetry/expiry.ts';
 import { addFleetSeries } from './telemetry/fleet.ts';
-import { gauge } from './telemetry/gauge.ts';
 import { addLinkSeries } from './telemetry/links.ts';
 import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
+import { counter, gauge } from './telemetry/scraped.ts';
 import { addByzantineFaultSeries } from './telemetry/trust.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;

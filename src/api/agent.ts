@@ -1,9 +1,9 @@
 /** The options and the result of `startAgent`. */
 
 import type { Logger } from 'pino';
-import type { DwcpNode } from '../api.ts';
 import type { DwcpError } from '../util/errors.ts';
-import type { ActorDefinition } from './actors.ts';
+import type { ActorDefinition } from './actor-definition.ts';
+import type { DwcpNode } from './node.ts';
 
 /** The options of `startAgent`. All other settings are in the configuration file. */
 export interface StartAgentOptions {

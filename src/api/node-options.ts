@@ -10,7 +10,7 @@ import type { ShutdownSettings } from '../ports/shutdown.ts';
 import type { CongestionControl, HostPort } from '../ports/transport.ts';
 import type { NetworkSettings, QemuBinary } from '../ports/vmm/host.ts';
 import type { Fencing } from '../ports/vms.ts';
-import type { ActorDefinition } from './actors.ts';
+import type { ActorDefinition } from './actor-definition.ts';
 
 /**
  * The options of `startNode`. If it fails, it rejects with a `DwcpError` and leaves nothing

@@ -1,8 +1,8 @@
 /** `dwcp agent`: the agent of `startAgent`, with the command's output. */
 import { launchAgent } from '../agent/lifecycle/launch.ts';
 import { isJournalStream } from '../agent/log/destination.ts';
-import type { AgentOptions } from './commands/agent.ts';
 import type { Library } from './library.ts';
+import type { JsonOption } from './output.ts';
 import { printResult } from './output.ts';
 
 /** Rejects with the reason for a failed start or a halt. A signal ends the process instead. */
@@ -20,4 +20,8 @@ export function runInForeground(
     const launchHooks = { loadLibrary: load, logFormat, onReady, onHalt: reject } as const;
     launchAgent({ config: options.config, manageProcess: true }, launchHooks).catch(reject);
   });
+}
+
+export interface AgentOptions extends JsonOption {
+  readonly config: string;
 }

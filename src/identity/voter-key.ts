@@ -3,7 +3,7 @@
  * is then enough to trace a vote to a node.
  */
 import { createPublicKey, sign, verify, X509Certificate } from 'node:crypto';
-import type { VoterKey } from '../ports/group/signatures.ts';
+import type { VoterKey } from '../ports/ownership/types.ts';
 import { DwcpError } from '../util/errors.ts';
 import type { NodeIdentity } from './authority.ts';
 import { nodeIdOf } from './node-id.ts';

@@ -4,44 +4,16 @@
  */
 import { createRequire } from 'node:module';
 import { DwcpError } from '../util/errors.ts';
-import type { AesGcmAddon } from './aes-gcm.ts';
-import type { CacheAddon } from './cache.ts';
-import type { CodecAddon } from './codec.ts';
-import type { DataPlaneCoreAddon } from './core.ts';
-import type { DigestAddon } from './digests.ts';
-import type { DiskAddon } from './disk.ts';
-import type { EngineAddon } from './engine.ts';
-import type { MemoryAddon } from './memory.ts';
-import type { ProcessAddon } from './processes.ts';
-import type { QemuAddon } from './qemu.ts';
-import type { RdmaAddon } from './rdma.ts';
-import type { RelayAddon } from './relay.ts';
-import type { SocketAddon } from './sockets.ts';
-import type { StorageCallAddon } from './storage-calls.ts';
-
-type Addon = MemoryAddon &
-  EngineAddon &
-  DataPlaneCoreAddon &
-  CodecAddon &
-  CacheAddon &
-  AesGcmAddon &
-  ProcessAddon &
-  QemuAddon &
-  RdmaAddon &
-  RelayAddon &
-  SocketAddon &
-  StorageCallAddon &
-  DigestAddon &
-  DiskAddon;
 
 // Relative to dist/src/native/addon.js.
 const ADDON_PATH = '../../../native/build/Release/dwcp.node';
 
-export const addon: Addon = loadAddon();
+/** Each module of this directory declares the part that it uses. */
+export const untypedAddon: unknown = loadAddon();
 
-function loadAddon(): Addon {
+function loadAddon(): unknown {
   try {
-    return createRequire(import.meta.url)(ADDON_PATH) as Addon;
+    return createRequire(import.meta.url)(ADDON_PATH);
   } catch (cause) {
     throw new DwcpError('ERR_DWCP_NATIVE', `the native addon does not load: ${String(cause)}`, {
       hint: 'Build it on this machine: "npm run build" in a checkout, "npm rebuild dwcp" where dwcp is installed.',

@@ -1,5 +1,5 @@
 /** The cipher that encrypts a link's frames, exposed for tests. See `native/crypto/gcm.h`. */
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 type ByteSegments = readonly Uint8Array[];
 
@@ -20,4 +20,6 @@ export interface AesGcmAddon {
   readonly AesGcm: new (key: Uint8Array, isForEncryption: boolean) => AesGcm;
 }
 
-export const AesGcm: AesGcmAddon['AesGcm'] = addon.AesGcm;
+const addon = untypedAddon as AesGcmAddon;
+
+export const AesGcm = addon.AesGcm;

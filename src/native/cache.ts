@@ -1,7 +1,7 @@
 /** The content cache: pages on disk by their keyed hash. See `native/cache/`. */
 import type { ContentCacheCounters } from '../ports/content-cache.ts';
 import type { Region } from '../ports/memory.ts';
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 export interface NativeContentCache {
   /** Stores the region's pages in the background. Returns false if too many regions are queued. */
@@ -28,6 +28,8 @@ export interface CacheAddon {
   fingerprintSample(pages: Uint8Array, peerPages: number): FingerprintTimings;
 }
 
+const addon = untypedAddon as CacheAddon;
+
 /** The result of `fingerprintSample`: CPU times of one thread, each for all pages together. */
 export interface FingerprintTimings {
   /** The time to encode the pages without cache lookups: zero scan, copy and digest. */
@@ -42,5 +44,5 @@ export interface FingerprintTimings {
   readonly checksum: number;
 }
 
-export const NativeContentCache: CacheAddon['ContentCache'] = addon.ContentCache;
-export const fingerprintSample: CacheAddon['fingerprintSample'] = addon.fingerprintSample;
+export const NativeContentCache = addon.ContentCache;
+export const fingerprintSample = addon.fingerprintSample;

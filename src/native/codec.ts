@@ -1,6 +1,6 @@
 /** The codecs by themselves, for benchmarks and tests. See `native/binding/codec_binding.cc`. */
 import type { CodecPolicy } from '../ports/transport.ts';
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 export interface CodecChoice {
   readonly codec: 'none' | 'lz4' | 'zstd';
@@ -74,6 +74,8 @@ export interface CodecAddon {
   applyDelta(page: Uint8Array, delta: Uint8Array): boolean;
 }
 
+const addon = untypedAddon as CodecAddon;
+
 export interface EncodeSampleOptions {
   /** The data to encode, in whole pages. The call throws if any page differs after decoding. */
   readonly pages: Uint8Array;
@@ -90,6 +92,6 @@ export function encodeSample(options: EncodeSampleOptions): SampleEncodingStats 
   return addon.encodeSample(pages, policy.kind, codec, level, chunkBytes, wireBytesPerSec);
 }
 
-export const CodecChooser: CodecAddon['CodecChooser'] = addon.CodecChooser;
+export const CodecChooser = addon.CodecChooser;
 export const pageDeltaCodec: Pick<CodecAddon, 'differentWords' | 'encodeDelta' | 'applyDelta'> =
   addon;

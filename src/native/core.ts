@@ -3,7 +3,7 @@
  * same classes, and their headers state the contracts. A call that breaks a contract throws a
  * `TypeError`.
  */
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 export interface LinkAck {
   readonly cumulative: number;
@@ -134,13 +134,15 @@ export interface DataPlaneCoreAddon {
   ) => boolean;
 }
 
-export const LinkSendCore: DataPlaneCoreAddon['LinkSendCore'] = addon.LinkSendCore;
-export const LinkReceiveCore: DataPlaneCoreAddon['LinkReceiveCore'] = addon.LinkReceiveCore;
-export const PageBatches: DataPlaneCoreAddon['PageBatches'] = addon.PageBatches;
-export const RefusalLog: DataPlaneCoreAddon['RefusalLog'] = addon.RefusalLog;
-export const HeldPaths: DataPlaneCoreAddon['HeldPaths'] = addon.HeldPaths;
-export const SeenNonces: DataPlaneCoreAddon['SeenNonces'] = addon.SeenNonces;
-export const PacingBucket: DataPlaneCoreAddon['PacingBucket'] = addon.PacingBucket;
-export const mayBase: DataPlaneCoreAddon['mayBase'] = addon.mayBase;
-export const isReplay: DataPlaneCoreAddon['isReplay'] = addon.isReplay;
-export const isStaleCiphertext: DataPlaneCoreAddon['isStaleCiphertext'] = addon.isStaleCiphertext;
+const addon = untypedAddon as DataPlaneCoreAddon;
+
+export const LinkSendCore = addon.LinkSendCore;
+export const LinkReceiveCore = addon.LinkReceiveCore;
+export const PageBatches = addon.PageBatches;
+export const RefusalLog = addon.RefusalLog;
+export const HeldPaths = addon.HeldPaths;
+export const SeenNonces = addon.SeenNonces;
+export const PacingBucket = addon.PacingBucket;
+export const mayBase = addon.mayBase;
+export const isReplay = addon.isReplay;
+export const isStaleCiphertext = addon.isStaleCiphertext;

@@ -9,7 +9,7 @@ import {
   type Region,
 } from '../ports/memory.ts';
 import { assert } from '../util/assert.ts';
-import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
+import { callNative, callNativeAsync, type NativeCallback, untypedAddon } from './addon.ts';
 import { digestKeyBytes } from './memory.ts';
 
 /** A table of digests in native memory. It lives until the handle is garbage-collected. */
@@ -52,6 +52,8 @@ export interface DigestAddon {
   removeIntactPages(...args: [...ReadBackArguments, region: Region]): void;
   probeProcessPage(pid: number, address: bigint): void;
 }
+
+const addon = untypedAddon as DigestAddon;
 
 /**
  * Digests the pages' current content on other threads. The holes of a region's files count as zeros

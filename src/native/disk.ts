@@ -4,7 +4,7 @@
  */
 import type { DigestKey, Digests, PageSet, Region } from '../ports/memory.ts';
 import { DwcpError } from '../util/errors.ts';
-import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
+import { callNative, callNativeAsync, type NativeCallback, untypedAddon } from './addon.ts';
 import { type NativeDigestRuns, toDigestRuns } from './digests.ts';
 import { digestKeyBytes, type NativeRegion } from './memory.ts';
 
@@ -52,6 +52,8 @@ export interface DiskAddon {
   readWholeFile(fd: number, done: NativeCallback<Buffer>): void;
   syncPaths(paths: readonly string[], done: NativeCallback<void>): void;
 }
+
+const addon = untypedAddon as DiskAddon;
 
 export const DISK_SECRET_BYTES = 24;
 

@@ -15,7 +15,7 @@ import type {
   ProbeProgress,
   TcpInfo,
 } from '../ports/transport.ts';
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 import type { NativeContentCache } from './cache.ts';
 import type { DigestTableHandle } from './digests.ts';
 
@@ -223,6 +223,8 @@ export interface EngineAddon {
   readonly FrameOpener: new (secret: Uint8Array, cipherKeyBytes: number) => FrameOpener;
 }
 
-export const NativeEngine: EngineAddon['Engine'] = addon.Engine;
-export const FrameEncryptor: EngineAddon['FrameEncryptor'] = addon.FrameEncryptor;
-export const FrameOpener: EngineAddon['FrameOpener'] = addon.FrameOpener;
+const addon = untypedAddon as EngineAddon;
+
+export const NativeEngine = addon.Engine;
+export const FrameEncryptor = addon.FrameEncryptor;
+export const FrameOpener = addon.FrameOpener;

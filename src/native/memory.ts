@@ -11,7 +11,7 @@ import type {
   TrackedSlice,
 } from '../ports/memory.ts';
 import { completeFromPromise } from '../util/promised.ts';
-import { addon, callNative, callNativeAsync, type NativeCallback } from './addon.ts';
+import { callNative, callNativeAsync, type NativeCallback, untypedAddon } from './addon.ts';
 
 /** A memfd that is mapped shared, so any process that gets `fd` sees the same memory. */
 export interface NativeRegion extends Region {
@@ -88,6 +88,8 @@ export interface MemoryAddon {
   probeWriteTracking(backend: string): void;
   readonly kernels: PageKernels;
 }
+
+const addon = untypedAddon as MemoryAddon;
 
 export interface CreateRegionOptions {
   readonly name: string;

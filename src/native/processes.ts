@@ -1,5 +1,5 @@
 /** Questions about other processes; see `native/binding/process_binding.cc`. */
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 export interface ProcessAddon {
   /**
@@ -9,4 +9,4 @@ export interface ProcessAddon {
   mayShareFile(pid: number, device: string, inode: number): boolean;
 }
 
-export const processAddon: ProcessAddon = addon;
+export const processAddon = untypedAddon as ProcessAddon;

@@ -4,7 +4,7 @@
 
 import type { DigestKey } from '../ports/memory.ts';
 import type { RamRescan } from '../ports/vmm/ram.ts';
-import { addon, callNative } from './addon.ts';
+import { callNative, untypedAddon } from './addon.ts';
 import type { DigestTableHandle, ReadBackArguments } from './digests.ts';
 import { digestKeyBytes, type NativeRegion } from './memory.ts';
 
@@ -34,6 +34,8 @@ export interface QemuAddon {
   ) => NativeQemuFeeder;
   openProcessRam(pid: number, address: bigint, sizeBytes: number): NativeRegion;
 }
+
+const addon = untypedAddon as QemuAddon;
 
 /** The counts from parsing a stream, and the stream's bytes after serialising it again. */
 export interface QemuStreamSummary {

@@ -1,5 +1,5 @@
 /** This machine's RDMA devices, as the libraries of rdma-core see them. */
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 export interface RdmaPort {
   readonly device: string;
@@ -20,6 +20,8 @@ export interface RdmaPorts {
 export interface RdmaAddon {
   rdmaPorts(): RdmaPorts;
 }
+
+const addon = untypedAddon as RdmaAddon;
 
 export function rdmaPorts(): RdmaPorts {
   return addon.rdmaPorts();

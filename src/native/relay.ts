@@ -4,7 +4,7 @@
  * `native/relay/`.
  */
 import type { Transcoder } from '../ports/local-sockets.ts';
-import { addon, callNative } from './addon.ts';
+import { callNative, untypedAddon } from './addon.ts';
 
 export interface NativePageCache {
   /** Transcoders that use the cache keep it open until they close. */
@@ -21,6 +21,8 @@ export interface RelayAddon {
   ) => Transcoder;
   socketPair(): [number, number];
 }
+
+const addon = untypedAddon as RelayAddon;
 
 /** The descriptors of two connected sockets, which the caller closes. Throws `ERR_DWCP_NATIVE` with an errno. */
 export function socketPair(): [number, number] {

@@ -1,5 +1,5 @@
 /** Socket and tap calls that Node lacks; see `native/binding/socket_binding.cc`. */
-import { addon } from './addon.ts';
+import { untypedAddon } from './addon.ts';
 
 export interface SocketAddon {
   /** Sends one byte over a Unix socket, with a copy of `fd` attached. False if that failed. */
@@ -10,4 +10,4 @@ export interface SocketAddon {
   attachTap(fd: number, name: string, isMultiqueue: boolean, hasVnetHeader: boolean): string;
 }
 
-export const sockets: SocketAddon = addon;
+export const sockets = untypedAddon as SocketAddon;

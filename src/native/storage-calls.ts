@@ -1,5 +1,5 @@
 /** File operations on threads that nobody joins. See `native/disk/file_operations.h`. */
-import { addon, callNative } from './addon.ts';
+import { callNative, untypedAddon } from './addon.ts';
 
 export interface NativeStorageCall {
   /** The path, without links, that the thread touched last. */
@@ -23,6 +23,8 @@ type StorageCallArguments = readonly [
 export interface StorageCallAddon {
   readonly StorageCall: new (...request: StorageCallArguments) => NativeStorageCall;
 }
+
+const addon = untypedAddon as StorageCallAddon;
 
 export function startStorageCall(...request: StorageCallArguments): NativeStorageCall {
   return callNative(() => new addon.StorageCall(...request));

@@ -8,7 +8,7 @@ import { startPbft } from '../../src/actors/pbft/start.ts';
 import { equivocator } from '../../src/cli/demo/equivocator.ts';
 import { createAuthority } from '../../src/identity/authority.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../src/ports/ownership/types.ts';
-import { AuthorCheckingApplication } from '../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../src/protocols/ownership/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { realGroup } from './real-group.ts';

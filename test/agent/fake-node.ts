@@ -5,10 +5,10 @@
 
 import { Subject } from 'rxjs';
 import { NodeFlags } from '../../src/actors/rollout/flags.ts';
+import type { DwcpNode, MigrationSession } from '../../src/api/node.ts';
 import type {
   ClaimReceipt,
   ContentCacheCounters,
-  DwcpNode,
   GroupChange,
   GroupMember,
   GroupView,
@@ -17,7 +17,6 @@ import type {
   MigrateOptions,
   MigrationProgress,
   MigrationReceipt,
-  MigrationSession,
   MigrationStatus,
   NodeEvent,
   PeerStatus,

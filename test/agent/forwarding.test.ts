@@ -5,7 +5,7 @@ import { NEVER } from 'rxjs';
 import { peerAdminChannels } from '../../src/actors/assembly/admin-channel.ts';
 import { MigrationForwarder } from '../../src/agent/admin/forwarding.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
-import type { DwcpNode } from '../../src/api.ts';
+import type { DwcpNode } from '../../src/api/node.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 
 for (const options of [{ hint: 'Free some memory.' }, {}]) {

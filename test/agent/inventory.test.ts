@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { clusterVms } from '../../src/agent/inventory.ts';
-import { RECOVERY_OPERATOR } from '../../src/protocols/recovery/record.ts';
+import { RECOVERY_OPERATOR } from '../../src/protocols/ownership/recovery-record.ts';
 import { mayStillRun } from '../../src/protocols/vms/restart/wanted.ts';
 import { Scene } from '../protocols/vms/scene.ts';
 import { FakeNode } from './fake-node.ts';

@@ -8,7 +8,7 @@ import {
   freeMemoryBytes,
   memoryShortageError,
   reserveMemory,
-} from '../../src/hypervisors/host/free-memory.ts';
+} from '../../src/hypervisors/vmm/host/free-memory.ts';
 import { formatDeviceNumber } from '../../src/hypervisors/vmm/memory.ts';
 import { runToCompletion } from '../../src/util/slices.ts';
 

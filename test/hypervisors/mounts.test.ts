@@ -3,8 +3,8 @@ import { mkdtempSync, realpathSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { after, test } from 'node:test';
-import { requireMounts } from '../../src/hypervisors/storage/mounts.ts';
-import { UsedMounts } from '../../src/hypervisors/storage/used-mounts.ts';
+import { requireMounts } from '../../src/hypervisors/host/mounts.ts';
+import { UsedMounts } from '../../src/hypervisors/host/used-mounts.ts';
 
 const root = realpathSync(mkdtempSync(join(tmpdir(), 'dwcp-mounts-')));
 after(() => rmSync(root, { recursive: true }));

@@ -11,8 +11,8 @@ import {
 } from '../../src/actors/assembly/former-peers.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
-import { areSiblingClusters } from '../../src/protocols/consensus/introduction.ts';
 import { otherClusterProcessVerdict } from '../../src/protocols/ownership/custody.ts';
+import { areSiblingClusters } from '../../src/protocols/ownership/introduction.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-founder-'));

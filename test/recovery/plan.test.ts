@@ -3,12 +3,12 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
+import { absentHosts, isEpochFromRecovery } from '../../src/protocols/ownership/recovery-record.ts';
 import { buildStartNonce } from '../../src/protocols/ownership/start-nonce.ts';
 import { founder } from '../../src/protocols/raft/fresh.ts';
 import { logTailOf } from '../../src/protocols/raft/raft.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 import { applyForcedRecovery } from '../../src/protocols/recovery/plan.ts';
-import { absentHosts, isEpochFromRecovery } from '../../src/protocols/recovery/record.ts';
 import { refusalToRecover } from '../../src/protocols/recovery/refusal.ts';
 import type { Survivor } from '../../src/protocols/recovery/survivors.ts';
 import {

@@ -9,14 +9,14 @@ const MANAGES_VMS = /^src\/(?:hypervisors|actors|system)\//;
 /** The modules that may use `node:fs`, by what they use it for. None may follow a VM's path with it. */
 const DIRECT_ACCESS = {
   '/proc, /sys and /dev, without following a link to a disk': `
-    process/control-group host/memory storage/image-files process/control process/progress storage/calls
+    process/control-group vmm/host/memory storage/image-files process/control process/progress storage/calls
     system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
     qemu/checks/open-files qemu/network/configure qemu/network/devices
     qemu/network/open-interfaces process/find vmm/direct/touched-pages
     vmm/handover/process-storage vmm/memory vmm/volumes/devices vmm/volumes/host`,
   'the data directory': `
     actors/assembly/directory-origin libvirt/real/keep-aside actors/standalone host/records
-    memory/memory-guest memory/guest-files host/short-path storage/used-mounts system/link-samples
+    memory/memory-guest memory/guest-files host/short-path host/used-mounts system/link-samples
     libvirt/real/snapshots qemu/network/pending-commands qemu/passed-sockets qemu/real/files
     qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
     qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,

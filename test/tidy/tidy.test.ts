@@ -131,9 +131,10 @@ describe('layers', () => {
     assert.deepEqual(cyclesBelow('src/hypervisors/vmm', typescript), []);
   });
 
-  it('have no cycles between the directories of src/actors, including type-only imports', () => {
+  it('have no cycles between the directories of a layer, including type-only imports', () => {
     const topDirectory = (path: string) => path.split('/').slice(0, 3).join('/');
-    assert.deepEqual(cyclesBelow('src/actors', typescript, [topDirectory]), []);
+    for (const layer of ['actors', 'protocols', 'hypervisors'])
+      assert.deepEqual(cyclesBelow(`src/${layer}`, typescript, [topDirectory]), []);
   });
 
   it('do not let one hypervisor driver import the other, or the shared hypervisor layer import a driver', () => {

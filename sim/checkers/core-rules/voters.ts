@@ -6,8 +6,8 @@ import {
   signHandOver,
   verifyCertificate,
 } from '../../../src/protocols/consensus/hand-over.ts';
-import { decideReplicaStartVerdict } from '../../../src/protocols/consensus/start-verdict.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
+import { decideReplicaStartVerdict } from '../../../src/protocols/ownership/start-verdict.ts';
 import { nextReconfiguration } from '../../../src/protocols/raft/configuration/reconfiguration.ts';
 import { type CoreFixture, type CoreRules, OWNER, SELF, THIRD } from './fixture.ts';
 

@@ -1,5 +1,5 @@
 /** The log's rules on who owns a VM. */
-import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/ownership/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { BYSTANDER, type LogRules, NEWCOMER } from './fixture.ts';
 

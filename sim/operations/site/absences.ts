@@ -2,7 +2,7 @@
  * The hosts that a forced recovery declares off. A fault may add one that the operator has just seen
  * alive. That host is powered off before the recovered cluster acts, which keeps the statement true.
  */
-import { absentHosts, recoveryRecordOf } from '../../../src/protocols/recovery/record.ts';
+import { absentHosts, recoveryRecordOf } from '../../../src/protocols/ownership/recovery-record.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { Call } from '../operator/commands.ts';
 import type { Site } from './site.ts';

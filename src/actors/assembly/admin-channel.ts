@@ -2,7 +2,9 @@
  * Carries an operator's requests from one agent to another over the hosts' own links, so that a
  * command works through any agent. It is not part of the public API.
  */
-import type { DwcpNode, MigrateOptions } from '../../api.ts';
+
+import type { DwcpNode } from '../../api/node.ts';
+import type { MigrateOptions } from '../../api.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 import type { SpawnedNode } from './spawn.ts';

@@ -3,7 +3,8 @@ import { type LinkModeRules, NODE_DEFAULTS, type PeerAddress } from '../../api.t
 import { DEFAULT_MODE_THRESHOLDS } from '../../protocols/link/mode-classifier.ts';
 import { DEFAULT_MODE_CHANGE_LIMITS } from '../../protocols/link/mode-governor.ts';
 import { encryptionPolicy } from '../link/encryption.ts';
-import type { ModeRules, PeerOptions, spawnLinks } from '../link/spawn.ts';
+import type { ModeRules, PeerOptions } from '../link/options.ts';
+import type { spawnLinks } from '../link/spawn.ts';
 import type { PeerAddressBook } from '../membership/peer-address-book.ts';
 import type { SpawnNodeOptions } from './spawn.ts';
 

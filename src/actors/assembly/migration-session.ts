@@ -1,11 +1,7 @@
 /** Starts a migration for the public API, and wraps it in a `MigrationSession`. */
 import type { Observable } from 'rxjs';
-import type {
-  MigrateOptions,
-  MigrationProgress,
-  MigrationReceipt,
-  MigrationSession,
-} from '../../api.ts';
+import type { MigrationSession } from '../../api/node.ts';
+import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
 import type { Random } from '../../ports/random.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {

@@ -11,8 +11,8 @@ import type {
 } from '../../ports/placement.ts';
 import { PlacementChecker } from '../../protocols/placement/checker.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { unknownVmError } from '../../protocols/placement/unknown-vm.ts';
 import { rankHosts } from '../../protocols/placement/verdicts.ts';
-import { unknownVmError } from '../../protocols/vms/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';

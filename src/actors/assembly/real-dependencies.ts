@@ -3,18 +3,18 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
-import { committableWithHugePagesBytes } from '../../hypervisors/host/free-memory.ts';
-import {
-  createQemuCapabilityProbe,
-  hostArchitectureAndCpus,
-} from '../../hypervisors/host/machine.ts';
+import { withMountChecks } from '../../hypervisors/host/mounts.ts';
 import { LibvirtHypervisor } from '../../hypervisors/libvirt/hypervisor.ts';
 import { realDomainHost } from '../../hypervisors/libvirt/real/host.ts';
 import { hasLibvirt, realLocalLibvirt } from '../../hypervisors/libvirt/real/local-libvirt.ts';
 import { memoryHypervisor } from '../../hypervisors/memory/memory-guest.ts';
 import { whyVmSharesAgentCgroup } from '../../hypervisors/process/control-group.ts';
+import {
+  createQemuCapabilityProbe,
+  hostArchitectureAndCpus,
+} from '../../hypervisors/qemu/cpu/host-machine.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu/driver/qemu-guest.ts';
-import { withMountChecks } from '../../hypervisors/storage/mounts.ts';
+import { committableWithHugePagesBytes } from '../../hypervisors/vmm/host/free-memory.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
 import type { RaftLog } from '../../protocols/raft/log-storage.ts';
 import { openEraDisk } from '../../storage/era-disk.ts';

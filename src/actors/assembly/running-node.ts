@@ -4,12 +4,12 @@
  */
 
 import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
+import type { DwcpNode, MigrationSession } from '../../api/node.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
   ContentCacheCounters,
   DifferenceDecision,
-  DwcpNode,
   GroupChange,
   GroupMember,
   GroupView,
@@ -17,7 +17,6 @@ import type {
   GuestStatus,
   Maintenance,
   MigrateOptions,
-  MigrationSession,
   MigrationStatus,
   MoveCheck,
   NodeEvent,
@@ -39,7 +38,7 @@ import type { Flags } from '../../ports/rollout.ts';
 import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
-import { wasAbsentFromRecovery } from '../../protocols/recovery/record.ts';
+import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import {
   mayStillRun,
   unfinishedStopWarnings,
@@ -56,7 +55,7 @@ import { agentUnavailableError } from '../calls.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
 import { newMigrationIds } from '../ids.ts';
-import type { ListeningPorts } from '../link/spawn.ts';
+import type { ListeningPorts } from '../link/options.ts';
 import type { NodeMessage } from '../node/node.ts';
 import {
   linkMode,

@@ -1,7 +1,8 @@
 /** Starts a node from its options and the implementations of its I/O interfaces. */
 
 import { join } from 'node:path';
-import type { DwcpNode, StartNodeOptions } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { StartNodeOptions } from '../../api.ts';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { Credentials } from '../../identity/credentials.ts';
 import { credentialsExpireWithin } from '../../identity/expiry.ts';
@@ -28,7 +29,7 @@ import { rdmaPlan } from '../link/rdma.ts';
 import type { Hypervisors } from '../node/recovery.ts';
 import { validateNodeOptions } from '../options/accept.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
-import type { HostCapacity } from '../placement/own-facts.ts';
+import type { HostCapacity } from '../placement/capacity-gauge.ts';
 import { StateSnapshotCarrier } from '../sync/state/carrier.ts';
 import { NodeAssembly, shutDownActors } from './assembly.ts';
 import { markDirectoryAsOriginal, refuseCopiedDirectory } from './directory-origin.ts';

@@ -4,8 +4,8 @@
  */
 
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
-import type { PastAgentStart } from '../../protocols/consensus/start-verdict.ts';
 import { FORMAT_4 } from '../../protocols/ownership/formats.ts';
+import type { PastAgentStart } from '../../protocols/ownership/start-verdict.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 

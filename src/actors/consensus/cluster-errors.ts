@@ -1,8 +1,8 @@
 /** Errors for hosts that disagree on their cluster or its state. Each includes its remedy. */
 
 import type { EraAndIndex } from '../../protocols/consensus/digests.ts';
-import type { IntroducedHost } from '../../protocols/consensus/introduction.ts';
-import type { PeerStartReport } from '../../protocols/consensus/start-verdict.ts';
+import type { IntroducedHost } from '../../protocols/ownership/introduction.ts';
+import type { PeerStartReport } from '../../protocols/ownership/start-verdict.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 

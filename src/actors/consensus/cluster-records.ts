@@ -1,8 +1,8 @@
 /** Stored records that identify this host's data directory and the cluster that it belongs to. */
 import type { Storage } from '../../ports/storage.ts';
 import type { EraAndIndex } from '../../protocols/consensus/digests.ts';
-import type { ClusterIntroduction } from '../../protocols/consensus/introduction.ts';
-import type { PastAgentStart } from '../../protocols/consensus/start-verdict.ts';
+import type { ClusterIntroduction } from '../../protocols/ownership/introduction.ts';
+import type { PastAgentStart } from '../../protocols/ownership/start-verdict.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import { decodeIntroduction, encodeIntroduction } from './cluster-wire.ts';
 import { corruptRecordError, encodeJsonRecord, type OwnerRecordReader } from './record-fields.ts';

@@ -9,9 +9,9 @@ import {
   type ClusterIntroduction,
   KNOWN_STARTS_MAX,
   type KnownAgentStart,
-} from '../../protocols/consensus/introduction.ts';
+} from '../../protocols/ownership/introduction.ts';
+import { FORMER_IDENTITIES_MAX } from '../../protocols/ownership/recovery-record.ts';
 import { isClusterId } from '../../protocols/ownership/upgrade.ts';
-import { FORMER_IDENTITIES_MAX } from '../../protocols/recovery/record.ts';
 
 const TEXT_LENGTH_MAX = 255;
 

@@ -99,7 +99,7 @@ const GROUP_NAME_HEX_DIGITS = 16;
 /**
  * The consensus group's name, used in messages and log files. It is derived from the initial
  * voters' names, so two clusters that were bootstrapped with the same host names share it.
- * `protocols/consensus/introduction.ts` tells such clusters apart.
+ * `protocols/ownership/introduction.ts` tells such clusters apart.
  */
 export function consensusGroupNameOf(
   initialVoters: readonly string[],

@@ -3,6 +3,7 @@
  * because a link needs the decision synchronously, before it delivers the peer's first message.
  */
 
+import { LATEST_FORMAT } from '../../protocols/ownership/formats.ts';
 import {
   areDifferentClusters,
   areSiblingClusters,
@@ -13,19 +14,18 @@ import {
   type KnownAgentStart,
   knownStartOf,
   updateIntroduction,
-} from '../../protocols/consensus/introduction.ts';
+} from '../../protocols/ownership/introduction.ts';
+import { absentHosts, recoveryRecordOf } from '../../protocols/ownership/recovery-record.ts';
+import { directoryIdOf } from '../../protocols/ownership/start-nonce.ts';
 import {
   decideReplicaStartVerdict,
   type OwnStartRecord,
   type PeerStartReport,
   type ReplicaIdentity,
-} from '../../protocols/consensus/start-verdict.ts';
-import { LATEST_FORMAT } from '../../protocols/ownership/formats.ts';
-import { directoryIdOf } from '../../protocols/ownership/start-nonce.ts';
-import { absentHosts, recoveryRecordOf } from '../../protocols/recovery/record.ts';
+} from '../../protocols/ownership/start-verdict.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
-import type { LinkAdmissionGuard } from '../link/spawn.ts';
+import type { LinkAdmissionGuard } from '../link/options.ts';
 import type { PeerEvent } from '../router.ts';
 import type { AppliedLog } from './applied-log.ts';
 import {

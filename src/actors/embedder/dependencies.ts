@@ -1,4 +1,4 @@
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
 

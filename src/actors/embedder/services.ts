@@ -1,5 +1,7 @@
 /** The parts of a node that run the embedder's code. Real and simulated nodes share them. */
-import type { DwcpNode, StartNodeOptions } from '../../api.ts';
+
+import type { DwcpNode } from '../../api/node.ts';
+import type { StartNodeOptions } from '../../api.ts';
 import { assert } from '../../util/assert.ts';
 import type { PeerProtocol } from '../protocols.ts';
 import { EmbedderActors } from './actors/facade.ts';

@@ -3,7 +3,7 @@
  * with `eachVm`. Each starter holds the gate shut until it has handed the node over. It also shuts
  * while an actor that had registered is restarted.
  */
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 
 export class StartupGate {
   #holdCount = 0;

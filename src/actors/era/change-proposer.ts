@@ -5,11 +5,11 @@
  * era. It also tracks the other hosts' reputation.
  */
 import type { GroupChange } from '../../ports/group/group.ts';
-import type { VoterKey } from '../../ports/group/signatures.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   OwnershipRefusal,
+  VoterKey,
 } from '../../ports/ownership/types.ts';
 import { Reputation, reasonToPreferPbft } from '../../protocols/consensus/reputation.ts';
 import {

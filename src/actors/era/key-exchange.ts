@@ -4,7 +4,7 @@
  * is up, connected, and supports the change.
  */
 import { dwcp } from '#wire';
-import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/ownership/types.ts';
 import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';

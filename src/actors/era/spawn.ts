@@ -18,7 +18,7 @@ import { storeExcludedMarker } from '../consensus/owner-records.ts';
 import { INTRODUCTION_ACTOR_PATH, PeerAdmission } from '../consensus/peer-admission.ts';
 import { spawnOwner } from '../consensus/spawn-owner.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import type { LinkAdmissionGuard } from '../link/spawn.ts';
+import type { LinkAdmissionGuard } from '../link/options.ts';
 import type { PeerEvent } from '../router.ts';
 import {
   type EraChangeProposerMessage,

@@ -4,9 +4,9 @@
  * saves one hop per commit.
  */
 import type { dwcp } from '#wire';
-import type { ReplicaIdentity } from '../../protocols/consensus/start-verdict.ts';
 import { encodeAnswer } from '../../protocols/ownership/codec.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import type { ReplicaIdentity } from '../../protocols/ownership/start-verdict.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import type { EngineWiring } from '../consensus/engine.ts';

@@ -1,8 +1,7 @@
-import type { Timer } from '../../ports/clock.ts';
+import type { Clock, Timer } from '../../ports/clock.ts';
 import { AssertionError, assert } from '../../util/assert.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import { Mailbox, type MailboxEntry } from './mailbox.ts';
-import type { ActorRuntime, Waker } from './runtime.ts';
 import type {
   ActorContext,
   ActorRef,
@@ -20,6 +19,20 @@ interface ArmedTimer<M> {
 /** A `Cell` (the runtime's record of one actor) with any state type and message type. */
 // biome-ignore lint/suspicious/noExplicitAny: cells of all types share one tree.
 export type AnyCell = Cell<any, any>;
+
+/** What a cell needs of the runtime. */
+export interface CellRuntime {
+  readonly clock: Clock;
+  createWaker(cell: AnyCell): Waker;
+  nextIncarnation(): number;
+  isRunning(cell: AnyCell): boolean;
+  countDeliveredMessage(): void;
+  reportDeadLetter(letter: DeadLetter): void;
+  spawnCell<S, M>(parent: AnyCell | null, options: SpawnOptions<S, M>): ActorRef<M>;
+  run(cell: AnyCell, deliver: () => void): void;
+  report(cell: AnyCell, error: unknown): void;
+  stopCell(cell: AnyCell): void;
+}
 
 const cellsByRef = new WeakMap<object, AnyCell>();
 
@@ -46,7 +59,7 @@ export class Cell<S, M> implements ActorContext<M> {
   hasCrashed = false;
   termination: Terminated | null = null;
 
-  readonly #runtime: ActorRuntime;
+  readonly #runtime: CellRuntime;
   readonly #options: SpawnOptions<S, M>;
   readonly #timers = new Map<string, ArmedTimer<M>>();
   #watchers: { readonly cell: AnyCell; readonly toMessage: (terminated: Terminated) => unknown }[] =
@@ -54,7 +67,7 @@ export class Cell<S, M> implements ActorContext<M> {
   #pendingEffects: (() => void)[] = [];
   #state: { readonly value: S } | null = null;
 
-  constructor(runtime: ActorRuntime, parent: AnyCell | null, options: SpawnOptions<S, M>) {
+  constructor(runtime: CellRuntime, parent: AnyCell | null, options: SpawnOptions<S, M>) {
     assert(/^[A-Za-z0-9._-]+$/.test(options.name), `an actor name, got "${options.name}"`);
     assert(options.mailboxLimit > 0, 'a mailbox limit above zero');
     this.#runtime = runtime;
@@ -247,4 +260,15 @@ export class Cell<S, M> implements ActorContext<M> {
     const { path, incarnation } = this.self;
     this.#runtime.reportDeadLetter({ path, incarnation, message, reason });
   }
+}
+
+/**
+ * Schedules an actor to process its mailbox. This is the only part of the actor runtime that
+ * differs between production (the nact library) and the simulator.
+ */
+export interface Waker {
+  /** Schedules a call of the actor's `Cell.runTurn`. That call is never made synchronously. */
+  wake(): void;
+  /** Called once the actor has stopped, to release its scheduling resources. */
+  remove(): void;
 }

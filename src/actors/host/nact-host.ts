@@ -5,8 +5,8 @@
  */
 import { dispatch, spawn, type spawnStateless, start, stop } from 'nact';
 import type { Clock } from '../../ports/clock.ts';
-import type { AnyCell } from './cell.ts';
-import { type ActorCrash, ActorRuntime, type Waker } from './runtime.ts';
+import type { AnyCell, Waker } from './cell.ts';
+import { type ActorCrash, ActorRuntime } from './runtime.ts';
 import type { ActorHost, DeadLetter } from './system.ts';
 
 export interface NactHostOptions {

@@ -1,18 +1,8 @@
 import type { Clock } from '../../ports/clock.ts';
 import { AssertionError, assert } from '../../util/assert.ts';
-import { type AnyCell, Cell, cellOf } from './cell.ts';
+import type { Waker } from './cell.ts';
+import { type AnyCell, Cell, type CellRuntime, cellOf } from './cell.ts';
 import type { ActorHost, ActorHostCounters, ActorRef, DeadLetter, SpawnOptions } from './system.ts';
-
-/**
- * Schedules an actor to process its mailbox. This is the only part of the actor runtime that
- * differs between production (the nact library) and the simulator.
- */
-export interface Waker {
-  /** Schedules a call of the actor's `Cell.runTurn`. That call is never made synchronously. */
-  wake(): void;
-  /** Called once the actor has stopped, to release its scheduling resources. */
-  remove(): void;
-}
 
 export interface RuntimeOptions {
   readonly clock: Clock;
@@ -34,7 +24,7 @@ export interface ActorCrash {
 }
 
 /** Maintains the actor tree and enforces the rules for actors in `system.ts`, for any scheduler. */
-export class ActorRuntime implements ActorHost {
+export class ActorRuntime implements ActorHost, CellRuntime {
   readonly clock: Clock;
   readonly #options: RuntimeOptions;
   readonly #roots = new Map<string, AnyCell>();
@@ -77,8 +67,6 @@ export class ActorRuntime implements ActorHost {
     for (const cell of [...this.#roots.values()].reverse()) this.stopCell(cell);
     this.#options.whenIdle(done);
   }
-
-  // ---- methods that `Cell` calls ----
 
   createWaker(cell: AnyCell): Waker {
     return this.#options.createWaker(cell);

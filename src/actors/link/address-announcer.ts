@@ -6,7 +6,7 @@ import { dwcp } from '#wire';
 import type { ControlChannel, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
-import type { LinksOptions } from './spawn.ts';
+import type { LinksOptions } from './options.ts';
 
 /** The limit on accepted connections that have not sent a frame yet. */
 const SILENT_CONNECTIONS_MAX = 64;

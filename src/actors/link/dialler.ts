@@ -3,7 +3,7 @@ import type { RandomStream } from '../../ports/random.ts';
 import type { ControlChannel } from '../../ports/transport.ts';
 import { backoffUs } from './backoff.ts';
 import type { LinkContext } from './messages.ts';
-import type { LinksOptions, PeerOptions } from './spawn.ts';
+import type { LinksOptions, PeerOptions } from './options.ts';
 
 export class LinkDialler {
   readonly #linksOptions: LinksOptions;

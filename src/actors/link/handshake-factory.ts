@@ -10,8 +10,8 @@ import { type LinkAgreement, LinkHandshake } from '../../protocols/link/handshak
 import { KEY_RANDOM_BYTES } from '../../protocols/link/link-keys.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { contentCacheFeatures } from './content.ts';
+import type { LinksOptions, PeerOptions } from './options.ts';
 import { rdmaFeatures, requiredRdmaFeatures } from './rdma.ts';
-import type { LinksOptions, PeerOptions } from './spawn.ts';
 
 export interface LinkOptions {
   readonly links: LinksOptions;

@@ -10,7 +10,7 @@ import {
 import { NetworkRateEstimator, PROBE_BYTES } from '../../protocols/link/network-rate.ts';
 import type { PathSample } from '../../protocols/link/path-meter.ts';
 import type { LinkContext } from './messages.ts';
-import type { LinksOptions } from './spawn.ts';
+import type { LinksOptions } from './options.ts';
 
 /** A smaller transfer would gain less than the probe costs. */
 const PROBED_TRANSFER_BYTES_MIN = 8 * PROBE_BYTES;

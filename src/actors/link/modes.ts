@@ -25,8 +25,8 @@ import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { LinkCodecSelector } from './link-codec.ts';
 import type { LinkContext } from './messages.ts';
+import type { LinksOptions } from './options.ts';
 import type { LinkModeStatus } from './reports.ts';
-import type { LinksOptions } from './spawn.ts';
 import type { LinkStreams } from './streams.ts';
 
 export interface LinkModesOptions {

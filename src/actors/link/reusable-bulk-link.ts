@@ -8,8 +8,8 @@ import { equalBytesConstantTime, type LinkAgreement } from '../../protocols/link
 import { wipeSecrets } from '../../protocols/link/link-keys.ts';
 import { sessionKeys } from './encryption.ts';
 import type { LinkModeController } from './modes.ts';
+import type { LinksOptions } from './options.ts';
 import { negotiatedRdmaSettings } from './rdma.ts';
-import type { LinksOptions } from './spawn.ts';
 
 export class ReusableBulkLink {
   readonly #linksOptions: LinksOptions;

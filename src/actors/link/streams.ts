@@ -20,7 +20,7 @@ import {
 } from '../../protocols/link/stream-join.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { LinkContext, StreamJoin } from './messages.ts';
-import type { LinksOptions, PeerOptions } from './spawn.ts';
+import type { LinksOptions, PeerOptions } from './options.ts';
 import {
   acceptedStreamActor,
   dialledStreamActor,

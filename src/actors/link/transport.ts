@@ -14,7 +14,7 @@ import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
 import { AddressAnnouncer } from './address-announcer.ts';
 import { linkActor } from './link-actor.ts';
 import type { LinkMessage } from './messages.ts';
-import type { LinksOptions, PeerOptions } from './spawn.ts';
+import type { LinksOptions, PeerOptions } from './options.ts';
 import { StreamEventRelay } from './stream-event-relay.ts';
 import { TrackingControlTransport } from './tracking-transport.ts';
 

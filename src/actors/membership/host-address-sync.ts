@@ -4,7 +4,7 @@
  */
 
 import type { Ownership } from '../../ports/group/ownership.ts';
-import { wasAbsentFromRecovery } from '../../protocols/recovery/record.ts';
+import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { isWildcardAddress, type PeerAddressBook } from './peer-address-book.ts';

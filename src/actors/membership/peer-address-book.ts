@@ -10,7 +10,7 @@ import type { HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/address.ts';
 import type { ActorRef } from '../host/system.ts';
-import type { PeerOptions } from '../link/spawn.ts';
+import type { PeerOptions } from '../link/options.ts';
 import type { TransportMessage } from '../link/transport.ts';
 
 const LEARNED_PEERS_KEY = 'peers/met';

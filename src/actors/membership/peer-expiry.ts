@@ -2,7 +2,7 @@
  * Expires peers that contacted this host but never joined the cluster, such as a host that died
  * while joining.
  */
-import { wasAbsentFromRecovery } from '../../protocols/recovery/record.ts';
+import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import type { LinkNeedsDependencies } from './link-needs.ts';
 
 /** How long to remember a silent peer that is not a member. Well above the `host join` timeout. */

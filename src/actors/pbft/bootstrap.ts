@@ -4,7 +4,7 @@
  * is detected before either is used.
  */
 import { dwcp } from '#wire';
-import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/ownership/types.ts';
 import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import type { Genesis } from './options.ts';
 

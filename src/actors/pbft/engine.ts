@@ -3,7 +3,7 @@
  * but among hosts that do not trust each other.
  */
 
-import { AuthorCheckingApplication } from '../../protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../protocols/ownership/author-check.ts';
 import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';
 import { succeeded } from '../../util/errors.ts';
 import {

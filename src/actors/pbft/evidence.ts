@@ -3,7 +3,7 @@
  */
 import { z } from 'zod';
 import { checkVoterKey } from '../../identity/voter-key.ts';
-import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { NULL_BATCH } from '../../protocols/pbft/batch.ts';
 import { evaluateFaultProof } from '../../protocols/pbft/evidence/evidence.ts';

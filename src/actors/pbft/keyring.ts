@@ -6,7 +6,7 @@
 import { createPrivateKey, generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import type { NodeIdentity } from '../../identity/authority.ts';
 import { checkVoterKey, issueVoterKey } from '../../identity/voter-key.ts';
-import type { VoterKey } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { createEd25519Signatures, isSignedBy, rawPublicKey } from '../../system/ed25519.ts';
 import { DwcpError } from '../../util/errors.ts';

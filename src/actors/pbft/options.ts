@@ -1,5 +1,5 @@
-import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
-import type { Era } from '../../ports/ownership/types.ts';
+import type { Signatures } from '../../ports/group/signatures.ts';
+import type { Era, VoterKey } from '../../ports/ownership/types.ts';
 import type { SignedCommandApplication } from '../../protocols/consensus/application.ts';
 import type { Signer } from '../../protocols/consensus/hand-over.ts';
 import type { OpenedPbftLog } from '../../protocols/pbft/log-storage.ts';

@@ -4,7 +4,8 @@
  *   bootstrapping (some keys still unknown) -> running -> halted (the disk failed)
  */
 
-import type { Signatures, VoterKey } from '../../ports/group/signatures.ts';
+import type { Signatures } from '../../ports/group/signatures.ts';
+import type { VoterKey } from '../../ports/ownership/types.ts';
 import { resolvePbftLimits } from '../../protocols/pbft/limits.ts';
 import { createPbft } from '../../protocols/pbft/pbft.ts';
 import type { Conviction, Effect, Input, Message, Pbft } from '../../protocols/pbft/types.ts';

@@ -3,9 +3,10 @@
  * main thread, which is too slow to do at every step of a plan, or while a VM is paused for
  * switchover.
  */
+
+import type { QemuCapabilityProbe } from '../../ports/vmm/host.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { NodeView } from '../view/view.ts';
-import type { HostCapacity } from './own-facts.ts';
 
 type CapacityReading = Pick<HostFacts, 'memoryBytes' | 'machine'>;
 
@@ -62,4 +63,13 @@ export function startingVms({ slowStartingVms, guests }: NodeView): readonly VmF
 
 export function sumBytes(copies: Readonly<Record<string, number>>): number {
   return Object.values(copies).reduce((sum, bytes) => sum + bytes, 0);
+}
+
+export interface HostCapacity {
+  /** Memory that is still available for VMs. */
+  readonly freeMemoryBytes: number;
+  /** The properties of this host that VMs may require, as in {@link HostFacts}. */
+  readonly machine: HostFacts['machine'];
+  /** Queries the capabilities of this host's QEMU. Always the same object; absent without QEMU. */
+  readonly probe?: QemuCapabilityProbe;
 }

@@ -9,18 +9,10 @@ import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import { VM_FROZEN_SUFFIX } from '../../protocols/vms/errors.ts';
 import type { NodeView } from '../view/view.ts';
+import type { HostCapacity } from './capacity-gauge.ts';
 import { heldMigrationBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
 import type { LinkRates } from './link-rates.ts';
 import type { MigrationHistory } from './migration-history.ts';
-
-export interface HostCapacity {
-  /** Memory that is still available for VMs. */
-  readonly freeMemoryBytes: number;
-  /** The properties of this host that VMs may require, as in {@link HostFacts}. */
-  readonly machine: HostFacts['machine'];
-  /** Queries the capabilities of this host's QEMU. Always the same object; absent without QEMU. */
-  readonly probe?: QemuCapabilityProbe;
-}
 
 export interface OwnFactsDependencies {
   readonly self: string;

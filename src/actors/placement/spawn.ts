@@ -5,11 +5,12 @@ import { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
+import type { HostCapacity } from './capacity-gauge.ts';
 import { cachedCapacityReader } from './capacity-gauge.ts';
 import { Drains } from './drains.ts';
 import { LinkRates } from './link-rates.ts';
 import { MigrationHistory } from './migration-history.ts';
-import { buildOwnHostFacts, type HostCapacity, type OwnFactsDependencies } from './own-facts.ts';
+import { buildOwnHostFacts, type OwnFactsDependencies } from './own-facts.ts';
 import { type PlacementActorMessage, type PlacementOptions, placementActor } from './placement.ts';
 import { RULES_DOCUMENT_KIND } from './rules-json.ts';
 

@@ -1,11 +1,11 @@
 /** `dwcp backup`, `dwcp restore` and `dwcp vm confirm`. None of them starts a VM or gives it an owner. */
 
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import { COLLECTION_LIMITS } from '../../ports/ownership/collections.ts';
 import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
+import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record.ts';
 import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
-import { hasHadClusterIdentity } from '../../protocols/recovery/record.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';

@@ -1,5 +1,7 @@
 /** Spawns the actors of recovery, and offers its commands in callback form and as promises. */
-import type { DwcpNode, GroupChange } from '../../api.ts';
+
+import type { DwcpNode } from '../../api/node.ts';
+import type { GroupChange } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
 import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';

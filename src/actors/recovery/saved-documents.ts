@@ -1,6 +1,6 @@
 /** The embedder's documents in a backup: how they are saved, checked and written back. */
 import { z } from 'zod';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import { COLLECTION_LIMITS, type DocumentVersion } from '../../ports/ownership/collections.ts';
 import { utf8Length } from '../../protocols/ownership/bytes.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';

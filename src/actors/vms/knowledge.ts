@@ -6,7 +6,7 @@
 import { deviceIdOf } from '../../hypervisors/vmm/definition.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
-import { absentHosts } from '../../protocols/recovery/record.ts';
+import { absentHosts } from '../../protocols/ownership/recovery-record.ts';
 import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';

@@ -4,6 +4,8 @@
  */
 
 import type { StartNodeOptions } from '../../api.ts';
+import { requireMounts } from '../../hypervisors/host/mounts.ts';
+import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
 import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
 import { memoryGuest } from '../../hypervisors/memory/memory-guest.ts';
 import { isAlive } from '../../hypervisors/process/control.ts';
@@ -14,8 +16,6 @@ import {
 } from '../../hypervisors/qemu/disks/templates.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
-import { requireMounts } from '../../hypervisors/storage/mounts.ts';
-import { UsedMounts } from '../../hypervisors/storage/used-mounts.ts';
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';

@@ -23,9 +23,7 @@ import type {
   UsedVolume,
   VolumeInspector,
 } from '../../ports/volumes.ts';
-import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
-import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import {
   type BackingVolume,
   backingVolumesToCheck,
@@ -33,7 +31,9 @@ import {
   type VolumeRecord,
   volumesToCheck,
   wrongVolumeError,
-} from '../../protocols/volumes/boot.ts';
+} from '../../protocols/vms/boot-volumes.ts';
+import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
+import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import {
   compareVolumeIdentity,
   hasSameInode,

@@ -8,7 +8,7 @@ import type { Guest, GuestDescription, MigrationRequestOptions } from '../../por
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { VolumeInspector } from '../../ports/volumes.ts';
-import { wrongVolumeError } from '../../protocols/volumes/boot.ts';
+import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
 import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';

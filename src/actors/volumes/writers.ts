@@ -8,7 +8,7 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { displayName } from '../../protocols/vmm/disks/ceph-names.ts';
-import type { VolumeRecord } from '../../protocols/volumes/boot.ts';
+import type { VolumeRecord } from '../../protocols/vms/boot-volumes.ts';
 import { hasStorageIdentity, mayBeUsedVolume, overlaps } from '../../protocols/volumes/identity.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Steps } from '../../util/steps.ts';

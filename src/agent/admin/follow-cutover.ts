@@ -3,7 +3,8 @@
  * belongs to whoever started it, and is lost when the agent restarts.
  */
 import { filter, firstValueFrom, map, ReplaySubject } from 'rxjs';
-import type { DwcpNode, MigrationReceipt, MigrationSession, MigrationStatus } from '../../api.ts';
+import type { DwcpNode, MigrationSession } from '../../api/node.ts';
+import type { MigrationReceipt, MigrationStatus } from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 
 export type FollowedMigration = Pick<MigrationSession, 'progress$' | 'done'>;

@@ -9,13 +9,8 @@ import type { admin } from '#wire';
 import { peerAdminChannels } from '../../actors/assembly/admin-channel.ts';
 import { validate } from '../../actors/schemas.ts';
 import { toProblem } from '../../actors/view/view.ts';
-import type {
-  DwcpNode,
-  GuestStatus,
-  MigrationProgress,
-  MigrationReceipt,
-  Problem,
-} from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { GuestStatus, MigrationProgress, MigrationReceipt, Problem } from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/name.ts';
 import { toDwcpError } from '../../util/promised.ts';

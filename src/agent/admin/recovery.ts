@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import { forgetDirectoryOrigin } from '../../actors/assembly/directory-origin.ts';
 import { REJOIN_KEY } from '../../actors/consensus/owner-records.ts';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
 import { lockDataDirectory } from '../../storage/data-directory-lock.ts';
 import { forgetCluster } from '../../storage/forget-cluster.ts';

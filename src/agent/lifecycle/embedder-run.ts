@@ -5,7 +5,7 @@ import { handlerFailedError } from '../../actors/embedder/guarded.ts';
 import { guardedAbortController } from '../../actors/embedder/guarded-signal.ts';
 import { blockVmArrivals } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 /** Bounded, because an `onStart` that ignores its signal may never return. */

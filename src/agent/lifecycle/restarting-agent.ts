@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { RestartNeededError } from '../../actors/consensus/cluster-errors.ts';
 import { blockVmArrivals } from '../../actors/embedder/startup-gate.ts';
 import type { StartAgentOptions } from '../../api/agent.ts';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { prepareRejoin } from '../admin/recovery.ts';
 import { type AgentDependencies, type RunningAgent, runAgent } from '../agent.ts';

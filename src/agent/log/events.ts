@@ -1,6 +1,7 @@
 /** Logs what happens to this host's VMs and to the other hosts. */
 import type { Logger } from 'pino';
-import type { DwcpNode, GuestStatus, MigrationStatus, NodeEvent } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { GuestStatus, MigrationStatus, NodeEvent } from '../../api.ts';
 
 /** An ended migration may be published again, so its phase is remembered for a while. */
 const TRACKED_MIGRATIONS_MAX = 4_096;

@@ -5,7 +5,8 @@
 import type { Logger } from 'pino';
 import { Counter, type Registry } from 'prom-client';
 import type { Subscription } from 'rxjs';
-import type { DwcpNode, MigrationStatus } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { MigrationStatus } from '../../api.ts';
 import { Baseline } from './baseline.ts';
 
 /** For each signal, 1 if higher values are worse and -1 if lower values are worse. */

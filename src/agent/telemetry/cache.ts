@@ -1,8 +1,8 @@
 /** Metrics about the content cache. */
 import type { Registry } from 'prom-client';
-import type { ContentCacheCounters, DwcpNode } from '../../api.ts';
-import { counter } from './counter.ts';
-import { gauge } from './gauge.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { ContentCacheCounters } from '../../api.ts';
+import { counter, gauge } from './scraped.ts';
 
 /** An agent without a cache has none of these series. */
 export function addCacheSeries(registry: Registry, node: DwcpNode): void {

@@ -1,7 +1,7 @@
 /** The metric by which monitoring sees an expiry coming. */
 import type { Registry } from 'prom-client';
-import type { DwcpNode } from '../../api.ts';
-import { gauge } from './gauge.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import { gauge } from './scraped.ts';
 
 export function addExpirySeries(registry: Registry, node: Pick<DwcpNode, 'expiries'>): void {
   gauge(

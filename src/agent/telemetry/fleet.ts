@@ -3,7 +3,7 @@
  * would then export a million series.
  */
 import { Gauge, type Registry } from 'prom-client';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 
 export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMembers'>): void {
   const registers = [registry];

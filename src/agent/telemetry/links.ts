@@ -1,8 +1,8 @@
 /** Metrics about the link to each peer. */
 import type { Registry } from 'prom-client';
-import type { DwcpNode, PeerStatus } from '../../api.ts';
-import { counter } from './counter.ts';
-import { gauge } from './gauge.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { PeerStatus } from '../../api.ts';
+import { counter, gauge } from './scraped.ts';
 
 export function addLinkSeries(registry: Registry, node: DwcpNode): void {
   const addPeerGauge = (name: string, help: string, value: (peer: PeerStatus) => number) =>

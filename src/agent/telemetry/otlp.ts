@@ -3,7 +3,7 @@
  * spans, but never affects a migration.
  */
 import type { Logger } from 'pino';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import { MigrationSpans, type Span } from './spans.ts';
 
 const EXPORT_INTERVAL_MS = 2000;

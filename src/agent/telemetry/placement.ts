@@ -1,7 +1,7 @@
 /** Metrics of this agent's placement plans, and of the link forecasts that plans use. */
 import type { Registry } from 'prom-client';
 import type { Placement } from '../../api.ts';
-import { gauge } from './gauge.ts';
+import { gauge } from './scraped.ts';
 
 const ENDED_PLANS_EXPORTED_MAX = 10;
 

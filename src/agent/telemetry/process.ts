@@ -4,7 +4,7 @@
  */
 import { monitorEventLoopDelay } from 'node:perf_hooks';
 import { collectDefaultMetrics, type Registry } from 'prom-client';
-import { gauge } from './gauge.ts';
+import { gauge } from './scraped.ts';
 
 const LAG_SAMPLE_INTERVAL_MS = 100;
 const TIMER_DELAY_MS_MAX = 2 ** 31 - 1;

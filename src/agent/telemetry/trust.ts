@@ -3,11 +3,12 @@
  * convicted hosts.
  */
 import type { Registry } from 'prom-client';
-import type { DwcpNode, GroupView } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
+import type { GroupView } from '../../api.ts';
 import type { HostRepute } from '../../ports/group/group.ts';
 import { CLUSTER_STUCK_TEXT } from '../../ports/group/ownership.ts';
 import { faultyReplicasMax } from '../../protocols/consensus/quorum.ts';
-import { gauge } from './gauge.ts';
+import { gauge } from './scraped.ts';
 
 export function addByzantineFaultSeries(registry: Registry, node: Pick<DwcpNode, 'group'>): void {
   const addGroupGauge = (name: string, help: string, value: (group: GroupView) => number) =>

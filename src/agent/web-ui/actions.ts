@@ -3,7 +3,7 @@
  * started; the result appears later on the UI's pages.
  */
 import { z } from 'zod';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import { DwcpError } from '../../util/errors.ts';
 
 export const WEB_UI_ACTIONS = ['move', 'cancel', 'evacuate'] as const;

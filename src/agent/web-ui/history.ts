@@ -1,7 +1,7 @@
 /**
  * This host's traffic over the last hour, sampled every five seconds. It is kept only in memory.
  */
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 
 const SAMPLE_INTERVAL_MS = 5000;
 const SAMPLES_MAX = 720;

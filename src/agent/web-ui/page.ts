@@ -4,7 +4,7 @@
  */
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { Logger } from 'pino';
-import type { DwcpNode } from '../../api.ts';
+import type { DwcpNode } from '../../api/node.ts';
 import type { FetchHostGuests } from '../inventory.ts';
 import { SESSION_TTL_MS, WebUiAccess } from './access.ts';
 import { parseAction, performAction, REQUIRED_PERMISSIONS, type WebUiAction } from './actions.ts';

@@ -1,5 +1,7 @@
 /** The data behind the web UI. Each view is a list of documents with stable names. */
-import type { DwcpNode, GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
+
+import type { DwcpNode } from '../../api/node.ts';
+import type { GroupMember, MigrationStatus, PeerStatus } from '../../api.ts';
 import { healthOf } from '../health.ts';
 import {
   clusterVms,

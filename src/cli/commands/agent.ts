@@ -4,12 +4,9 @@
  */
 import type { Command } from 'commander';
 import { CONFIG_DEFAULT_HELP, requireConfigFile } from '../../agent/config-file.ts';
+import type { AgentOptions } from '../foreground-agent.ts';
 import { type Library, loadLibrary } from '../library.ts';
-import { addCommand, type JsonOption } from '../output.ts';
-
-export interface AgentOptions extends JsonOption {
-  readonly config: string;
-}
+import { addCommand } from '../output.ts';
 
 export function addAgentCommand(
   program: Command,

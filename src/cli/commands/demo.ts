@@ -1,25 +1,9 @@
 /** `dwcp demo`: runs a complete migration on one machine, with nothing to install or configure. */
 import { type Command, Option } from 'commander';
 import { NODE_DEFAULTS } from '../../api.ts';
-import { addCommand, type JsonOption } from '../output.ts';
+import type { DemoCommandOptions } from '../demo/options.ts';
+import { addCommand } from '../output.ts';
 import { postcopyOption, profileOption } from './migrate.ts';
-
-export interface DemoCommandOptions extends JsonOption {
-  readonly guest: string;
-  readonly accel?: 'kvm' | 'tcg' | 'auto';
-  readonly size?: string;
-  readonly dirtyRate?: string;
-  readonly mode: string;
-  readonly profile?: string;
-  readonly allowPostcopy?: boolean;
-  readonly disk?: boolean;
-  readonly inside?: string;
-  readonly transport: string;
-  readonly requireTransport?: boolean;
-  readonly electionMs: string;
-  readonly trust: string;
-  readonly page?: string;
-}
 
 export function addDemoCommand(program: Command): void {
   addCommand(

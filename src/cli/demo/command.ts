@@ -18,7 +18,6 @@ import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { rdmaAddress, rdmaUnavailableReason } from '../../transports/rdma-ability.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { formatBytes, formatRate, parseBytes } from '../../util/units.ts';
-import type { DemoCommandOptions } from '../commands/demo.ts';
 import { warnOfPostcopy } from '../commands/migrate.ts';
 import { createMigrationDisplay } from '../migration-display.ts';
 import { type JsonOption, printResult } from '../output.ts';
@@ -32,6 +31,7 @@ import {
 } from './demo-path.ts';
 import { whyLinuxFailsOnKvm, whyNoKvm } from './kvm-trial.ts';
 import type { LibvirtDemo } from './libvirt-demo.ts';
+import type { DemoCommandOptions } from './options.ts';
 import { type DemoOptions, type DemoResult, runDemo } from './scenario.ts';
 
 export async function runDemoCommand(options: DemoCommandOptions): Promise<void> {

@@ -11,8 +11,8 @@ import { RoundRobinMigrator } from '../../lab/round-robin-migrator.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { integerInRange } from '../../util/input/number.ts';
 import { validateInput } from '../../util/input/validator.ts';
-import type { DemoCommandOptions } from '../commands/demo.ts';
 import { printResult } from '../output.ts';
+import type { DemoCommandOptions } from './options.ts';
 
 const GUEST_OPTIONS = { memoryBytes: 64 * 2 ** 20, dirtyBytesPerSec: 2 ** 20 };
 const INITIAL_HOST_BY_VM = { web: 'a', db: 'c', mail: 'a', wiki: 'a' };

@@ -2,10 +2,10 @@
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost, SwitchPortData } from '../../ports/libvirt/host.ts';
-import { isDeclaredShared } from '../../protocols/libvirt/definition.ts';
 import { readDomainLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
 import { checkSnapshotSurvivesCopy, memoryFileOf } from '../../protocols/libvirt/snapshots.ts';
 import { WarningCollector } from '../../protocols/migration/warnings.ts';
+import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 import { packSnapshots } from './snapshots.ts';

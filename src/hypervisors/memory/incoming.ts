@@ -16,17 +16,21 @@ import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt } from '../../util/steps.ts';
 import { ArrivingMemory } from '../vmm/direct/arriving.ts';
-import type { MemoryGuest } from './guest.ts';
+
+interface WaitingGuest extends Guest {
+  onDetach(listener: () => void): void;
+  unfreeze(done: Completion<void>): void;
+}
 
 export class MemoryIncoming implements IncomingGuest {
   readonly endpoint: IncomingEndpoint = {};
   readonly reference: GuestReference;
-  readonly #guest: MemoryGuest;
+  readonly #guest: WaitingGuest;
   readonly #memory: ArrivingMemory;
   readonly #host: PageOperations;
   #hasVmResumed = false;
 
-  constructor(guest: MemoryGuest, process: MemoryProcess, options: IncomingOptions) {
+  constructor(guest: WaitingGuest, process: MemoryProcess, options: IncomingOptions) {
     this.#guest = guest;
     this.reference = guest.reference;
     this.#host = process.host;

@@ -24,9 +24,9 @@ import {
 import { integerInRange, numberInRange, type Range } from '../../util/input/number.ts';
 import { validateInput } from '../../util/input/validator.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { type HostMemorySettings, memoryShortageError } from '../host/free-memory.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from '../process/control.ts';
 import { moveOutOfAgentCgroup } from '../process/control-group.ts';
+import { type HostMemorySettings, memoryShortageError } from '../vmm/host/free-memory.ts';
 import type { MemoryGuest } from './guest.ts';
 import {
   type GuestPidFile,

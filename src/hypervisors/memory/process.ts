@@ -3,6 +3,7 @@ import { createDirtyTracker } from '../../native.ts';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
 import { type Completion, DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
+import { nativePageOperations } from '../pages/operations.ts';
 import * as processControl from '../process/control.ts';
 import {
   connectControl,
@@ -14,7 +15,6 @@ import {
 } from './control.ts';
 import { MemoryGuest } from './guest.ts';
 import { mapGuestMemory } from './memory.ts';
-import { nativePageOperations } from './page-host.ts';
 
 /**
  * The built-in test VM (a "memory guest"), running as a real process rather than in the simulator.

@@ -8,17 +8,6 @@ export interface SignatureCheck {
   readonly signature: Uint8Array;
 }
 
-/** A host's voting key, signed with the key of its certificate. */
-export interface VoterKey {
-  readonly group: string;
-  readonly nodeId: string;
-  /** Ed25519, raw, in hex. */
-  readonly publicKey: string;
-  readonly certificatePem: string;
-  /** The signature by the certificate's key, in base64. */
-  readonly signature: string;
-}
-
 /** Ed25519 signing and verification with the keys of one cluster. */
 export interface Signatures {
   /** Signs with this host's key. */

@@ -7,7 +7,6 @@
  * froze that VM, or through an operator's claim.
  */
 
-import type { VoterKey } from '../group/signatures.ts';
 import type { BatchCommand, LeaseCommand } from './collections.ts';
 import type { RunReportCommand } from './history.ts';
 import type { RunStatusCommand } from './wanted.ts';
@@ -314,3 +313,14 @@ export type OwnershipRefusal =
 export type OwnershipAnswer =
   | { readonly ok: true; readonly vm: VmOwnership | null }
   | { readonly ok: false; readonly code: OwnershipRefusal; readonly vm: VmOwnership | null };
+
+/** A host's voting key, signed with the key of its certificate. */
+export interface VoterKey {
+  readonly group: string;
+  readonly nodeId: string;
+  /** Ed25519, raw, in hex. */
+  readonly publicKey: string;
+  readonly certificatePem: string;
+  /** The signature by the certificate's key, in base64. */
+  readonly signature: string;
+}

@@ -3,8 +3,7 @@
  * consensus engine). Matching hand-overs from a quorum of voters start the next era.
  */
 import { dwcp } from '#wire';
-import type { VoterKey } from '../../ports/group/signatures.ts';
-import type { EngineName } from '../../ports/ownership/types.ts';
+import type { EngineName, VoterKey } from '../../ports/ownership/types.ts';
 import { PBFT_MEMBERS_MIN, pbftQuorumOf } from './quorum.ts';
 
 /**

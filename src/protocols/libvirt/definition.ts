@@ -11,6 +11,7 @@ import {
   diskLocationOf,
   networkDiskLocation,
 } from '../vmm/disks/written-disks.ts';
+import { isDeclaredShared } from '../volumes/declared.ts';
 import { disksOf } from './disks/domain-disks.ts';
 import {
   attributeAt,
@@ -112,11 +113,6 @@ function sourcePathOf(device: XmlElement): string | undefined {
 
 export function unsharedWritableFiles(spec: DomainSpec): readonly string[] {
   return writableFilesOfSpec(spec).filter((file) => !isDeclaredShared(file, spec.sharedDisks));
-}
-
-/** A declared directory covers everything below it, so also the overlays of later snapshots. */
-export function isDeclaredShared(file: string, sharedDisks: readonly string[]): boolean {
-  return sharedDisks.some((shared) => `${file}/`.startsWith(shared.replace(/\/*$/, '/')));
 }
 
 /**

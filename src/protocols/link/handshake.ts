@@ -30,7 +30,7 @@ export interface HandshakeOptions {
   readonly bulkListenAddress: HostPort;
   /** 32 fresh random bytes, this side's contribution to the session's encryption keys. */
   readonly keyRandom: Uint8Array;
-  /** Which cluster this host is in; see `protocols/consensus/introduction.ts`. */
+  /** Which cluster this host is in; see `protocols/ownership/introduction.ts`. */
   readonly introduction?: Uint8Array | undefined;
   /**
    * Checks the peer's statement of which cluster it is in, and returns a reason to reject the peer,

@@ -55,3 +55,8 @@ export function damagedRamError(vm: string, pages: readonly number[]): DwcpError
     hint: "Test the destination's memory, and look there for a process that writes to the RAM of the VM.",
   });
 }
+
+/** True if QEMU replied with an error. After any other failure the command may still have run. */
+export function isRefusal(error: unknown): boolean {
+  return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
+}

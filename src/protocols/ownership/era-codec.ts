@@ -2,13 +2,13 @@
  * The binary encoding of the log's entries about changing the consensus engine, and of the
  * supporting statements that PBFT requires. It follows the conventions of `codec.ts`.
  */
-import type { VoterKey } from '../../ports/group/signatures.ts';
 import type {
   Attestation,
   EngineName,
   Era,
   EraProposal,
   EraProposalConsent,
+  VoterKey,
 } from '../../ports/ownership/types.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
 

@@ -14,7 +14,6 @@ import {
 import type { RunStatusCommand } from '../../ports/ownership/wanted.ts';
 import { assert } from '../../util/assert.ts';
 import type { Application } from '../consensus/application.ts';
-import { recoveryRecordOf } from '../recovery/record.ts';
 import { Attestations } from './attestations.ts';
 import { ByteReader, ByteWriter } from './bytes.ts';
 import { decodeCommand, encodeAnswer, readVmOwnership, writeVmOwnership } from './codec.ts';
@@ -26,6 +25,7 @@ import { EraVoting } from './era-voting.ts';
 import { type DataFormat, FORMAT_2, FORMAT_5 } from './formats.ts';
 import { VmHistories } from './history/histories.ts';
 import { HostTable } from './hosts.ts';
+import { recoveryRecordOf } from './recovery-record.ts';
 import { applyVmCommand, type VmCommand, type VmRecord } from './rules.ts';
 import { FormatUpgrade } from './upgrade.ts';
 import { WantedVmStates } from './wanted.ts';

@@ -12,7 +12,6 @@ import { OwnRequests } from './own-requests.ts';
 import { UnsentStatements } from './pending-statements.ts';
 import { primaryOf } from './primary.ts';
 import { LastStatements } from './recovery/last-statements.ts';
-import type { StateTransfer } from './recovery/transfer.ts';
 import { SignatureVerifier } from './signature-verifier.ts';
 import { type SignedVote, type Slot, Slots } from './slots.ts';
 import type {
@@ -293,4 +292,14 @@ export class PbftState {
     this.#unwrittenRecords = [];
     return [{ type: 'halted', reason }];
   }
+}
+
+export interface StateTransfer {
+  readonly certificate: Certificate;
+  readonly chunks: readonly Digest[];
+  readonly receivedChunks: Map<Digest, Uint8Array>;
+  /** Our own state differs from the quorum's, so execution stops until the transfer completes. */
+  readonly repairsDivergedState: boolean;
+  /** The replica that chunks are fetched from. Each retry moves on to the next one. */
+  source: MemberId;
 }

@@ -11,8 +11,11 @@
 
 import type { Term } from './data.ts';
 import { isAtOrBeyond, type LogPosition } from './log.ts';
-import type { ReplicaState } from './state.ts';
 import type { Restored } from './types.ts';
+
+interface LostTail {
+  lostTailEnd: LogPosition | null;
+}
 
 /**
  * The furthest position that the log may have reached, given that the readable part ends at `last`.
@@ -29,14 +32,11 @@ export function lostTailEndOf(
 }
 
 /** Whether a log that ends at `last` covers every entry that our corrupt tail may have held. */
-export function coversLostTail(
-  { lostTailEnd }: Pick<ReplicaState, 'lostTailEnd'>,
-  last: LogPosition,
-): boolean {
+export function coversLostTail({ lostTailEnd }: LostTail, last: LogPosition): boolean {
   return lostTailEnd === null || isAtOrBeyond(last, lostTailEnd);
 }
 
 /** Called when our log matches the leader's up to `position`, which may repair the lost tail. */
-export function clearLostTailIfCovered(state: ReplicaState, position: LogPosition): void {
+export function clearLostTailIfCovered(state: LostTail, position: LogPosition): void {
   if (coversLostTail(state, position)) state.lostTailEnd = null;
 }

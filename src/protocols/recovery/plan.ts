@@ -16,7 +16,7 @@ import {
   RECOVERY_DOCUMENT_KEY,
   RECOVERY_OPERATOR,
   recoveryRecordOf,
-} from './record.ts';
+} from '../ownership/recovery-record.ts';
 import { isOriginalMember, type SurvivingVmProcess, type Survivor } from './survivors.ts';
 
 /** Far more changes of owner than a survivor can have missed. Epochs have 32 bits on the wire. */

@@ -3,7 +3,8 @@
  * clock, and the inputs that come back. A `Tag` says which request an answer belongs to.
  */
 import type { QmpArguments, QmpEvent } from '../../ports/vmm/process.ts';
-import { DwcpError, type Outcome } from '../../util/errors.ts';
+import type { DwcpError, Outcome } from '../../util/errors.ts';
+import { isRefusal } from '../migration/errors.ts';
 
 export interface Machine<Input, Effect> {
   step(input: Input): readonly Effect[];
@@ -35,11 +36,6 @@ export function execute<Tag>(
   args: QmpArguments = {},
 ): QemuProcessEffect<Tag> {
   return { type: 'execute', tag, command, args };
-}
-
-/** True if QEMU replied with an error. After any other failure the command may still have run. */
-export function isRefusal(error: unknown): boolean {
-  return error instanceof DwcpError && error.code === 'ERR_DWCP_QMP';
 }
 
 /**

@@ -5,7 +5,7 @@
  */
 import type { QmpArguments } from '../../ports/vmm/process.ts';
 import type { Outcome } from '../../util/errors.ts';
-import { isRefusal } from './machine.ts';
+import { isRefusal } from '../migration/errors.ts';
 
 export interface QmpCommand {
   readonly command: string;

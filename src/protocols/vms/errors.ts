@@ -14,14 +14,6 @@ export function managedByLibvirtError(vm: string): DwcpError {
   });
 }
 
-export function unknownVmError(vm: string, unresponsiveHosts: readonly string[]): DwcpError {
-  const silentHostsSuffix =
-    unresponsiveHosts.length === 0 ? '' : `; ${unresponsiveHosts.join(', ')} did not answer`;
-  return new DwcpError('ERR_DWCP_GUEST_UNKNOWN', `no host runs a VM "${vm}"${silentHostsSuffix}`, {
-    hint: 'See all VMs with: dwcp vm list --all',
-  });
-}
-
 /** The `held` of a VM that a host reports before it runs. Other hosts recognise it by this text. */
 export const VM_STARTING_REASON = 'the VM is starting';
 

@@ -7,12 +7,12 @@ import type { StopOptions, VmPlace } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
+import { unknownVmError } from '../placement/unknown-vm.ts';
 import { isStartingOn, secondCopyRefusal } from './choice.ts';
 import {
   LOCAL_LOG_APPLY_TIMEOUT_MS,
   logConfirmationTimeoutError,
   stillStartingError,
-  unknownVmError,
 } from './errors.ts';
 import {
   type HostKnowledge,

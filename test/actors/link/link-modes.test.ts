@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
+import type { ModeRules } from '../../../src/actors/link/options.ts';
 import type { LinkModeStatus, LinkReport } from '../../../src/actors/link/reports.ts';
-import type { ModeRules } from '../../../src/actors/link/spawn.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { onWorld, SECOND_US, streamsOf, type TestNode, ups, type World } from './links-world.ts';
 

@@ -2,12 +2,9 @@ import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
 import type { ActorHost } from '../../../src/actors/host/system.ts';
+import type { LinksOptions, ListeningPorts } from '../../../src/actors/link/options.ts';
 import type { LinkReport } from '../../../src/actors/link/reports.ts';
-import {
-  type LinksOptions,
-  type ListeningPorts,
-  spawnLinks,
-} from '../../../src/actors/link/spawn.ts';
+import { spawnLinks } from '../../../src/actors/link/spawn.ts';
 import {
   type Authority,
   createAuthority,

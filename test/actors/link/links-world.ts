@@ -5,8 +5,9 @@ import { randomOf } from '../../../sim/agents/group.ts';
 import { createSimActorHost } from '../../../sim/models/actor-host.ts';
 import { simControl } from '../../../sim/transport/control.ts';
 import type { ActorHost, ActorRef } from '../../../src/actors/host/system.ts';
+import type { LinksOptions, ModeRules } from '../../../src/actors/link/options.ts';
 import type { LinkReport } from '../../../src/actors/link/reports.ts';
-import { type LinksOptions, type ModeRules, spawnLinks } from '../../../src/actors/link/spawn.ts';
+import { spawnLinks } from '../../../src/actors/link/spawn.ts';
 import type { BulkKeys, BulkLink, BulkTransport } from '../../../src/ports/transport.ts';
 import { CONTROL_PORT, LinksNetwork } from './links-network.ts';
 

@@ -1,6 +1,7 @@
 /** What the embedder's actors guarantee, on real and on simulated nodes. */
 import assert from 'node:assert/strict';
-import type { ActorDefinition, DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { ActorDefinition } from '../../../src/api.ts';
 import { MESSAGE_BYTES_MAX, QUEUE_LENGTH_MAX } from '../../../src/protocols/messaging/types.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import type { EmbedderCase, TestCluster } from './cluster.ts';

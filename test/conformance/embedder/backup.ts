@@ -1,6 +1,7 @@
 /** `node.recovery` saves the embedder's documents, and adds those that the cluster lacks. */
 import assert from 'node:assert/strict';
-import type { DocumentChange, Documents, DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { DocumentChange, Documents } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
 import type { EmbedderCase } from './cluster.ts';
 

@@ -1,5 +1,7 @@
 /** What the embedder's conformance suite needs of a cluster. Real and simulated nodes both run it. */
-import type { DwcpNode, StartNodeOptions } from '../../../src/api.ts';
+
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { StartNodeOptions } from '../../../src/api.ts';
 
 export const HOSTS = ['host-0', 'host-1', 'host-2'] as const;
 export type Host = (typeof HOSTS)[number];

@@ -1,7 +1,8 @@
 /** `eachVm`, and messages to a VM's owner. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { DwcpNode, VmSpec } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { VmSpec } from '../../../src/api.ts';
 import { memoryGuest } from '../../../src/hypervisors/memory/memory-guest.ts';
 import { until, untilEqual } from '../../util/until.ts';
 import { type EmbedderCase, HOSTS, type TestCluster } from './cluster.ts';

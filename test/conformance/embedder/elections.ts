@@ -1,7 +1,8 @@
 /** What `node.elect` promises, on real and on simulated nodes. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import type { Documents, DwcpNode, ElectOptions, Term } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { Documents, ElectOptions, Term } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
 import type { EmbedderCase } from './cluster.ts';
 import { faultsOf, probe } from './probe-actor.ts';

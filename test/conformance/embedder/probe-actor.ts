@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import protobuf from 'protobufjs';
 import { defineActor } from '../../../src/actors/embedder/actors/define.ts';
-import type { ActorDefinition, DwcpNode, MessageContext } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { ActorDefinition, MessageContext } from '../../../src/api.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
 
 const { root } = protobuf.parse(`syntax = "proto3";

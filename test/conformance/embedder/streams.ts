@@ -4,7 +4,7 @@ import { PassThrough, type Readable, type Writable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { finished, pipeline } from 'node:stream/promises';
 import { checkContent, content, contentAt } from '../../../bench/embedding/stream-content.ts';
-import type { DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
 import { STREAM_LIMITS } from '../../../src/protocols/streams/types.ts';
 import { until } from '../../util/until.ts';
 import type { EmbedderCase, TestCluster } from './cluster.ts';

@@ -4,7 +4,8 @@ import { test } from 'node:test';
 import type { AgentOptions } from '../../../sim/agents/agent-options.ts';
 import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { EmbedderActors } from '../../../src/actors/embedder/actors/facade.ts';
-import type { ActorDefinition, DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { ActorDefinition } from '../../../src/api.ts';
 import { PendingCalls } from '../../../src/util/pending-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
 

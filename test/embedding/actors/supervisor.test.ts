@@ -3,7 +3,8 @@ import { test } from 'node:test';
 import type { Scheduler } from '../../../src/actors/embedder/actors/scheduler.ts';
 import { Supervisor } from '../../../src/actors/embedder/actors/supervisor.ts';
 import { ActorRestartTracker } from '../../../src/actors/embedder/restart-tracker.ts';
-import type { ActorTools, DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { ActorTools } from '../../../src/api.ts';
 import { QUEUE_LENGTH_MAX } from '../../../src/protocols/messaging/types.ts';
 
 const byte = {

@@ -10,7 +10,8 @@ import {
   type Operation,
   simulateCluster,
 } from '../../../sim/index.ts';
-import type { Documents, DwcpNode, StoredDocument } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { Documents, StoredDocument } from '../../../src/api.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 
 /** After these errors a write may still take effect. Under PBFT, another voter may second it. */

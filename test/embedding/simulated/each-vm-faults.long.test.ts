@@ -6,7 +6,7 @@ import type { ClusterRun } from '../../../sim/embedder/cluster-run.ts';
 import { clusterScenario } from '../../../sim/embedder/scenario.ts';
 import { inOwnTask } from '../../../sim/world/promises.ts';
 import { simulate } from '../../../sim/world/simulate.ts';
-import type { DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
 import { expectCoded } from './agents.ts';
 
 const SEEDS = Number(process.env['DWCP_TEST_SEEDS'] ?? 10);

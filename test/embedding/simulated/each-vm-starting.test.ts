@@ -1,7 +1,7 @@
 /** `eachVm` while an actor, a node or a VM is still starting. */
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
 import { memoryGuest } from '../../../src/hypervisors/memory/memory-guest.ts';
 import { type EmbedderCase, HOSTS } from '../../conformance/embedder/cluster.ts';
 import { Follower, followAll, SPEC } from '../../conformance/embedder/each-vm.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startupGates } from '../../../src/actors/embedder/startup-gate.ts';
-import type { DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
 import { memoryGuest } from '../../../src/hypervisors/memory/memory-guest.ts';
 import type { EmbedderCase, Host, TestCluster } from '../../conformance/embedder/cluster.ts';
 import {

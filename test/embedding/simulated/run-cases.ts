@@ -8,7 +8,7 @@ import { calmPlan } from '../../../sim/world/fault-plan.ts';
 import type { SimHost } from '../../../sim/world/host.ts';
 import { inOwnTask } from '../../../sim/world/promises.ts';
 import { simulate } from '../../../sim/world/simulate.ts';
-import type { DwcpNode } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
 import {
   type EmbedderCase,
   HOSTS,

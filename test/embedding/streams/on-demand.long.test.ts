@@ -4,7 +4,8 @@ import { setImmediate } from 'node:timers/promises';
 import { BASE_PROTOCOLS } from '../../../src/actors/assembly/spawn.ts';
 import { ActorRestartTracker } from '../../../src/actors/embedder/restart-tracker.ts';
 import { EmbedderStreams } from '../../../src/actors/embedder/streams/facade.ts';
-import type { DwcpNode, Streams } from '../../../src/api.ts';
+import type { DwcpNode } from '../../../src/api/node.ts';
+import type { Streams } from '../../../src/api.ts';
 import { PendingCalls } from '../../../src/util/pending-calls.ts';
 import { Group, refusal } from '../../sim/agent-group.ts';
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { nativePageOperations as host } from '../../../src/hypervisors/memory/page-host.ts';
+import { nativePageOperations as host } from '../../../src/hypervisors/pages/operations.ts';
 import { ArrivingMemory } from '../../../src/hypervisors/vmm/direct/arriving.ts';
 import { createPageSet, createRegion, digestPages } from '../../../src/native.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';

@@ -8,7 +8,7 @@ import { mkdtempSync, renameSync, rmSync, statfsSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { readHugePagePools } from '../../../src/hypervisors/host/memory.ts';
+import { readHugePagePools } from '../../../src/hypervisors/vmm/host/memory.ts';
 import { allocatedSharedRamBytes, sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { HUGETLBFS_MAGIC } from '../../../src/hypervisors/vmm/ram-arguments.ts';
 import { until } from '../../util/until.ts';

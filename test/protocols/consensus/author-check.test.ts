@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulatedVoterKey } from '../../../sim/pbft/dependencies.ts';
 import type { EraProposal, OwnershipCommand } from '../../../src/ports/ownership/types.ts';
-import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/ownership/author-check.ts';
 import { decodeAnswer, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 

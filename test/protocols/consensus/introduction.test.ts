@@ -9,12 +9,12 @@ import {
   type IntroducedHost,
   type KnownAgentStart,
   updateIntroduction,
-} from '../../../src/protocols/consensus/introduction.ts';
+} from '../../../src/protocols/ownership/introduction.ts';
+import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import {
   decideReplicaStartVerdict,
   type ReplicaIdentity,
-} from '../../../src/protocols/consensus/start-verdict.ts';
-import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
+} from '../../../src/protocols/ownership/start-verdict.ts';
 
 const [X, Y] = ['ab'.repeat(16), 'cd'.repeat(16)];
 

@@ -5,7 +5,7 @@ import {
   COLLECTION_LIMITS,
   type DocumentWrite,
 } from '../../../src/ports/ownership/collections.ts';
-import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/ownership/author-check.ts';
 import { decodeCommand, encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { CallQueue } from '../../../src/protocols/ownership/collections/call-queue.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { EngineName } from '../../../src/ports/ownership/types.ts';
 import { NONCE_MARKS } from '../../../src/protocols/compat/announcements.ts';
-import { AuthorCheckingApplication } from '../../../src/protocols/consensus/author-check.ts';
+import { AuthorCheckingApplication } from '../../../src/protocols/ownership/author-check.ts';
 import { encodeCommand } from '../../../src/protocols/ownership/codec.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';

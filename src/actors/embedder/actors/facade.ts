@@ -1,5 +1,7 @@
 /** `node.actor`: checks and encodes what the embedder sends, and turns answers into promises. */
-import type { ActorHandle, ActorType, DwcpNode } from '../../../api.ts';
+
+import type { DwcpNode } from '../../../api/node.ts';
+import type { ActorHandle, ActorType } from '../../../api.ts';
 import { refusal, refusalError } from '../../../protocols/messaging/refusal.ts';
 import {
   NO_REPLY_ASK_ID,

@@ -1,5 +1,7 @@
 /** One of the embedder's actors, from `initialState` until it crashes or its node stops. */
-import type { ActorTools, DwcpNode } from '../../../api.ts';
+
+import type { DwcpNode } from '../../../api/node.ts';
+import type { ActorTools } from '../../../api.ts';
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import type { ReplyOrRefusal } from '../../../protocols/messaging/types.ts';
 import { QUEUE_LENGTH_MAX } from '../../../protocols/messaging/types.ts';

@@ -1,5 +1,5 @@
 /** Assembles `node.documents` and `node.elect` from the parts of a node. */
-import type { DwcpNode } from '../../../api.ts';
+import type { DwcpNode } from '../../../api/node.ts';
 import { assert } from '../../../util/assert.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';

@@ -1,5 +1,7 @@
 /** `node.eachVm`: keeps the registrations, and ties their handlers to the VMs that come and go. */
-import type { DwcpNode, NodeEvent } from '../../../api.ts';
+
+import type { DwcpNode } from '../../../api/node.ts';
+import type { NodeEvent } from '../../../api.ts';
 import type { PreparationRequest, VmPrepareHandlers } from '../../../ports/preparations.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';

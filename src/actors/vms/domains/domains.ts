@@ -9,7 +9,6 @@ import type {
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
-import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import {
   type DomainAction,
   type DomainKnowledge,
@@ -18,6 +17,7 @@ import {
   type LoggedDomain,
 } from '../../../protocols/vms/domains/knowledge.ts';
 import type { VmInput } from '../../../protocols/vms/procedure.ts';
+import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
 import { assert } from '../../../util/assert.ts';
 import {
   type Completion,

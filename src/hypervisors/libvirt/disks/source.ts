@@ -15,7 +15,6 @@ import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
-import { isDeclaredShared } from '../../../protocols/libvirt/definition.ts';
 import {
   checkNoCheckpointLost,
   refuseLeftBehind,
@@ -31,6 +30,7 @@ import { unknownOverlayError } from '../../../protocols/libvirt/disks/unknown-ov
 import { parseBlockNodes } from '../../../protocols/vmm/disks/block-nodes.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
+import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';

@@ -13,8 +13,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
-import { freeMemoryBytes } from '../../host/free-memory.ts';
-import { nativePageOperations } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../pages/operations.ts';
 import { linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
 import {
   localWriteTrackingHost,
@@ -31,6 +30,7 @@ import {
 } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { isPageTouchedBy } from '../../vmm/direct/touched-pages.ts';
+import { freeMemoryBytes } from '../../vmm/host/free-memory.ts';
 import { sharedFiles } from '../../vmm/memory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { HUGETLBFS_MAGIC } from '../../vmm/ram-arguments.ts';

@@ -7,7 +7,7 @@ import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { nativePageOperations } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../pages/operations.ts';
 import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
 import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts';

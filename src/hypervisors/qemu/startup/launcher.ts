@@ -10,8 +10,8 @@ import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { memoryShortageError } from '../../host/free-memory.ts';
 import { isAlive, kill } from '../../process/control.ts';
+import { memoryShortageError } from '../../vmm/host/free-memory.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { readDestinationParameters } from '../launch/destination-parameters.ts';

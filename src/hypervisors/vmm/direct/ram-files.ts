@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import { joinRegions, type NativeRegion, trackExternalProcess } from '../../../native.ts';
 import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
-import { nativePageOperations } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../pages/operations.ts';
 import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
 import { blockingStorage, nullUnlessHung } from '../../storage/storage.ts';
 import { qomChildrenOf } from '../inventory.ts';

@@ -23,7 +23,7 @@ import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { nativePageOperations } from '../../memory/page-host.ts';
+import { nativePageOperations } from '../../pages/operations.ts';
 import { RamReadBack } from '../../pages/read-back.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES, UNACKED_WINDOW_BYTES } from '../carrier.ts';
 import { canAccessProcessMemory } from '../digests/ram-digests.ts';

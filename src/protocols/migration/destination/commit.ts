@@ -11,8 +11,7 @@ import type {
   VmOwnership,
 } from '../../../ports/ownership/types.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isRefusal } from '../../vmm/machine.ts';
-import { protocolViolation } from '../errors.ts';
+import { isRefusal, protocolViolation } from '../errors.ts';
 import {
   type ArrivalRecord,
   type KeyedRecord,

@@ -15,7 +15,7 @@
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 import type { OwnershipAnswer, VmOwnership } from '../../../ports/ownership/types.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
-import { isEpochFromRecovery } from '../../recovery/record.ts';
+import { isEpochFromRecovery } from '../../ownership/recovery-record.ts';
 import { isVerifiedAfterResume } from '../page-space.ts';
 import { awaitResumeOrDiscardChoice, needsResumeOrDiscardChoice } from './claimed-copy.ts';
 import {

@@ -5,19 +5,9 @@
 
 import { concatBytes } from '../../consensus/sessions/table.ts';
 import { settleExecutedRequests } from '../execution.ts';
-import type { PbftState } from '../state.ts';
+import type { PbftState, StateTransfer } from '../state.ts';
 import type { Certificate, Digest, MemberId } from '../types.ts';
 import { installStableCheckpoint, tryAdoptStableCheckpoint } from './checkpoint.ts';
-
-export interface StateTransfer {
-  readonly certificate: Certificate;
-  readonly chunks: readonly Digest[];
-  readonly receivedChunks: Map<Digest, Uint8Array>;
-  /** Our own state differs from the quorum's, so execution stops until the transfer completes. */
-  readonly repairsDivergedState: boolean;
-  /** The replica that chunks are fetched from. Each retry moves on to the next one. */
-  source: MemberId;
-}
 
 /**
  * Starts fetching a checkpoint's state from other replicas. The caller must have verified the

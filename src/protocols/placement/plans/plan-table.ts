@@ -2,9 +2,9 @@
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import type { InterruptibleWork } from '../../../util/slices.ts';
-import { unknownVmError } from '../../vms/errors.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, planInterruptibly } from '../planning.ts';
+import { unknownVmError } from '../unknown-vm.ts';
 import type { MigrationAttempt, PlanMigrationOrder } from './orders.ts';
 import { usesHeldMigrations } from './plan-holds.ts';
 import { type PlannedMigrationReport, PlanRun } from './plan-run.ts';

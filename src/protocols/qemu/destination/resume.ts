@@ -4,7 +4,8 @@
  * to resume the VM on the source as well.
  */
 import type { DwcpError, Outcome } from '../../../util/errors.ts';
-import { execute, isRefusal } from '../../vmm/machine.ts';
+import { isRefusal } from '../../migration/errors.ts';
+import { execute } from '../../vmm/machine.ts';
 import { type ArrivalState, QEMU_GONE_TEXT } from './arrival-state.ts';
 import { forwardVmLoadedMessage, onPostcopyContReply, onRunningInPostcopy } from './postcopy.ts';
 

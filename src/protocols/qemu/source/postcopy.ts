@@ -1,7 +1,8 @@
 /** Post-copy at the source, after the commit. Once it has started, QEMU itself refuses to run the VM here. */
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
+import { isRefusal } from '../../migration/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import { execute, isRefusal, type QemuProcessEffect } from '../../vmm/machine.ts';
+import { execute, type QemuProcessEffect } from '../../vmm/machine.ts';
 import { requestFailed, requestSucceeded, type SourceEffect } from '../../vmm/source/requests.ts';
 import { parseMigrationInfo } from '../../vmm/status.ts';
 

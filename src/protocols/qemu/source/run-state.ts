@@ -6,13 +6,9 @@
 import type { PauseCause } from '../../../ports/vmm/process.ts';
 import { unreachable } from '../../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import { isRefusal } from '../../migration/errors.ts';
 import { PhaseMachine, type Transitions } from '../../phases.ts';
-import {
-  execute,
-  isRefusal,
-  type ProcessInput,
-  type QemuProcessEffect,
-} from '../../vmm/machine.ts';
+import { execute, type ProcessInput, type QemuProcessEffect } from '../../vmm/machine.ts';
 import {
   isMigrationOver,
   isPausedByDwcp,

@@ -8,8 +8,8 @@
  * guest ran in between.
  */
 import { DwcpError } from '../../../util/errors.ts';
+import { isRefusal } from '../../migration/errors.ts';
 import { fieldsOf, listOf } from '../answers.ts';
-import { isRefusal } from '../machine.ts';
 import { command, type QmpCommand, type QmpSequence, runCommand } from '../qmp-sequence.ts';
 
 /** `impossible` includes an emulated CPU, all of whose writes go through QEMU's page tables. */

@@ -4,8 +4,8 @@ import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { isEpochFromRecovery } from '../../ownership/recovery-record.ts';
 import { isRunEndCurrent, supersedesRunEnd } from '../../ownership/wanted.ts';
-import { isEpochFromRecovery } from '../../recovery/record.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
 
 /** After any other ending, only autostart starts the VM again, at its host's next boot. */

@@ -2,11 +2,11 @@
  * Computes the memory that this host can give to another VM. The kernel's "available" figure is too
  * high, because VMs take RAM only on first touch. Trusting it would get a VM OOM-killed.
  */
-import { DwcpError } from '../../util/errors.ts';
-import { type InterruptibleWork, runToCompletion } from '../../util/slices.ts';
-import { totalSizeBytes } from '../../util/total-size.ts';
-import { formatBytes } from '../../util/units.ts';
-import type { RamPart } from '../vmm/ram-arguments.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import { type InterruptibleWork, runToCompletion } from '../../../util/slices.ts';
+import { totalSizeBytes } from '../../../util/total-size.ts';
+import { formatBytes } from '../../../util/units.ts';
+import type { RamPart } from '../ram-arguments.ts';
 import {
   memAvailableBytes,
   readHugePagePools,

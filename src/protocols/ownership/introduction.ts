@@ -7,7 +7,7 @@
  * yet. The ids of the voters' data directories then tell two clusters apart: a second bootstrap
  * needs a wiped directory, which gets a new id.
  */
-import { directoryIdOf } from '../ownership/start-nonce.ts';
+import { directoryIdOf } from './start-nonce.ts';
 
 export interface KnownAgentStart {
   readonly host: string;

@@ -8,9 +8,9 @@
  * So the check adds no waiting, and cannot block a bootstrap or a full cluster restart.
  */
 import type { EngineName } from '../../ports/ownership/types.ts';
-import { directoryIdOf } from '../ownership/start-nonce.ts';
+import { weakQuorumOf } from '../consensus/quorum.ts';
 import { isStartOnOtherDirectory, type KnownAgentStart } from './introduction.ts';
-import { weakQuorumOf } from './quorum.ts';
+import { directoryIdOf } from './start-nonce.ts';
 
 export interface PastAgentStart {
   readonly bootCount: number;

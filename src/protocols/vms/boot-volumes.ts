@@ -2,9 +2,9 @@
 import type { FoundVolume, IdentifiedVolume } from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
-import { isDeclaredShared } from '../libvirt/definition.ts';
 import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
-import { compareVolumeIdentity, hasSameInode } from './identity.ts';
+import { isDeclaredShared } from '../volumes/declared.ts';
+import { compareVolumeIdentity, hasSameInode } from '../volumes/identity.ts';
 
 /** One without `top` or `summary` is not checked. */
 export interface BackingVolume extends IdentifiedVolume {

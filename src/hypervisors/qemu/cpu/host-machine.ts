@@ -5,9 +5,9 @@
 import { execFile } from 'node:child_process';
 import { cpus } from 'node:os';
 import { setTimeout as delay } from 'node:timers/promises';
-import type { QemuBinary, QemuCapabilities, QemuCapabilityProbe } from '../../ports/vmm/host.ts';
-import { completeFromPromise } from '../../util/promised.ts';
-import { hostCpuFeatures } from '../qemu/cpu/host-cpu.ts';
+import type { QemuBinary, QemuCapabilities, QemuCapabilityProbe } from '../../../ports/vmm/host.ts';
+import { completeFromPromise } from '../../../util/promised.ts';
+import { hostCpuFeatures } from './host-cpu.ts';
 
 const QEMU_HELP_TIMEOUT_MS = 30_000;
 /**

@@ -6,9 +6,9 @@
 
 import type { OwnershipCommand, OwnershipRefusal } from '../../ports/ownership/types.ts';
 import { assert } from '../../util/assert.ts';
-import { decodeCommand, encodeAnswer } from '../ownership/codec.ts';
-import type { OwnershipMachine } from '../ownership/machine.ts';
-import type { SignedCommandApplication } from './application.ts';
+import type { SignedCommandApplication } from '../consensus/application.ts';
+import { decodeCommand, encodeAnswer } from './codec.ts';
+import type { OwnershipMachine } from './machine.ts';
 
 /**
  * The reply to a command that the cluster does not support yet. It equals the reply to a command

@@ -14,8 +14,8 @@ import { type Completion, DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { completeFromPromise } from '../../util/promised.ts';
 import { descriptorLinks } from '../process/find.ts';
-import { readPools } from './libvirt-pools.ts';
-import { nullUnlessHung, requireStorageAnswers, storage } from './storage.ts';
+import { readPools } from '../storage/libvirt-pools.ts';
+import { nullUnlessHung, requireStorageAnswers, storage } from '../storage/storage.ts';
 import { UsedMounts } from './used-mounts.ts';
 
 const AUTOMOUNT_TIMEOUT_MS = 5_000;

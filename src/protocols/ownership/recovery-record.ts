@@ -4,7 +4,15 @@
  */
 
 import type { VmOwnership } from '../../ports/ownership/types.ts';
-import type { OwnershipMachine } from '../ownership/machine.ts';
+import type { Documents } from './documents.ts';
+import type { HostTable } from './hosts.ts';
+import type { FormatUpgrade } from './upgrade.ts';
+
+interface LogState {
+  readonly documents: Documents;
+  readonly hosts: HostTable;
+  readonly upgrade: FormatUpgrade;
+}
 
 export interface RecoveryRecord {
   /** The identities that the cluster had before its recoveries, oldest first. */
@@ -23,9 +31,7 @@ export const RECOVERY_OPERATOR = 'group recover';
 
 const EMPTY_RECOVERY_RECORD: RecoveryRecord = { formerIdentities: [], absent: [] };
 
-export function recoveryRecordOf({
-  documents,
-}: Pick<OwnershipMachine, 'documents'>): RecoveryRecord {
+export function recoveryRecordOf({ documents }: Pick<LogState, 'documents'>): RecoveryRecord {
   const text = documents.byKey.get(RECOVERY_DOCUMENT_KEY)?.text;
   if (text === undefined) return EMPTY_RECOVERY_RECORD;
   try {
@@ -40,14 +46,14 @@ export function recoveryRecordOf({
 }
 
 /** Whether the cluster has this identity, or had it before a recovery. */
-export function hasHadClusterIdentity(machine: OwnershipMachine, identity: string): boolean {
+export function hasHadClusterIdentity(machine: LogState, identity: string): boolean {
   return [machine.upgrade.identity, ...recoveryRecordOf(machine).formerIdentities].includes(
     identity,
   );
 }
 
 /** The members that a recovery declared off, and that have not rejoined since. */
-export function absentHosts(machine: OwnershipMachine): readonly string[] {
+export function absentHosts(machine: LogState): readonly string[] {
   const { absent } = recoveryRecordOf(machine);
   return absent.flatMap(({ host, number }) =>
     machine.hosts.get(host)?.number === number ? host : [],
@@ -55,7 +61,7 @@ export function absentHosts(machine: OwnershipMachine): readonly string[] {
 }
 
 /** Such a host may return with its old log even after its removal, and must then hear of the recovery. */
-export function wasAbsentFromRecovery(machine: OwnershipMachine, host: string): boolean {
+export function wasAbsentFromRecovery(machine: LogState, host: string): boolean {
   return recoveryRecordOf(machine).absent.some((each) => each.host === host);
 }
 

@@ -5,10 +5,10 @@
  */
 import { readdirSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import type { InterruptibleWork } from '../../util/slices.ts';
-import { readTextOrEmpty } from '../process/find.ts';
-import { allocatedBytes, type MappedFile, sharedFiles } from '../vmm/memory.ts';
-import { ramParts } from '../vmm/ram-arguments.ts';
+import type { InterruptibleWork } from '../../../util/slices.ts';
+import { readTextOrEmpty } from '../../process/find.ts';
+import { allocatedBytes, type MappedFile, sharedFiles } from '../memory.ts';
+import { ramParts } from '../ram-arguments.ts';
 
 export interface HugePagePool {
   readonly pageBytes: number;
