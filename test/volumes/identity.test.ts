@@ -171,6 +171,21 @@ test('a LUN has the same identity through multipath, and overlaps its partitions
   assert.deepEqual([overlaps(disk, first), overlaps(first, second)], [true, false]);
 });
 
+test('a partition on multipath is the same as without multipath, and carries logical volumes', async () => {
+  await device('sdm', lun(9));
+  const { identity: disk } = await device('dm-20', { 'dm/uuid': 'mpath-39' }, 'sdm');
+  const first = await device('dm-21', { 'dm/uuid': 'part1-mpath-39' }, 'dm-20');
+  const second = await device('dm-22', { 'dm/uuid': 'part2-mpath-39' }, 'dm-20');
+  const { identity: plain } = await device('sdm/sdm1', { start: 2048, partition: 1 });
+  assert.equal(compareVolumeIdentity(plain, first), 'same');
+  assert.equal(compareVolumeIdentity(plain, second), 'different');
+  const { identity: logical } = await device('dm-23', volume('m'), 'dm-21');
+  assert.deepEqual(
+    [disk, first.identity, second.identity].map((each) => overlaps(each, logical)),
+    [true, true, false],
+  );
+});
+
 test('a logical volume keeps its identity when snapshotted, and has a different one on a cloned LUN', async () => {
   await Promise.all([device('sdd', lun(3)), device('sde', lun(4))]);
   const { identity } = await device('dm-1', volume('a'), 'sdd');

@@ -17,10 +17,14 @@ const TGT_DEFAULT_WWID = /^naa\.(?:60{16}e|30{6})/;
 export async function uniqueDeviceNames(link: string, sysfs = '/sys'): Promise<readonly string[]> {
   const sysfsDirectory = await realpath(link).catch(() => link);
   const start = await readSysfsAttribute(sysfsDirectory, 'start');
-  if (start !== '')
-    return (await uniqueDeviceNames(dirname(sysfsDirectory), sysfs)).map(
-      (disk) => `${disk}/part:${start}`,
-    );
+  if (start !== '') {
+    const number = await readSysfsAttribute(sysfsDirectory, 'partition');
+    // A host that reaches the disk through multipath knows only the partition's number.
+    return (await uniqueDeviceNames(dirname(sysfsDirectory), sysfs)).flatMap((disk) => [
+      `${disk}/part:${start}`,
+      ...(number === '' ? [] : [`${disk}/number:${number}`]),
+    ]);
+  }
   const rbd = /^rbd(\d+)$/.exec(basename(sysfsDirectory))?.[1];
   if (rbd !== undefined) return rbdImageNames(join(sysfs, 'bus/rbd/devices', rbd));
   const wwid =
@@ -77,6 +81,8 @@ async function stackedDeviceSuffix(sysfsDirectory: string): Promise<string | nul
   const uuid = await readSysfsAttribute(sysfsDirectory, 'dm/uuid');
   if (uuid.startsWith('mpath-')) return '';
   if (uuid.startsWith('LVM-')) return `/${uuid}`;
+  const partitionNumber = /^part(\d+)-/.exec(uuid)?.[1];
+  if (partitionNumber !== undefined) return `/number:${partitionNumber}`;
   return (await readSysfsAttribute(sysfsDirectory, 'md/level')) === '' ? null : '/md';
 }
 
