@@ -4,8 +4,8 @@
  */
 import { writeFileSync } from 'node:fs';
 import { DwcpError } from '../src/util/errors.ts';
-import { path } from '../src/util/input/name.ts';
-import { validateInput } from '../src/util/input/validator.ts';
+import { path } from '../src/util/input/schemas.ts';
+import { validateInput } from '../src/util/input/validate.ts';
 import type { DecisionLog } from './world/decisions.ts';
 import { knownFaultKinds } from './world/fault-plan.ts';
 import type { Scenario } from './world/scenario.ts';

@@ -1,11 +1,13 @@
 /** `dwcp bench headline`: the README's figures, from one run in which dwcp and QEMU take turns. */
+
 import { spawnSync } from 'node:child_process';
+import { z } from 'zod';
 import { prepareLinuxVm } from '../../src/lab/linux-guest.ts';
 import { LINK_MODES } from '../../src/ports/link-mode.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { byteAmount, integerInRange, keyword } from '../../src/util/input/number.ts';
-import { listOf, type Validator, validateInput } from '../../src/util/input/validator.ts';
+import { byteAmount, integerInRange, keyword } from '../../src/util/input/schemas.ts';
+import { validateInput } from '../../src/util/input/validate.ts';
 import { parseBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchRunOptions } from '../document.ts';
 import { benchDocument } from '../harness.ts';
@@ -69,8 +71,8 @@ export const headlineBench: Bench = {
 
 async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
   const set = resolveSettings(options.quick ? QUICK : WHOLE, options.settings);
-  const list = <T>(key: keyof typeof set, form: Validator<T>): readonly T[] => [
-    ...new Set(validateInput(listOf(form), key, set[key].split(','))),
+  const list = <T>(key: keyof typeof set, form: z.ZodType<T>): readonly T[] => [
+    ...new Set(validateInput(z.array(form), key, set[key].split(','))),
   ];
   const workload: Workload = {
     memoryBytes: validateInput(GUEST_SIZE, 'size', set.size),

@@ -3,9 +3,11 @@
  * written to a region that is prefaulted but not in the CPU cache, and counted by the receiver.
  * After each run both memories are compared.
  */
+
 import { cpus, freemem } from 'node:os';
-import { keyword } from '../../src/util/input/number.ts';
-import { listOf, validateInput } from '../../src/util/input/validator.ts';
+import { z } from 'zod';
+import { keyword } from '../../src/util/input/schemas.ts';
+import { validateInput } from '../../src/util/input/validate.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type { Bench, BenchDocument, BenchResult, BenchRunOptions, Floor } from '../document.ts';
 import { benchDocument, type Contender, measureCase, sideResult } from '../harness.ts';
@@ -52,7 +54,7 @@ interface Cell {
 
 async function runTransportBench(options: BenchRunOptions): Promise<BenchDocument> {
   const { cases } = resolveSettings({ cases: CASES.join() }, options.settings);
-  const asked = validateInput(listOf(keyword(CASES)), 'cases', cases.split(','));
+  const asked = validateInput(z.array(keyword(CASES)), 'cases', cases.split(','));
   const cells = [mainCell(), hotCell(), ...gridCells()].filter(({ name }) => asked.includes(name));
   const iperf = iperfVersion();
   const floor = memcpyFloor(options.quick ? 16 * MIB : 256 * MIB);

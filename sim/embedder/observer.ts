@@ -2,7 +2,7 @@
 
 import type { DwcpNode } from '../../src/api/node.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { validateInput } from '../../src/util/input/validator.ts';
+import { validateInput } from '../../src/util/input/validate.ts';
 import type { PendingCallObserver } from '../../src/util/pending-calls.ts';
 import type { SimEventLoop } from '../event-loop/event-loop.ts';
 import { after } from '../event-loop/timers.ts';

@@ -1,19 +1,20 @@
 /** The options of `simulateCluster`, and their validation. */
+
 import type * as fs from 'node:fs/promises';
-import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
+import { z } from 'zod';
+import { FENCING_OPTIONS } from '../../src/actors/options/vm-settings.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
-import type { Fencing } from '../../src/ports/vms.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { guestName } from '../../src/util/input/name.ts';
-import { flag, integerInRange, keyword } from '../../src/util/input/number.ts';
 import {
   callable,
-  listOf,
-  record,
-  type Validator,
-  validateInput,
-} from '../../src/util/input/validator.ts';
+  described,
+  flag,
+  guestName,
+  integerInRange,
+  keyword,
+} from '../../src/util/input/schemas.ts';
+import { validateInput } from '../../src/util/input/validate.ts';
 import { checkFaults } from '../replay.ts';
 import type { FaultPlan } from '../world/fault-plan.ts';
 import type { Timing } from '../world/scenario.ts';
@@ -136,32 +137,51 @@ export interface AgentContext {
   readonly signal: AbortSignal;
 }
 
-const OPTION = keyword([
-  ...['hosts', 'seed', 'plan', 'guests', 'actors'],
-  ...['agent', 'settled', 'tolerateExceptions', 'timing'],
-  ...['setUp', 'operator', 'invariant', 'survivesHostLoss', 'fencing'],
-]);
-const HOSTS = integerInRange({ min: 1, max: 64 });
-const SEED = integerInRange({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER });
 const DURATION = integerInRange({ min: 1, max: Number.MAX_SAFE_INTEGER / 4 });
-const MICROSECONDS: Validator<unknown> = {
-  allowed: 'a number of microseconds',
-  read: (value) => (typeof value === 'number' ? value : null),
-};
-const PLAN: Validator<unknown> = {
-  allowed: 'a fault plan, such as from drawPlan or { ...calmPlan, faults }',
-  read: (value) => {
-    const { network, disk, buggify, faults } = record.read(value) ?? {};
-    return network && disk && buggify && Array.isArray(faults) ? value : null;
-  },
-};
+const MICROSECONDS = z.custom((us) => typeof us === 'number', 'a number of microseconds');
+
+const SCENARIO = z.object({
+  hosts: integerInRange({ min: 1, max: 64 }),
+  agent: callable,
+  setUp: callable.optional(),
+  operator: callable.optional(),
+  invariant: callable.optional(),
+  settled: callable.optional(),
+  survivesHostLoss: flag.optional(),
+  fencing: z.strictObject(FENCING_OPTIONS).partial().nullish(),
+  timing: z
+    .strictObject({ setUpUs: DURATION, chaosUs: DURATION, progressUs: DURATION })
+    .partial()
+    .nullish(),
+  guests: z.record(z.string(), z.array(guestName)).nullish(),
+});
+
+const OPTION_NAME = z.enum([
+  ...SCENARIO.keyof().options,
+  'seed',
+  'plan',
+  'actors',
+  'tolerateExceptions',
+]);
+
+const RUN = z.object({
+  seed: integerInRange({ min: Number.MIN_SAFE_INTEGER, max: Number.MAX_SAFE_INTEGER }),
+  plan: described(
+    'a fault plan, such as from drawPlan or { ...calmPlan, faults }',
+    z.object({
+      network: z.object(),
+      disk: z.object(),
+      buggify: z.object(),
+      faults: z.array(z.unknown()),
+    }),
+  ).optional(),
+});
 
 export function checkOptions<Fakes>(options: ClusterOptions<Fakes>): void {
-  validateInput(record, 'the options', options);
-  checkOptionNames(options);
-  validateInput(SEED, 'seed', options.seed);
+  checkOptionNames(Object(options));
+  validateInput(RUN, 'the options', options);
   if (options.plan === undefined) return;
-  const { faults } = validateInput(PLAN, 'plan', options.plan) as FaultPlan;
+  const { faults } = options.plan;
   checkFaults(faults, 'the plan');
   for (const [index, { atUs, forUs }] of faults.entries()) {
     validateInput(MICROSECONDS, `plan.faults[${index}].atUs`, atUs);
@@ -171,43 +191,22 @@ export function checkOptions<Fakes>(options: ClusterOptions<Fakes>): void {
 
 /** A misspelled `settled` would otherwise let every run pass. */
 export function checkOptionNames(options: object): void {
-  for (const name of Object.keys(options)) validateInput(OPTION, 'the name of an option', name);
+  for (const name of Object.keys(options))
+    validateInput(OPTION_NAME, 'the name of an option', name);
 }
 
 export function checkScenario<Fakes>(scenario: ClusterScenario<Fakes>): void {
-  const { hosts, agent, guests, timing, fencing, survivesHostLoss } = scenario;
-  validateInput(HOSTS, 'hosts', hosts);
-  validateInput(callable, 'agent', agent);
-  for (const name of ['setUp', 'operator', 'invariant', 'settled'] as const) {
-    if (scenario[name] !== undefined) validateInput(callable, name, scenario[name]);
-  }
-  if (survivesHostLoss !== undefined) validateInput(flag, 'survivesHostLoss', survivesHostLoss);
-  for (const [name, value] of Object.entries(validateInput(record, 'fencing', fencing ?? {}))) {
-    const known = validateInput(
-      keyword(Object.keys(FENCING_VALIDATORS) as (keyof Fencing)[]),
-      'a key of fencing',
-      name,
-    );
-    if (value !== undefined)
-      validateInput<unknown>(FENCING_VALIDATORS[known], `fencing.${name}`, value);
-  }
-  for (const [phase, us] of Object.entries(validateInput(record, 'timing', timing ?? {}))) {
-    validateInput(keyword(['setUpUs', 'chaosUs', 'progressUs']), 'a key of timing', phase);
-    validateInput(DURATION, `timing.${phase}`, us);
-  }
+  const { hosts, guests } = validateInput(SCENARIO, 'the scenario', scenario);
   checkGuests(guests ?? {}, hosts);
 }
 
-export function hostName(hosts: number): Validator<string> {
+export function hostName(hosts: number): z.ZodType<string> {
   return keyword(Array.from({ length: hosts }, (_, index) => `host-${index}`));
 }
 
-function checkGuests(guests: unknown, hosts: number): void {
-  const host = hostName(hosts);
-  const names = Object.entries(validateInput(record, 'guests', guests)).flatMap(([name, vms]) => {
-    validateInput(host, 'a host in guests', name);
-    return validateInput(listOf(guestName), `guests.${name}`, vms);
-  });
+function checkGuests(guests: Record<string, string[]>, hosts: number): void {
+  for (const host of Object.keys(guests)) validateInput(hostName(hosts), 'a host in guests', host);
+  const names = Object.values(guests).flat();
   const twice = names.find((name, index) => names.indexOf(name) !== index);
   if (twice === undefined) return;
   throw new DwcpError('ERR_DWCP_USAGE', `guests names the VM "${twice}" twice`, {

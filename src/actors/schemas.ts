@@ -2,13 +2,13 @@
 
 import { z } from 'zod';
 import { DwcpError } from '../util/errors.ts';
-import { guestName } from '../util/input/name.ts';
+import { isGuestName } from '../util/input/name.ts';
 
 export const text: z.ZodString = z.string().max(4_000);
 
 export const name: z.ZodString = text.min(1);
 
-export const vmNameSchema: z.ZodString = name.refine((vm) => guestName.read(vm) !== null);
+export const vmNameSchema: z.ZodString = name.refine(isGuestName);
 
 export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 

@@ -90,8 +90,8 @@ export async function runAgent(
       logger: dependencies.logger,
       access,
       guestsOf: (host) => migrations.guestsOf(host),
-      actions: config.page?.actions,
-      tracesEndpoint: config.traces?.endpoint,
+      actions: config.page.actions,
+      tracesEndpoint: config.traces.endpoint,
     });
   } catch (error) {
     await stop();
@@ -133,11 +133,11 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     group: config.group,
     dataDir: config.dataDir,
     labels: config.labels,
-    ...(config.memoryOvercommit && { memoryOvercommit: config.memoryOvercommit }),
-    ...(config.placement && { placement: config.placement }),
-    ...(config.network && { network: config.network }),
-    ...(config.fencing && { fencing: config.fencing }),
-    ...(config.shutdown && { shutdown: config.shutdown }),
+    memoryOvercommit: config.memoryOvercommit,
+    placement: config.placement,
+    network: config.network,
+    fencing: config.fencing,
+    shutdown: config.shutdown,
     identity: config.identity,
     bulkPort: config.bulkPort,
     linkMode: mode,
@@ -158,7 +158,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     maxCpuPercent: config.migrations.maxCpuPercent,
     migrationBandwidth: config.migrations.maxBandwidth,
     qemu: config.qemu,
-    ...(config.libvirt && { libvirt: config.libvirt }),
+    libvirt: config.libvirt,
     ...(config.cache === null ? {} : { contentCache: config.cache }),
     logger,
   };

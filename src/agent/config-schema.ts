@@ -2,131 +2,37 @@
 
 import { z } from 'zod';
 import {
-  GROUP_VALIDATORS,
-  HOST_LIMIT_VALIDATORS,
-  MODE_RULE_VALIDATORS,
-  NODE_VALIDATORS,
+  GROUP_OPTIONS,
+  HOST_LIMIT_OPTIONS,
+  MODE_RULE_OPTIONS,
+  NODE_OPTIONS,
 } from '../actors/options/accept.ts';
-import { FENCING_VALIDATORS, SHUTDOWN_VALIDATORS } from '../actors/options/vm-settings.ts';
-import { type HostLimits, type IdentityFiles, type LinkModeRules, NODE_DEFAULTS } from '../api.ts';
-import { NETWORK_VALIDATORS } from '../hypervisors/qemu/network/settings-validators.ts';
-import type { ContentCacheOptions } from '../ports/content-cache.ts';
-import { type Cipher, DEFAULT_CIPHER } from '../ports/encryption.ts';
 import {
-  DEFAULT_LIBVIRT_SOCKET,
-  LIBVIRT_FEATURES,
-  type LibvirtSettings,
-} from '../ports/libvirt/daemon.ts';
-import type { LinkMode } from '../ports/link-mode.ts';
-import { DEFAULT_SHUTDOWN, type ShutdownSettings } from '../ports/shutdown.ts';
-import type { CongestionControl, HostPort } from '../ports/transport.ts';
+  FENCING_OPTIONS,
+  NETWORK_OPTIONS,
+  SHUTDOWN_OPTIONS,
+} from '../actors/options/vm-settings.ts';
+import { NODE_DEFAULTS } from '../api.ts';
+import { DEFAULT_CIPHER } from '../ports/encryption.ts';
+import { DEFAULT_LIBVIRT_SOCKET, LIBVIRT_FEATURES } from '../ports/libvirt/daemon.ts';
+import { DEFAULT_SHUTDOWN } from '../ports/shutdown.ts';
 import {
   DEFAULT_ALLOWED_DIRECTORIES,
   DEFAULT_DIRECT_UNDER_KVM,
   DEFAULT_NETWORK,
-  type NetworkSettings,
-  type QemuBinary,
 } from '../ports/vmm/host.ts';
-import { type Fencing, NO_FENCING } from '../ports/vms.ts';
-import { address } from '../util/input/address.ts';
-import { nodeId, path } from '../util/input/name.ts';
-import { byteAmount, flag, keyword } from '../util/input/number.ts';
-import { httpUrl } from '../util/input/url.ts';
-import type { Validator } from '../util/input/validator.ts';
-import { WEB_UI_ACTIONS, type WebUiAction } from './web-ui/actions.ts';
+import { NO_FENCING } from '../ports/vms.ts';
+import { address, byteAmount, flag, keyword, nodeId, path } from '../util/input/schemas.ts';
+import { WEB_UI_ACTIONS } from './web-ui/actions.ts';
 
-export interface AgentConfig {
-  readonly id: string;
-  readonly listen: HostPort;
-  readonly bulkPort: number;
-  readonly peers: readonly PeerConfig[];
-  /** An empty `voters` list means this host and all its peers. */
-  readonly group: {
-    readonly voters: readonly string[];
-    readonly join: boolean;
-    readonly electionMs: number;
-    readonly consensus?: 'raft' | 'pbft';
-    readonly trust?: 'all' | 'none';
-    readonly quarantineAt?: number;
-  };
-  readonly dataDir: string;
-  /** Labels that VMs may require of their host. */
-  readonly labels: Readonly<Record<string, string>>;
-  readonly placement?: HostLimits;
-  readonly memoryOvercommit?: number;
-  readonly fencing?: Fencing;
-  readonly shutdown?: ShutdownSettings;
-  readonly network?: NetworkSettings;
-  readonly identity: IdentityFiles;
-  readonly admin: { readonly listen: HostPort; readonly operators: readonly string[] };
-  /**
-   * `hosts` lists the host names, besides the address itself, that scrapers and browsers may use.
-   */
-  readonly metrics: { readonly listen: HostPort; readonly hosts: readonly string[] };
-  readonly page?: { readonly actions: readonly WebUiAction[] };
-  readonly traces?: { readonly endpoint?: string | undefined };
-  /** Rules for feature flags, read again when the file changes. */
-  readonly flagsFile?: string | undefined;
-  readonly link: LinkConfig;
-  readonly migrations: MigrationsConfig;
-  readonly qemu: QemuBinary;
-  readonly libvirt?: LibvirtSettings;
-  /** The page content cache, or null to run without one. */
-  readonly cache: ContentCacheOptions | null;
-  readonly log: { readonly level: LogLevel; readonly format?: LogFormat };
-}
-
-export interface PeerConfig {
-  readonly id: string;
-  readonly address: HostPort;
-  /** Whether the network to this peer is trusted; when absent, `link.encryption` decides. */
-  readonly trustedNetwork?: boolean | undefined;
-}
-
-export interface LinkConfig {
-  /** The mode of every link that was not pinned with `dwcp mode`. */
-  readonly mode: LinkMode | 'auto';
-  readonly modeRules: LinkModeRules;
-  /** Whether VM memory is encrypted on links to peers that do not set `trustedNetwork`. */
-  readonly encryption: 'on' | 'off';
-  readonly cipher: Cipher;
-  readonly streams: number | 'auto';
-  readonly threads: number | 'auto';
-  readonly chunkBytes: number | 'auto';
-  readonly windowBytes: number;
-  readonly congestionControl: CongestionControl | 'auto';
-  /** The transport for memory; `auto` takes RDMA where both hosts have it. */
-  readonly transport: 'auto' | 'tcp' | 'rdma';
-  /** With `rdma`: refuse instead of falling back to TCP. */
-  readonly requireTransport: boolean;
-  /** Bytes per second per peer; 0 is unlimited. */
-  readonly maxBandwidth: number;
-}
-
-export interface MigrationsConfig {
-  readonly concurrent: number;
-  /** How long an outgoing migration waits for a broken link while its VM is still running. */
-  readonly resumeGraceMs: number;
-  /**
-   * Allows post-copy for QEMU VMs that do not converge. Losing either host during post-copy loses
-   * the VM.
-   */
-  readonly allowPostcopy: boolean;
-  readonly directUnderKvm: boolean;
-  readonly diskReferences: boolean;
-  /** The CPU limit for sending migrations, in percent of one core; 0 is unlimited. */
-  readonly maxCpuPercent: number;
-  /** The limit in bytes per second for a migration that sets none; 0 is unlimited. */
-  readonly maxBandwidth: number;
-}
+export type AgentConfig = z.output<typeof agentConfigSchema>;
 
 const LOG_LEVELS = ['trace', 'debug', 'info', 'warn', 'error', 'fatal'] as const;
 const LOG_FORMATS = ['auto', 'text', 'json'] as const;
 
-export type LogLevel = (typeof LOG_LEVELS)[number];
 export type LogFormat = (typeof LOG_FORMATS)[number];
 
-const { maxBandwidth: rate } = NODE_VALIDATORS;
+const { maxBandwidth: rate } = NODE_OPTIONS;
 
 /** YAML reads `rack: 1` as a number, and `ssd: true` as a boolean. */
 const scalarAsText = (value: unknown): unknown =>
@@ -134,6 +40,16 @@ const scalarAsText = (value: unknown): unknown =>
 const labelSchema = z
   .string()
   .regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-", at most 100');
+
+const absolutePath = z.string().regex(/^\//, 'an absolute path');
+
+const httpUrl = z
+  .string('an http or https URL without user and password, such as http://127.0.0.1:4318')
+  .refine((text) => {
+    if (!URL.canParse(text)) return false;
+    const { protocol, username, password } = new URL(text);
+    return /^https?:$/.test(protocol) && username + password === '';
+  });
 
 const usersOrGroupsSchema = z.array(z.union([z.string(), z.number()]).transform(String)).max(1000);
 
@@ -144,134 +60,129 @@ const cacheBytesSchema = byteAmount('a size from 1MiB to 16TiB, such as 4GiB', {
 
 const modeRulesSchema = z
   .strictObject({
-    nearMs: schemaFromValidator(MODE_RULE_VALIDATORS.nearMs).default(10),
-    farMs: schemaFromValidator(MODE_RULE_VALIDATORS.farMs).default(50),
-    wideBytesPerSec: schemaFromValidator(MODE_RULE_VALIDATORS.wideBytesPerSec).default(125_000_000),
-    hysteresis: schemaFromValidator(MODE_RULE_VALIDATORS.hysteresis).default(0.2),
-    confidence: schemaFromValidator(MODE_RULE_VALIDATORS.confidence).default(0.7),
-    samples: schemaFromValidator(MODE_RULE_VALIDATORS.samples).default(10),
-    minStayMs: schemaFromValidator(MODE_RULE_VALIDATORS.minStayMs).default(60_000),
-    coolDownMs: schemaFromValidator(MODE_RULE_VALIDATORS.coolDownMs).default(30_000),
-    maxPerMinute: schemaFromValidator(MODE_RULE_VALIDATORS.maxPerMinute).default(2),
+    nearMs: MODE_RULE_OPTIONS.nearMs.default(10),
+    farMs: MODE_RULE_OPTIONS.farMs.default(50),
+    wideBytesPerSec: MODE_RULE_OPTIONS.wideBytesPerSec.default(125_000_000),
+    hysteresis: MODE_RULE_OPTIONS.hysteresis.default(0.2),
+    confidence: MODE_RULE_OPTIONS.confidence.default(0.7),
+    samples: MODE_RULE_OPTIONS.samples.default(10),
+    minStayMs: MODE_RULE_OPTIONS.minStayMs.default(60_000),
+    coolDownMs: MODE_RULE_OPTIONS.coolDownMs.default(30_000),
+    maxPerMinute: MODE_RULE_OPTIONS.maxPerMinute.default(2),
   })
   .refine((rules) => rules.nearMs <= rules.farMs, {
     path: ['farMs'],
     message: 'at least link.modeRules.nearMs',
   });
 
-export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
-  id: schemaFromValidator(nodeId),
-  listen: schemaFromValidator(address),
-  bulkPort: schemaFromValidator(NODE_VALIDATORS.bulkPort).default(0),
+export const agentConfigSchema = z.strictObject({
+  id: nodeId,
+  listen: address,
+  bulkPort: NODE_OPTIONS.bulkPort.default(0),
   peers: z
     .array(
       z.strictObject({
-        id: schemaFromValidator(nodeId),
-        address: schemaFromValidator(address),
-        trustedNetwork: schemaFromValidator(flag).optional(),
+        id: nodeId,
+        address: address,
+        /** When absent, `link.encryption` decides. */
+        trustedNetwork: flag.optional(),
       }),
     )
     .max(1000)
     .default([]),
   group: z
     .strictObject({
-      voters: z.array(schemaFromValidator(nodeId)).max(255).default([]),
+      /** An empty list means this host and all its peers. */
+      voters: z.array(nodeId).max(255).default([]),
       join: z.boolean().default(false),
-      electionMs: schemaFromValidator(GROUP_VALIDATORS.electionMs).default(
-        NODE_DEFAULTS.electionMs,
-      ),
-      consensus: schemaFromValidator(GROUP_VALIDATORS.consensus).default('raft'),
-      trust: schemaFromValidator(GROUP_VALIDATORS.trust).default('all'),
-      quarantineAt: schemaFromValidator(GROUP_VALIDATORS.quarantineAt).default(0),
+      electionMs: GROUP_OPTIONS.electionMs.default(NODE_DEFAULTS.electionMs),
+      consensus: GROUP_OPTIONS.consensus.default('raft'),
+      trust: GROUP_OPTIONS.trust.default('all'),
+      quarantineAt: GROUP_OPTIONS.quarantineAt.default(0),
     })
     .prefault({}),
-  dataDir: schemaFromValidator(path),
+  dataDir: path,
   labels: z.record(labelSchema, z.preprocess(scalarAsText, labelSchema)).default({}),
-  memoryOvercommit: schemaFromValidator(NODE_VALIDATORS.memoryOvercommit).default(1),
+  memoryOvercommit: NODE_OPTIONS.memoryOvercommit.default(1),
   placement: z
     .strictObject({
-      memoryBytes: schemaFromValidator(HOST_LIMIT_VALIDATORS.memoryBytes).default(0),
-      cpus: schemaFromValidator(HOST_LIMIT_VALIDATORS.cpus).default(0),
-      uplinkBytesPerSec: schemaFromValidator(HOST_LIMIT_VALIDATORS.uplinkBytesPerSec).default(0),
-      reserve: schemaFromValidator(HOST_LIMIT_VALIDATORS.reserve).default(false),
+      memoryBytes: HOST_LIMIT_OPTIONS.memoryBytes.default(0),
+      cpus: HOST_LIMIT_OPTIONS.cpus.default(0),
+      uplinkBytesPerSec: HOST_LIMIT_OPTIONS.uplinkBytesPerSec.default(0),
+      reserve: HOST_LIMIT_OPTIONS.reserve.default(false),
     })
     .prefault({}),
   fencing: z
     .strictObject({
-      command: schemaFromValidator(FENCING_VALIDATORS.command).default([]),
-      afterMs: schemaFromValidator(FENCING_VALIDATORS.afterMs).default(NO_FENCING.afterMs),
-      timeoutMs: schemaFromValidator(FENCING_VALIDATORS.timeoutMs).default(NO_FENCING.timeoutMs),
-      shutdownMs: schemaFromValidator(FENCING_VALIDATORS.shutdownMs).default(NO_FENCING.shutdownMs),
-      hosts: schemaFromValidator(FENCING_VALIDATORS.hosts).default({}),
-      monitorMs: schemaFromValidator(FENCING_VALIDATORS.monitorMs).default(NO_FENCING.monitorMs),
+      command: FENCING_OPTIONS.command.default([]),
+      afterMs: FENCING_OPTIONS.afterMs.default(NO_FENCING.afterMs),
+      timeoutMs: FENCING_OPTIONS.timeoutMs.default(NO_FENCING.timeoutMs),
+      shutdownMs: FENCING_OPTIONS.shutdownMs.default(NO_FENCING.shutdownMs),
+      hosts: FENCING_OPTIONS.hosts.default({}),
+      monitorMs: FENCING_OPTIONS.monitorMs.default(NO_FENCING.monitorMs),
     })
     .prefault({}),
   shutdown: z
     .strictObject({
-      vms: schemaFromValidator(SHUTDOWN_VALIDATORS.vms).default(DEFAULT_SHUTDOWN.vms),
-      timeoutMs: schemaFromValidator(SHUTDOWN_VALIDATORS.timeoutMs).default(
-        DEFAULT_SHUTDOWN.timeoutMs,
-      ),
+      vms: SHUTDOWN_OPTIONS.vms.default(DEFAULT_SHUTDOWN.vms),
+      timeoutMs: SHUTDOWN_OPTIONS.timeoutMs.default(DEFAULT_SHUTDOWN.timeoutMs),
     })
     .prefault({}),
   network: z
     .strictObject({
-      allow: schemaFromValidator(NETWORK_VALIDATORS.allow).default(DEFAULT_NETWORK.allow),
-      hook: schemaFromValidator(NETWORK_VALIDATORS.hook).default(DEFAULT_NETWORK.hook),
+      allow: NETWORK_OPTIONS.allow.default([...DEFAULT_NETWORK.allow]),
+      hook: NETWORK_OPTIONS.hook.default([...DEFAULT_NETWORK.hook]),
     })
     .prefault({}),
   identity: z.strictObject({
-    certFile: schemaFromValidator(path),
-    keyFile: schemaFromValidator(path),
-    caFile: schemaFromValidator(path),
+    certFile: path,
+    keyFile: path,
+    caFile: path,
     /**
      * Lists peers to refuse even though our CA signed their certificates. SIGHUP reloads all
      * identity files.
      */
-    revokedFile: schemaFromValidator(path).optional(),
+    revokedFile: path.optional(),
     /**
      * The CA's certificate revocation list (CRL). The agent also reloads it whenever it changes.
      */
-    crlFile: schemaFromValidator(path).optional(),
-    renew: schemaFromValidator(flag).optional(),
+    crlFile: path.optional(),
+    renew: flag.optional(),
   }),
   admin: z
     .strictObject({
-      listen: schemaFromValidator(address).default({ host: '127.0.0.1', port: 7002 }),
+      listen: address.default({ host: '127.0.0.1', port: 7002 }),
       /** Certificate names that may administer this agent, besides its own. */
-      operators: z.array(schemaFromValidator(nodeId)).max(100).default([]),
+      operators: z.array(nodeId).max(100).default([]),
     })
     .prefault({}),
   metrics: z
     .strictObject({
-      listen: schemaFromValidator(address).default({ host: '127.0.0.1', port: 7003 }),
+      listen: address.default({ host: '127.0.0.1', port: 7003 }),
+      /** The host names, besides the address itself, that scrapers and browsers may use. */
       hosts: z
         .array(z.string().regex(/^[\w.-]+$/, 'a host name, such as a.example'))
         .max(100)
         .default([]),
     })
     .prefault({}),
-  page: z
-    .strictObject({ actions: z.array(schemaFromValidator(keyword(WEB_UI_ACTIONS))).default([]) })
-    .prefault({}),
-  traces: z.strictObject({ endpoint: schemaFromValidator(httpUrl).optional() }).prefault({}),
-  flagsFile: schemaFromValidator(path).optional(),
+  page: z.strictObject({ actions: z.array(keyword(WEB_UI_ACTIONS)).default([]) }).prefault({}),
+  traces: z.strictObject({ endpoint: httpUrl.optional() }).prefault({}),
+  flagsFile: path.optional(),
   link: z
     .strictObject({
-      mode: schemaFromValidator(NODE_VALIDATORS.linkMode).default(NODE_DEFAULTS.linkMode),
+      mode: NODE_OPTIONS.linkMode.default(NODE_DEFAULTS.linkMode),
       modeRules: modeRulesSchema.prefault({}),
-      streams: schemaFromValidator(NODE_VALIDATORS.streams).default(NODE_DEFAULTS.streams),
-      threads: schemaFromValidator(NODE_VALIDATORS.threads).default('auto'),
-      chunkBytes: schemaFromValidator(NODE_VALIDATORS.chunkBytes).default(NODE_DEFAULTS.chunkBytes),
-      windowBytes: schemaFromValidator(NODE_VALIDATORS.windowBytes).default(
-        NODE_DEFAULTS.windowBytes,
-      ),
-      encryption: schemaFromValidator(NODE_VALIDATORS.encryption).default('on'),
-      cipher: schemaFromValidator(NODE_VALIDATORS.cipher).default(DEFAULT_CIPHER),
-      congestionControl: schemaFromValidator(NODE_VALIDATORS.congestionControl).default('auto'),
-      transport: schemaFromValidator(NODE_VALIDATORS.transport).default('auto'),
-      requireTransport: schemaFromValidator(flag).default(false),
-      maxBandwidth: schemaFromValidator(rate).default(0),
+      streams: NODE_OPTIONS.streams.default(NODE_DEFAULTS.streams),
+      threads: NODE_OPTIONS.threads.default('auto'),
+      chunkBytes: NODE_OPTIONS.chunkBytes.default(NODE_DEFAULTS.chunkBytes),
+      windowBytes: NODE_OPTIONS.windowBytes.default(NODE_DEFAULTS.windowBytes),
+      encryption: NODE_OPTIONS.encryption.default('on'),
+      cipher: NODE_OPTIONS.cipher.default(DEFAULT_CIPHER),
+      congestionControl: NODE_OPTIONS.congestionControl.default('auto'),
+      transport: NODE_OPTIONS.transport.default('auto'),
+      requireTransport: flag.default(false),
+      maxBandwidth: rate.default(0),
     })
     .refine((link) => !link.requireTransport || link.transport === 'rdma', {
       path: ['requireTransport'],
@@ -284,17 +195,15 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
     .prefault({}),
   migrations: z
     .strictObject({
-      concurrent: schemaFromValidator(NODE_VALIDATORS.maxConcurrentMigrations).default(
+      concurrent: NODE_OPTIONS.maxConcurrentMigrations.default(
         NODE_DEFAULTS.maxConcurrentMigrations,
       ),
-      resumeGraceMs: schemaFromValidator(NODE_VALIDATORS.resumeGraceMs).default(
-        NODE_DEFAULTS.resumeGraceMs,
-      ),
-      allowPostcopy: schemaFromValidator(flag).default(false),
-      directUnderKvm: schemaFromValidator(flag).default(DEFAULT_DIRECT_UNDER_KVM),
-      diskReferences: schemaFromValidator(flag).default(true),
-      maxCpuPercent: schemaFromValidator(NODE_VALIDATORS.maxCpuPercent).default(0),
-      maxBandwidth: schemaFromValidator(rate).default(0),
+      resumeGraceMs: NODE_OPTIONS.resumeGraceMs.default(NODE_DEFAULTS.resumeGraceMs),
+      allowPostcopy: flag.default(false),
+      directUnderKvm: flag.default(DEFAULT_DIRECT_UNDER_KVM),
+      diskReferences: flag.default(true),
+      maxCpuPercent: NODE_OPTIONS.maxCpuPercent.default(0),
+      maxBandwidth: rate.default(0),
     })
     .prefault({}),
   /**
@@ -303,7 +212,7 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
    */
   qemu: z
     .strictObject({
-      binary: schemaFromValidator(path).default('qemu-system-x86_64'),
+      binary: path.default('qemu-system-x86_64'),
       args: z.array(z.string()).max(64).default([]),
       env: z.record(z.string(), z.string()).default({}),
       allow: z
@@ -311,14 +220,10 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
           users: usersOrGroupsSchema.nullable().default(null),
           groups: usersOrGroupsSchema.nullable().default(null),
           directories: z
-            .array(z.string().regex(/^\//, 'an absolute path'))
+            .array(absolutePath)
             .max(100)
             .default([...DEFAULT_ALLOWED_DIRECTORIES]),
-          paths: z
-            .array(z.string().regex(/^\//, 'an absolute path'))
-            .max(1000)
-            .nullable()
-            .default(null),
+          paths: z.array(absolutePath).max(1000).nullable().default(null),
         })
         .prefault({}),
     })
@@ -326,14 +231,14 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
   /** The libvirtd whose domains this host manages. A host without libvirt needs no setting. */
   libvirt: z
     .strictObject({
-      socket: schemaFromValidator(path).default(DEFAULT_LIBVIRT_SOCKET),
-      sharedRam: schemaFromValidator(flag).default(true),
+      socket: path.default(DEFAULT_LIBVIRT_SOCKET),
+      sharedRam: flag.default(true),
       /** What the XML of a domain from another host may name, besides libvirt's own directories. */
       allow: z
         .strictObject({
-          paths: z.array(z.string().regex(/^\//, 'an absolute path')).max(1000).default([]),
+          paths: z.array(absolutePath).max(1000).default([]),
           servers: z.array(z.string().min(1)).max(100).default([]),
-          trustedFiles: z.array(z.string().regex(/^\//, 'an absolute path')).max(100).default([]),
+          trustedFiles: z.array(absolutePath).max(100).default([]),
           features: z.array(z.enum(LIBVIRT_FEATURES)).max(100).default([]),
           unchecked: z.array(z.string().min(1)).max(100).default([]),
         })
@@ -346,34 +251,16 @@ export const agentConfigSchema: z.ZodType<AgentConfig> = z.strictObject({
    */
   cache: z
     .strictObject({
-      dir: schemaFromValidator(path),
-      maxBytes: schemaFromValidator(cacheBytesSchema),
-      secretFile: schemaFromValidator(path),
+      dir: path,
+      maxBytes: cacheBytesSchema,
+      secretFile: path,
     })
     .nullable()
     .default(null),
   log: z
     .strictObject({
-      level: schemaFromValidator(keyword(LOG_LEVELS)).default('info'),
-      format: schemaFromValidator(keyword(LOG_FORMATS)).default('auto'),
+      level: keyword(LOG_LEVELS).default('info'),
+      format: keyword(LOG_FORMATS).default('auto'),
     })
     .prefault({}),
 });
-
-/**
- * Wraps one of the library's validators as a zod schema, so that the library and the configuration
- * file accept the same values.
- */
-function schemaFromValidator<T>(validator: Validator<T>): z.ZodType<T> {
-  return z.unknown().transform((value, context): T => {
-    const validated = validator.read(value);
-    if (validated !== null) return validated;
-    context.addIssue({
-      code: 'custom',
-      message: validator.allowed,
-      input: value,
-      params: { isSecret: validator.isSecret },
-    });
-    return z.NEVER;
-  }) as unknown as z.ZodType<T>;
-}

@@ -2,11 +2,12 @@
  * The agent's configuration: a YAML file with a strict schema. `DWCP_<PATH>` variables override the file
  * (`DWCP_LINK_STREAMS=8` sets `link.streams`). An `ERR_DWCP_CONFIG` names the key's path and the allowed values.
  */
+
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
 import { DwcpError } from '../util/errors.ts';
-import { explainIssue, unwrapDefaults } from './config-issue.ts';
+import { describeIssue, PARSE_OPTIONS } from '../util/input/validate.ts';
 import { type AgentConfig, agentConfigSchema } from './config-schema.ts';
 import { decodeConfigText, parseConfigYaml, withoutNullValues } from './config-text.ts';
 
@@ -48,11 +49,9 @@ export function parseAgentConfig(
 ): AgentConfig {
   const document = parseDocument(text, source);
   applyEnvOverrides(document, environment);
-  const result = agentConfigSchema.safeParse(document);
+  const result = agentConfigSchema.safeParse(document, PARSE_OPTIONS);
   if (!result.success) {
-    const issues = result.error.issues.map((issue) =>
-      explainIssue(issue, agentConfigSchema, document),
-    );
+    const issues = result.error.issues.map((issue) => explainIssue(issue, document));
     throw new DwcpError(
       'ERR_DWCP_CONFIG',
       `${source}: ${issues.map((issue) => issue.message).join('; ')}`,
@@ -62,6 +61,24 @@ export function parseAgentConfig(
   refuseDuplicateHostIds(result.data, source);
   checkVotersAreKnown(result.data, source);
   return result.data;
+}
+
+function explainIssue(
+  issue: z.core.$ZodIssue,
+  document: unknown,
+): { message: string; hint: string } {
+  const path = issue.path.join('.');
+  if (issue.code !== 'unrecognized_keys') {
+    return {
+      message: describeIssue(path, issue, document),
+      hint: `${path} must be ${issue.message}.`,
+    };
+  }
+  const keys = issue.keys.map((key) => [...issue.path, key].join('.')).join(', ');
+  return {
+    message: `unknown key ${keys}`,
+    hint: `Allowed at ${path || 'the top level'}: ${issue.message}.`,
+  };
 }
 
 function readConfigFile(file: string): string {
@@ -142,9 +159,9 @@ export function variableName(keys: readonly string[]): string {
 
 /** The path of every leaf key in the schema, such as `['link', 'streams']`. */
 export function leafPaths(level: z.ZodType = agentConfigSchema): readonly (readonly string[])[] {
-  const shape = unwrapDefaults(level);
-  if (!(shape instanceof z.ZodObject)) return [[]];
-  return Object.entries(shape.shape).flatMap(([key, value]) =>
+  if (level instanceof z.ZodPrefault) return leafPaths(level.unwrap() as z.ZodType);
+  if (!(level instanceof z.ZodObject)) return [[]];
+  return Object.entries(level.shape).flatMap(([key, value]) =>
     leafPaths(value as z.ZodType).map((rest) => [key, ...rest]),
   );
 }

@@ -7,8 +7,7 @@ import type { AdminClient } from '../agent/admin-client.ts';
 import type { AgentConfig } from '../agent/config.ts';
 import { CONFIG_DEFAULT_HELP, DEFAULT_CONFIG_FILE, findConfigFile } from '../agent/config-file.ts';
 import { DwcpError } from '../util/errors.ts';
-import { address } from '../util/input/address.ts';
-import { validateInput } from '../util/input/validator.ts';
+import type { Address } from '../util/input/address.ts';
 import type { JsonOption } from './output.ts';
 
 export interface ConnectionOptions extends JsonOption {
@@ -69,7 +68,7 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
   const adminAddress =
     options.agent === undefined
       ? (config?.admin.listen ?? { host: '127.0.0.1', port: 7002 })
-      : validateInput(address, '--agent', options.agent);
+      : await parseAddress('--agent', options.agent);
   const { AdminClient } = await import('../agent/admin-client.ts');
   const { loadNode } = await import('../identity/files.ts');
   return new AdminClient({
@@ -77,6 +76,12 @@ async function connect(options: ConnectionOptions): Promise<AdminClient> {
     identity: loadNode(identityFiles),
     expectedNode: config?.id ?? null,
   });
+}
+
+export async function parseAddress(what: string, text: string): Promise<Address> {
+  const { address } = await import('../util/input/schemas.ts');
+  const { validateInput } = await import('../util/input/validate.ts');
+  return validateInput(address, what, text);
 }
 
 export async function loadConfig(configFile: string): Promise<AgentConfig> {

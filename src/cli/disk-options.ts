@@ -7,7 +7,7 @@ import {
   type DiskPolicy,
 } from '../ports/guest-description.ts';
 import { DwcpError } from '../util/errors.ts';
-import { isDiskChoice } from '../util/input/disk-choices.ts';
+import { isDiskChoice } from '../util/input/name.ts';
 import { formatBytes } from '../util/units.ts';
 
 export interface DiskOptions {

@@ -1,13 +1,14 @@
 import type { X509Certificate } from 'node:crypto';
 import { DwcpError } from '../util/errors.ts';
-import { nodeId as form } from '../util/input/name.ts';
-import { validateInput } from '../util/input/validator.ts';
+import { invalidValueError } from '../util/input/invalid.ts';
+import { isNodeId, NODE_ID_RULE } from '../util/input/name.ts';
 
 const NODE_URI_PREFIX = 'dwcp:node:';
 
 /** Node ids are restricted because they are used in actor paths, certificates and file names. */
 export function checkNodeId(nodeId: string): void {
-  validateInput(form, 'the name of a node', nodeId, 'ERR_DWCP_IDENTITY');
+  if (!isNodeId(nodeId))
+    throw invalidValueError('the name of a node', nodeId, NODE_ID_RULE, 'ERR_DWCP_IDENTITY');
 }
 
 export function nodeUri(nodeId: string): string {
@@ -24,7 +25,7 @@ export function nodeIdOf(certificate: X509Certificate): string {
     .filter((name) => name.startsWith(`URI:${NODE_URI_PREFIX}`))
     .map((name) => name.slice(`URI:${NODE_URI_PREFIX}`.length));
   const nodeId = names[0];
-  if (names.length !== 1 || nodeId === undefined || form.read(nodeId) === null) {
+  if (names.length !== 1 || !isNodeId(nodeId)) {
     throw new DwcpError(
       'ERR_DWCP_IDENTITY',
       'cannot tell which host a TLS certificate belongs to: the certificate names no dwcp node',

@@ -1,8 +1,9 @@
 /** The revoked peers: those in this host's `revokedFile` and those in the CA's CRL. */
+
 import type { X509Certificate } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
 import { DwcpError } from '../util/errors.ts';
-import { nodeId } from '../util/input/name.ts';
+import { isNodeId } from '../util/input/name.ts';
 import type { IdentityFiles } from './files.ts';
 import { nodeIdOf } from './node-id.ts';
 import {
@@ -67,7 +68,7 @@ export function readRevokedIdentities(
 function readRevokedFileEntries(path: string): readonly string[] {
   const lines = readLinesWithoutComments(path);
   const invalidAt = lines.findIndex(
-    (line) => line !== '' && nodeId.read(line) === null && !SERIAL_PATTERN.test(line),
+    (line) => line !== '' && !isNodeId(line) && !SERIAL_PATTERN.test(line),
   );
   if (invalidAt >= 0) throw invalidLineError(path, invalidAt + 1, lines[invalidAt] ?? '');
   const names = lines.filter((name) => name !== '');

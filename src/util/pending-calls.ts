@@ -2,8 +2,10 @@
  * Tracks pending calls as promises. Each settles when it is answered, when its caller aborts or
  * times out, or on `close`.
  */
+
 import { type Completion, DwcpError } from './errors.ts';
-import { type Validator, validateInput } from './input/validator.ts';
+import { withMethods } from './input/schemas.ts';
+import { validateInput } from './input/validate.ts';
 
 /** Limits on a caller's wait. The operation may still take effect afterwards. */
 export interface CallOptions {
@@ -14,10 +16,9 @@ export interface CallOptions {
 /** `setTimeout` treats a longer delay as 1 ms. */
 const TIMEOUT_MS_MAX = 2 ** 31 - 1;
 
-const abortSignal: Validator<unknown> = {
-  allowed: 'an AbortSignal, such as the "signal" of an AbortController',
-  read: (value) => (typeof Object(value).addEventListener === 'function' ? value : null),
-};
+const abortSignal = withMethods('an AbortSignal, such as the "signal" of an AbortController', [
+  'addEventListener',
+]);
 
 /** Call it before the operation starts, so that a refused call has no effect. */
 export function validateAbortSignal({ signal }: CallOptions): void {

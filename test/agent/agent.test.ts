@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { pino } from 'pino';
 import { AdminClient } from '../../src/agent/admin-client.ts';
 import { type AgentDependencies, runAgent } from '../../src/agent/agent.ts';
-import type { AgentConfig } from '../../src/agent/config.ts';
+import { agentConfigSchema } from '../../src/agent/config-schema.ts';
 import type { StartNodeOptions } from '../../src/api.ts';
 import { createAuthority, issueNodeIdentity } from '../../src/identity/authority.ts';
 import { saveNodeIdentity } from '../../src/identity/files.ts';
@@ -19,7 +19,7 @@ test('an agent starts its node from the configuration, serves admin and health r
   const directory = mkdtempSync(join(tmpdir(), 'dwcp-agent-'));
   try {
     const identity = await issueNodeIdentity(await createAuthority(), 'a');
-    const config: AgentConfig = {
+    const config = agentConfigSchema.parse({
       id: 'a',
       listen: LOOPBACK,
       bulkPort: 7001,
@@ -56,7 +56,7 @@ test('an agent starts its node from the configuration, serves admin and health r
       cache: null,
       qemu: { binary: 'qemu-system-x86_64', args: [], env: {} },
       log: { level: 'info' },
-    };
+    });
     const node = new FakeNode();
     const started: StartNodeOptions[] = [];
     const dependencies: AgentDependencies = {
@@ -96,6 +96,12 @@ test('an agent starts its node from the configuration, serves admin and health r
       migrationBandwidth: 700,
       qemu: config.qemu,
       group: config.group,
+      libvirt: config.libvirt,
+      memoryOvercommit: config.memoryOvercommit,
+      placement: config.placement,
+      network: config.network,
+      fencing: config.fencing,
+      shutdown: config.shutdown,
       labels: { site: 'x' },
     });
     const address = { host: '127.0.0.1', port: agent.adminPort };

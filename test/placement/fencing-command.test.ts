@@ -4,10 +4,10 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'no
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { FENCING_VALIDATORS } from '../../src/actors/options/vm-settings.ts';
+import { FENCING_OPTIONS } from '../../src/actors/options/vm-settings.ts';
 import { readStartTicks } from '../../src/hypervisors/process/control.ts';
 import { checkFenceDevice, powerOff, runFencingCommand } from '../../src/system/fencing-command.ts';
-import { validateInput } from '../../src/util/input/validator.ts';
+import { validateInput } from '../../src/util/input/validate.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 
@@ -28,7 +28,7 @@ function run(...command: readonly string[]): Promise<void> {
 
 test('a fencing command must be an argument list with a program and the @HOST@ placeholder', () => {
   for (const input of ['off @HOST@', ['true'], ['', '@HOST@']])
-    assert.equal(FENCING_VALIDATORS.command.read(input), null);
+    assert.equal(FENCING_OPTIONS.command.safeParse(input).success, false);
 });
 
 test('a fencing command succeeds only with exit status 0', async () => {
@@ -111,7 +111,7 @@ test('a fence agent that needs unfencing is refused before it is told anything',
 
 test('fence agent options that set an action or are malformed are refused, without the password in the error', () => {
   const device = { agent: 'fence_ipmilan', password: 'hunter2' };
-  assert.deepEqual(FENCING_VALIDATORS.hosts.read({ a: device }), { a: device });
+  assert.deepEqual(FENCING_OPTIONS.hosts.parse({ a: device }), { a: device });
   for (const flaw of [
     { action: 'reboot' },
     { ip: 'x\naction=off' },
@@ -119,7 +119,7 @@ test('fence agent options that set an action or are malformed are refused, witho
     { plug: 1.1 },
   ]) {
     assert.throws(
-      () => validateInput(FENCING_VALIDATORS.hosts, 'hosts', { a: { ...device, ...flaw } }),
+      () => validateInput(FENCING_OPTIONS.hosts, 'hosts', { a: { ...device, ...flaw } }),
       {
         message: 'hosts is not valid',
       },

@@ -4,7 +4,7 @@ import type { SourceFile } from './source-file.ts';
 const LONG_FILE_LINES = 400;
 
 /** Packages without I/O, time or randomness. */
-const PURE_PACKAGES: ReadonlySet<string> = new Set(['#wire', '@rgrove/parse-xml']);
+const PURE_PACKAGES: ReadonlySet<string> = new Set(['#wire', '@rgrove/parse-xml', 'zod']);
 
 /** What a core may not use. `instead` names the alternative. */
 const IMPURE: readonly { readonly what: RegExp; readonly instead: string }[] = [

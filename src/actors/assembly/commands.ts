@@ -4,6 +4,7 @@
  * input calls `done` synchronously.
  */
 
+import { z } from 'zod';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -34,9 +35,14 @@ import {
   outcomeOf,
   succeeded,
 } from '../../util/errors.ts';
-import { address as addressForm } from '../../util/input/address.ts';
-import { guestName, nodeId, operatorName, path } from '../../util/input/name.ts';
-import { listOf, type Validator, validateInput } from '../../util/input/validator.ts';
+import {
+  address as addressForm,
+  guestName,
+  nodeId,
+  operatorName,
+  path,
+} from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { agentUnavailableError } from '../calls.ts';
 import type { GroupChangeMessage } from '../consensus/changes.ts';
 import { validateVmSpec } from '../definitions/definition.ts';
@@ -63,10 +69,7 @@ export interface CommandDependencies {
   readonly vms: VmSubsystem;
 }
 
-const differenceDecision: Validator<DifferenceDecision> = {
-  allowed: '"resume" or "discardCopy"',
-  read: (value) => (value === 'resume' || value === 'discardCopy' ? value : null),
-};
+const differenceDecision = z.enum(['resume', 'discardCopy'], '"resume" or "discardCopy"');
 
 export class NodeCommands {
   readonly #dependencies: CommandDependencies;
@@ -99,7 +102,7 @@ export class NodeCommands {
   adoptDomain(options: DomainOptions, done: Completion<void>): void {
     this.#run(() => {
       validateVmName(options.name);
-      validateInput(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+      validateInput(z.array(path), 'sharedDisks', options.sharedDisks ?? []);
       return new AdoptDomain(options, this.#dependencies.vms.knowledge);
     }, done);
   }

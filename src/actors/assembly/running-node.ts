@@ -45,7 +45,7 @@ import {
   vmsAwaitingRestart,
 } from '../../protocols/vms/restart/wanted.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import {
   type CallOptions,
   type PendingCallObserver,

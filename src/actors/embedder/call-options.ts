@@ -1,27 +1,23 @@
 /** Validates `CallOptions`, which may come from plain JavaScript. */
-import { record, type Validator, validateInput } from '../../util/input/validator.ts';
+import { z } from 'zod';
+import { validateInput } from '../../util/input/validate.ts';
 import type { CallOptions } from '../../util/pending-calls.ts';
 
-const timeoutValidator: Validator<number> = {
-  allowed: 'a number of milliseconds, 0 or more',
-  read: (value) => (typeof value === 'number' && value >= 0 ? value : null),
+export const CALL_OPTIONS = {
+  signal: z.instanceof(AbortSignal, { error: 'an AbortSignal' }).optional(),
+  // Unlike `z.number`, it accepts Infinity.
+  timeoutMs: z
+    .custom<number>(
+      (ms) => typeof ms === 'number' && ms >= 0,
+      'a number of milliseconds, 0 or more',
+    )
+    .optional(),
 };
 
-const abortSignalValidator: Validator<AbortSignal> = {
-  allowed: 'an AbortSignal',
-  read: (value) => (value instanceof AbortSignal ? value : null),
-};
+const optionsSchema = z.object(CALL_OPTIONS, 'an object');
 
-export function validateCallOptions(options: unknown = {}, defaultTimeoutMs?: number): CallOptions {
-  const { signal, timeoutMs = defaultTimeoutMs } = validateInput(
-    record,
-    'the options of the call',
-    options,
-  );
-  return {
-    signal:
-      signal === undefined ? undefined : validateInput(abortSignalValidator, 'signal', signal),
-    timeoutMs:
-      timeoutMs === undefined ? undefined : validateInput(timeoutValidator, 'timeoutMs', timeoutMs),
-  };
+export function validateCallOptions(options: unknown, defaultTimeoutMs?: number): CallOptions {
+  if (options === undefined) return { timeoutMs: defaultTimeoutMs };
+  const { signal, timeoutMs } = validateInput(optionsSchema, 'the options of the call', options);
+  return { signal, timeoutMs: timeoutMs ?? defaultTimeoutMs };
 }

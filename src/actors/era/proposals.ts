@@ -10,9 +10,8 @@ import { applyMembershipChange } from '../../protocols/ownership/era-voting.ts';
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { PBFT_SWITCH_DOCUMENT_BYTES_MAX } from '../../protocols/ownership/quota.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { guestName, nodeId } from '../../util/input/name.ts';
-import { keyword } from '../../util/input/number.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { guestName, keyword, nodeId } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { formatBytes } from '../../util/units.ts';
 import {
   hostHoldsLastCopiesError,

@@ -5,7 +5,7 @@
 import { dwcp } from '#wire';
 import type { ControlChannel, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { address as addressForm } from '../../util/input/address.ts';
+import { address as addressForm } from '../../util/input/schemas.ts';
 import type { LinksOptions } from './options.ts';
 
 /** The limit on accepted connections that have not sent a frame yet. */
@@ -64,7 +64,7 @@ export class AddressAnnouncer {
       const at = this.#silentConnections.indexOf(channel);
       if (at >= 0) this.#silentConnections.splice(at, 1);
       if (event.type === 'closed') return;
-      const address = addressForm.read(call);
+      const address = addressForm.safeParse(call).data ?? null;
       if (address !== null && address.port !== 0) onAddressAnnounced(channel.peer, address);
       channel.close();
     });

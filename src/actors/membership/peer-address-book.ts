@@ -8,7 +8,7 @@ import type { GroupHost } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { address as addressForm } from '../../util/input/address.ts';
+import { address as addressForm } from '../../util/input/schemas.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { PeerOptions } from '../link/options.ts';
 import type { TransportMessage } from '../link/transport.ts';
@@ -168,7 +168,7 @@ export class PeerAddressBook {
   updateHosts(hosts: readonly GroupHost[], wasDismissed: (host: string) => boolean): void {
     const changedHosts = hosts.filter(({ host: id, address, role }) => {
       // The log has an empty address for a host that has not announced one.
-      const knownAddress = addressForm.read(address) ?? this.#learnedPeers.get(id);
+      const knownAddress = addressForm.safeParse(address).data ?? this.#learnedPeers.get(id);
       return (
         knownAddress !== undefined &&
         this.#recordAddress({

@@ -3,7 +3,7 @@
  * it to a voter.
  */
 import type { dwcp } from '#wire';
-import { address as addressForm } from '../../util/input/address.ts';
+import { address as addressForm } from '../../util/input/schemas.ts';
 import type { LinkNeedsDependencies } from './link-needs.ts';
 
 /**
@@ -28,6 +28,6 @@ export function contactReferredVoter(
   referral: dwcp.ILinkCall,
   { log, peers }: LinkNeedsDependencies,
 ): void {
-  const address = addressForm.read(referral);
+  const address = addressForm.safeParse(referral).data ?? null;
   if (address !== null && log.machine.hosts.list().length === 0) peers.call(address, () => {});
 }

@@ -1,7 +1,8 @@
 /** Encodes and decodes SWIM messages. All validation of a peer's message happens here. */
+
 import { dwcp } from '#wire';
 import type { Health, MembershipMessage, MemberUpdate } from '../../protocols/membership/types.ts';
-import { nodeId } from '../../util/input/name.ts';
+import { isNodeId } from '../../util/input/name.ts';
 
 const INCARNATION_PROOF_BYTES_MAX = 8 * 1024;
 const HEALTH_BY_WIRE_VALUE: readonly Health[] = ['alive', 'suspect', 'dead'];
@@ -99,7 +100,7 @@ export function tryDecode<T>(type: { decode(bytes: Uint8Array): T }, bytes: Uint
 }
 
 export function isValidHostName(text: string | null | undefined): text is string {
-  return text !== null && text !== undefined && nodeId.read(text) !== null;
+  return isNodeId(text);
 }
 
 /** Whether `value` is a counter that can still be incremented safely. */

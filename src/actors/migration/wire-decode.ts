@@ -17,8 +17,8 @@ import {
   RESUME_GRACE_MS_MAX,
 } from '../../protocols/migration/types.ts';
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { guestName as guestNameForm } from '../../util/input/name.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { guestName as guestNameForm } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { decodeDigests, hasDigestAbilities } from './digest-wire.ts';
 import { VERIFY_TO_WIRE } from './wire.ts';

@@ -18,7 +18,7 @@ import {
   otherClusterProcessVerdict,
 } from '../../protocols/ownership/custody.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { guestName } from '../../util/input/name.ts';
+import { isGuestName } from '../../util/input/name.ts';
 import { predatesLogRecordKey } from '../compat/data-directory.ts';
 import type { GuestTable } from './guests.ts';
 import type {
@@ -333,7 +333,7 @@ export class NodeOwnership {
    * ever ran under such a name.
    */
   #unregisterIfNameInvalid({ vm, epoch }: VmOwnership, context: NodeContext): void {
-    if (guestName.read(vm) !== null) return;
+    if (isGuestName(vm)) return;
     this.proposeUntilApplied({ type: 'unregister', vm, host: this.#options.id, epoch }, context);
   }
 

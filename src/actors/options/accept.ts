@@ -3,6 +3,7 @@
  * would otherwise fail assertions later. Accepted values are normalised: numeric text becomes a
  * number, and a keyword gets its canonical case.
  */
+import { z } from 'zod';
 import {
   ELECTION_MS,
   type HostLimits,
@@ -12,27 +13,28 @@ import {
   type PeerAddress,
   type StartNodeOptions,
 } from '../../api.ts';
-import { NETWORK_VALIDATORS } from '../../hypervisors/qemu/network/settings-validators.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
 import { DISK_POLICIES } from '../../ports/guest-description.ts';
-import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
+import { LINK_MODES } from '../../ports/link-mode.ts';
 import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { type Address, host, port } from '../../util/input/address.ts';
-import { diskChoices } from '../../util/input/disk-choices.ts';
-import { guestName, nodeId, path } from '../../util/input/name.ts';
+import { isDiskChoice } from '../../util/input/name.ts';
 import {
   byteAmount,
-  either,
   flag,
+  guestName,
+  host,
   integerInRange,
   keyword,
+  nodeId,
   numberInRange,
-} from '../../util/input/number.ts';
-import { list, record, type Validator, validateInput } from '../../util/input/validator.ts';
+  path,
+  port,
+} from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { FENCING_VALIDATORS, SHUTDOWN_VALIDATORS } from './vm-settings.ts';
+import { FENCING_OPTIONS, NETWORK_OPTIONS, SHUTDOWN_OPTIONS } from './vm-settings.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
@@ -41,20 +43,21 @@ const DAY_MS = 86_400_000;
 /** The latest time that a `Date` can hold. */
 const DATE_MS_MAX = 8.64e15;
 
-type Validators<T> = { readonly [K in keyof T]-?: Validator<NonNullable<T[K]>> };
+/** A schema for each option of `T`, so that none is forgotten. */
+type Shape<T> = { readonly [K in keyof T]-?: z.ZodType<NonNullable<T[K]>> };
 
 const autoKeyword = keyword(['auto']);
-const bandwidthValidator = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
+const bandwidth = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
   min: 0,
   max: Number.MAX_SAFE_INTEGER,
 });
 
-export const linkMode: Validator<LinkMode | 'auto'> = keyword(['auto', ...LINK_MODES]);
+export const linkMode = keyword(['auto', ...LINK_MODES]);
 
-export const MODE_RULE_VALIDATORS: Validators<LinkModeRules> = {
+export const MODE_RULE_OPTIONS: Shape<LinkModeRules> = {
   nearMs: numberInRange({ min: 0, max: 60_000 }),
   farMs: numberInRange({ min: 0, max: 60_000 }),
-  wideBytesPerSec: bandwidthValidator,
+  wideBytesPerSec: bandwidth,
   hysteresis: numberInRange({ min: 0, max: 0.9 }),
   confidence: numberInRange({ min: 0.5, max: 1 }),
   samples: integerInRange({ min: 3, max: 100 }),
@@ -63,7 +66,7 @@ export const MODE_RULE_VALIDATORS: Validators<LinkModeRules> = {
   maxPerMinute: integerInRange({ min: 1, max: 60 }),
 };
 
-const IDENTITY_VALIDATORS: Validators<IdentityFiles> = {
+const IDENTITY_OPTIONS: Shape<IdentityFiles> = {
   certFile: path,
   keyFile: path,
   caFile: path,
@@ -72,36 +75,34 @@ const IDENTITY_VALIDATORS: Validators<IdentityFiles> = {
   renew: flag,
 };
 
-export const GROUP_VALIDATORS: Validators<{
-  electionMs: number;
-  consensus: 'raft' | 'pbft';
-  trust: 'all' | 'none';
-  quarantineAt: number;
-}> = {
+export const GROUP_OPTIONS = {
   electionMs: integerInRange(ELECTION_MS),
   consensus: keyword(['raft', 'pbft']),
   trust: keyword(['all', 'none']),
   quarantineAt: integerInRange({ min: 0, max: 1000 }),
 };
 
-export const HOST_LIMIT_VALIDATORS: Validators<HostLimits> = {
+export const HOST_LIMIT_OPTIONS: Shape<HostLimits> = {
   memoryBytes: byteAmount('0, or a size such as 240GiB', { min: 0, max: Number.MAX_SAFE_INTEGER }),
   cpus: integerInRange({ min: 0, max: 1_000_000 }),
-  uplinkBytesPerSec: bandwidthValidator,
+  uplinkBytesPerSec: bandwidth,
   reserve: flag,
 };
 
-const MIGRATE_VALIDATORS: Validators<MigrateOptions> = {
+const MIGRATE_OPTIONS: Shape<MigrateOptions> = {
   to: nodeId,
   maxDowntimeMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
   maxDowntimeCeilingMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
   throttlePercentMax: integerInRange({ min: 0, max: 99 }),
   allowPostcopy: flag,
-  maxBandwidth: bandwidthValidator,
+  maxBandwidth: bandwidth,
   verify: keyword(['after', 'strict', 'off']),
   profile: keyword(TRANSFER_PROFILES),
   disks: keyword(DISK_POLICIES),
-  diskChoices,
+  diskChoices: z.record(
+    z.string(),
+    z.custom<string>(isDiskChoice, 'copy, shared, or a full path at the destination'),
+  ),
   overwriteDisks: flag,
   hold: flag,
   cutoverAt: integerInRange({ min: 1, max: DATE_MS_MAX }),
@@ -110,29 +111,25 @@ const MIGRATE_VALIDATORS: Validators<MigrateOptions> = {
   ignoreRules: flag,
 };
 
-const LISTEN_VALIDATORS: Validators<Address> = { host, port };
+const PEER_OPTIONS: Shape<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
 
-const PEER_VALIDATORS: Validators<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
-
-/** The options that hold a single value. */
-type ScalarOptions = Omit<StartNodeOptions, (typeof COMPOUND_OPTIONS)[number]>;
-
-export const NODE_VALIDATORS: Validators<ScalarOptions> = {
+/** The node options that hold a single value. */
+export const NODE_OPTIONS = {
   id: nodeId,
   bulkPort: port,
   dataDir: path,
   linkMode,
-  streams: either(integerInRange({ min: 1, max: 512 }), autoKeyword),
-  threads: either(integerInRange({ min: 1, max: 64 }), autoKeyword),
+  streams: z.union([integerInRange({ min: 1, max: 512 }), autoKeyword]),
+  threads: z.union([integerInRange({ min: 1, max: 64 }), autoKeyword]),
   congestionControl: keyword(['auto', 'cubic', 'reno', 'bbr']),
-  chunkBytes: either(
+  chunkBytes: z.union([
     byteAmount('whole pages of 4KiB from 16KiB to 16MiB, such as 1MiB', {
       min: 16 * KIB,
       max: 16 * MIB,
       multipleOf: PAGE_BYTES,
     }),
     autoKeyword,
-  ),
+  ]),
   transport: keyword(['auto', 'tcp', 'rdma']),
   requireTransport: flag,
   windowBytes: byteAmount('a size from 1MiB to 4GiB, such as 32MiB', { min: MIB, max: 4096 * MIB }),
@@ -140,74 +137,51 @@ export const NODE_VALIDATORS: Validators<ScalarOptions> = {
   resumeGraceMs: integerInRange({ min: 0, max: RESUME_GRACE_MS_MAX }),
   encryption: keyword(['on', 'off']),
   cipher: keyword(CIPHERS),
-  maxBandwidth: bandwidthValidator,
+  maxBandwidth: bandwidth,
   allowPostcopy: flag,
-  migrationBandwidth: bandwidthValidator,
+  migrationBandwidth: bandwidth,
   directUnderKvm: flag,
   memoryOvercommit: numberInRange({ min: 1, max: 100 }),
   diskReferences: flag,
   maxCpuPercent: integerInRange({ min: 0, max: 6400 }),
 };
 
-/** The node options that are not a single scalar value, such as lists and objects. */
-const COMPOUND_OPTIONS = [
-  'listen',
-  'peers',
-  'identity',
-  'group',
-  'linkModeRules',
-  'qemu',
-  'libvirt',
-  'contentCache',
-  'actors',
-  'labels',
-  'placement',
-  'fencing',
-  'shutdown',
-  'network',
-  'logger',
-  'onFatal',
-] as const;
+const nodeOptionsSchema = optionsSchema<StartNodeOptions>(
+  {
+    ...NODE_OPTIONS,
+    listen: optionsSchema({ host, port }, ['host', 'port']),
+    identity: optionsSchema(IDENTITY_OPTIONS, ['certFile', 'keyFile', 'caFile']),
+    peers: z.array(optionsSchema(PEER_OPTIONS, ['id', 'host', 'port'])),
+    group: optionsSchema(GROUP_OPTIONS).nullable(),
+    placement: optionsSchema(HOST_LIMIT_OPTIONS).nullable(),
+    network: optionsSchema(NETWORK_OPTIONS).nullable(),
+    fencing: optionsSchema(FENCING_OPTIONS).nullable(),
+    shutdown: optionsSchema(SHUTDOWN_OPTIONS).nullable(),
+    linkModeRules: optionsSchema(MODE_RULE_OPTIONS).nullable(),
+    // These are checked where they are used.
+    qemu: z.unknown(),
+    libvirt: z.unknown(),
+    contentCache: z.unknown(),
+    actors: z.unknown(),
+    labels: z.unknown(),
+    logger: z.unknown(),
+    onFatal: z.unknown(),
+  },
+  ['id', 'dataDir', 'listen', 'identity', 'peers'],
+);
 
 /** Throws `ERR_DWCP_USAGE`, naming the option and its allowed values. */
 export function validateNodeOptions(options: StartNodeOptions): StartNodeOptions {
-  refuseWrongCaseKeys(options, COMPOUND_OPTIONS);
-  const scalarOptions = validateFields<ScalarOptions>('', options, NODE_VALIDATORS, [
-    'id',
-    'dataDir',
-  ]);
-  const { listen, identity, peers, group, linkModeRules, placement, fencing } = options;
-  const requiredFileKeys = ['certFile', 'keyFile', 'caFile'] as const;
-  return {
-    ...options,
-    ...scalarOptions,
-    listen: validateFields('listen', listen, LISTEN_VALIDATORS, ['host', 'port']),
-    identity: validateFields('identity', identity, IDENTITY_VALIDATORS, requiredFileKeys),
-    peers: validatePeers(peers, scalarOptions.id),
-    ...(group && { group: { ...group, ...validateFields('group', group, GROUP_VALIDATORS) } }),
-    ...(placement && { placement: validateFields('placement', placement, HOST_LIMIT_VALIDATORS) }),
-    ...(options.network && {
-      network: validateFields('network', options.network, NETWORK_VALIDATORS),
-    }),
-    ...(fencing && { fencing: validateFields('fencing', fencing, FENCING_VALIDATORS) }),
-    ...(options.shutdown && {
-      shutdown: validateFields('shutdown', options.shutdown, SHUTDOWN_VALIDATORS),
-    }),
-    ...(linkModeRules && {
-      linkModeRules: validateFields('linkModeRules', linkModeRules, MODE_RULE_VALIDATORS),
-    }),
-  };
+  const accepted = validateInput(nodeOptionsSchema, 'the options', options);
+  const seenIds = new Set([accepted.id]);
+  for (const [index, { id }] of accepted.peers.entries()) {
+    if (seenIds.has(id)) throw duplicateIdError(`peers.${index}`, id);
+    seenIds.add(id);
+  }
+  return accepted;
 }
 
-function validatePeers(peers: unknown, id: string): readonly PeerAddress[] {
-  const seenIds = new Set([id]);
-  return validateInput(list, 'peers', peers).map((input, index) => {
-    const peer = validateFields(`peers.${index}`, input, PEER_VALIDATORS, ['id', 'host', 'port']);
-    if (seenIds.has(peer.id)) throw duplicateIdError(`peers.${index}`, peer.id);
-    seenIds.add(peer.id);
-    return peer;
-  });
-}
+const migrateOptionsSchema = optionsSchema<MigrateOptions>(MIGRATE_OPTIONS, ['to']);
 
 export function validateGuestName(name: string): string {
   return validateInput(guestName, 'the name of a VM', name);
@@ -215,12 +189,12 @@ export function validateGuestName(name: string): string {
 
 /** Bytes per second; 0 is unlimited. */
 export function validateBandwidth(bytesPerSec: number): number {
-  return validateInput(bandwidthValidator, 'maxBandwidth', bytesPerSec);
+  return validateInput(bandwidth, 'maxBandwidth', bytesPerSec);
 }
 
 /** Returns the normalised options of a migration. Throws `ERR_DWCP_USAGE` for an invalid option. */
 export function validateMigrateOptions(options: MigrateOptions): MigrateOptions {
-  const accepted = validateFields('', options, MIGRATE_VALIDATORS, ['to']);
+  const accepted = validateInput(migrateOptionsSchema, 'the options', options);
   const { maxDowntimeMs: min = 0, maxDowntimeCeilingMs: ceiling = min } = accepted;
   validateInput(integerInRange({ min, max: DOWNTIME_MS_MAX }), 'maxDowntimeCeilingMs', ceiling);
   if (accepted.hold !== true && accepted.cutoverAt === undefined) return accepted;
@@ -233,34 +207,26 @@ export function validateMigrateOptions(options: MigrateOptions): MigrateOptions 
 
 /** Drops the properties that are not options. A caller's own may be secret, or not fit into JSON. */
 export function pickKnownMigrateOptions(options: MigrateOptions): MigrateOptions {
-  const known = Object.entries(options).filter(([name]) => Object.hasOwn(MIGRATE_VALIDATORS, name));
+  const known = Object.entries(options).filter(([name]) => Object.hasOwn(MIGRATE_OPTIONS, name));
   return { ...Object.fromEntries(known), to: options.to };
 }
 
-/**
- * Validates each option that has an entry in `validators`, and passes the others through. An undefined
- * option counts as absent.
- */
-function validateFields<T extends object>(
-  optionPath: string,
-  input: unknown,
-  validators: Validators<T>,
-  requiredKeys: readonly (keyof T)[] = [],
-): T {
-  const accepted: Record<string, unknown> = {
-    ...validateInput(record, optionPath || 'the options', input),
-  };
-  refuseWrongCaseKeys(accepted, Object.keys(validators));
-  for (const [name, validator] of Object.entries<Validator<unknown>>(validators)) {
-    const value = accepted[name];
-    if (value === undefined && !requiredKeys.includes(name as keyof T)) continue;
-    accepted[name] = validateInput(
-      validator,
-      optionPath === '' ? name : `${optionPath}.${name}`,
-      value,
-    );
-  }
-  return accepted as T;
+/** Checks the options in `shape`, and passes the others through. An undefined one counts as absent. */
+function optionsSchema<T>(
+  shape: { readonly [K in keyof T]-?: z.ZodType },
+  requiredKeys: readonly string[] = [],
+): z.ZodType<T> {
+  const fields = Object.entries<z.ZodType>(shape).map(([key, schema]) => [
+    key,
+    requiredKeys.includes(key) ? schema : schema.optional(),
+  ]);
+  return z.preprocess(
+    (input) => {
+      refuseWrongCaseKeys(Object(input), Object.keys(shape));
+      return input;
+    },
+    z.looseObject(Object.fromEntries(fields), 'an object'),
+  ) as z.ZodType<T>;
 }
 
 /** Refuses an option name with the wrong case, which would otherwise be silently ignored. */

@@ -1,69 +1,55 @@
-/** Validates the settings of fencing and shutdown, for the library and the configuration file. */
+/** The settings of fencing, shutdown and networks, for the library and the configuration file. */
 
-import type { ShutdownSettings } from '../../ports/shutdown.ts';
-import type { FenceDevice, Fencing } from '../../ports/vms.ts';
-import { commandArgument, nodeId } from '../../util/input/name.ts';
-import { integerInRange, keyword } from '../../util/input/number.ts';
-import type { Validator } from '../../util/input/validator.ts';
-import { record } from '../../util/input/validator.ts';
+import { z } from 'zod';
+import {
+  commandArgument,
+  described,
+  integerInRange,
+  keyword,
+  nodeId,
+} from '../../util/input/schemas.ts';
 
-/**
- * The fencing command must contain `@HOST@`. A command that does not name the dead host could
- * succeed without powering that host off.
- */
-const fenceCommandValidator: Validator<readonly string[]> = {
-  allowed:
+/** A program and its arguments, or nothing. */
+const command = z.array(commandArgument).refine(([program]) => program !== '');
+
+// An option that named an action, or held a second line, could make a test power the host off.
+const FENCE_OPTION_PATTERN = /^(?!action$|option$)\w[\w-]*$/i;
+const oneLine = z.string().regex(/^\P{Cc}*$/u);
+
+const fenceDevice = z
+  .object({ agent: oneLine.min(1) })
+  // No fractions, because YAML reads the outlet 1.10 as 1.1.
+  .catchall(z.union([oneLine, z.boolean(), z.int()]))
+  .refine((device) => Object.keys(device).every((key) => FENCE_OPTION_PATTERN.test(key)));
+
+export const FENCING_OPTIONS = {
+  /** A command that does not name the dead host could succeed without powering that host off. */
+  command: described(
     'a list of a program and its arguments that has @HOST@ in it, such as [/etc/dwcp/power-off, "@HOST@"]',
-  read: (value) => {
-    if (!Array.isArray(value)) return null;
-    const args = value.flatMap((arg) => commandArgument.read(arg) ?? []);
-    const isEmptyOrHasHostPlaceholder =
-      args.length === 0 || args.some((arg) => arg.includes('@HOST@'));
-    return args.length === value.length && args[0] !== '' && isEmptyOrHasHostPlaceholder
-      ? args
-      : null;
-  },
-};
-
-const fenceDevicesValidator: Validator<Readonly<Record<string, FenceDevice>>> = {
-  allowed:
+    command.refine((args) => args.length === 0 || args.some((arg) => arg.includes('@HOST@'))),
+  ),
+  hosts: described(
     'a map from host names to a fence agent and its one-line options other than action, such as { host-a: { agent: fence_ipmilan, ip: 192.0.2.1 } }, with quotes around a value such as "1.10"',
-  isSecret: true,
-  read: (value) => {
-    const fenceDeviceByHost = record.read(value);
-    const isValid = Object.entries(fenceDeviceByHost ?? {}).every(
-      ([host, device]) => nodeId.read(host) === host && isFenceDevice(device),
-    );
-    return isValid ? (fenceDeviceByHost as Readonly<Record<string, FenceDevice>> | null) : null;
-  },
-};
-
-/** An option that named an action, or held a second line, could make a test power the host off. */
-function isFenceDevice(value: unknown): boolean {
-  const device = record.read(value) ?? {};
-  const isOption = ([name, setting]: readonly [string, unknown]): boolean =>
-    /^(?!action$|option$)\w[\w-]*$/i.test(name) &&
-    // YAML reads the outlet 1.10 as 1.1.
-    (['string', 'boolean'].includes(typeof setting) || Number.isSafeInteger(setting)) &&
-    !/\p{Cc}/u.test(String(setting));
-  const { agent } = device;
-  return typeof agent === 'string' && agent !== '' && Object.entries(device).every(isOption);
-}
-
-export const FENCING_VALIDATORS: {
-  readonly [K in keyof Fencing]-?: Validator<Required<Fencing>[K]>;
-} = {
-  command: fenceCommandValidator,
-  hosts: fenceDevicesValidator,
+    z.record(nodeId, fenceDevice),
+    { isSecret: true },
+  ),
   monitorMs: integerInRange({ min: 0, max: 86_400_000 }),
   afterMs: integerInRange({ min: 0, max: 86_400_000 }),
   timeoutMs: integerInRange({ min: 1, max: 3_600_000 }),
   shutdownMs: integerInRange({ min: 0, max: 86_400_000 }),
 };
 
-export const SHUTDOWN_VALIDATORS: {
-  readonly [K in keyof ShutdownSettings]: Validator<ShutdownSettings[K]>;
-} = {
+export const SHUTDOWN_OPTIONS = {
   vms: keyword(['stop', 'migrate']),
   timeoutMs: integerInRange({ min: 1_000, max: 3_600_000 }),
+};
+
+export const NETWORK_OPTIONS = {
+  allow: z.array(
+    z.string('the name of an interface, which may end in *').regex(/^(?:[^\s*]+\*?|\*)$/),
+  ),
+  hook: described(
+    'a list of a program and its arguments, such as [/etc/dwcp/network-hook]',
+    command,
+  ),
 };

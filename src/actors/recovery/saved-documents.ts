@@ -4,7 +4,7 @@ import type { DwcpNode } from '../../api/node.ts';
 import { COLLECTION_LIMITS, type DocumentVersion } from '../../ports/ownership/collections.ts';
 import { utf8Length } from '../../protocols/ownership/bytes.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { collectionNameValidator, documentNameValidator } from '../embedder/documents/arguments.ts';
+import { collectionName, documentName } from '../embedder/documents/arguments.ts';
 import { encodeValue } from '../embedder/documents/values.ts';
 
 export interface SavedDocument {
@@ -17,8 +17,8 @@ export interface SavedDocument {
 const asIs = (value: unknown): unknown => value;
 
 const documentSchema = z.object({
-  collection: z.string().refine((name) => collectionNameValidator.read(name) !== null),
-  name: z.string().refine((name) => documentNameValidator.read(name) !== null),
+  collection: collectionName,
+  name: documentName,
   json: z.string(),
 });
 

@@ -15,8 +15,8 @@ import { enabledPercentOf, includesHost, isInProgress } from '../../protocols/ro
 import { evaluateStep } from '../../protocols/rollout/verdict.ts';
 import { assert } from '../../util/assert.ts';
 import type { Completion } from '../../util/errors.ts';
-import { operatorName } from '../../util/input/name.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { operatorName } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';

@@ -1,4 +1,5 @@
 /** Validates flag rules, roll-out commands and roll-outs from files, operators and the log. */
+
 import { z } from 'zod';
 import {
   FEATURE_FLAGS,
@@ -17,16 +18,14 @@ import {
 } from '../../protocols/rollout/rollout.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import { nodeId } from '../../util/input/name.ts';
+import { isNodeId, NODE_ID_RULE } from '../../util/input/name.ts';
 import type { DocumentKind } from '../consensus/shelf.ts';
 
 const SOAK_MS_MAX = 30 * 86_400_000;
 
 const flagSchema = z.enum(FEATURE_FLAGS);
 const phaseSchema = z.enum(ROLLOUT_PHASES);
-const hostNameSchema = z
-  .string()
-  .refine((name) => nodeId.read(name) !== null, `expected ${nodeId.allowed}`);
+const hostNameSchema = z.string().refine(isNodeId, `expected ${NODE_ID_RULE}`);
 const countSchema = z
   .int()
   .min(0)

@@ -9,7 +9,7 @@ import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import type { RecordVersion } from '../../protocols/sync/record-table.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
-import { guestName } from '../../util/input/name.ts';
+import { isGuestName } from '../../util/input/name.ts';
 import { isSafeCounter, tryDecode } from '../membership/wire.ts';
 
 /**
@@ -112,7 +112,7 @@ function reportFromWire(wire: dwcp.IRecordReport): HostReport {
 }
 
 function validVmNames(names: readonly string[] | null | undefined): string[] {
-  return (names ?? []).filter((name) => guestName.read(name) !== null);
+  return (names ?? []).filter(isGuestName);
 }
 
 /** Replaces control characters, because another host's text is printed to terminals. */

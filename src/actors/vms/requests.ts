@@ -3,7 +3,7 @@
 import { z } from 'zod';
 import type { FenceProof, VmRequest } from '../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
-import { nodeId } from '../../util/input/name.ts';
+import { nodeId } from '../../util/input/schemas.ts';
 import { amount, name, validate, vmNameSchema } from '../schemas.ts';
 
 const diskSchema = z.object({
@@ -44,7 +44,7 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   z.object({
     type: z.literal('vouch'),
     vm: vmNameSchema,
-    heir: name.refine((id) => nodeId.read(id) === id),
+    heir: nodeId,
   }),
   z.object({
     type: z.literal('stop'),

@@ -12,7 +12,7 @@ import { toProblem } from '../../actors/view/view.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GuestStatus, MigrationProgress, MigrationReceipt, Problem } from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
-import { operatorName } from '../../util/input/name.ts';
+import { operatorName } from '../../util/input/schemas.ts';
 import { toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import type { Encodable } from './messages.ts';
@@ -47,7 +47,7 @@ const base64MessageSchema = z.base64().max(MESSAGE_CHARS_MAX);
 const requestSchema = z.object({
   method: z.enum(FORWARDED_METHODS),
   message: base64MessageSchema,
-  operator: z.string().refine((name) => operatorName.read(name) !== null),
+  operator: operatorName,
 });
 
 const REMOTE_PROGRESS_POLL_INTERVAL_MS = 200;

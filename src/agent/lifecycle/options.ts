@@ -1,48 +1,23 @@
 /** Validates the options of `startAgent`, which may come from plain JavaScript. */
+import { z } from 'zod';
 import type { StartAgentOptions } from '../../api/agent.ts';
-import { DwcpError } from '../../util/errors.ts';
-import { path } from '../../util/input/name.ts';
-import { flag } from '../../util/input/number.ts';
-import {
-  callable,
-  formatValue,
-  list,
-  record,
-  type Validator,
-  validateInput,
-} from '../../util/input/validator.ts';
+import { callable, flag, path, withMethods } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 
-const loggerValidator: Validator<unknown> = {
-  allowed: 'a pino logger',
-  read: (value) => {
-    const { info, warn, error } = Object(value);
-    return [info, warn, error].every(callable.read) ? value : null;
-  },
-};
-
-const OPTION_VALIDATORS: Readonly<Record<keyof StartAgentOptions, Validator<unknown>>> = {
+const OPTIONS = {
   config: path,
-  actors: list,
+  actors: z.array(z.unknown()),
   onStart: callable,
   manageProcess: flag,
-  logger: loggerValidator,
+  logger: withMethods('a pino logger', ['info', 'warn', 'error']),
   onFatal: callable,
-};
+} satisfies Record<keyof StartAgentOptions, z.ZodType>;
 
-/** Refuses an unknown option too, because ignoring it could start the agent from the wrong file. */
-export function validateAgentOptions(rawOptions: unknown): StartAgentOptions {
-  const validators = new Map(Object.entries(OPTION_VALIDATORS));
-  const accepted: Record<string, unknown> = {};
-  for (const [name, value] of Object.entries(
-    validateInput(record, 'the options of startAgent', rawOptions),
-  )) {
-    const validator = validators.get(name);
-    if (validator === undefined) {
-      throw new DwcpError('ERR_DWCP_USAGE', `startAgent has no option ${formatValue(name)}`, {
-        hint: `Its options are ${[...validators.keys()].join(', ')}. Other settings belong in the configuration file.`,
-      });
-    }
-    if (value !== undefined) accepted[name] = validateInput(validator, name, value);
-  }
-  return accepted;
+const ALLOWED = `an object with ${Object.keys(OPTIONS).join(', ')}. Other settings belong in the configuration file`;
+
+/** Strict, because ignoring an unknown option could start the agent from the wrong file. */
+const optionsSchema = z.strictObject(OPTIONS, ALLOWED).partial();
+
+export function validateAgentOptions(options: unknown): StartAgentOptions {
+  return validateInput(optionsSchema, 'the options of startAgent', options) as StartAgentOptions;
 }

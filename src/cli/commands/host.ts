@@ -5,10 +5,13 @@
 
 import type { Command } from 'commander';
 import type { GroupMember } from '../../api.ts';
-import { address } from '../../util/input/address.ts';
-import { validateInput } from '../../util/input/validator.ts';
 import { formatBytes } from '../../util/units.ts';
-import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
+import {
+  addConnectionOptions,
+  type ConnectionOptions,
+  parseAddress,
+  withAgent,
+} from '../agent-connection.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { formatMemberTable } from './group.ts';
 import { addMaintenanceCommands } from './placement/maintenance.ts';
@@ -39,7 +42,7 @@ export function addHostCommands(program: Command): void {
     'dwcp host join 10.0.0.1:7000 --config agent.yaml',
   );
   addConnectionOptions(join).action(async (text: string, options: ConnectionOptions) => {
-    const memberAddress = validateInput(address, 'the address', text);
+    const memberAddress = await parseAddress('the address', text);
     const members = await withAgent(options, (client) => client.joinGroup(memberAddress));
     printResult(options, members, formatMemberTable(members));
   });

@@ -7,8 +7,8 @@ import { type Command, Option } from 'commander';
 import type { ClaimReceipt, ClaimTerms, VmOwner } from '../../api.ts';
 import { frozenCopyUndecidedError } from '../../protocols/migration/source/claimed-copy.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { nodeId } from '../../util/input/name.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { invalidValueError } from '../../util/input/invalid.ts';
+import { isNodeId, NODE_ID_RULE } from '../../util/input/name.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeSlowDataPaths } from '../data-paths.ts';
@@ -153,7 +153,8 @@ function addClaimCommand(vm: Command): void {
           },
         );
       }
-      if (options.from !== undefined) validateInput(nodeId, '--from', options.from);
+      if (options.from !== undefined && !isNodeId(options.from))
+        throw invalidValueError('--from', options.from, NODE_ID_RULE);
       const receipt = await withAgent(options, (client) => client.claim(name, options));
       const text = `${name} is owned by this host under epoch ${receipt.epoch}; ${describeFrozenCopyOutcome(receipt)}`;
       printResult(options, { claimed: true, ...receipt }, text);

@@ -9,8 +9,8 @@ import { startDemoCluster } from '../../lab/cluster.ts';
 import { withCleanUp } from '../../lab/interruption.ts';
 import { RoundRobinMigrator } from '../../lab/round-robin-migrator.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { integerInRange } from '../../util/input/number.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { integerInRange } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { printResult } from '../output.ts';
 import type { DemoCommandOptions } from './options.ts';
 

@@ -8,8 +8,8 @@ import {
   type VmClaimResult,
 } from '../../protocols/recovery/claim-host.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { nodeId } from '../../util/input/name.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { nodeId } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeFailure, printResult } from '../output.ts';
 

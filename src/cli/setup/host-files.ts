@@ -15,9 +15,9 @@ import { allowedDirectoriesFor } from '../../protocols/libvirt/allow/check.ts';
 import { isInsideDirectories } from '../../protocols/vmm/allow-list.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
-import { type Address, address, formatAddress, host } from '../../util/input/address.ts';
-import { path } from '../../util/input/name.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { type Address, formatAddress } from '../../util/input/address.ts';
+import { address, host, path } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { thisHost } from '../doctor/host.ts';
 import type { JsonOption } from '../output.ts';
 import { reportStep } from './agent-start.ts';
@@ -155,9 +155,9 @@ function serviceAddressesOf(control: Address) {
 
 /** Reads `--listen`, and checks that the agent will get its four ports. */
 export async function resolveListenAddress(requestedAddress: string): Promise<Address> {
-  const bareHost = host.read(requestedAddress);
+  const bareHost = host.safeParse(requestedAddress).data;
   const listen =
-    bareHost === null
+    bareHost === undefined
       ? validateInput(address, '--listen', requestedAddress)
       : { host: bareHost, port: DEFAULT_PORT };
   const hint =

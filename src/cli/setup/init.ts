@@ -4,14 +4,14 @@ import { existsSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { allowNewCluster, formerPeersOf } from '../../actors/assembly/former-peers.ts';
-import { GROUP_VALIDATORS } from '../../actors/options/accept.ts';
+import { GROUP_OPTIONS } from '../../actors/options/accept.ts';
 import { createAuthority } from '../../identity/authority.ts';
 import { loadAuthority, saveAuthority } from '../../identity/files.ts';
 import * as grants from '../../identity/online/grants.ts';
 import { crlFileOf, signNextCrl } from '../../identity/revocation-signing.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { nodeId } from '../../util/input/name.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { nodeId } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { loadConfig, withAgent } from '../agent-connection.ts';
 import { reportStep, startAgent } from './agent-start.ts';
 import * as host from './host-files.ts';
@@ -65,7 +65,7 @@ async function createFirstHost(
   const electionMs =
     options.electionMs === undefined
       ? undefined
-      : validateInput(GROUP_VALIDATORS.electionMs, '--election-ms', options.electionMs);
+      : validateInput(GROUP_OPTIONS.electionMs, '--election-ms', options.electionMs);
   const listen = await host.resolveListenAddress(options.listen ?? host.detectOwnAddress());
   host.createHostKey(files);
   if (!isRepeatedRun) {

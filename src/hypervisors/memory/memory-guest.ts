@@ -1,9 +1,11 @@
 /** The built-in memory guest: a native process with a real workload, which migrates like a VM. */
+
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { z } from 'zod';
 import type {
   Guest,
   GuestDescription,
@@ -21,8 +23,8 @@ import {
   outcomeOf,
   succeeded,
 } from '../../util/errors.ts';
-import { integerInRange, numberInRange, type Range } from '../../util/input/number.ts';
-import { validateInput } from '../../util/input/validator.ts';
+import { integerInRange, numberInRange } from '../../util/input/schemas.ts';
+import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from '../process/control.ts';
 import { moveOutOfAgentCgroup } from '../process/control-group.ts';
@@ -73,7 +75,7 @@ export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
   return {
     kind: 'memory',
     name,
-    check: () => checkOptions(options),
+    check: () => validateInput(optionsSchema, 'the options', options),
     open: ({ dataDir }) =>
       new Promise<Guest>((resolve, reject) => {
         launchGuestProcess({ dataDir, name, sizeBytes: memoryBytes, flags }, (outcome) =>
@@ -83,20 +85,18 @@ export function memoryGuest(options: MemoryGuestOptions): GuestHandle {
   };
 }
 
-const MEMORY_BYTES_RANGE: Range = {
-  min: 2 ** 20,
-  max: Number.MAX_SAFE_INTEGER,
-  multipleOf: PAGE_BYTES,
-};
-const NON_NEGATIVE_RANGE: Range = { min: 0, max: Number.MAX_SAFE_INTEGER };
+const amount = integerInRange({ min: 0, max: Number.MAX_SAFE_INTEGER });
 
-function checkOptions(options: MemoryGuestOptions): void {
-  const { memoryBytes, dirtyBytesPerSec = 0, workingSetBytes = 0, zeroShare = 0 } = options;
-  validateInput(integerInRange(MEMORY_BYTES_RANGE), 'memoryBytes', memoryBytes);
-  validateInput(integerInRange(NON_NEGATIVE_RANGE), 'dirtyBytesPerSec', dirtyBytesPerSec);
-  validateInput(integerInRange(NON_NEGATIVE_RANGE), 'workingSetBytes', workingSetBytes);
-  validateInput(numberInRange({ min: 0, max: 1 }), 'zeroShare', zeroShare);
-}
+const optionsSchema = z.object({
+  memoryBytes: integerInRange({
+    min: 2 ** 20,
+    max: Number.MAX_SAFE_INTEGER,
+    multipleOf: PAGE_BYTES,
+  }),
+  dirtyBytesPerSec: amount.optional(),
+  workingSetBytes: amount.optional(),
+  zeroShare: numberInRange({ min: 0, max: 1 }).optional(),
+});
 
 export function memoryHypervisor(
   options: HostMemorySettings & { readonly dataDir: string },

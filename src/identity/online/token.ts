@@ -1,8 +1,10 @@
 /** A join token: what a new host needs to find the CA's host, to trust it, and to be trusted by it. */
+
 import { createHash, X509Certificate } from 'node:crypto';
 import { DwcpError } from '../../util/errors.ts';
-import { type Address, address, formatAddress } from '../../util/input/address.ts';
-import { nodeId } from '../../util/input/name.ts';
+import { type Address, formatAddress } from '../../util/input/address.ts';
+import { isNodeId } from '../../util/input/name.ts';
+import { address } from '../../util/input/schemas.ts';
 
 export interface JoinToken {
   /** The only name that the token grants. */
@@ -45,13 +47,9 @@ export function decodeToken(pastedToken: string): JoinToken {
     -CHECKSUM_BYTES,
   );
   const secretEnd = AUTHORITY_PIN_BYTES + SECRET_BYTES;
-  const [first, second, addressText] = body.subarray(secretEnd).toString().split(' ');
-  const [host, issuer, issuerAddress] = [
-    nodeId.read(first),
-    nodeId.read(second),
-    address.read(addressText),
-  ];
-  if (host !== null && issuer !== null && issuerAddress !== null) {
+  const [host, issuer, addressText] = body.subarray(secretEnd).toString().split(' ');
+  const issuerAddress = address.safeParse(addressText).data;
+  if (isNodeId(host) && isNodeId(issuer) && issuerAddress !== undefined) {
     const [pin, secret] = [
       body.toString('hex', 0, AUTHORITY_PIN_BYTES),
       body.toString('hex', AUTHORITY_PIN_BYTES, secretEnd),

@@ -1,6 +1,6 @@
 /** Why a stream fails. Both ends report the same failure, so each reason names its host. */
 import { DwcpError } from '../../util/errors.ts';
-import { formatValue } from '../../util/input/validator.ts';
+import { formatValue } from '../../util/input/invalid.ts';
 
 const HINT_BY_ERROR_CODE = {
   ERR_DWCP_NO_HANDLER: 'Call streams.accept() with this name on that host first.',

@@ -1,8 +1,5 @@
 /** Network addresses: IPv4, IPv6 and host names. */
 
-import { integerInRange } from './number.ts';
-import type { Validator } from './validator.ts';
-
 export interface Address {
   /** An IPv6 address has no brackets here. */
   readonly host: string;
@@ -12,31 +9,10 @@ export interface Address {
 const HOST_NAME_PATTERN =
   /^(?=.{1,253}$)[A-Za-z0-9_](?:[A-Za-z0-9_-]*[A-Za-z0-9_])?(?:\.[A-Za-z0-9_-]+)*\.?$/;
 
-export const port: Validator<number> = integerInRange({ min: 0, max: 65_535 });
-
-export const host: Validator<string> = {
-  allowed: 'an address or the name of a host, such as 10.0.0.1, ::1 or host-a.example',
-  read: (value) => {
-    if (typeof value !== 'string') return null;
-    const text = value.trim().replace(/^\[(.*)\]$/, '$1');
-    if (text.includes(':')) return isIpv6(text) ? text : null;
-    if (/^[\d.]+$/.test(text)) return isIpv4(text) ? text : null;
-    return HOST_NAME_PATTERN.test(text) ? text : null;
-  },
-};
-
-/** Accepts `HOST:PORT` or `{ host, port }`. Port 0 lets the kernel choose. */
-export const address: Validator<Address> = {
-  allowed:
-    'HOST:PORT with a port from 0 to 65535, such as 10.0.0.1:7000, [::1]:7000 or host-a:7000',
-  read: (value) => {
-    const parts = typeof value === 'string' ? splitHostPort(value.trim()) : value;
-    if (typeof parts !== 'object' || parts === null) return null;
-    const fields = parts as { readonly host?: unknown; readonly port?: unknown };
-    const [name, number] = [host.read(fields.host), port.read(fields.port)];
-    return name === null || number === null ? null : { host: name, port: number };
-  },
-};
+export function isHost(text: string): boolean {
+  if (text.includes(':')) return isIpv6(text);
+  return /^[\d.]+$/.test(text) ? isIpv4(text) : HOST_NAME_PATTERN.test(text);
+}
 
 /** Returns `HOST:PORT`, with brackets around an IPv6 address. */
 export function formatAddress({ host: name, port: number }: Address): string {
@@ -46,8 +22,8 @@ export function formatAddress({ host: name, port: number }: Address): string {
 /**
  * Splits `HOST:PORT`. An IPv6 address needs brackets, or its last group would look like the port.
  */
-function splitHostPort(text: string): object | null {
-  const match = /^(\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(text);
+export function splitHostPort(text: string): object | null {
+  const match = /^(\[[^\]]*\]|[^:]*):(\d{1,5})$/.exec(text.trim());
   return match === null ? null : { host: match[1], port: match[2] };
 }
 

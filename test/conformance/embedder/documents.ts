@@ -126,8 +126,8 @@ export const documentCases: readonly EmbedderCase[] = [
         [() => documents.put('a', Number.NaN), /value is NaN/],
         [() => documents.put('a', 1, { ifRevision: -1 }), /ifRevision cannot be -1/],
         [() => documents.put('a', 1, { ifRevision: null as never }), /ifRevision cannot be null/],
-        [() => documents.put('a', 1, { revision: 3 } as never), /option .* cannot be "revision"/],
-        [() => documents.put('a', 1, 3 as never), /options cannot be 3/],
+        [() => documents.put('a', 1, { revision: 3 } as never), /unknown key "revision"/],
+        [() => documents.put('a', 1, 3 as never), /options of a write cannot be 3/],
         [() => documents.list({ timeoutMs: Number.NaN }), /timeoutMs cannot be NaN/],
         [() => documents.list({ signal: {} as never }), /signal cannot be/],
       ];

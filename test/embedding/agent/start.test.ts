@@ -75,7 +75,7 @@ test('startAgent serves actors, admin commands, metrics and the web UI, and inst
 test('invalid startAgent options are refused with their cause, and a failed start releases its resources', async (t) => {
   const host = await setUpHost(t);
   const refusals: readonly [options: object, cause: RegExp][] = [
-    [{ configFile: 'agent.yaml' }, /no option "configFile"/],
+    [{ configFile: 'agent.yaml' }, /unknown key "configFile"/],
     [{ config: { id: 'a' } }, /config cannot be/],
     [{ config: `${host.config}.gone` }, /cannot read .*ENOENT/],
     [{ actors: [echo, echo] }, /two actors named "echo"/],

@@ -1,10 +1,12 @@
 /** Addresses that name a role instead of a host, and who has each role according to the log. */
+import type { z } from 'zod';
 import { type Refusal, refusal } from '../../../protocols/messaging/refusal.ts';
 import type { Role } from '../../../protocols/messaging/types.ts';
-import { guestName, nodeId } from '../../../util/input/name.ts';
-import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
+import { invalidValueError } from '../../../util/input/invalid.ts';
+import { guestName, nodeId } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
-import { collectionNameValidator } from '../documents/arguments.ts';
+import { collectionName } from '../documents/arguments.ts';
 import { activeTermCheckByLog } from '../elections/term.ts';
 
 export type RoleResolution =
@@ -17,7 +19,7 @@ export type RoleResolution =
 type ReplicatedState = ProtocolDependencies['applied']['machine'];
 
 interface RoleResolver {
-  readonly name: Validator<string>;
+  readonly name: z.ZodType<string>;
   /** As in `the owner of "web"`. */
   readonly roleNoun: string;
   readonly resolve: (name: string, log: ReplicatedState) => RoleResolution;
@@ -33,7 +35,7 @@ const ROLE_RESOLVERS: Readonly<Record<string, RoleResolver>> = {
     },
   },
   holderOf: {
-    name: collectionNameValidator,
+    name: collectionName,
     roleNoun: 'holder',
     resolve: (name, log) => {
       const host = log.leases.holderOf(name);
@@ -53,20 +55,18 @@ const UNKNOWN_ROLE_REFUSAL = refusal(
   'that host does not know this kind of address',
 );
 
-const roleAddressValidator: Validator<readonly [string, RoleResolver, unknown]> = {
-  allowed: 'the name of a host, { ownerOf: vm } or { holderOf: name }',
-  read: (value) => {
-    const [first, ...others] = Object.entries(record.read(value) ?? {});
-    const resolver = first && others.length === 0 ? resolverOf(first[0]) : undefined;
-    return first && resolver ? [first[0], resolver, first[1]] : null;
-  },
-};
-
 /** Checks the second argument of `node.actor`. */
 export function validateActorAddress(actor: string, address: unknown): string | Role {
   const what = `the host of actor "${actor}"`;
-  if (record.read(address) === null) return validateInput(nodeId, what, address);
-  const [kind, resolver, name] = validateInput(roleAddressValidator, what, address);
+  if (typeof address !== 'object' || address === null) return validateInput(nodeId, what, address);
+  const [[kind = '', name] = [], ...others] = Object.entries(address);
+  const resolver = others.length === 0 ? resolverOf(kind) : undefined;
+  if (resolver === undefined)
+    throw invalidValueError(
+      what,
+      address,
+      'the name of a host, { ownerOf: vm } or { holderOf: name }',
+    );
   return { kind, name: validateInput(resolver.name, `${kind} of actor "${actor}"`, name) };
 }
 

@@ -2,7 +2,7 @@
 import type { MessageType } from '../../../api.ts';
 import { MESSAGE_BYTES_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { formatValue } from '../../../util/input/validator.ts';
+import { formatValue } from '../../../util/input/invalid.ts';
 
 /** Throws `ERR_DWCP_USAGE` or `ERR_DWCP_LIMIT`. The result shares no memory with the embedder. */
 export function encode<T>(type: MessageType<T>, value: T, what: string): Uint8Array {

@@ -1,33 +1,26 @@
 /** Checks the actors that the embedder defines or addresses, which may come from plain JavaScript. */
+import { z } from 'zod';
 import type { ActorDefinition, ActorType } from '../../../api.ts';
 import { ACTOR_NAME_LENGTH_MAX } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import {
-  callable,
-  list,
-  record,
-  type Validator,
-  validateInput,
-} from '../../../util/input/validator.ts';
+import { callable, withMethods } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 
 export type AnyActorType = ActorType<unknown, unknown>;
 export type AnyActor = ActorDefinition<unknown, unknown, unknown>;
 
-const actorNameValidator: Validator<string> = {
-  allowed: `1 to ${ACTOR_NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
-  read: (value) => {
-    const isText = typeof value === 'string' && /^[^\p{Cc}\p{Cs}]+$/u.test(value);
-    return isText && value.length <= ACTOR_NAME_LENGTH_MAX ? value : null;
-  },
-};
+const actorName = z
+  .string(
+    `1 to ${ACTOR_NAME_LENGTH_MAX} characters without control characters, such as "rebalancer"`,
+  )
+  .refine((name) => /^[^\p{Cc}\p{Cs}]+$/u.test(name) && name.length <= ACTOR_NAME_LENGTH_MAX);
 
-const messageTypeValidator: Validator<unknown> = {
-  allowed: 'a protobuf message type with encode and decode, such as root.lookupType("Ping")',
-  read: (value) => {
-    const { encode, decode } = Object(value);
-    return callable.read(encode) && callable.read(decode) ? value : null;
-  },
-};
+const messageType = withMethods(
+  'a protobuf message type with encode and decode, such as root.lookupType("Ping")',
+  ['encode', 'decode'],
+);
+
+const anObject = z.object({}, 'an object');
 
 /** Checks an actor's definition, and returns it for `startNode({ actors })` and `node.actor`. */
 export function defineActor<State, Message, Reply = void>(
@@ -40,16 +33,15 @@ export function defineActor<State, Message, Reply = void>(
 }
 
 export function checkActorType(type: AnyActorType): void {
-  validateInput(record, 'an actor', type);
-  const name = validateInput(actorNameValidator, 'the name of an actor', type.name);
-  validateInput(messageTypeValidator, `message of actor "${name}"`, type.message);
-  if (type.reply !== undefined)
-    validateInput(messageTypeValidator, `reply of actor "${name}"`, type.reply);
+  validateInput(anObject, 'an actor', type);
+  const name = validateInput(actorName, 'the name of an actor', type.name);
+  validateInput(messageType, `message of actor "${name}"`, type.message);
+  if (type.reply !== undefined) validateInput(messageType, `reply of actor "${name}"`, type.reply);
 }
 
 /** Checks the `actors` option of a node. */
 export function checkActors(definitions: readonly AnyActor[]): void {
-  validateInput(list, 'actors', definitions);
+  validateInput(z.array(z.unknown()), 'actors', definitions);
   const names = new Set<string>();
   for (const definition of definitions) {
     const { name } = defineActor(definition);

@@ -1,11 +1,12 @@
 /** The timers of one of the embedder's actors. A cancelled or replaced timer is never delivered. */
+import { z } from 'zod';
 import {
   QUEUE_BOUNDS_TEXT,
   QUEUE_BYTES_MAX,
   QUEUE_LENGTH_MAX,
 } from '../../../protocols/messaging/types.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { type Validator, validateInput } from '../../../util/input/validator.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 import { encode } from './codec.ts';
 import type { AnyActorType } from './define.ts';
 import type { Scheduler } from './scheduler.ts';
@@ -16,15 +17,8 @@ export interface ActorTimer {
   payload: Uint8Array | null;
 }
 
-const timerIdValidator: Validator<string> = {
-  allowed: 'text of at most 1024 characters',
-  read: (value) => (typeof value === 'string' && value.length <= 1024 ? value : null),
-};
-
-const delayValidator: Validator<number> = {
-  allowed: 'a finite number of milliseconds',
-  read: (value) => (typeof value === 'number' && Number.isFinite(value) ? value : null),
-};
+const timerIdSchema = z.string('text of at most 1024 characters').max(1024);
+const delaySchema = z.number('a finite number of milliseconds');
 
 export class ActorTimers {
   readonly #actorType: AnyActorType;
@@ -40,10 +34,10 @@ export class ActorTimers {
   }
 
   set(id: string, delayMs: number, message: unknown): void {
-    validateInput(timerIdValidator, 'the id of a timer', id);
+    validateInput(timerIdSchema, 'the id of a timer', id);
     // As with setTimeout, a time that has passed means soon.
     const delayUs = Math.ceil(
-      Math.max(1, validateInput(delayValidator, 'the delay of a timer', delayMs)) * 1000,
+      Math.max(1, validateInput(delaySchema, 'the delay of a timer', delayMs)) * 1000,
     );
     const timer = {
       id,

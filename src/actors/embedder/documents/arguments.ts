@@ -1,65 +1,46 @@
 /** Validates the arguments of `node.documents`, which may come from plain JavaScript. */
+import { z } from 'zod';
 import type { CallOptions, Lease } from '../../../api.ts';
 import { utf8Length } from '../../../protocols/ownership/bytes.ts';
 import { isClusterId } from '../../../protocols/ownership/upgrade.ts';
-import { nodeId } from '../../../util/input/name.ts';
-import { record, type Validator, validateInput } from '../../../util/input/validator.ts';
-import { validateCallOptions } from '../call-options.ts';
+import { isNodeId } from '../../../util/input/name.ts';
+import { callable, described } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
+import { CALL_OPTIONS, validateCallOptions } from '../call-options.ts';
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 const NAME_BYTES_MAX = 255;
 
-export const collectionNameValidator: Validator<string> = {
-  allowed: '1 to 63 letters, digits, ".", "-" and "_", starting with a letter or digit',
-  read: nodeId.read,
-};
+export const collectionName = z.custom<string>(
+  isNodeId,
+  '1 to 63 letters, digits, ".", "-" and "_", starting with a letter or digit',
+);
 
-export const documentNameValidator: Validator<string> = {
-  allowed: `a string of 1 to ${NAME_BYTES_MAX} bytes in UTF-8, without lone surrogates`,
-  read: (value) => {
-    const isText = typeof value === 'string' && value !== '' && !/\p{Cs}/u.test(value);
-    return isText && utf8Length(value) <= NAME_BYTES_MAX ? value : null;
-  },
-};
+export const documentName = z
+  .string(`a string of 1 to ${NAME_BYTES_MAX} bytes in UTF-8, without lone surrogates`)
+  .refine((name) => /^\P{Cs}+$/u.test(name) && utf8Length(name) <= NAME_BYTES_MAX);
 
-const parseFunctionValidator: Validator<unknown> = {
-  allowed: 'a function that returns the value or throws',
-  read: (value) => (typeof value === 'function' ? value : null),
-};
+const parseFunction = described('a function that returns the value or throws', callable);
 
-const revision: Validator<number> = {
-  allowed: "a document's revision, or 0 if the document must not exist",
-  read: (value) => (Number.isSafeInteger(value) && Number(value) >= 0 ? Number(value) : null),
-};
+const revision = z.int("a document's revision, or 0 if the document must not exist").min(0);
 
-const lease: Validator<Lease> = {
-  allowed: 'the lease that node.elect passed to its callback, or a copy of it',
-  read: (value) => {
-    const { name, token, cluster } = record.read(value) ?? {};
-    const hasValidName = typeof name === 'string' && collectionNameValidator.read(name) !== null;
-    const hasValidClusterId = typeof cluster === 'string' && isClusterId(cluster);
-    return hasValidName && hasValidClusterId && revision.read(token) !== null
-      ? (value as Lease)
-      : null;
-  },
-};
-
-const writeOptionNameValidator: Validator<unknown> = {
-  allowed: 'ifRevision, ifHeld, signal or timeoutMs',
-  read: (key) => (key === 'signal' || key === 'timeoutMs' ? key : null),
-};
+/** Strict, because a misspelt `ifRevision` would silently make the write unconditional. */
+const writeOptionsSchema = z.strictObject({
+  ifRevision: revision.optional(),
+  ifHeld: described(
+    'the lease that node.elect passed to its callback, or a copy of it',
+    z.object({ name: collectionName, token: revision, cluster: z.string().refine(isClusterId) }),
+  ).optional(),
+  ...CALL_OPTIONS,
+});
 
 export function validateCollectionArguments(name: unknown, options: unknown): void {
-  validateInput(collectionNameValidator, 'the name of a collection', name);
-  validateInput(
-    parseFunctionValidator,
-    `"parse" of the collection "${name}"`,
-    record.read(options)?.['parse'],
-  );
+  validateInput(collectionName, 'the name of a collection', name);
+  validateInput(parseFunction, `"parse" of the collection "${name}"`, Object(options).parse);
 }
 
 export function validateDocumentName(name: unknown): string {
-  return validateInput(documentNameValidator, 'the name of a document', name);
+  return validateInput(documentName, 'the name of a document', name);
 }
 
 export function validateReadOptions(options: unknown): CallOptions {
@@ -69,13 +50,7 @@ export function validateReadOptions(options: unknown): CallOptions {
 export function validateWriteOptions(
   options: unknown = {},
 ): CallOptions & { ifRevision: number | null; ifHeld: Lease | null } {
-  // A misspelt `ifRevision` would silently make the write unconditional.
-  const { ifRevision, ifHeld, ...others } = validateInput(record, 'the options', options);
-  for (const key of Object.keys(others))
-    validateInput(writeOptionNameValidator, 'an option of a write', key);
-  return {
-    ...validateReadOptions(others),
-    ifRevision: ifRevision === undefined ? null : validateInput(revision, 'ifRevision', ifRevision),
-    ifHeld: ifHeld === undefined ? null : validateInput(lease, 'ifHeld', ifHeld),
-  };
+  const accepted = validateInput(writeOptionsSchema, 'the options of a write', options);
+  const { ifRevision = null, ifHeld = null, signal, timeoutMs = DEFAULT_TIMEOUT_MS } = accepted;
+  return { ifRevision, ifHeld, signal, timeoutMs };
 }

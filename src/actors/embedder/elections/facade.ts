@@ -1,30 +1,31 @@
 /** `node.elect`: checks the arguments, and keeps one candidate for each name. */
+import { z } from 'zod';
 import type { ElectOptions, Term } from '../../../api.ts';
 import type { Timer } from '../../../ports/clock.ts';
 import { LEASE_LIMITS } from '../../../ports/ownership/collections.ts';
 import { CALLBACK_CLEAN_UP_TIMEOUT_US } from '../../../protocols/elections/candidacy.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { integerInRange } from '../../../util/input/number.ts';
-import { callable, record, type Validator, validateInput } from '../../../util/input/validator.ts';
+import { callable, integerInRange } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 import type { ProtocolDependencies } from '../../protocols.ts';
-import { validateCallOptions } from '../call-options.ts';
+import { CALL_OPTIONS } from '../call-options.ts';
 import type { EmbedderDependencies } from '../dependencies.ts';
-import { collectionNameValidator } from '../documents/arguments.ts';
+import { collectionName } from '../documents/arguments.ts';
 import type { ActorRestartTracker, SupersededCheck } from '../restart-tracker.ts';
 import { Candidate, type CandidateDependencies } from './candidate.ts';
 import { noLeasesUnderPbftError } from './obstacles.ts';
 import { LeaseProposer } from './proposer.ts';
 import { activeTermCheckByLog } from './term.ts';
 
-/** A term then ends before a call on documents times out because its host is cut off. */
-const DEFAULT_TTL_MS = 10_000;
-const TTL_VALIDATOR = integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs });
 const STOP_TIMEOUT_US = CALLBACK_CLEAN_UP_TIMEOUT_US + 500_000;
 
-const electOptionNameValidator: Validator<unknown> = {
-  allowed: 'ttlMs or signal',
-  read: (key) => (key === 'ttlMs' || key === 'signal' ? key : null),
-};
+const optionsSchema = z
+  .strictObject({
+    // By default, a term ends before a call on documents times out because its host is cut off.
+    ttlMs: integerInRange({ min: 100, max: LEASE_LIMITS.ttlMs }).default(10_000),
+    signal: CALL_OPTIONS.signal,
+  })
+  .prefault({});
 
 export class Elections {
   readonly #dependencies: CandidateDependencies;
@@ -56,8 +57,8 @@ export class Elections {
   }
 
   elect(name: string, options: ElectOptions, callback: (term: Term) => unknown): Promise<void> {
-    validateInput(collectionNameValidator, 'the name of an election', name);
-    const { ttlMs, signal } = validateElectOptions(options);
+    validateInput(collectionName, 'the name of an election', name);
+    const { ttlMs, signal } = validateInput(optionsSchema, 'the options of elect', options);
     validateInput(callable, `the callback of the election "${name}"`, callback);
     if (this.#isStopped || signal?.aborted) return Promise.resolve();
     for (const each of this.#candidatesFor(name))
@@ -149,18 +150,4 @@ export class Elections {
       for (const [active] of this.#candidates.values()) active?.onLogChanged();
     });
   }
-}
-
-function validateElectOptions(options: unknown = {}): {
-  ttlMs: number;
-  signal: AbortSignal | undefined;
-} {
-  const validatedOptions = validateInput(record, 'the options of elect', options);
-  for (const key of Object.keys(validatedOptions))
-    validateInput(electOptionNameValidator, 'an option of elect', key);
-  const { ttlMs = DEFAULT_TTL_MS, signal } = validatedOptions;
-  return {
-    ttlMs: validateInput(TTL_VALIDATOR, 'ttlMs', ttlMs),
-    signal: validateCallOptions({ signal }).signal,
-  };
 }

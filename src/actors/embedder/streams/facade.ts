@@ -4,8 +4,9 @@ import { NODE_DEFAULTS, type StartNodeOptions, type Streams } from '../../../api
 import type { LocalStreamEndpoint, StreamsInput } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
-import { nodeId } from '../../../util/input/name.ts';
-import { callable, formatValue, validateInput } from '../../../util/input/validator.ts';
+import { formatValue } from '../../../util/input/invalid.ts';
+import { callable, nodeId } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 import { onAbortOrTimeout } from '../../../util/pending-calls.ts';
 import type { ActorHost, ActorRef } from '../../host/system.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../../protocols.ts';
@@ -17,7 +18,7 @@ import { Acceptor } from './acceptor.ts';
 import { StreamsActor, type StreamsActorMessage } from './actor.ts';
 import type { StreamEndDependencies } from './ends.ts';
 import { encodeHeader } from './header.ts';
-import { streamNameValidator } from './name.ts';
+import { streamName } from './name.ts';
 import type { StreamHandler } from './reader.ts';
 import { StreamWriter } from './writer.ts';
 
@@ -73,7 +74,7 @@ export class EmbedderStreams {
   ): Promise<Writable> {
     assert(this.#spawned !== null, 'a running node has spawned its protocols');
     const peer = validateInput(nodeId, 'the host of a stream', host);
-    validateInput(streamNameValidator, 'the name of a stream', name);
+    validateInput(streamName, 'the name of a stream', name);
     const options = validateCallOptions(rawOptions);
     const header = rawOptions?.header === undefined ? undefined : encodeHeader(rawOptions.header);
     if (peer === this.#settings.id) {
@@ -103,7 +104,7 @@ export class EmbedderStreams {
   }
 
   #registerAcceptor(name: string, handler: StreamHandler, options: unknown): () => void {
-    validateInput(streamNameValidator, 'the name of a stream', name);
+    validateInput(streamName, 'the name of a stream', name);
     validateInput(callable, 'the handler of a stream', handler);
     const { signal } = validateCallOptions(options);
     if (signal?.aborted) return () => {};

@@ -1,8 +1,5 @@
-import type { Validator } from '../../../util/input/validator.ts';
+import { z } from 'zod';
 
-const STREAM_NAME_PATTERN = /^[^\p{Cc}\p{Cs}]{1,255}$/u;
-
-export const streamNameValidator: Validator<string> = {
-  allowed: 'a name of 1 to 255 characters without control characters, such as "image"',
-  read: (value) => (typeof value === 'string' && STREAM_NAME_PATTERN.test(value) ? value : null),
-};
+export const streamName = z
+  .string('a name of 1 to 255 characters without control characters, such as "image"')
+  .regex(/^[^\p{Cc}\p{Cs}]{1,255}$/u);

@@ -4,7 +4,7 @@ import { STREAM_FAILURE_FOR_0_3_0 } from '../../../protocols/compat/announcement
 import { type Failure, failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
 import { isValidHeaderJson } from './header.ts';
-import { streamNameValidator } from './name.ts';
+import { streamName } from './name.ts';
 
 export function encodeStreamMessage(message: StreamMessage): Uint8Array {
   return dwcp.StreamMessage.encode({
@@ -41,7 +41,7 @@ export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
 }
 
 function decodeOpening(id: number, opening: dwcp.IStreamOpening): StreamMessage | null {
-  const name = streamNameValidator.read((opening.header ?? opening).name);
+  const name = streamName.safeParse((opening.header ?? opening).name).data ?? null;
   if (name === null) return null;
   if (!opening.header) return { id, type: 'opening', name };
   const header = opening.header.json ?? '';

@@ -16,8 +16,8 @@ import {
 import { storedBytesOf } from '../../../protocols/sync/state/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../../util/errors.ts';
-import { nodeId } from '../../../util/input/name.ts';
-import { validateInput } from '../../../util/input/validator.ts';
+import { nodeId } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 import { type CallOptions, PendingCalls } from '../../../util/pending-calls.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { formatBytes } from '../../../util/units.ts';

@@ -1,5 +1,6 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
+import { z } from 'zod';
 import type {
   Guest,
   GuestHandle,
@@ -10,8 +11,8 @@ import type { NetworkSettings, QemuBinary } from '../../../ports/vmm/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { commandArgument, path } from '../../../util/input/name.ts';
-import { listOf, validateInput } from '../../../util/input/validator.ts';
+import { commandArgument, path } from '../../../util/input/schemas.ts';
+import { validateInput } from '../../../util/input/validate.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { awaitOwnEventLoopTurn } from '../../host/own-turn.ts';
@@ -194,8 +195,8 @@ async function removeStaleRunDirectories(
 
 function checkOptions(options: QemuGuestOptions): void {
   if ('qmpPath' in options) validateInput(path, 'qmpPath', options.qmpPath);
-  else validateInput(listOf(commandArgument), 'args', options.args);
-  validateInput(listOf(path), 'sharedDisks', options.sharedDisks ?? []);
+  else validateInput(z.array(commandArgument), 'args', options.args);
+  validateInput(z.array(path), 'sharedDisks', options.sharedDisks ?? []);
   if ('args' in options) checkTpmBoot(options.name, options.args, options.mayCreateTpm ?? false);
 }
 

@@ -1,0 +1,125 @@
+/**
+ * The schemas of single values, shared by the library, the admin service and the configuration. Each
+ * accepts the usual ways to write its value, numeric text included, for environment variables. Its
+ * error message completes "It must be ...".
+ */
+import { z } from 'zod';
+import { parseBytes } from '../units.ts';
+import { isHost, splitHostPort } from './address.ts';
+import { GUEST_NAME_RULE, isGuestName, isNodeId, NODE_ID_RULE, utf8Length } from './name.ts';
+
+interface Range {
+  readonly min: number;
+  readonly max: number;
+  readonly multipleOf?: number;
+}
+
+const OPERATOR_NAME_BYTES_MAX = 255;
+
+export const guestName = z.custom<string>(isGuestName, GUEST_NAME_RULE);
+
+export const nodeId = z.custom<string>(isNodeId, NODE_ID_RULE);
+
+/** The name of the operator who gave a command, as the replicated log records it. */
+export const operatorName = z
+  .string(`a name of 1 to ${OPERATOR_NAME_BYTES_MAX} bytes`)
+  .refine((name) => /^\P{Cs}+$/u.test(name) && utf8Length(name) <= OPERATOR_NAME_BYTES_MAX);
+
+/** Not empty, and without the zero byte that no kernel accepts. */
+export const path = z.string('the path of a file or directory').regex(/^[^\0]+$/);
+
+export const commandArgument = z.string('text without a zero byte').regex(/^[^\0]*$/);
+
+export const callable = z.custom((value) => typeof value === 'function', 'a function');
+
+/** An object that is used as it is, and not copied. */
+export function withMethods(allowed: string, methods: readonly string[]): z.ZodType {
+  return z.custom(
+    (value) => methods.every((name) => typeof Object(value)[name] === 'function'),
+    allowed,
+  );
+}
+
+export const flag = z.preprocess(
+  (value) => (value === 'true' || value === 'false' ? value === 'true' : value),
+  z.boolean('true or false'),
+);
+
+/** Accepts one of the keywords in any letter case, and returns its canonical spelling. */
+export function keyword<const W extends string>(keywords: readonly W[]): z.ZodType<W> {
+  const canonical = (value: unknown): W | null => {
+    const text = typeof value === 'string' ? value.trim().toLowerCase() : null;
+    return keywords.find((each) => each.toLowerCase() === text) ?? null;
+  };
+  return z.preprocess(canonical, z.enum(keywords));
+}
+
+export function integerInRange(range: Range): z.ZodType<number> {
+  const { min, max, multipleOf } = range;
+  const step = multipleOf === undefined ? '' : `, in steps of ${multipleOf}`;
+  return z.preprocess(
+    (value) => (typeof value === 'string' && /^\s*[+-]?\d+\s*$/.test(value) ? +value : value),
+    integer(`a whole number from ${min} to ${max}${step}`, range),
+  );
+}
+
+export function numberInRange({ min, max }: Range): z.ZodType<number> {
+  return z.preprocess(
+    (value) => (typeof value === 'string' && value.trim() !== '' ? +value : value),
+    z.number(`a number from ${min} to ${max}`).min(min).max(max),
+  );
+}
+
+/** Bytes, or bytes per second, as a number or as people write them: `512MiB`, `1Gbit/s`. */
+export function byteAmount(allowed: string, range: Range): z.ZodType<number> {
+  return z.preprocess(
+    (value) => (typeof value === 'string' ? parseBytesOrNaN(value) : value),
+    integer(allowed, range),
+  );
+}
+
+export const port = integerInRange({ min: 0, max: 65_535 });
+
+export const host = z
+  .string('an address or the name of a host, such as 10.0.0.1, ::1 or host-a.example')
+  .overwrite((text) => text.trim().replace(/^\[(.*)\]$/, '$1'))
+  .refine(isHost);
+
+/** Accepts `HOST:PORT` or `{ host, port }`. Port 0 lets the kernel choose. */
+export const address = described(
+  'HOST:PORT with a port from 0 to 65535, such as 10.0.0.1:7000, [::1]:7000 or host-a:7000',
+  z.preprocess(
+    (value) => (typeof value === 'string' ? splitHostPort(value) : value),
+    z.object({ host, port }),
+  ),
+);
+
+/**
+ * Reports every flaw within a value as one issue about the whole value, which must be `allowed`. If
+ * the value may hold passwords, `isSecret` keeps it out of the message.
+ */
+export function described<T>(
+  allowed: string,
+  schema: z.ZodType<T>,
+  params: { readonly isSecret?: boolean } = {},
+): z.ZodType<T> {
+  return z.transform((input, { issues }) => {
+    const result = schema.safeParse(input, { jitless: true });
+    if (!result.success) issues.push({ code: 'custom', message: allowed, input, params });
+    return result.data as T;
+  });
+}
+
+function integer(allowed: string, { min, max, multipleOf = 1 }: Range): z.ZodType<number> {
+  const fits = (number: number): boolean =>
+    number >= min && number <= max && number % multipleOf === 0;
+  return z.custom<number>((value) => Number.isSafeInteger(value) && fits(Number(value)), allowed);
+}
+
+function parseBytesOrNaN(text: string): number {
+  try {
+    return parseBytes(text);
+  } catch {
+    return Number.NaN;
+  }
+}
