@@ -1,5 +1,6 @@
 /** The operators of scenario `migration` who hold migrations, disturb them, and cut them over. */
 import type { MigrateOptions } from '../../src/api.ts';
+import type { Completion } from '../../src/util/errors.ts';
 import type { HeldCopies } from '../checkers/held-copies.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { SimHost } from '../world/host.ts';
@@ -102,14 +103,15 @@ export class Holds {
 
   #end(host: SimHost, migrationId: string, givesUp: boolean): void {
     const node = this.#agents.node(host);
-    if (givesUp) return node?.commands.cancel(migrationId, () => {});
+    if (givesUp) return void node?.actor.tell({ type: 'cancel', migrationId, done: () => {} });
     this.#checker.released(migrationId);
-    node?.commands.cutover(migrationId, (outcome) => {
-      const isRefused = !outcome.ok && node.view.isHeld(migrationId);
+    const done: Completion<void> = (outcome) => {
+      const isRefused = !outcome.ok && node?.view.isHeld(migrationId) === true;
       this.#agents.world.sometimes(
         'a cutover was refused, and the migration stayed held',
         isRefused,
       );
-    });
+    };
+    node?.actor.tell({ type: 'cutover', migrationId, done });
   }
 }

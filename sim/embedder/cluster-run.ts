@@ -11,7 +11,6 @@ import { NODE_DEFAULTS } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { SimAgents } from '../agents/agents.ts';
-import { randomOf } from '../agents/group.ts';
 import { handleProcessFaults } from '../agents/process-faults.ts';
 import { GuestWrites } from '../checkers/guest-writes.ts';
 import { HeldCopies } from '../checkers/held-copies.ts';
@@ -169,7 +168,6 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     const stopping = new AbortController();
     const { incarnation } = host;
     const node = assembly.start(spawned, {
-      random: randomOf(host),
       bulk,
       identity: NO_CERTIFICATES,
       substituteGuest: (handle) => this.#guests.substitute(host, handle),

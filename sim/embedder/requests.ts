@@ -5,6 +5,7 @@
 
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { migrationIdOfAttempt } from '../../src/actors/ids.ts';
+import { Stop } from '../../src/protocols/vms/stop.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { checkReceipt } from '../agents/receipts.ts';
 import type { HeldCopies } from '../checkers/held-copies.ts';
@@ -25,27 +26,35 @@ export class Requests {
     this.#heldCopies = heldCopies;
   }
 
-  watch(host: SimHost, { commands, ownership, view }: SpawnedNode): void {
+  watch(host: SimHost, { actor, changes, vms, ownership, view }: SpawnedNode): void {
     view.events$.subscribe((event) => {
       if (event.type === 'migration')
         this.migrations.add(migrationIdOfAttempt(event.status.migrationId));
     });
     ownership.onChange((_, now) => this.#heldCopies.applied(now));
-    const migrate = commands.migrate.bind(commands);
-    commands.migrate = (vm, options, done, ids) => {
-      const judged: typeof done = (outcome) => {
+    const tell = actor.tell.bind(actor);
+    actor.tell = (message) => {
+      if (message.type === 'cutover') this.#heldCopies.released(message.migrationId);
+      if (message.type !== 'migrate') return tell(message);
+      const { migrationId, options } = message;
+      if (options.hold === true) this.#heldCopies.asked(migrationId, host, options.cutoverAt);
+      const done: typeof message.done = (outcome) => {
         checkReceipt(host.world, outcome);
-        done(outcome);
+        message.done(outcome);
       };
-      const id = migrate(vm, options, judged, ids);
-      if (options.hold === true) this.#heldCopies.asked(id, host, options.cutoverAt);
-      return id;
+      return tell({ ...message, done });
     };
-    spy(commands, 'cutover', (id) => this.#heldCopies.released(id));
-    spy(commands, 'stop', (vm) => this.#stopping(vm));
-    spy(commands, 'changeGroup', (change) => {
-      if (change?.type === 'remove') this.removed.add(change.host);
-    });
+    const run = vms.run.bind(vms);
+    vms.run = (procedure, done) => {
+      if (procedure instanceof Stop) this.#stopping(procedure.vm);
+      run(procedure, done);
+    };
+    const tellChanges = changes.tell.bind(changes);
+    changes.tell = (message) => {
+      if (message.type === 'change' && message.change.type === 'remove')
+        this.removed.add(message.change.host);
+      return tellChanges(message);
+    };
   }
 
   #stopping(vm: string): void {
@@ -53,17 +62,4 @@ export class Requests {
     const history = this.#agents.log.vms.get(vm);
     if (history !== undefined) history.lostBecause ??= 'it was stopped';
   }
-}
-
-/** Shows `see` the first argument of each call of a method. */
-function spy<T extends Record<K, (first: never, ...rest: never[]) => void>, K extends keyof T>(
-  object: T,
-  method: K,
-  see: (first: Parameters<T[K]>[0]) => void,
-): void {
-  const original = object[method];
-  object[method] = ((first, ...rest) => {
-    see(first);
-    original.call(object, first, ...rest);
-  }) as T[K];
 }

@@ -222,11 +222,3 @@ function answerFromWire(wire: dwcp.VmCall): Outcome<unknown> {
     : 'ERR_DWCP_PROTOCOL';
   return failed(new DwcpError(code, errorMessage, hint === '' ? {} : { hint }));
 }
-
-export function agentUnavailableError(host: string): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_CLOSED',
-    `the agent of "${host}" is stopping or overloaded, and cannot accept the request`,
-    { hint: 'Try again once the agent responds: dwcp status' },
-  );
-}

@@ -2,11 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { NEVER } from 'rxjs';
-import { peerAdminChannels } from '../../src/actors/assembly/admin-channel.ts';
+import { actorsByNode, type NodeActors } from '../../src/actors/assembly/node-actors.ts';
 import { MigrationForwarder } from '../../src/agent/admin/forwarding.ts';
 import { adminMethods } from '../../src/agent/admin/methods.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
-import { DwcpError } from '../../src/util/errors.ts';
+import { NO_RULES } from '../../src/ports/placement.ts';
+import { type Completion, DwcpError, failed } from '../../src/util/errors.ts';
+import { PendingCalls } from '../../src/util/pending-calls.ts';
+import { toPromise } from '../../src/util/promised.ts';
 
 for (const options of [{ hint: 'Free some memory.' }, {}]) {
   test(`a peer gets a copy of a migration's error ${options.hint ? 'with' : 'without'} a hint`, async () => {
@@ -17,15 +20,11 @@ for (const options of [{ hint: 'Free some memory.' }, {}]) {
       placement: { attribute: () => {} },
       migrate: () => ({ id: 'm1', progress$: NEVER, done: Promise.reject(error) }),
     } as unknown as DwcpNode;
-    let serve = async (_request: unknown): Promise<unknown> => null;
-    peerAdminChannels.set(node, {
-      call: async () => null,
-      checkRules: async () => {},
-      serve: (handler) => {
-        serve = handler;
-      },
-    });
+    const actors = { vms: {} } as NodeActors;
+    actorsByNode.set(node, actors);
     new MigrationForwarder(node);
+    const serve = (request: unknown): Promise<unknown> =>
+      toPromise((done) => actors.vms.serveForwardedAdminRequest(request, done));
     const message = adminMethods.migrate
       .requestSerialize({ guest: 'web', to: 'b' })
       .toString('base64');
@@ -47,11 +46,16 @@ test('a migration that breaks a rule is not passed on, because its source may ru
     guests: () => [],
   } as unknown as DwcpNode;
   const error = new DwcpError('ERR_DWCP_PLACEMENT', 'the wrong region');
-  peerAdminChannels.set(node, {
-    call: () => assert.fail('nothing is passed on'),
-    checkRules: () => Promise.reject(error),
-    serve: () => {},
-  });
+  const tell = ({ done }: { done: Completion<never> }): string => {
+    done(failed(error));
+    return 'accepted';
+  };
+  const rules = new Map([['web', { ...NO_RULES, requires: { region: ['eu'] } }]]);
+  actorsByNode.set(node, {
+    calls: new PendingCalls(),
+    placement: { rules, actor: { tell } },
+    vms: { call: () => assert.fail('nothing is passed on') },
+  } as unknown as NodeActors);
   const { requestSerialize, requestDeserialize } = adminMethods.migrate;
   const request = requestDeserialize(requestSerialize({ guest: 'web', to: 'c' }));
   const forwarder = new MigrationForwarder(node);

@@ -1,7 +1,9 @@
 /** Starts, stops, failovers and plans, on whole simulated agents. The test decides how each fencing command ends. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
+import { send } from '../../sim/operations/operator/commands.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { Plan } from '../../src/ports/placement.ts';
 import type { VmHostServices } from '../../src/ports/vms.ts';
@@ -44,14 +46,14 @@ class Site {
     const { group } = this;
     group.until(() => hosts.every((name) => group.runs(name)), 'all run');
     const define = (at: string): string =>
-      this.ask((done) => group.node(at).commands.define('db', SPEC, done));
+      this.ask((done) => send(group.node(at), { type: 'define', vm: 'db', spec: SPEC }, done));
     if (isPbft) assert.equal(define('a'), 'ERR_DWCP_CONSENT');
     assert.equal(define('b'), 'done');
     assert.equal(this.start('a', isPbft ? 'a' : 'b'), 'done');
   }
 
   start(host: string, at = 'b'): string {
-    return this.ask((done) => this.group.node(at).commands.start('db', { host }, done));
+    return this.ask((done) => send(this.group.node(at), { type: 'start', vm: 'db', host }, done));
   }
 
   ask(command: (done: Completion<unknown>) => void): string {
@@ -97,9 +99,9 @@ class Site {
 test('a running VM cannot be started a second time, but starts on another host after it is stopped', () => {
   const site = new Site();
   assert.equal(site.start('c'), 'ERR_DWCP_GUEST_STATE');
-  const { commands } = site.group.node('b');
+  const node = site.group.node('b');
   assert.equal(
-    site.ask((done) => commands.stop('db', { force: true }, done)),
+    site.ask((done) => send(node, { type: 'stop', vm: 'db', force: true }, done)),
     'done',
   );
   assert.equal(site.start('c'), 'done');
@@ -126,13 +128,13 @@ test('a full storage quota for VM definitions blocks neither a drain nor a failo
   const filler = 'x'.repeat(quotaBytes('operator', 'raft'));
   group.world.run(group.world.nowUs + 2_000_000);
   for (const host of HOSTS) group.node(host).log.machine.documents.overwrite('filler', filler);
-  const { commands } = group.node('b');
+  const node = group.node('b');
   assert.equal(
-    site.ask((done) => commands.define('web', SPEC, done)),
+    site.ask((done) => send(node, { type: 'define', vm: 'web', spec: SPEC }, done)),
     'ERR_DWCP_LIMIT',
   );
   assert.equal(
-    site.ask((done) => commands.setDrained('c', true, done)),
+    site.ask((done) => send(node, { type: 'setDrained', host: 'c', isDrained: true }, done)),
     'done',
   );
   group.host('a').crash();
@@ -162,26 +164,27 @@ test('the fencing command is killed if its target host comes back, and that host
 test('a request to stop a plan fails if the stop cannot be written to disk', () => {
   let isDiskFull = false;
   const site = new Site(5_000, () => isDiskFull);
-  const { commands } = site.group.node('b');
+  const node = site.group.node('b');
   const plans: Plan[] = [];
-  commands.proposePlan(
-    { type: 'evacuate', subject: 'a' },
-    (plan) => plan.ok && plans.push(plan.value),
+  send(
+    node,
+    { type: 'proposePlan', goal: { type: 'evacuate', subject: 'a' } },
+    (plan) => plan.ok && plans.push(plan.value as Plan),
   );
   site.group.until(() => plans.length > 0, 'a plan');
   const id = plans[0]?.id ?? '';
   assert.equal(
-    site.ask((done) => commands.runPlan(id, 'ann', done)),
+    site.ask((done) => send(node, { type: 'runPlan', planId: id }, done)),
     'done',
   );
   isDiskFull = true;
   assert.equal(
-    site.ask((done) => commands.stopPlan(id, done)),
+    site.ask((done) => send(node, { type: 'stopPlan', planId: id }, done)),
     'ERR_DWCP_STORAGE',
   );
   isDiskFull = false;
   assert.equal(
-    site.ask((done) => commands.stopPlan(id, done)),
+    site.ask((done) => send(node, { type: 'stopPlan', planId: id }, done)),
     'done',
   );
 });
@@ -189,16 +192,18 @@ test('a request to stop a plan fails if the stop cannot be written to disk', () 
 test('a VM does not boot if its definition was replaced while its registration was delayed', (t) => {
   const site = new Site();
   const { group } = site;
-  const { commands } = group.node('b');
+  const node = group.node('b');
   assert.equal(
-    site.ask((done) => commands.stop('db', { force: true }, done)),
+    site.ask((done) => send(node, { type: 'stop', vm: 'db', force: true }, done)),
     'done',
   );
   const { ownership } = group.node('c');
   const propose = ownership.propose.bind(ownership);
   t.mock.method(ownership, 'propose', (...args: Parameters<typeof propose>) => {
     if (args[0].type !== 'register') return propose(...args);
-    commands.define('db', { ...SPEC, memoryBytes: 2 ** 21 }, () => propose(...args));
+    send(node, { type: 'define', vm: 'db', spec: { ...SPEC, memoryBytes: 2 ** 21 } }, () =>
+      propose(...args),
+    );
   });
   assert.deepEqual([site.start('c'), site.boots], ['ERR_DWCP_GUEST_STATE', ['a']]);
   assert.equal(site.start('b'), 'done');

@@ -1,7 +1,9 @@
 /** Fence devices that are wired wrongly, hang or work, on whole simulated agents. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
+import { send } from '../../sim/operations/operator/commands.ts';
 import type { SimHost } from '../../sim/world/host.ts';
 import type { PowerState, VmHostServices } from '../../src/ports/vms.ts';
 import {
@@ -32,9 +34,9 @@ class Site {
     const vms = (host: SimHost): VmHostServices => this.#ports(host);
     this.group = new Group(HOSTS, [], [], { fencing: { ...FENCING, monitorMs }, vms }, seed);
     this.group.until(() => HOSTS.every((name) => this.group.runs(name)), 'all run');
-    const { commands } = this.group.node('b');
-    this.#succeeds((done) => commands.define('db', SPEC, done));
-    this.#succeeds((done) => commands.start('db', { host: 'a' }, done));
+    const node = this.group.node('b');
+    this.#succeeds((done) => send(node, { type: 'define', vm: 'db', spec: SPEC }, done));
+    this.#succeeds((done) => send(node, { type: 'start', vm: 'db', host: 'a' }, done));
     this.waits(2);
   }
 

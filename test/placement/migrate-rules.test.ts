@@ -1,6 +1,8 @@
 /** Migrations that an operator requests, against the rules of their VMs, on whole simulated agents. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { send } from '../../sim/operations/operator/commands.ts';
 import type { MigrateOptions } from '../../src/api.ts';
 import { NO_RULES, type Plan, type VmRules, type VmTie } from '../../src/ports/placement.ts';
 import { refusal } from '../sim/agent-group.ts';
@@ -14,8 +16,12 @@ function siteWith(hostByVm: Readonly<Record<string, string>>, rules: Partial<VmR
   for (const [vm, host] of Object.entries(hostByVm)) {
     const spec = { kind: 'memory', vm, pageCount: 64, epoch: 1 } as const;
     assert.ok(site.answer((done) => site.agents.launch(site.host(host), spec, done)).ok);
-    const { commands } = site.node(host);
-    assert.ok(site.answer((done) => commands.setRules(vm, { ...NO_RULES, ...rules }, done)).ok);
+    const node = site.node(host);
+    assert.ok(
+      site.answer((done) =>
+        send(node, { type: 'setRules', vm, rules: { ...NO_RULES, ...rules } }, done),
+      ).ok,
+    );
   }
   site.waits(1);
   return site;
@@ -26,8 +32,10 @@ function tie(type: VmTie['type']): Partial<VmRules> {
 }
 
 function migrate(site: Site, vm: string, options: MigrateOptions): string {
-  const { commands } = site.node(site.node('a').ownership.get(vm)?.owner ?? '');
-  const outcome = site.answer((done) => commands.migrate(vm, options, done));
+  const node = site.node(site.node('a').ownership.get(vm)?.owner ?? '');
+  const outcome = site.answer((done) =>
+    send(node, { type: 'migrate', vm, options: { ignoreRules: false, ...options } }, done),
+  );
   site.waits(1);
   return refusal(outcome);
 }
@@ -44,7 +52,11 @@ test('a migration and its dry run obey a required label, unless the rules are ig
 
 test('a VM that must stay apart avoids both hosts of a migrating one', () => {
   const site = siteWith({ db: 'a', web: 'b' }, tie('apart'));
-  site.node('b').commands.migrate('web', { to: 'c', hold: true }, () => {});
+  send(
+    site.node('b'),
+    { type: 'migrate', vm: 'web', options: { ignoreRules: false, to: 'c', hold: true } },
+    () => {},
+  );
   site.waits(2);
   assert.deepEqual(
     ['b', 'c'].map((to) => migrate(site, 'db', { to })),
@@ -57,10 +69,15 @@ test('an affinity group is split only on request, and a plan still moves it as a
   assert.equal(migrate(site, 'db', { to: 'b' }), REFUSED);
   assert.equal(migrate(site, 'db', { to: 'b', ignoreRules: true }), 'done');
   assert.equal(migrate(site, 'web', { to: 'b' }), 'done');
-  const { commands, view } = site.node('b');
-  const plan = site.answer<Plan>((done) =>
-    commands.proposePlan({ type: 'evacuate', subject: 'b' }, done),
+  const node = site.node('b');
+  const { view } = node;
+  const plan = site.answer((done) =>
+    send(node, { type: 'proposePlan', goal: { type: 'evacuate', subject: 'b' } }, done),
   );
-  assert.ok(plan.ok && site.answer((done) => commands.runPlan(plan.value.id, 'ada', done)).ok);
+  assert.ok(
+    plan.ok &&
+      site.answer((done) => send(node, { type: 'runPlan', planId: (plan.value as Plan).id }, done))
+        .ok,
+  );
   site.until(() => view.guests.size === 0, 'the evacuation');
 });

@@ -17,7 +17,9 @@ export class Unanswered {
     if (call !== undefined)
       return `${call.host.name} does not answer ${JSON.stringify(call.command)}`;
     const { world, agents } = this.#site;
-    const plans = world.hosts.flatMap((host) => agents.node(host)?.commands.plans() ?? []);
+    const plans = world.hosts.flatMap(
+      (host) => agents.node(host)?.placement.plans.displayedPlans() ?? [],
+    );
     const running = plans.find(({ state }) => state !== 'ended');
     return running === undefined ? null : `a plan does not end: ${JSON.stringify(running)}`;
   }

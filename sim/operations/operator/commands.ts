@@ -1,7 +1,12 @@
 /** The commands of the command line that change something, as data. */
 
+import { tellCommand } from '../../../src/actors/ask.ts';
 import type { SpawnedNode } from '../../../src/actors/assembly/spawn.ts';
-import type { MigrationAndTransferIds } from '../../../src/actors/ids.ts';
+import { validateVmSpec } from '../../../src/actors/definitions/definition.ts';
+import type { ActorRef } from '../../../src/actors/host/system.ts';
+import { type MigrationAndTransferIds, newMigrationIds } from '../../../src/actors/ids.ts';
+import { validateMigrateOptions } from '../../../src/actors/options/accept.ts';
+import { storeRules } from '../../../src/actors/placement/rules-json.ts';
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -15,6 +20,10 @@ import type { Plan, PlanGoal, VmRules } from '../../../src/ports/placement.ts';
 import type { Backup, RecoveryReport, RestoreReport } from '../../../src/ports/recovery.ts';
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
+import { Define } from '../../../src/protocols/vms/define.ts';
+import { AdoptDomain } from '../../../src/protocols/vms/domains/adopt.ts';
+import { Start } from '../../../src/protocols/vms/start.ts';
+import { Stop } from '../../../src/protocols/vms/stop.ts';
 import type { Completion } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/host.ts';
 
@@ -74,49 +83,55 @@ export interface Call {
 
 const OPERATOR = 'ada';
 
+/** Gives the command to its actor, as the public API does once it has checked the input. */
 export function send(node: SpawnedNode, command: Command, done: Completion<unknown>): void {
-  const { commands, recovery } = node;
+  const { actor, vms, placement, changes, recovery } = node;
+  const { knowledge } = vms;
+  const tell = <M>(ref: ActorRef<M>, message: NoInfer<M>): void =>
+    tellCommand(knowledge.self, ref, message, done);
   switch (command.type) {
-    case 'define':
-      return commands.define(command.vm, command.spec, done, command);
+    case 'define': {
+      const { vm, spec, autostart = false } = command;
+      const isAutostart = spec !== null && autostart;
+      return vms.run(new Define(vm, spec && validateVmSpec(spec), knowledge, isAutostart), done);
+    }
     case 'setDrained':
-      return commands.setDrained(command.host, command.isDrained, done);
+      return placement.drains[command.isDrained ? 'drain' : 'undrain'](command.host, done);
     case 'prepareShutdown':
-      return commands.prepareShutdown(command, done);
+      return tell(vms.shutdown, { ...command, type: 'prepare', done });
     case 'adoptDomain':
-      return commands.adoptDomain(command.options, done);
+      return vms.run(new AdoptDomain(command.options, knowledge), done);
     case 'setRules':
-      return commands.setRules(command.vm, command.rules, done);
+      return storeRules(placement.rules, command.vm, command.rules, done);
     case 'start':
-      return commands.start(command.vm, command, done);
+      return vms.run(new Start(command.vm, command.host, knowledge), done);
     case 'stop':
-      return commands.stop(command.vm, command, done);
+      return vms.run(new Stop(command.vm, command, knowledge), done);
     case 'alreadyOff':
-      return commands.stop(command.vm, { alreadyOff: true }, done);
+      return vms.run(new Stop(command.vm, { alreadyOff: true }, knowledge), done);
     case 'release':
-      return commands.release(command.vm, done);
-    case 'claim':
-      return commands.claim(command.vm, OPERATOR, command, done);
-    case 'migrate':
+      return vms.release(command.vm, done);
+    case 'claim': {
+      const { type, vm, ...parameters } = command;
+      return tell(actor, { type, guestName: vm, operator: OPERATOR, parameters, done });
+    }
+    case 'migrate': {
+      const { type, vm, ids = newMigrationIds(node.random) } = command;
       // The operator picks destinations without looking at the rules.
-      return void commands.migrate(
-        command.vm,
-        { ignoreRules: true, ...command.options },
-        done,
-        command.ids,
-      );
+      const options = validateMigrateOptions({ ignoreRules: true, ...command.options });
+      return tell(actor, { type, ...ids, guestName: vm, options, mayWait: true, done });
+    }
     case 'cutover':
-      return commands.cutover(command.migrationId, done);
     case 'cancel':
-      return commands.cancel(command.migrationId, done);
+      return tell(actor, { ...command, done });
     case 'proposePlan':
-      return commands.proposePlan(command.goal, done);
+      return tell(placement.actor, { type: 'propose', goal: command.goal, done });
     case 'runPlan':
-      return commands.runPlan(command.planId, OPERATOR, done);
+      return tell(placement.actor, { ...command, type: 'run', operator: OPERATOR, done });
     case 'cutoverPlan':
-      return commands.cutoverPlan(command.planId, done);
+      return tell(placement.actor, { ...command, type: 'cutover', done });
     case 'stopPlan':
-      return commands.stopPlan(command.planId, done);
+      return tell(placement.actor, { ...command, type: 'stop', done });
     case 'recover':
       return recovery.recover(OPERATOR, command.isDryRun, done);
     case 'backup':
@@ -126,6 +141,6 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
     case 'confirm':
       return recovery.backups.confirmVmsAreOff([command.vm], done);
     case 'group':
-      return commands.changeGroup(command.change, done);
+      return tell(changes, { ...command, type: 'change', done });
   }
 }

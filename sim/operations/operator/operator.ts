@@ -74,7 +74,7 @@ export class Operator {
 
   /** `dwcp plan list` */
   plans(host: SimHost): readonly Plan[] {
-    return this.#node(host)?.commands.plans() ?? [];
+    return this.#node(host)?.placement.plans.displayedPlans() ?? [];
   }
 
   /** What `info block` at the VM's monitor shows. */

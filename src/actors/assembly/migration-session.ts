@@ -2,25 +2,18 @@
 import type { Observable } from 'rxjs';
 import type { MigrationSession } from '../../api/node.ts';
 import type { MigrateOptions, MigrationProgress, MigrationReceipt } from '../../api.ts';
-import type { Random } from '../../ports/random.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {
   type CallOptions,
   onAbortOrTimeout,
-  type PendingCalls,
   validateAbortSignal,
 } from '../../util/pending-calls.ts';
 import { newMigrationIds } from '../ids.ts';
-import type { SpawnedNode } from './spawn.ts';
-
-interface SessionDependencies {
-  readonly node: SpawnedNode;
-  readonly calls: PendingCalls;
-  readonly random: Random;
-}
+import { validateGuestName, validateMigrateOptions } from '../options/accept.ts';
+import type { NodeActors } from './node-actors.ts';
 
 export function startMigration(
-  { node: { view, commands }, calls, random }: SessionDependencies,
+  { view, actor, calls, random }: NodeActors,
   guestName: string,
   { signal, timeoutMs, ...options }: MigrateOptions & CallOptions,
 ): MigrationSession {
@@ -28,12 +21,19 @@ export function startMigration(
   const { migrationId } = ids;
   const progress$: Observable<MigrationProgress> = view.progressOf(migrationId).asObservable();
   const cancel = (): void => {
-    calls.begin<void>((answer) => commands.cancel(migrationId, answer)).catch(() => {});
+    calls.ask(actor, (done) => ({ type: 'cancel', migrationId, done })).catch(() => {});
   };
   const cutover = (): Promise<void> =>
-    calls.begin((answer) => commands.cutover(migrationId, answer));
+    calls.ask(actor, (done) => ({ type: 'cutover', migrationId, done }));
   const migrate = (): Promise<MigrationReceipt> =>
-    calls.begin((answer) => commands.migrate(guestName, options, answer, ids));
+    calls.ask(actor, (done) => ({
+      type: 'migrate',
+      ...ids,
+      guestName: validateGuestName(guestName),
+      options: validateMigrateOptions(options),
+      mayWait: true,
+      done,
+    }));
   const done = runCancellable(migrate, { signal, timeoutMs }, cancel);
   // A refused migration never starts, so nothing else would complete `progress$`, and its
   // subscribers would hang.

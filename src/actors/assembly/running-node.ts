@@ -4,6 +4,7 @@
  */
 
 import { first, interval, merge, type Observable, Subscription, startWith } from 'rxjs';
+import { z } from 'zod';
 import type { DwcpNode, MigrationSession } from '../../api/node.ts';
 import type {
   ClaimReceipt,
@@ -32,7 +33,6 @@ import type { DomainHandle, Domains } from '../../ports/domains.ts';
 import type { Expiry } from '../../ports/expiry.ts';
 import type { SharedState } from '../../ports/group/shared-state.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
-import type { Random } from '../../ports/random.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
 import type { Flags } from '../../ports/rollout.ts';
 import type { BulkTransport, HostPort } from '../../ports/transport.ts';
@@ -44,18 +44,17 @@ import {
   unfinishedStopWarnings,
   vmsAwaitingRestart,
 } from '../../protocols/vms/restart/wanted.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import { address as hostAndPort, nodeId, operatorName } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
-import {
-  type CallOptions,
-  type PendingCallObserver,
-  PendingCalls,
-} from '../../util/pending-calls.ts';
-import { agentUnavailableError } from '../calls.ts';
+import type { CallOptions, PendingCallObserver } from '../../util/pending-calls.ts';
+import { ActorCalls } from '../ask.ts';
 import { guardObservable } from '../embedder/guarded.ts';
 import type { EmbedderServices } from '../embedder/services.ts';
+import { validateGroupChange } from '../era/proposals.ts';
 import { newMigrationIds } from '../ids.ts';
 import type { ListeningPorts } from '../link/options.ts';
+import { discardResumeConflictError } from '../node/custody/claim-errors.ts';
 import type { NodeMessage } from '../node/node.ts';
 import {
   linkMode,
@@ -63,17 +62,17 @@ import {
   validateGuestName,
   validateMigrateOptions,
 } from '../options/accept.ts';
+import { placementFacade } from '../placement/facade.ts';
 import type { LinkForecasts } from '../placement/link-forecasts.ts';
 import type { NodeFlags } from '../rollout/flags.ts';
 import type { SharedStateFacade } from '../sync/state/facade.ts';
 import { peerStatus } from '../view/view.ts';
-import { registerPeerAdminChannel } from './admin-channel.ts';
+import { domainsFacade, vmsFacade } from '../vms/facade.ts';
 import { adoptHandle } from './adopt-handle.ts';
 import type { HostIdentity } from './host-identity.ts';
 import { startMigration } from './migration-session.ts';
-import { maintenanceFacade, PlacementFacade } from './placement-facade.ts';
+import { actorsByNode, type NodeActors } from './node-actors.ts';
 import type { SpawnedNode } from './spawn.ts';
-import { domainsFacade, VmsFacade } from './vms-facade.ts';
 
 /** How often `ready()` checks its conditions. It must poll, because not all of them emit events. */
 const READY_POLL_MS = 100;
@@ -85,7 +84,6 @@ export type RunningNodeOptions = Pick<
 
 /** What differs between a real and a simulated node. */
 export interface RunningNodeDependencies {
-  readonly random: Random;
   readonly bulk: BulkTransport;
   readonly identity: HostIdentity;
   /** Called first when the node stops, before pending calls are rejected. */
@@ -123,9 +121,9 @@ export class RunningNode implements DwcpNode {
   readonly streams: DwcpNode['streams'];
   readonly events$: Observable<NodeEvent>;
   readonly #options: RunningNodeOptions;
-  readonly #node: SpawnedNode;
+  readonly #node: NodeActors;
   readonly #dependencies: RunningNodeDependencies & Facades;
-  readonly #calls: PendingCalls;
+  readonly #calls: ActorCalls;
   #stopPromise: Promise<void> | null = null;
 
   constructor(
@@ -133,20 +131,20 @@ export class RunningNode implements DwcpNode {
     node: SpawnedNode,
     dependencies: RunningNodeDependencies & Facades,
   ) {
-    this.#calls = new PendingCalls(dependencies.callWatcher);
+    this.#calls = new ActorCalls(options.id, dependencies.callWatcher);
     this.state = dependencies.state;
     this.id = options.id;
     this.address = node.ports;
-    this.placement = new PlacementFacade(node, dependencies.forecasts, this.#calls);
-    this.maintenance = maintenanceFacade(node.commands, this.#calls);
-    registerPeerAdminChannel(this, node, this.#calls);
-    this.vms = new VmsFacade(node.commands, this.#calls);
-    this.domains = domainsFacade(node.commands, this.#calls);
+    this.placement = placementFacade(node.placement, dependencies.forecasts, this.#calls);
+    this.vms = vmsFacade(node.vms, this.#calls);
+    this.domains = domainsFacade(node.vms, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.
     this.events$ = guardObservable(node.view.events$, 'events$', (error) => this.#report(error));
     this.flags = dependencies.flags.createFacade(this.#calls);
     this.#options = options;
-    this.#node = node;
+    this.#node = { ...node, calls: this.#calls };
+    actorsByNode.set(this, this.#node);
+    this.maintenance = maintenanceFacade(this.#node);
     this.#dependencies = dependencies;
     const onException = (error: DwcpError): void => this.#onException(error);
     dependencies.state.onException = onException;
@@ -184,18 +182,20 @@ export class RunningNode implements DwcpNode {
 
   adopt(guest: GuestHandle | DomainHandle, options: CallOptions = {}): Promise<string> {
     const handle = this.#dependencies.substituteGuest?.(guest) ?? guest;
-    const dependencies = { node: this.#node, calls: this.#calls, settings: this.#options };
-    return adoptHandle(dependencies, handle, options);
+    return adoptHandle(this.#node, this.#options, handle, options);
   }
 
   release(guestName: string): Promise<void> {
-    return this.#calls.begin((done) => this.#node.commands.release(guestName, done));
+    return this.#calls.begin((done) => this.#node.vms.release(guestName, done));
   }
 
   resolveDifference(guestName: string, decision: DifferenceDecision): Promise<void> {
-    return this.#calls.begin((done) =>
-      this.#node.commands.resolveDifference(guestName, decision, done),
-    );
+    return this.#ask((done) => ({
+      type: 'resolveDifference',
+      guestName: validateGuestName(guestName),
+      decision: validateInput(z.enum(['resume', 'discardCopy']), 'the decision', decision),
+      done,
+    }));
   }
 
   guests(): readonly GuestStatus[] {
@@ -221,11 +221,19 @@ export class RunningNode implements DwcpNode {
   }
 
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
-    return this.#calls.begin((done) => this.#node.commands.changeGroup(change, done));
+    return this.#calls.ask(this.#node.changes, (done) => ({
+      type: 'change',
+      change: validateGroupChange(change),
+      done,
+    }));
   }
 
   joinGroup(address: HostPort): Promise<readonly GroupMember[]> {
-    return this.#calls.begin((done) => this.#node.commands.joinGroup(address, done));
+    return this.#calls.ask(this.#node.changes, (done) => ({
+      type: 'join',
+      address: validateInput(hostAndPort, 'the address', address),
+      done,
+    }));
   }
 
   warnings(): readonly string[] {
@@ -251,7 +259,7 @@ export class RunningNode implements DwcpNode {
     const notMountedErrors = [...this.#node.view.restartErrorByVm.values()].filter(
       ({ code }) => code === 'ERR_DWCP_NOT_MOUNTED',
     );
-    const problems = [this.#node.commands.libvirtHookError() ?? [], notMountedErrors].flat();
+    const problems = [this.#node.vms.domains.hookProblem ?? [], notMountedErrors].flat();
     const unresponsiveVmProblems = [...this.#node.view.unresponsivePidByVm].map(
       ([vm, pid]) =>
         `${vm} (pid ${pid}) may be running, but cannot be controlled; see the agent's log`,
@@ -283,12 +291,7 @@ export class RunningNode implements DwcpNode {
   }
 
   migrate(guestName: string, options: MigrateOptions & CallOptions): MigrationSession {
-    const dependencies = {
-      node: this.#node,
-      calls: this.#calls,
-      random: this.#dependencies.random,
-    };
-    const session = startMigration(dependencies, guestName, options);
+    const session = startMigration(this.#node, guestName, options);
     const progress$ = guardObservable(session.progress$, 'progress$', (error) =>
       this.#onException(error),
     );
@@ -302,13 +305,13 @@ export class RunningNode implements DwcpNode {
     const command = (done: Completion<MoveCheck>): NodeMessage => ({
       type: 'dryRun',
       step: 'begin',
-      id: newMigrationIds(this.#dependencies.random).migrationId,
+      id: newMigrationIds(this.#node.random).migrationId,
       guestName: validateGuestName(guestName),
       options: validateMigrateOptions(options),
       linkBytesPerSec: this.#node.placement.rates.expectedBytesPerSec(options.to),
       done,
     });
-    return this.#callNodeActor(command, { signal, timeoutMs });
+    return this.#ask(command, { signal, timeoutMs });
   }
 
   migrations(): readonly MigrationStatus[] {
@@ -316,11 +319,11 @@ export class RunningNode implements DwcpNode {
   }
 
   cancel(migrationId: string, options?: CallOptions): Promise<void> {
-    return this.#calls.begin((done) => this.#node.commands.cancel(migrationId, done), options);
+    return this.#ask((done) => ({ type: 'cancel', migrationId, done }), options);
   }
 
   cutover(migrationId: string, options?: CallOptions): Promise<void> {
-    return this.#calls.begin((done) => this.#node.commands.cutover(migrationId, done), options);
+    return this.#ask((done) => ({ type: 'cutover', migrationId, done }), options);
   }
 
   claim(
@@ -328,8 +331,21 @@ export class RunningNode implements DwcpNode {
     operator: string,
     options: ClaimTerms & CallOptions = {},
   ): Promise<ClaimReceipt> {
-    const { commands } = this.#node;
-    return this.#calls.begin((done) => commands.claim(guestName, operator, options, done), options);
+    return this.#ask((done) => {
+      const { from, discardCopy, resumeCopy } = options;
+      if (discardCopy && resumeCopy) throw discardResumeConflictError();
+      return {
+        type: 'claim',
+        guestName: validateGuestName(guestName),
+        operator: validateInput(operatorName, 'the name of an operator', operator),
+        parameters: {
+          from: from === undefined ? from : validateInput(nodeId, 'the host', from),
+          discardCopy,
+          resumeCopy,
+        },
+        done,
+      };
+    }, options);
   }
 
   setMaxBandwidth(peer: string, bytesPerSec: number): void {
@@ -338,7 +354,7 @@ export class RunningNode implements DwcpNode {
   }
 
   setLinkMode(peer: string, policy: ModePolicy, options?: CallOptions): Promise<void> {
-    return this.#callNodeActor<void>((done) => {
+    return this.#ask((done) => {
       if (this.#node.peers.list().some(({ id }) => id === peer)) {
         return {
           type: 'setLinkMode',
@@ -358,7 +374,7 @@ export class RunningNode implements DwcpNode {
     bytesPerSec: number,
     options?: CallOptions,
   ): Promise<void> {
-    return this.#callNodeActor<void>((done) => {
+    return this.#ask((done) => {
       const accepted = validateBandwidth(bytesPerSec);
       return { type: 'setMigrationBandwidth', migrationId, bytesPerSec: accepted, done };
     }, options);
@@ -413,15 +429,19 @@ export class RunningNode implements DwcpNode {
     else if (logger === undefined) process.emitWarning(error);
   }
 
-  #callNodeActor<T>(
-    message: (done: Completion<T>) => NodeMessage,
-    options: CallOptions = {},
-  ): Promise<T> {
-    return this.#calls.begin<T>((done) => {
-      if (this.#node.actor.tell(message(done)) !== 'accepted')
-        done(failed(agentUnavailableError(this.id)));
-    }, options);
+  #ask<T>(message: (done: Completion<T>) => NodeMessage, options: CallOptions = {}): Promise<T> {
+    return this.#calls.ask(this.#node.actor, message, options);
   }
+}
+
+function maintenanceFacade({ placement: { drains }, vms, calls }: NodeActors): Maintenance {
+  const validateHost = (host: string): string => validateInput(nodeId, 'the host', host);
+  return {
+    drain: (host) => calls.begin((done) => drains.drain(validateHost(host), done)),
+    reopen: (host) => calls.begin((done) => drains.undrain(validateHost(host), done)),
+    prepareShutdown: ({ isPowerOff = false } = {}) =>
+      calls.ask(vms.shutdown, (done) => ({ type: 'prepare', isPowerOff, done })),
+  };
 }
 
 function vmOwner({ vm, owner, epoch, migration }: VmOwnership): VmOwner {

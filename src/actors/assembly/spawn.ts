@@ -3,7 +3,6 @@
  * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
  * simulator runs exactly the same code.
  */
-
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
@@ -38,7 +37,7 @@ import type { NodeActorOptions } from '../node/options.ts';
 import type { Hypervisors } from '../node/recovery.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/capacity-gauge.ts';
-import { type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
+import { checkRules, type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
 import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
@@ -47,7 +46,6 @@ import type { NodeView } from '../view/view.ts';
 import { VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
 import { HostVolumes, VOLUMES_PATH_PREFIX } from '../volumes/volumes.ts';
-import { NodeCommands } from './commands.ts';
 import { linksOptions } from './link-options.ts';
 import { type LoadedNodeState, loadNodeState } from './load-state.ts';
 import { withHostRecord } from './members.ts';
@@ -101,7 +99,7 @@ export interface SpawnNodeDependencies
 }
 
 export interface SpawnedNode {
-  readonly commands: NodeCommands;
+  readonly random: Random;
   readonly recovery: RecoveryCommands;
   readonly view: NodeView;
   readonly actor: ActorRef<NodeMessage>;
@@ -177,8 +175,8 @@ function spawnActors(
     recovery: opened.recovery,
     isDefined: (vm: string): boolean => vms.knowledge.isDefined(vm),
     isBeingAdopted: (vm: string): boolean => adoption.opening.has(vm),
-    checkRules: (...args: Parameters<NodeCommands['checkRules']>): void =>
-      commands.checkRules(...args),
+    checkRules: (...args: Parameters<NodeActorOptions['checkRules']>): void =>
+      checkRules(self, placement, ...args),
   };
   const { actor, offRecords } = spawnNodeActor(host, options, dependencies, state, onDemandLinks);
   const checks = (): VmSubsystem => vms;
@@ -279,7 +277,6 @@ function spawnActors(
         ? { isWitness: true }
         : view.isDrained(member.host) && { isDrained: true }),
     }));
-  const commands = new NodeCommands({ self, random, actor, changes, placement, vms });
   const recovery = new RecoveryCommands(host, {
     ...dependencies,
     ...spawnedGroup,
@@ -287,7 +284,6 @@ function spawnActors(
     peers,
     offRecords,
     changes,
-    commands,
     members,
     boot: opened.group.boot,
     drains: placement.drains,
@@ -295,7 +291,7 @@ function spawnActors(
     requestLinkIfDown: (peer) => onDemandLinks.use(peer),
   });
   const spawned = {
-    commands,
+    random,
     recovery,
     log,
     view,

@@ -166,9 +166,9 @@ export async function startNodeFrom(
     confinePathsAfterUpgrade(options, node);
     dependencies.onSpawned?.(node);
     const identity = new FileBackedHostIdentity(credentials, dependencies.sharedCgroupReason);
-    const { random, bulk } = dependencies;
+    const { bulk } = dependencies;
     const onStopping = (): void => identity.stopWatching();
-    const running = assembly.start(node, { random, bulk, identity, onStopping, close });
+    const running = assembly.start(node, { bulk, identity, onStopping, close });
     halt.listener = (error) => running.halt(error);
     const activeRenewal = renewal?.start(node, () => running.reloadIdentity());
     identity.watch(node.view, logger, activeRenewal);

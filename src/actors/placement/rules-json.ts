@@ -1,8 +1,9 @@
 /** A VM's placement rules as JSON. Input from operators and from the log is validated here. */
 import { z } from 'zod';
-import type { VmRules } from '../../ports/placement.ts';
+import { NO_RULES, type VmRules } from '../../ports/placement.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import type { DocumentKind } from '../consensus/shelf.ts';
+import type { DocumentKind, Shelf } from '../consensus/shelf.ts';
 import { validate } from '../schemas.ts';
 
 const identifierSchema = z.string().regex(/^[\w.-]{1,100}$/, 'letters, digits, ".", "_" and "-"');
@@ -41,4 +42,16 @@ export function parseRules(json: string): VmRules {
     'rules of a VM',
     hint,
   );
+}
+
+/** Sets the VM's rules, or clears them if `submitted` is null. Throws as `parseRules` does. */
+export function storeRules(
+  shelf: Shelf<VmRules>,
+  vm: string,
+  submitted: VmRules | null,
+  done: Completion<void>,
+): void {
+  const rules = parseRules(JSON.stringify(submitted ?? NO_RULES));
+  const isEmpty = JSON.stringify(rules) === JSON.stringify(NO_RULES);
+  shelf.change(vm, () => succeeded(isEmpty ? null : rules), done);
 }

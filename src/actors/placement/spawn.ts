@@ -1,7 +1,12 @@
 /** Spawns the placement actor and connects it to the rest of the node. */
 import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
-import { NO_HOST_LIMITS, type VmRules } from '../../ports/placement.ts';
+import type { MigrateOptions } from '../../ports/migration.ts';
+import { NO_HOST_LIMITS, NO_RULES, type VmRules } from '../../ports/placement.ts';
+import type { Cluster } from '../../protocols/placement/cluster.ts';
+import { hasBindingRules, ruleRefusalOf } from '../../protocols/placement/manual-migration.ts';
 import { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
+import { type Completion, failed, succeeded } from '../../util/errors.ts';
+import { tellCommand } from '../ask.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PeerLinks, Router } from '../router.ts';
@@ -89,4 +94,20 @@ export function spawnPlacement(
   );
   router.register(PLACEMENT_ROUTE_PREFIX, actor, 'lose');
   return { actor, plans, rules, drains, history, rates };
+}
+
+/** Fails if the VM's rules forbid the migration. Without rules to obey, it completes at once. */
+export function checkRules(
+  self: string,
+  { actor, rules }: SpawnedPlacement,
+  vm: string,
+  { to, ignoreRules }: MigrateOptions,
+  done: Completion<void>,
+): void {
+  if (ignoreRules || !hasBindingRules(rules.get(vm) ?? NO_RULES)) return done(succeeded(undefined));
+  const onSurveyed: Completion<Cluster> = (cluster) => {
+    const refusal = cluster.ok ? ruleRefusalOf(vm, to, cluster.value) : cluster.error;
+    done(refusal === null ? succeeded(undefined) : failed(refusal));
+  };
+  tellCommand(self, actor, { type: 'survey', done: onSurveyed }, done);
 }

@@ -1,14 +1,13 @@
 /** Spawns the actors of recovery, and offers its commands in callback form and as promises. */
-
 import type { DwcpNode } from '../../api/node.ts';
-import type { GroupChange } from '../../api.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { ClusterRecovery, RecoveryReport } from '../../ports/recovery.ts';
-import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
+import type { Completion } from '../../util/errors.ts';
 import { nodeId, operatorName } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
-import { agentUnavailableError } from '../calls.ts';
+import { call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { tellCommand } from '../ask.ts';
 import type { OpenedGroup } from '../era/open.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { Drains } from '../placement/drains.ts';
@@ -25,9 +24,6 @@ export interface RecoveryDependencies
   readonly links: PeerLinks;
   readonly router: Router;
   readonly drains: Drains;
-  readonly commands: {
-    changeGroup(change: GroupChange, done: Completion<readonly GroupMember[]>): void;
-  };
   readonly members: () => readonly GroupMember[];
 }
 
@@ -54,35 +50,32 @@ export class RecoveryCommands {
     if (boot.isRejoining) host.spawn(rejoinerActor({ ...dependencies, isJoined: boot.isJoined }));
   }
 
-  recover(input: string, isDryRun: boolean, done: Completion<RecoveryReport>): void {
-    const operator = outcomeOf(() => validateInput(operatorName, 'the operator', input));
-    if (!operator.ok) return done(operator);
-    const order = { type: 'recover', operator: operator.value, isDryRun, done } as const;
-    if (this.#recoverer.tell(order) !== 'accepted')
-      done(failed(agentUnavailableError(this.#dependencies.self)));
+  recover(operator: string, isDryRun: boolean, done: Completion<RecoveryReport>): void {
+    const { self } = this.#dependencies;
+    tellCommand(self, this.#recoverer, { type: 'recover', operator, isDryRun, done }, done);
   }
 
-  addWitness(input: string, done: Completion<readonly GroupMember[]>): void {
-    const { drains, commands, members } = this.#dependencies;
-    const host = outcomeOf(() => validateInput(nodeId, 'the host', input));
-    if (!host.ok) return done(host);
-    drains.markAsWitness(host.value, (markOutcome) => {
-      if (!markOutcome.ok) return done(markOutcome);
-      commands.changeGroup({ type: 'add', host: host.value }, (added) => {
-        done(added.ok ? succeeded(members()) : added);
-      });
-    });
+  *#addWitness(input: string): Steps<readonly GroupMember[]> {
+    const { self, drains, changes, members } = this.#dependencies;
+    const host = validateInput(nodeId, 'the host', input);
+    yield* call<void>((done) => drains.markAsWitness(host, done));
+    const change = { type: 'add', host } as const;
+    yield* call((done) => tellCommand(self, changes, { type: 'change', change, done }, done));
+    return members();
   }
 
   createFacade(calls: PendingCalls, documents: DwcpNode['documents']): ClusterRecovery {
     return {
       recover: (operator, { isDryRun = false } = {}) =>
-        calls.begin((done) => this.recover(operator, isDryRun, done)),
+        calls.begin((done) =>
+          this.recover(validateInput(operatorName, 'the operator', operator), isDryRun, done),
+        ),
       backup: () => calls.begin((done) => this.backups.take(done)),
       backupInParts: () => calls.begin((done) => this.backups.takeBackupInParts(done)),
       restore: (text) => calls.begin((done) => this.backups.restore(text, documents, done)),
       confirm: (vms) => calls.begin((done) => this.backups.confirmVmsAreOff(vms, done)),
-      addWitness: (host) => calls.begin((done) => this.addWitness(host, done)),
+      addWitness: (host) =>
+        calls.begin((done) => runStepsWithoutClock(this.#addWitness(host), done)),
     };
   }
 }

@@ -14,6 +14,7 @@ import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import { CheckDiskWriters } from '../../protocols/vms/disk-writers.ts';
+import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
@@ -29,6 +30,7 @@ import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { attempt, call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { tellCommand } from '../ask.ts';
 import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
@@ -159,6 +161,17 @@ export class VmSubsystem implements StartChecks {
 
   run<T>(core: VmProcedureCore<T>, done: Completion<T>): void {
     tellOrFail(this.#procedures, { type: 'run', core, done }, done);
+  }
+
+  /**
+   * Stops managing a VM, which keeps running. A domain loses its definition in the log too. Any other
+   * defined VM stays registered, so that no host starts it.
+   */
+  release(vm: string, done: Completion<void>): void {
+    const { self, node } = this.#dependencies;
+    if (this.knowledge.domains.get(vm) !== null)
+      this.run(new ReleaseDomain(vm, this.knowledge), done);
+    else tellCommand(self, node, { type: 'release', guestName: vm, done }, done);
   }
 
   recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {

@@ -6,14 +6,15 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { Subject } from 'rxjs';
 import { z } from 'zod';
 import type { admin } from '#wire';
-import { peerAdminChannels } from '../../actors/assembly/admin-channel.ts';
+import { actorsByNode, actorsOf } from '../../actors/assembly/node-actors.ts';
+import { checkRules } from '../../actors/placement/spawn.ts';
 import { validate } from '../../actors/schemas.ts';
 import { toProblem } from '../../actors/view/view.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GuestStatus, MigrationProgress, MigrationReceipt, Problem } from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/schemas.ts';
-import { toDwcpError } from '../../util/promised.ts';
+import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import type { Encodable } from './messages.ts';
 import { adminMethods, type Request, type Response } from './methods.ts';
@@ -63,7 +64,10 @@ export class MigrationForwarder {
 
   constructor(node: DwcpNode) {
     this.#node = node;
-    peerAdminChannels.get(node)?.serve((request) => this.#serveForwardedRequest(request));
+    const actors = actorsByNode.get(node);
+    if (actors === undefined) return;
+    actors.vms.serveForwardedAdminRequest = (request, done) =>
+      completeFromPromise(() => this.#serveForwardedRequest(request), done);
   }
 
   migrate(request: admin.MigrateRequest, operator: string): FollowedMigration {
@@ -152,9 +156,13 @@ export class MigrationForwarder {
     return found === undefined || found.from === id ? null : found.from;
   }
 
-  async #checkRules(request: admin.MigrateRequest): Promise<void> {
-    const channel = peerAdminChannels.get(this.#node);
-    await channel?.checkRules(request.guest, migrateOptionsFromWire(request));
+  /** A source of 0.3.0 would not check them. */
+  #checkRules(request: admin.MigrateRequest): Promise<void> {
+    const { placement, calls } = actorsOf(this.#node);
+    const options = migrateOptionsFromWire(request);
+    return calls.begin((done) =>
+      checkRules(this.#node.id, placement, request.guest, options, done),
+    );
   }
 
   #migrateHere(
@@ -205,8 +213,9 @@ export class MigrationForwarder {
     // A large cluster opens links on demand, which asking all hosts does.
     const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
     if (!hasLink && method !== 'listGuests') await node.placement.moves();
-    const payload = { method, message: toBoundedBase64(request), operator };
-    const answer = await peerAdminChannels.get(node)?.call(host, payload);
+    const { vms, calls } = actorsOf(node);
+    const admin = { method, message: toBoundedBase64(request), operator };
+    const answer = await calls.begin((done) => vms.call(host, { admin }, done));
     const hint = `Run the command on ${host}.`;
     return Buffer.from(
       validate(base64MessageSchema, answer, `the answer of ${host}`, hint),

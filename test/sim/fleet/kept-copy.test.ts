@@ -1,7 +1,9 @@
 /** The frozen copy that a source keeps after a difference never runs again, so it holds nothing up. */
+
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import { bootGuest } from '../../../sim/agents/boot-guest.ts';
+import { send } from '../../../sim/operations/operator/commands.ts';
 import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import { guestSpecOf } from '../../../sim/operations/site/catalog.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
@@ -39,13 +41,15 @@ function siteAfterDifference(): Site {
 }
 
 function start(site: Site, options: { readonly host?: string }): Outcome<unknown> {
-  return site.answer((done) => site.node('c').commands.start(VM, options, done));
+  return site.answer((done) => send(site.node('c'), { type: 'start', vm: VM, ...options }, done));
 }
 
 it('a VM that arrived different starts again, except on the host that keeps its copy', () => {
   const site = siteAfterDifference();
   site.stop('b');
-  assert.ok(site.answer((done) => site.node('c').commands.define(VM, SPEC, done, {})).ok);
+  assert.ok(
+    site.answer((done) => send(site.node('c'), { type: 'define', vm: VM, spec: SPEC }, done)).ok,
+  );
   assert.match(errorTextOf(start(site, { host: 'a' })), /vm resolve db --discard-copy/);
   assert.equal(errorTextOf(start(site, {})), '');
   assert.match(site.copies(), /^\(a\) [bc]$/);

@@ -1,10 +1,12 @@
 /** A defined QEMU VM is released on whole agents, and operators try to start it again. */
+
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { bootGuest } from '../../../sim/agents/boot-guest.ts';
 import { SimQemu } from '../../../sim/hypervisor/qemu/qemu.ts';
 import { recordQemu } from '../../../sim/hypervisor/qemu/run-directory.ts';
 import { simQemuGuest } from '../../../sim/hypervisor/source/guest.ts';
+import { send } from '../../../sim/operations/operator/commands.ts';
 import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import { guestSpecOf } from '../../../sim/operations/site/catalog.ts';
 import type { Guest } from '../../../src/ports/hypervisor.ts';
@@ -41,15 +43,18 @@ function siteWithVm(): Site {
 
 function define(site: Site, at: string, spec: VmSpec | null): void {
   const options = { autostart: spec !== null };
-  assert.ok(site.answer((done) => site.node(at).commands.define(VM, spec, done, options)).ok);
+  assert.ok(
+    site.answer((done) => send(site.node(at), { type: 'define', vm: VM, spec, ...options }, done))
+      .ok,
+  );
 }
 
 function start(site: Site, host: string): Outcome<unknown> {
-  return site.answer((done) => site.node(host).commands.start(VM, { host }, done));
+  return site.answer((done) => send(site.node(host), { type: 'start', vm: VM, host }, done));
 }
 
 function release(site: Site): void {
-  assert.ok(site.answer<void>((done) => site.node('a').commands.release(VM, done)).ok);
+  assert.ok(site.answer((done) => send(site.node('a'), { type: 'release', vm: VM }, done)).ok);
 }
 
 function ownerOf(site: Site): string | undefined {
@@ -100,8 +105,8 @@ describe('a defined VM that was released', () => {
     const site = siteWithVm();
     release(site);
     const refusals = [
-      site.answer((done) => site.node('b').commands.stop(VM, { force: true }, done)),
-      site.answer<void>((done) => site.node('a').commands.release(VM, done)),
+      site.answer((done) => send(site.node('b'), { type: 'stop', vm: VM, force: true }, done)),
+      site.answer((done) => send(site.node('a'), { type: 'release', vm: VM }, done)),
     ];
     for (const refused of refusals)
       assert.match(errorTextOf(refused), /"db" was released.* process \d+ on "a".*vm adopt db/);
@@ -130,7 +135,7 @@ describe('a defined VM that was released', () => {
   it('does not start if its agent is killed during the release', () => {
     for (let events = 1, isAnswered = false; !isAnswered; events += EVENTS_BETWEEN_KILLS) {
       const site = siteWithVm();
-      site.node('a').commands.release(VM, () => {
+      send(site.node('a'), { type: 'release', vm: VM }, () => {
         isAnswered = true;
       });
       runEvents(site, events);

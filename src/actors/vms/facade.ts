@@ -1,0 +1,45 @@
+/** `node.vms` and `node.domains`. Each command checks its input and runs one procedure. */
+import { refuseMisspelledOptions } from '../../hypervisors/qemu/misspelled.ts';
+import type { Domains } from '../../ports/domains.ts';
+import type { VmSpec, Vms } from '../../ports/vms.ts';
+import { Define } from '../../protocols/vms/define.ts';
+import type { VmProcedureCore } from '../../protocols/vms/procedure.ts';
+import { Start } from '../../protocols/vms/start.ts';
+import { Stop } from '../../protocols/vms/stop.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
+import { toPromise } from '../../util/promised.ts';
+import { validateVmSpec } from '../definitions/definition.ts';
+import { validateGuestName } from '../options/accept.ts';
+import type { VmSubsystem } from './spawn.ts';
+
+export function vmsFacade(vms: VmSubsystem, calls: PendingCalls): Vms {
+  const { knowledge } = vms;
+  const run = <T>(procedure: () => VmProcedureCore<T>): Promise<T> =>
+    calls.begin((done) => vms.run(procedure(), done));
+  return {
+    list: () => toPromise((done) => vms.listings.vms(done)),
+    define: (vm, spec, options) => {
+      const autostart = spec !== null && options?.autostart === true;
+      return run(() => new Define(validateGuestName(vm), acceptSpec(spec), knowledge, autostart));
+    },
+    start: (vm, options) =>
+      run(() => new Start(validateGuestName(vm), options?.host ?? undefined, knowledge)),
+    stop: (vm, options = {}) =>
+      run(() => new Stop(validateGuestName(vm), { ...options }, knowledge)),
+  };
+}
+
+export function domainsFacade({ domains, listings }: VmSubsystem, calls: PendingCalls): Domains {
+  return {
+    local: (which = 'all') => calls.begin((done) => domains.names(which, done)),
+    list: () => toPromise((done) => listings.domains(done)),
+    summaries: () => toPromise((done) => listings.domainSummaries(done)),
+    objectionTo: (vm) => domains.objectionTo(vm),
+  };
+}
+
+function acceptSpec(submitted: VmSpec | null): VmSpec | null {
+  const spec = submitted === null ? null : validateVmSpec(submitted);
+  if (spec?.kind === 'qemu') refuseMisspelledOptions(spec.args);
+  return spec;
+}
