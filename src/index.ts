@@ -133,6 +133,7 @@ export type {
   DefineOptions,
   FenceDevice,
   Fencing,
+  StartOptions,
   StopOptions,
   VmPlace,
   VmSpec,

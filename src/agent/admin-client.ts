@@ -220,8 +220,8 @@ export class AdminClient {
   }
 
   /** Resolves with the host on which the VM was started. */
-  async startVm(vm: string, host = ''): Promise<string> {
-    return (await this.#callSlow('startVm', { vm, host })).host;
+  async startVm(vm: string, host = '', stateIsLost = false): Promise<string> {
+    return (await this.#callSlow('startVm', { vm, host, stateIsLost })).host;
   }
 
   async stopVm(vm: string, force = false, alreadyOff = false): Promise<string> {

@@ -135,9 +135,18 @@ function addStartCommand(parent: Command): void {
     'dwcp vm start vm1 --config agent.yaml',
   );
   command.option('--on <host>', 'start it on this host, if its placement rules allow');
+  command.option(
+    '--state-is-lost',
+    'boot it even if its TPM state, UEFI variables or saved memory are missing',
+  );
   addConnectionOptions(command).action(
-    async (vm: string, options: ConnectionOptions & { readonly on?: string }) => {
-      const host = await withAgent(options, (client) => client.startVm(vm, options.on));
+    async (
+      vm: string,
+      options: ConnectionOptions & { readonly on?: string; readonly stateIsLost?: true },
+    ) => {
+      const host = await withAgent(options, (client) =>
+        client.startVm(vm, options.on, options.stateIsLost),
+      );
       printResult(options, { vm, host }, `${vm} runs on ${host}`);
     },
   );

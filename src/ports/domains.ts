@@ -72,6 +72,8 @@ export interface DomainSpec {
   readonly epoch: number;
   /** That host has the VM's memory in a managed save image. */
   readonly isSaved: boolean;
+  /** The NVRAM and TPM state of `xml` that were seen to exist. Absent if 0.3.0 wrote the definition. */
+  readonly firmwareState?: readonly string[] | undefined;
   /** The revision of the VM's history at which an operator declared the disks in `xml` current. */
   readonly currentAt?: number | undefined;
   /** That host's libvirt has given the name to a domain with another UUID. */
@@ -91,7 +93,8 @@ export interface ActiveDomain extends DomainId {
 }
 
 /** A domain as this host's libvirt has it. */
-export interface LocalDomain extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved'> {
+export interface LocalDomain
+  extends Pick<DomainSpec, 'uuid' | 'xml' | 'isSaved' | 'firmwareState'> {
   /** It has a QEMU, is getting one, or has just lost it. */
   readonly isActive: boolean;
   /** The overlays of an active domain's disks, as found before `xml` was read. Absent if unknown. */

@@ -28,7 +28,7 @@ export interface Vms {
    * `ERR_DWCP_GUEST_STATE` if the VM is running, `ERR_DWCP_NOT_OWNER` if an unreachable host owns
    * it, and `ERR_DWCP_PLACEMENT` if the rules exclude every host.
    */
-  start(vm: string, options?: { readonly host?: string }): Promise<VmPlace>;
+  start(vm: string, options?: StartOptions): Promise<VmPlace>;
   /**
    * Presses the power button of `vm`, wherever the VM runs; `force` ends its process. Resolves once the log has no owner
    * for the VM, and rejects with `ERR_DWCP_TIMEOUT` after 20 s.
@@ -40,6 +40,16 @@ export interface Vms {
 export interface DefineOptions {
   /** Starts the VM again on its host after a reboot or a crash, until the VM is stopped. */
   readonly autostart?: boolean;
+}
+
+/** The options of {@link Vms.start}. */
+export interface StartOptions {
+  readonly host?: string;
+  /**
+   * Boots the VM even if its TPM state, UEFI variables or saved memory are missing, which otherwise
+   * fails with `ERR_DWCP_LOCAL_DISK`. It then gets blank ones.
+   */
+  readonly stateIsLost?: boolean;
 }
 
 /** The options of {@link Vms.stop}. */
@@ -172,6 +182,11 @@ export interface VmHostServices {
     disk: string,
     declared: readonly string[],
     done: Completion<string | null>,
+  ) => void;
+  /** Those of a domain's NVRAM files and TPM states that are not there. Absent if VMs have none. */
+  readonly findMissingState?: (
+    paths: readonly string[],
+    done: Completion<readonly string[]>,
   ) => void;
   /** Fails if this host lacks a file, a network, the user or the CPU of the VM. Starts nothing. */
   readonly checkHostNeeds?: (

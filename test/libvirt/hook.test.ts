@@ -9,12 +9,14 @@ import {
   readFileSync,
   renameSync,
   rmSync,
+  statSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { libvirtDaemon } from '../../src/hypervisors/libvirt/real/daemon.ts';
+import { findMissingState } from '../../src/hypervisors/libvirt/real/firmware-state.ts';
 import { hookFileOf, RealHook } from '../../src/hypervisors/libvirt/real/hook.ts';
 import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { refuseLibvirtQemu } from '../../src/hypervisors/qemu/startup/libvirt-qemu.ts';
@@ -166,6 +168,7 @@ for (const place of ['default', 'named']) {
 
     // The host went down before the state was back.
     renameSync(state, copy);
+    assert.deepEqual(await findMissingState([state, root]), [root]);
     assert.equal(await run('prepare', xml), '0');
     assert.equal(readFileSync(file, 'utf8'), 'keys');
 
@@ -175,6 +178,25 @@ for (const place of ['default', 'named']) {
     assert.deepEqual([readFileSync(file, 'utf8'), existsSync(copy)], ['newer keys', false]);
   });
 }
+
+test('an NVRAM is copied aside when its domain ends, and that copy never comes back by itself', async (t) => {
+  const { root, run } = await installed(t);
+  const nvram = join(root, 'R&D vars');
+  writeFileSync(nvram, 'keys', { mode: 0o600 });
+  const xml = element('domain', {}, [
+    ...withMigrationId(domain(UUID), 'allowed').children,
+    element('os', {}, [element('nvram', { format: 'raw' }, nvram)]),
+    element('devices', {}, [
+      element('disk', {}, [element('source', { file: join(root, 'disk') })]),
+    ]),
+  ]);
+  assert.equal(await run('release', xml), '0');
+  rmSync(nvram);
+  for (const step of ['prepare', 'release']) assert.equal(await run(step, xml), '0');
+  const copy = `${nvram}.dwcp-copy`;
+  assert.deepEqual([readFileSync(copy, 'utf8'), statSync(copy).mode & 0o777], ['keys', 0o600]);
+  assert.deepEqual(await findMissingState([nvram]), [nvram]);
+});
 
 test('a disk is refused if an unknown qcow2 overlay in its directory uses it as a backing file', async (t) => {
   const directory = temporary(t);

@@ -79,6 +79,7 @@ const domainSchema: z.ZodType<DomainSpec> = z.object({
   host: name,
   epoch: amount,
   isSaved: z.boolean(),
+  firmwareState: z.array(name).optional(),
   currentAt: amount.optional(),
   isReplaced: z.boolean().optional(),
   unusedOverlays: z.array(z.object({ file: name, modifiedMs: z.number() })).optional(),

@@ -3,14 +3,20 @@
  * starts and migrations look at many domains, so each revision is parsed once.
  */
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
-import { writableDisksOf, writableFilesOfDomain } from '../../protocols/libvirt/definition.ts';
+import {
+  firmwareStateOf,
+  writableDisksOf,
+  writableFilesOfDomain,
+} from '../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { attempt } from '../../util/steps.ts';
 
 export interface DomainContents {
   readonly files: readonly string[];
   readonly disks: readonly WritableDisk[];
+  readonly firmwareState: readonly string[];
 }
 
 const contentsBySpec = new WeakMap<DomainSpec, DomainContents | null>();
@@ -21,9 +27,19 @@ export function domainContentsOf(spec: DomainSpec): DomainContents | null {
   return contentsBySpec.get(spec) ?? null;
 }
 
+/** The NVRAM and TPM state without which the domain must not boot. Under 0.3.0, a run has made all. */
+export function requiredStateOf(spec: DomainSpec, history: VmHistory | null): readonly string[] {
+  if (spec.firmwareState !== undefined) return spec.firmwareState;
+  return history?.ranEpoch ? (domainContentsOf(spec)?.firmwareState ?? []) : [];
+}
+
 function parseDomainContents({ xml, uuid, sharedDisks }: DomainSpec): DomainContents | null {
   const root = attempt(() => parseXml(xml));
   if (!root.ok) return null;
   const disks = attempt(() => writableDisksOf(root.value, sharedDisks));
-  return { files: writableFilesOfDomain(root.value, uuid), disks: disks.ok ? disks.value : [] };
+  return {
+    files: writableFilesOfDomain(root.value, uuid),
+    disks: disks.ok ? disks.value : [],
+    firmwareState: firmwareStateOf(root.value, uuid),
+  };
 }

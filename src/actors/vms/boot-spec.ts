@@ -119,7 +119,7 @@ export function resolveBootSpec(
     return definition.spec;
   }
   const spec = specWithCurrentImages(vm, definition, host, facts);
-  if (spec.kind === 'memory' || !isTpmNew(vm, spec, definition, facts)) return spec;
+  if (spec.kind === 'memory' || !isTpmNew(spec, facts.machine.histories.get(vm))) return spec;
   return { ...spec, mayCreateTpm: true };
 }
 
@@ -189,19 +189,12 @@ function areDisksDeclaredCurrent({ disks }: Definition, history: VmHistory): boo
 }
 
 /** Whether the VM has a declared TPM directory with which it has never run. */
-function isTpmNew(
-  vm: string,
-  spec: QemuSpec,
-  definition: Definition,
-  facts: DiskLocationFacts,
-): boolean {
+function isTpmNew(spec: QemuSpec, history: VmHistory | null): boolean {
   const directory = tpmDirectoryOf(spec.args);
   if (directory === null) return false;
   const declared = [...spec.sharedDisks, ...spec.localDisks];
   if (!declared.includes(directory) && !declared.includes(`${directory}/`)) return false;
-  const history = facts.machine.histories.get(vm);
-  if (history === null || areDisksDeclaredCurrent(definition, history)) return true;
-  return !history.images.some(({ drive }) => drive === TPM_DRIVE);
+  return !history?.images.some(({ drive }) => drive === TPM_DRIVE);
 }
 
 function disksOf(

@@ -22,8 +22,12 @@ export function vmsFacade(vms: VmSubsystem, calls: PendingCalls): Vms {
       const autostart = spec !== null && options?.autostart === true;
       return run(() => new Define(validateGuestName(vm), acceptSpec(spec), knowledge, autostart));
     },
-    start: (vm, options) =>
-      run(() => new Start(validateGuestName(vm), options?.host ?? undefined, knowledge)),
+    start: (vm, options) => {
+      const consent = { stateIsLost: options?.stateIsLost === true };
+      return run(
+        () => new Start(validateGuestName(vm), options?.host ?? undefined, knowledge, consent),
+      );
+    },
     stop: (vm, options = {}) =>
       run(() => new Stop(validateGuestName(vm), { ...options }, knowledge)),
   };

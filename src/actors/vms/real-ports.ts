@@ -7,6 +7,7 @@ import type { StartNodeOptions } from '../../api.ts';
 import { requireMounts } from '../../hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
 import { listDomainDiskFiles } from '../../hypervisors/libvirt/real/domain-files.ts';
+import { findMissingState } from '../../hypervisors/libvirt/real/firmware-state.ts';
 import { memoryGuest } from '../../hypervisors/memory/memory-guest.ts';
 import { isAlive } from '../../hypervisors/process/control.ts';
 import { watchProgress } from '../../hypervisors/process/progress.ts';
@@ -51,6 +52,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
       ),
     findNewerOverlay: (disk, declared, done) =>
       completeFromPromise(() => findNewerOverlay(disk, declared), done),
+    findMissingState: (paths, done) => completeFromPromise(() => findMissingState(paths), done),
     checkHostNeeds: (vm, spec, templates, done) =>
       completeFromPromise(async () => {
         if (spec.kind !== 'qemu') return;

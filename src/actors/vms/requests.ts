@@ -15,17 +15,13 @@ const diskSchema = z.object({
 
 const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   z.object({
-    type: z.enum([
-      'giveUp',
-      'admit',
-      'start',
-      'restart',
-      'inherit',
-      'fence',
-      'dropCopies',
-      'follow',
-    ]),
+    type: z.enum(['giveUp', 'restart', 'inherit', 'fence', 'dropCopies', 'follow']),
     vm: vmNameSchema,
+  }),
+  z.object({
+    type: z.enum(['admit', 'start']),
+    vm: vmNameSchema,
+    stateIsLost: z.boolean().optional(),
   }),
   z.object({
     type: z.literal('guard'),

@@ -140,7 +140,7 @@ class RestartActor {
       case 'restartHere':
         return this.#attemptRestart(new Restart(vm, knowledge), () => knowledge.self, context);
       case 'restartElsewhere': {
-        const start = new Start(vm, undefined, knowledge, effect.failedHosts);
+        const start = new Start(vm, undefined, knowledge, { failedHosts: effect.failedHosts });
         return this.#attemptRestart(start, () => start.bootHost, context);
       }
       case 'giveUp':

@@ -253,14 +253,17 @@ export class VmSubsystem implements StartChecks {
         );
       }
       case 'admit':
-        return this.#sendRequest(action.host, { type: 'admit', vm }, (payload) =>
-          answer(
-            succeeded(
-              payload.ok
-                ? admittedInput(payload.value === true)
-                : { type: 'refused', error: payload.error },
+        return this.#sendRequest(
+          action.host,
+          { type: 'admit', vm, stateIsLost: action.stateIsLost },
+          (payload) =>
+            answer(
+              succeeded(
+                payload.ok
+                  ? admittedInput(payload.value === true)
+                  : { type: 'refused', error: payload.error },
+              ),
             ),
-          ),
         );
       case 'check': {
         const problem = this.#check(vm, action.spec);
@@ -360,6 +363,7 @@ export class VmSubsystem implements StartChecks {
     attempt(() => this.#forgetAbortedCopies(vm));
     yield* call<void>((done) => this.run(new CheckDiskWriters(vm, spec, this.knowledge), done));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
+    if (spec.kind === 'libvirt') yield* this.domains.refuseMissingState(vm, spec);
     if (volumes) yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done));
     yield* this.#refuseNewerOverlays(vm, spec);
   }

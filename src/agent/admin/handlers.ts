@@ -185,7 +185,8 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         warnings: [`other hosts will refuse it: ${objection.message}. ${objection.hint ?? ''}`],
       };
     },
-    startVm: ({ vm, host }) => node.vms.start(vm, host ? { host } : {}),
+    startVm: ({ vm, host, stateIsLost }) =>
+      node.vms.start(vm, { stateIsLost, ...(host && { host }) }),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
     setVmRules: async ({ vm, rulesJson }) => {
       await node.placement.setRules(vm, rulesFromWire(rulesJson));

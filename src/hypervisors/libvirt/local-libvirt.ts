@@ -22,6 +22,7 @@ import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { definitionChecksum, writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
+import { missingStateError } from '../../protocols/vms/lost-state.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { checkHostNeedsAtStart } from './admission.ts';
@@ -162,6 +163,9 @@ export class HostLibvirt implements LocalLibvirt {
       const localDomain = yield* lookup(libvirt, name);
       if (localDomain !== null && localDomain.uuid !== spec.uuid)
         throw domainNameConflictError(name);
+      // While libvirt has the domain, the log follows it, as after `virsh managedsave-remove`.
+      if (localDomain === null && spec.isSaved && !dependencies.isSaved(name))
+        throw missingStateError(name, `the saved memory of "${name}" is missing`);
       const xml =
         localDomain !== null && isHome
           ? yield* call<string>((next) => libvirt.xml(localDomain, DEFINITION_XML_FLAGS, next))

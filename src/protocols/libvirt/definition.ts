@@ -58,11 +58,16 @@ export function writableFilesOfSpec({
 
 export function writableFilesOfDomain(root: XmlElement, uuid: string): readonly string[] {
   const disks = findAll(root, 'devices/disk').filter((disk) => !find(disk, 'readonly'));
+  return [...disks.flatMap((disk) => sourcePathOf(disk) || []), ...firmwareStateOf(root, uuid)];
+}
+
+/** The paths of the domain's NVRAM and TPM state. libvirt makes blank ones where it finds none. */
+export function firmwareStateOf(root: XmlElement, uuid: string): readonly string[] {
   const nvram = findAll(root, 'os/nvram').map((each) => sourcePathOf(each) ?? each.text.trim());
   const tpm = emulatedTpms(root).map(
     (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATE_DIRECTORY}/${uuid}`,
   );
-  return [...disks.map(sourcePathOf), ...nvram, ...tpm].flatMap((file) => file || []);
+  return [...nvram, ...tpm].filter((path) => path !== '');
 }
 
 /** Passed-through devices and raw QEMU arguments count, because any of them may be storage. */

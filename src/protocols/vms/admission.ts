@@ -3,6 +3,7 @@ import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import { chooseHost, type HostPreference } from './choice.ts';
+import { type BootConsent, withConsent } from './lost-state.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -88,8 +89,11 @@ const TRANSITIONS: ProcedureTransitions<Phase> = {
 
 /** A candidate's part. It judges the definition in the log, so it takes no peer's word for anything. */
 export class CheckBoot extends Procedure<Phase, boolean> {
-  constructor(vm: string, knowledge: HostKnowledge) {
+  readonly #consent: BootConsent;
+
+  constructor(vm: string, knowledge: HostKnowledge, consent: BootConsent = {}) {
     super(vm, knowledge, TRANSITIONS);
+    this.#consent = consent;
   }
 
   protected advance(phase: Phase | 'new', input: VmInput): VmEffects<boolean> {
@@ -99,7 +103,10 @@ export class CheckBoot extends Procedure<Phase, boolean> {
       case 'catchingUp': {
         const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
-        return this.enter('checking', { type: 'check', spec: spec.value });
+        return this.enter('checking', {
+          type: 'check',
+          spec: withConsent(spec.value, this.#consent),
+        });
       }
       case 'checking':
         assert(input.type === 'admitted', 'a check that has not failed admits the VM');

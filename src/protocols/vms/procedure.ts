@@ -22,6 +22,7 @@ import type { OwnershipMachine } from '../ownership/machine.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
 import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
+import type { BootConsent } from './lost-state.ts';
 
 /**
  * What this host currently knows about the cluster and its VMs. Its copy of the replicated log may
@@ -109,11 +110,11 @@ export type VmRequest =
    * not run there, so the receiver complies even if it cannot confirm that.
    */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & RequestEpochGuard)
-  | { readonly type: 'start'; readonly vm: string }
+  | ({ readonly type: 'start'; readonly vm: string } & BootConsent)
   /** Like `start`, but only while the log says that the VM should run. */
   | { readonly type: 'restart'; readonly vm: string }
   /** Asks whether the receiver could boot the VM. It answers false if that is uncertain. */
-  | { readonly type: 'admit'; readonly vm: string }
+  | ({ readonly type: 'admit'; readonly vm: string } & BootConsent)
   /** Asks the receiver's libvirt hook to guard a domain that `adopter` is about to adopt. */
   | {
       readonly type: 'guard';
@@ -220,7 +221,7 @@ export type VmAction =
    */
   | { readonly type: 'fenceOwner'; readonly by?: string }
   /** Sends the request `admit`. Answered by `admitted` or `refused`. */
-  | { readonly type: 'admit'; readonly host: string }
+  | ({ readonly type: 'admit'; readonly host: string } & BootConsent)
   /** Checks that this host could start a VM from `spec`. Answered by `admitted`. */
   | { readonly type: 'check'; readonly spec: StoredSpec }
   /** Has the embedder's program prepare for the VM. That holds until the procedure has ended. */

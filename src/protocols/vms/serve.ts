@@ -8,6 +8,7 @@ import { FindLocalDiskWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/guard.ts';
 import { ReconcileDomain } from './domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from './errors.ts';
+import { type BootConsent, withConsent } from './lost-state.ts';
 import {
   type HostKnowledge,
   Procedure,
@@ -47,9 +48,9 @@ export function procedureFor(
 ): VmProcedureCore<unknown> {
   switch (request.type) {
     case 'admit':
-      return new CheckBoot(request.vm, knowledge);
+      return new CheckBoot(request.vm, knowledge, request);
     case 'start':
-      return new Boot(request.vm, knowledge);
+      return new Boot(request.vm, knowledge, request);
     case 'restart':
       return new Restart(request.vm, knowledge);
     case 'guard':
@@ -87,8 +88,11 @@ const BOOT_TRANSITIONS: ProcedureTransitions<BootPhase> = {
  * boot from a definition or from disks that were replaced before the request.
  */
 class Boot extends Procedure<BootPhase, void> {
-  constructor(vm: string, knowledge: HostKnowledge) {
+  readonly #consent: BootConsent;
+
+  constructor(vm: string, knowledge: HostKnowledge, consent: BootConsent) {
     super(vm, knowledge, BOOT_TRANSITIONS);
+    this.#consent = consent;
   }
 
   protected advance(phase: BootPhase | 'new'): VmEffects<void> {
@@ -99,7 +103,7 @@ class Boot extends Procedure<BootPhase, void> {
         const spec = this.knowledge.bootSpec(this.vm, this.knowledge.self);
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('booting', {
-          ...bootAction(this.vm, spec.value, this.knowledge),
+          ...bootAction(this.vm, withConsent(spec.value, this.#consent), this.knowledge),
           isCancellableByStop: wouldStopChangeState(this.vm, this.knowledge),
         });
       }

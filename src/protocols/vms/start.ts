@@ -8,6 +8,7 @@ import { type CandidateHost, HostSearch } from './admission.ts';
 import { restartNoLongerWantedError, stoppedDuringStartRefusal } from './boot.ts';
 import { secondCopyRefusal } from './choice.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS, logConfirmationTimeoutError } from './errors.ts';
+import type { BootConsent } from './lost-state.ts';
 import { isRefusedByEmbedder } from './preparation.ts';
 import {
   type HostKnowledge,
@@ -45,6 +46,7 @@ export class Start extends Procedure<Phase, VmPlace> {
   bootHost: string | null = null;
   readonly #requestedHost: string | undefined;
   readonly #failedHosts: readonly string[] | undefined;
+  readonly #consent: BootConsent;
   #search: HostSearch | null = null;
   /** The VM's owner when no host had a process of it. */
   #ownerWithoutProcess: string | null = null;
@@ -59,11 +61,12 @@ export class Start extends Procedure<Phase, VmPlace> {
     vm: string,
     wanted: string | undefined,
     knowledge: HostKnowledge,
-    failedHosts?: readonly string[],
+    { failedHosts, ...consent }: BootConsent & { readonly failedHosts?: readonly string[] } = {},
   ) {
     super(vm, knowledge, TRANSITIONS);
     this.#requestedHost = wanted;
     this.#failedHosts = failedHosts;
+    this.#consent = consent;
   }
 
   /** A host's program is asked only once that host is chosen, so its refusal comes this late. */
@@ -137,7 +140,7 @@ export class Start extends Procedure<Phase, VmPlace> {
     if (!candidate.ok) return this.fail(candidate.error);
     const { host, wasAskedToAdmit } = candidate.value;
     this.#candidateHost = host;
-    if (!wasAskedToAdmit) return this.enter('admitting', { type: 'admit', host });
+    if (!wasAskedToAdmit) return this.enter('admitting', { type: 'admit', host, ...this.#consent });
     const [vm, owner] = [this.vm, this.#ownerWithoutProcess];
     if (this.#failedHosts && !isRestartWanted(vm, this.knowledge))
       return this.fail(restartNoLongerWantedError(vm));
@@ -151,7 +154,8 @@ export class Start extends Procedure<Phase, VmPlace> {
 
   #boot(): VmEffects<VmPlace> {
     this.bootHost = this.#candidateHost;
-    const request = { type: this.#failedHosts ? 'restart' : 'start', vm: this.vm } as const;
+    const type = this.#failedHosts ? 'restart' : 'start';
+    const request = { type, vm: this.vm, ...this.#consent } as const;
     return this.enter('booting', { type: 'ask', host: this.#candidateHost, request });
   }
 

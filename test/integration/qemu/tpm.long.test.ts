@@ -6,6 +6,7 @@ import {
   readdirSync,
   readFileSync,
   renameSync,
+  rmSync,
   writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
@@ -214,4 +215,10 @@ test('a defined VM gets a new TPM at its first start, and later starts only with
   // The state on "a" is known to be old even if the log is overruled.
   await agent('a').defineVm('defined', { ...spec, disksAreCurrent: true });
   await assert.rejects(agent('a').startVm('defined', 'a'), /is out of date/);
+
+  rmSync(cluster.host('a').file('defined'), { recursive: true });
+  mkdirSync(cluster.host('a').file('defined'));
+  await assert.rejects(agent('a').startVm('defined', 'a'), { hint: /--state-is-lost/ });
+  assert.equal(await agent('b').startVm('defined', 'a', true), 'a');
+  await stop('a', 'defined');
 });

@@ -3,7 +3,8 @@
  * The lab's swtpm is too old to migrate a shared state, so a file in each host's own stands for it.
  */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import type { LabHost } from '../../../bench/libvirt/cluster/host.ts';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
@@ -51,5 +52,49 @@ test('a TPM state is not deleted by a completed, cancelled or refused migration'
 
     await lab.client('b').migrate('vm1', { to: 'a' }, () => {});
     await lab.countsOn('a', 'vm1');
+  });
+});
+
+test('a domain whose NVRAM, TPM state or saved memory is missing starts only once that is given up', async () => {
+  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
+    const [a, client] = [lab.host('a'), lab.client('b')];
+    const nvram = '/var/lib/libvirt/qemu/nvram/vm1_VARS.fd';
+    writeFileSync(
+      join(lab.shared, 'vm1.xml'),
+      `<domain type='qemu'><name>vm1</name><memory unit='MiB'>64</memory>
+        <os><type arch='x86_64' machine='q35'>hvm</type>
+          <loader readonly='yes' type='pflash'>/usr/share/OVMF/OVMF_CODE_4M.fd</loader>
+          <nvram template='/usr/share/OVMF/OVMF_VARS_4M.fd'>${nvram}</nvram></os>
+        <features><acpi/></features>
+        <devices><tpm model='tpm-tis'><backend type='emulator' version='2.0'/></tpm></devices>
+      </domain>`,
+    );
+    await a.virsh('define', join(lab.shared, 'vm1.xml'));
+    await lab.client('a').adoptDomain({ name: 'vm1', sharedDisks: [] });
+    const tpm = `/var/lib/libvirt/swtpm/${await a.virsh('domuuid', 'vm1')}`;
+    const backedUp = async () => (await client.recovery({ type: 'backup' })).text;
+    const run = async (stateIsLost: boolean) => {
+      await client.startVm('vm1', 'a', stateIsLost);
+      await until(async () => (await backedUp()).includes(`"${tpm}"`), 'the state is recorded');
+      await client.stopVm('vm1', true);
+    };
+    await run(false);
+
+    await a.run('mv', tpm, `${tpm}.away`);
+    await assert.rejects(client.startVm('vm1'), new RegExp(`are missing: ${tpm}$`));
+    await assert.rejects(a.virsh('start', 'vm1'), /are missing.*--state-is-lost/);
+    await a.run('mv', `${tpm}.away`, tpm);
+
+    await a.virsh('undefine', '--nvram', 'vm1');
+    await assert.rejects(client.startVm('vm1'), new RegExp(`are missing: ${nvram}$`));
+    assert.ok(existsSync(a.file(`${nvram}.dwcp-copy`)));
+    await run(true);
+
+    await client.startVm('vm1');
+    await a.virsh('managedsave', 'vm1');
+    await until(async () => (await backedUp()).match(/"isSaved": ?true/), 'the save is recorded');
+    await a.virsh('undefine', '--keep-nvram', '--managed-save', 'vm1');
+    await assert.rejects(client.startVm('vm1'), /the saved memory of "vm1" is missing/);
+    await run(true);
   });
 });

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { requiredStateOf } from '../../../src/actors/definitions/domain-contents.ts';
 import type { DomainOptions, DomainSpec, LocalDomain } from '../../../src/ports/domains.ts';
 import type { VmHistory } from '../../../src/ports/ownership/history.ts';
 import {
@@ -195,6 +196,23 @@ test("a running domain's local list of shared disks is corrected from the log, e
   assert.equal(fix(undefined), 'ok');
   scene.log.documents.overwrite('vm/d', JSON.stringify({ unconfirmed: 'restored' }));
   assert.equal(fix([]), 'ok');
+});
+
+test("the log learns of a domain's NVRAM and TPM state from its home", () => {
+  const scene = sceneOf('a');
+  const firmwareState = ['/nfs/vars'];
+  const local = read({ firmwareState });
+  const reconcile = () => new ReconcileDomain('d', scene.known);
+  assert.equal(steps(reconcile(), BEGIN, local, DONE, local)[3], 'putDomain');
+  scene.domains.set('d', { spec: { ...SPEC, firmwareState }, autostart: false });
+  assert.equal(steps(reconcile(), BEGIN, local)[1], 'ok');
+});
+
+test('a domain that has run under 0.3.0 needs all its NVRAM and TPM state, and a new one needs none', () => {
+  const spec = { ...SPEC, xml: xmlOf(TPM) };
+  assert.deepEqual(requiredStateOf(spec, HISTORY), [`/var/lib/libvirt/swtpm/${uuid}`]);
+  assert.deepEqual(requiredStateOf(spec, { ...HISTORY, ranEpoch: 0 }), []);
+  assert.deepEqual(requiredStateOf({ ...spec, firmwareState: [] }, HISTORY), []);
 });
 
 test('a domain that libvirt lists as active after its QEMU has exited is not registered again', () => {

@@ -4,11 +4,14 @@ import type {
   DefinedDomain,
   DomainSpec,
   DomainSummary,
+  LocalDomain,
   LocalLibvirt,
 } from '../../../ports/domains.ts';
 import type { Guest } from '../../../ports/hypervisor.ts';
 import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
+import { firmwareStateOf } from '../../../protocols/libvirt/definition.ts';
+import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import {
   type DomainAction,
   type DomainKnowledge,
@@ -16,6 +19,7 @@ import {
   homeHostOf,
   type LoggedDomain,
 } from '../../../protocols/vms/domains/knowledge.ts';
+import { missingStateError } from '../../../protocols/vms/lost-state.ts';
 import type { VmInput } from '../../../protocols/vms/procedure.ts';
 import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
 import { assert } from '../../../util/assert.ts';
@@ -28,14 +32,14 @@ import {
   succeeded,
 } from '../../../util/errors.ts';
 import { type InterruptibleWork, mapInterruptibly } from '../../../util/slices.ts';
-import { attempt } from '../../../util/steps.ts';
+import { attempt, call, runStepsWithoutClock, type Steps, tryCall } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
 import {
   type Definition,
   validateDomainSpec,
   vmFactsOfSpec,
 } from '../../definitions/definition.ts';
-import { domainContentsOf } from '../../definitions/domain-contents.ts';
+import { domainContentsOf, requiredStateOf } from '../../definitions/domain-contents.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
 import { HookUuidList } from './hook-list.ts';
 
@@ -211,6 +215,18 @@ export class HostDomains {
     this.#withLibvirt(done, (libvirt) => libvirt.admit(vm, spec, isHome, done));
   }
 
+  /** Throws if libvirt would give the domain a blank NVRAM or TPM in place of its own. */
+  *refuseMissingState(vm: string, spec: DomainSpec): Steps<void> {
+    const { ownership, ports } = this.#dependencies;
+    const { findMissingState } = ports;
+    const paths = requiredStateOf(spec, ownership.history(vm));
+    if (findMissingState === undefined || paths.length === 0) return;
+    const missing = yield* call<readonly string[]>((done) => findMissingState(paths, done));
+    if (missing.length === 0) return;
+    const what = `the UEFI variables or TPM state of "${vm}" are missing: ${missing.join(', ')}`;
+    throw missingStateError(vm, what, 'An NVRAM may have an earlier copy beside it.');
+  }
+
   /** What this host's allow list has against the domain's definition, or null. */
   objectionTo(vm: string): DwcpError | null {
     const spec = this.domainKnowledge.get(vm)?.spec;
@@ -273,9 +289,25 @@ export class HostDomains {
   #read(vm: string, answer: Completion<VmInput>): void {
     const libvirt = this.#dependencies.ports.domains;
     if (libvirt === undefined) return answer(succeeded({ type: 'domainRead', domain: null }));
-    libvirt.read(vm, (read) => {
+    runStepsWithoutClock(this.#readWithState(libvirt, vm), (read) => {
       answer(read.ok ? succeeded({ type: 'domainRead', domain: read.value }) : read);
     });
+  }
+
+  /** State that the log knows is not looked for, so it stays recorded after it was lost. */
+  *#readWithState(libvirt: LocalLibvirt, vm: string): Steps<LocalDomain | null> {
+    const { ownership, ports } = this.#dependencies;
+    const { findMissingState } = ports;
+    const local = yield* call<LocalDomain | null>((done) => libvirt.read(vm, done));
+    if (local === null || findMissingState === undefined) return local;
+    const logged = this.domainKnowledge.get(vm)?.spec;
+    const known = logged === undefined ? [] : requiredStateOf(logged, ownership.history(vm));
+    const root = attempt(() => parseXml(local.xml));
+    const paths = root.ok ? firmwareStateOf(root.value, local.uuid) : known;
+    const unknown = paths.filter((path) => !known.includes(path));
+    const search = yield* tryCall<readonly string[]>((done) => findMissingState(unknown, done));
+    const unseen = search.ok ? search.value : unknown;
+    return { ...local, firmwareState: paths.filter((path) => !unseen.includes(path)) };
   }
 
   #readActiveDomains(paths: readonly string[], answer: Completion<VmInput>): void {

@@ -5,7 +5,7 @@
 import { MIGRATION_ID_ELEMENT } from '../../../protocols/libvirt/hook.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { IMAGE_OWNER_SHELL_FUNCTIONS } from './hook-owners.ts';
-import { TPM_STATE_SHELL_FUNCTIONS } from './hook-tpm.ts';
+import { STATE_SHELL_FUNCTIONS } from './hook-state.ts';
 
 export const UUID_PATTERN: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const START_QUERY_PIPE_NAME = 'questions';
@@ -18,7 +18,7 @@ export function renderHookScript(directory: string, uuids: readonly string[]): s
   return `#!/bin/sh
 # Written by the dwcp agent, which overwrites any change. It keeps libvirt from starting a second
 # copy of these domains of the cluster, from giving their shared images to root, and from deleting
-# their TPM state. It leaves all other domains alone.
+# their only TPM state or NVRAM. It leaves all other domains alone.
 managed='
 ${uuids.filter((uuid) => UUID_PATTERN.test(uuid)).join('\n')}
 '
@@ -26,7 +26,7 @@ pipes=${shellQuote(directory)}
 
 ${IMAGE_OWNER_SHELL_FUNCTIONS}
 
-${TPM_STATE_SHELL_FUNCTIONS}
+${STATE_SHELL_FUNCTIONS}
 
 # Every start and incoming migration passes "prepare". Failing "reconnect" would kill a running VM.
 case $2 in prepare | migrate | stopped | release) ;; *) exit 0 ;; esac
@@ -42,7 +42,7 @@ done
 protected=$root/run/libvirt/dwcp-$uuid.protected
 case $2 in prepare | release) end_protection ;; esac
 case $managed in *"\${uuid:-none}"*) ;; *) exit 0 ;; esac
-case $2 in stopped) protect_owners; exit 0 ;; release) copy_tpm_state; exit 0 ;; esac
+case $2 in stopped) protect_owners; exit 0 ;; release) copy_state; exit 0 ;; esac
 case $migration in '' | *' '*) migration=- ;; esac
 if [ "$2" = migrate ]; then
   # A refusal in "prepare" could make libvirt delete the TPM state.

@@ -1,6 +1,7 @@
 /** Gives a VM that dwcp starts its swtpm, with the state in the directory of the TPM's socket. */
 
 import { dirname, join, resolve } from 'node:path';
+import { missingStateError } from '../../../protocols/vms/lost-state.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isListening } from '../../process/find.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
@@ -40,9 +41,8 @@ export function checkTpmBoot(
   const directory = dirname(socket);
   const current = TpmState.current(directory, TPM_VERSIONS);
   if (current === null && !(mayCreateState && pathExists(directory))) {
-    throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${directory} has no TPM state for "${vm}"`, {
-      hint: "Mount its storage, or start the VM on the host that has it. For a new, blank TPM, create that directory and define the VM with it as a --shared-disk or --local-disk; add --disks-are-current if it replaces the VM's TPM.",
-    });
+    const remedy = 'A new TPM needs that directory, declared as a --shared-disk or --local-disk.';
+    throw missingStateError(vm, `${directory} has no TPM state for "${vm}"`, remedy);
   }
   refuseOutdatedState(vm, current);
   if (current !== null) refuseUnusableState(vm, socket, current);

@@ -155,7 +155,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
 
   #domainToLog(): LoggedDomain {
     assert(this.#localDomain !== null, 'the domain was found');
-    const { uuid, xml, isSaved, autostart } = this.#localDomain;
+    const { uuid, xml, isSaved, firmwareState, autostart } = this.#localDomain;
     const options = this.#options;
     const previousDomain = this.knowledge.domains.get(this.vm);
     const { lastEpoch: epoch = 0 } = this.knowledge.log().histories.get(this.vm) ?? {};
@@ -166,7 +166,17 @@ export class AdoptDomain extends Procedure<Phase, void> {
         : previousDomain.spec.currentAt;
     const host = this.knowledge.self;
     return {
-      spec: { kind: 'libvirt', uuid, xml, sharedDisks, host, epoch, isSaved, currentAt },
+      spec: {
+        kind: 'libvirt',
+        uuid,
+        xml,
+        sharedDisks,
+        host,
+        epoch,
+        isSaved,
+        firmwareState,
+        currentAt,
+      },
       autostart: options.autostart ?? (autostart || previousDomain?.autostart === true),
     };
   }

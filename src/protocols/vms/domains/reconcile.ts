@@ -138,21 +138,22 @@ export class ReconcileDomain extends Procedure<Phase, void> {
     if ((owner ?? self) !== self) return null;
     const xml = withPersistentTpmXml(local.xml);
     if (xml !== local.xml) return { type: 'defineDomain', xml };
-    const { isSaved } = local;
+    const { isSaved, firmwareState = spec.firmwareState } = local;
     const autostart = logged.autostart || local.autostart;
     const isLoggedHomeHostCurrent = spec.host === self && (history?.ranEpoch ?? 0) <= spec.epoch;
     const isDefinitionUnchanged =
       xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
     if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return notSyncedUnderPbftError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
-    const hasSameOverlays =
-      JSON.stringify(unusedOverlays) === JSON.stringify(spec.unusedOverlays ?? []);
+    const hasSameFiles =
+      JSON.stringify([unusedOverlays, firmwareState ?? []]) ===
+      JSON.stringify([spec.unusedOverlays ?? [], spec.firmwareState ?? []]);
     if (
-      !(isLoggedHomeHostCurrent && isDefinitionUnchanged && hasSameOverlays) &&
+      !(isLoggedHomeHostCurrent && isDefinitionUnchanged && hasSameFiles) &&
       trustsPeers(knowledge)
     ) {
       const epoch = history?.lastEpoch ?? 0;
-      const current = { ...spec, xml, isSaved, unusedOverlays, host: self, epoch };
+      const current = { ...spec, xml, isSaved, firmwareState, unusedOverlays, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };
     }
     // libvirt would try it at boot, before any agent can answer the hook.

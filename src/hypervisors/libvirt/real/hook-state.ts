@@ -1,22 +1,34 @@
 /**
- * The part of the hook that keeps libvirt from deleting a TPM's state.
+ * The part of the hook that keeps a TPM's state and an NVRAM from being lost with a definition.
  *
- * libvirt deletes it after the hook's step "release" if the domain is transient by then, unless its
+ * libvirt deletes a TPM's state after the hook's step "release" if the domain is transient by then, unless its
  * XML says `persistent_state='yes'`. That happens after a refused `virsh create` from older XML, and
  * after an undefine of a domain that has run since before its adoption. No hook can prevent it, and
  * none runs afterwards. So the hook copies the state, beside it because hosts may share it.
+ *
+ * `virsh undefine --nvram` runs no hook, so an NVRAM is copied whenever its domain ends. Only an
+ * operator puts that copy back, because the VM may have written newer variables since.
  */
 
+export const COPY_SUFFIX = '.dwcp-copy';
 const DELETION_POLL_INTERVAL_SECONDS = 0.1;
 const DELETION_POLLS_MAX = 100;
 
 /** Shell functions. They use `$root` and `$uuid`, and read the rest of the domain's XML. */
-export const TPM_STATE_SHELL_FUNCTIONS: string = String.raw`find_tpm_state() {
+export const STATE_SHELL_FUNCTIONS: string = String.raw`copy_nvram() {
+  nvram=$(sed -n '/^    <nvram[ >]/,/<\/nvram>/p; /^  <\/os>/q' | written_files)
+  [ -f "$nvram" ] && [ -s "$nvram" ] || return
+  copy=$nvram${COPY_SUFFIX}
+  rm -f "$copy.new"
+  cp -p "$nvram" "$copy.new" && sync "$copy.new" && mv -T "$copy.new" "$copy"
+}
+
+find_tpm_state() {
   tpm=$(sed -n '/<tpm[ >]/,/<\/tpm>/p')
   case $tpm in *"type='emulator'"*) ;; *) return 1 ;; esac
   state=$(printf '%s\n' "$tpm" | sed -n "s|.*<source .*path='\([^']*[^/']\)/*'.*|\1|p" | unescape_xml)
   [ "$state" ] || state=$root/var/lib/libvirt/swtpm/$uuid
-  copy=$state.dwcp-copy
+  copy=$state${COPY_SUFFIX}
 }
 
 has_tpm_state() {
@@ -34,6 +46,12 @@ copy_tpm_state() {
     [ -e "$state" ] || { mv -T "$copy" "$state"; break; }
     sleep ${DELETION_POLL_INTERVAL_SECONDS}
   done < /dev/null > /dev/null 2>&1 &
+}
+
+copy_state() {
+  xml=$(cat)
+  printf '%s\n' "$xml" | copy_nvram
+  printf '%s\n' "$xml" | copy_tpm_state
 }
 
 # Before a start. From then on the copy would be out of date.
