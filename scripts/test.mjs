@@ -77,9 +77,9 @@ const seed = execFileSync(join(root, '.ci/seed'), { encoding: 'utf8' }).trim();
 const programs = isQuick ? groupByProcess(root, files, folder) : files;
 const result = spawnSync(
   process.execPath,
-  // The timeout ends a failed test file that left sockets open, which would otherwise hang CI.
+  // The timeout ends a test file that hangs, or that passes and leaves a socket open.
   [
-    ...['--import', './scripts/test-cost.mjs'],
+    ...['--import', './scripts/test-cost.mjs', '--import', './scripts/test-exit.mjs'],
     // Source maps cost a third of each file's start-up, so only a run of selected files gets them.
     ...(wanted.length > 0 ? ['--enable-source-maps'] : []),
     ...['--test', '--test-concurrency=2'],

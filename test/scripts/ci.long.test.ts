@@ -17,6 +17,7 @@ function checkoutWith(files: Readonly<Record<string, string>>): string {
     '.ci',
     'scripts/test.mjs',
     'scripts/test-cost.mjs',
+    'scripts/test-exit.mjs',
     'scripts/test-groups.mjs',
     'scripts/test-skips.mjs',
   ]) {
