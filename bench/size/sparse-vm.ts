@@ -5,7 +5,8 @@
 import { createCipheriv, randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, ftruncateSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
-import { ramAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
+import { privateRamAddress } from '../../src/hypervisors/vmm/digests/ram-digests.ts';
+import { sharedFiles } from '../../src/hypervisors/vmm/memory.ts';
 import { runScript } from '../../src/lab/linux-guest.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
@@ -115,7 +116,7 @@ async function runOf(
       let cool = (): void => {};
       return withPoolGrowthPaused({
         before: async () => {
-          fillRam(findQemu(directory, name) ?? 0, ram);
+          await fillRam(findQemu(directory, name) ?? 0, ram);
           cool = await keepWarm(ram.usedBytes);
           await ticks.before();
           await hooks?.before();
@@ -141,9 +142,10 @@ function keepWarm(bytes: number): Promise<() => void> {
   });
 }
 
-function fillRam(pid: number, ram: Extent): void {
-  const address = ramAddress(pid, ram.sizeBytes);
-  assert(address !== null, "QEMU's RAM can be written from outside, which needs root");
+async function fillRam(pid: number, ram: Extent): Promise<void> {
+  const file = sharedFiles(pid).find(({ sizeBytes }) => sizeBytes === ram.sizeBytes);
+  const address = file?.address ?? (await privateRamAddress(pid, ram.sizeBytes));
+  assert(address !== null, "one of QEMU's mappings has the size of the RAM");
   const fd = openSync(`/proc/${pid}/mem`, 'r+');
   try {
     fill(fd, Number(address), ram);

@@ -1,11 +1,13 @@
 /** Writes and loads QEMU's migration stream. This process stands in for the destination QEMU. */
+import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtempSync, readFileSync, rmSync, writeSync } from 'node:fs';
+import { fstatSync, mkdtempSync, readFileSync, rmSync, statSync, writeSync } from 'node:fs';
 import { createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
+import { sharedFiles } from '../../../src/hypervisors/vmm/memory.ts';
 import { createRegion, type NativeRegion } from '../../../src/native.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 
@@ -51,6 +53,13 @@ export function streamOf(
   records: readonly Buffer[],
 ): Buffer {
   return Buffer.concat([headOf(blocks), Buffer.of(3), SECTION, ...records, FOOTER, DEVICES]);
+}
+
+/** Where this process has mapped the file of a loaded RAM block. */
+export function addressOfBlock(fd: number): bigint {
+  const { ino } = fstatSync(fd);
+  const block = sharedFiles(process.pid).find(({ path }) => statSync(path).ino === ino);
+  return block?.address ?? assert.fail('the block is not mapped');
 }
 
 /** Loads a stream that arrives in pieces, as QEMU does, into one mapped file for each RAM block. */

@@ -5,7 +5,6 @@ import { randomBytes } from 'node:crypto';
 import { writeSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
-import { ramAddress } from '../../../src/hypervisors/vmm/digests/ram-digests.ts';
 import { digestPages } from '../../../src/native.ts';
 import { expandDigests } from '../../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
@@ -13,6 +12,7 @@ import { DIGEST_KEY } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';
 import { openPipeline } from './ends.ts';
 import {
+  addressOfBlock,
   DEVICES,
   headOf,
   Loader,
@@ -101,7 +101,7 @@ test('a rescan sends the pages that changed after QEMU sent them, and no others'
   write(0, Buffer.alloc(PAGE_BYTES));
   write(99, randomBytes((changedPages - 1) * PAGE_BYTES));
   write(pages - 1, randomBytes(PAGE_BYTES));
-  const address = ramAddress(process.pid, sizeBytes) ?? assert.fail();
+  const address = addressOfBlock(fd);
   const qemu = startFakeQemu(t);
   const { stream, events, carrier } = await openPipeline(t, qemu, {
     ramPages: pages + 1,

@@ -4,13 +4,19 @@ import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { writeSync } from 'node:fs';
 import { test } from 'node:test';
-import { ramAddress } from '../../../src/hypervisors/vmm/digests/ram-digests.ts';
 import { openDeviceGate, openQemuSource } from '../../../src/native.ts';
 import type { RamRescan } from '../../../src/ports/vmm/ram.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { until } from '../../util/until.ts';
 import { dial, rescanOf } from './ends.ts';
-import { Loader, record, socketPath, startFakeQemu, streamOf } from './fake-qemu.ts';
+import {
+  addressOfBlock,
+  Loader,
+  record,
+  socketPath,
+  startFakeQemu,
+  streamOf,
+} from './fake-qemu.ts';
 
 type OpenRelay = (
   listenPath: string,
@@ -45,7 +51,7 @@ for (const [relayName, open] of Object.entries(RELAYS)) {
       writeSync(fd, content, 0, PAGE_BYTES, page * PAGE_BYTES);
       return record('vram', page, content);
     });
-    const address = ramAddress(process.pid, sizeBytes) ?? assert.fail();
+    const address = addressOfBlock(fd);
     const [qemu, path] = [startFakeQemu(t), socketPath(t)];
     const relay = open(path, qemu.path, rescanOf([{ name: 'vram', address, sizeBytes }]), []);
     t.after(() => relay.close());

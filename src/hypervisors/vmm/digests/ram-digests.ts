@@ -10,7 +10,6 @@ import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
-import { readTextOrEmpty } from '../../process/find.ts';
 import { type MappedFile, readSmaps, sharedFiles } from '../memory.ts';
 
 export interface QemuRamLocation {
@@ -86,27 +85,7 @@ async function openRamParts(ram: QemuRamLocation): Promise<readonly RamPart[]> {
   throw ramUnreadableError(pid, 'no single mapping has the size of the RAM');
 }
 
-/**
- * Where the RAM begins in QEMU's address space. Null if another mapping has the same size, or if
- * this process may not reach QEMU's memory.
- */
-export function ramAddress(pid: number, memoryBytes: number): bigint | null {
-  try {
-    const shared = sharedFiles(pid).filter(({ sizeBytes }) => sizeBytes === memoryBytes);
-    const privateAddresses = privateRamAddresses(
-      readTextOrEmpty(`/proc/${pid}/smaps`),
-      memoryBytes,
-    );
-    const [address, other] = [...shared.map(({ address }) => address), ...privateAddresses];
-    if (address === undefined || other !== undefined) return null;
-    checkReadable(pid, address);
-    return address;
-  } catch {
-    return null;
-  }
-}
-
-/** As `ramAddress`, but null if the RAM is in a shared file. */
+/** Where private RAM begins in QEMU's address space. Null unless exactly one mapping has its size. */
 export async function privateRamAddress(pid: number, memoryBytes: number): Promise<bigint | null> {
   const [address = null, other] = privateRamAddresses(await readSmaps(pid), memoryBytes);
   return other === undefined ? address : null;
