@@ -113,6 +113,30 @@ test('a claim resumes the frozen source VM if the destination reported a failed 
   assert.equal(sourceAfter(refused, COMMITTED, absent, CLAIMED).phase, 'unfreezing');
 });
 
+test('the migration tells a claim what became of the frozen copy', () => {
+  const resume = { ...CLAIMED, resumeCopy: true };
+  const resumed = { type: 'message', message: { type: 'resumed', isWhole: true } } as const;
+  const ran = {
+    type: 'history',
+    history: history && { ...history, ranEpoch: 2 },
+    vm: entry,
+  } as const;
+  for (const [expected, ...inputs] of [
+    ['undecided', CLAIMED],
+    ['undecided', failure('ERR_DWCP_MIGRATION_UNKNOWN'), CLAIMED],
+    ['resumed', resume],
+    ['resumed', CLAIMED, resume],
+    ['resumed', failure('ERR_DWCP_QMP'), CLAIMED],
+    ['none', ran, resume],
+    ['none', resumed, resume],
+    ['none', CLAIMED, resumed, resume],
+    ['none', { type: 'copyGone' }, CLAIMED],
+  ] as const) {
+    const { copyOutcomeAfterClaim } = sourceAfter(COMMITTED, ...inputs);
+    assert.equal(copyOutcomeAfterClaim, expected, inputs.map(({ type }) => type).join());
+  }
+});
+
 test('a frozen source that awaits the operator keeps waiting, whatever failure is reported later', () => {
   assert.equal(sourceAfter(COMMITTED, CLAIMED, failure('ERR_DWCP_QMP')).copy, 'undecided');
 });

@@ -147,17 +147,14 @@ export const CLAIM_RULES: CoreRules = {
     );
   },
   'a-doubtful-copy-waits': (fresh) => {
-    for (const [copy, choice, hasRun, fate] of [
-      ['unknown', null, false, 'undecided'],
-      ['abandoned', null, false, 'undecided'],
-      ['unknown', 'resume', false, 'resumed'],
-      ['unknown', 'resume', true, 'none'],
-      ['outdated', 'resume', false, 'none'],
-      ['last', null, false, 'resumed'],
+    for (const [copy, fate] of [
+      ['unknown', 'undecided'],
+      ['abandoned', 'undecided'],
+      ['outdated', 'none'],
+      ['last', 'resumed'],
     ] as const) {
       const fixture = fresh();
       const known = leaveCopy(fixture, copy);
-      if (hasRun) fixture.accepts(fixture.ran('/disk'));
       const isTaken = has(
         claimOn(fixture, {}, { ...known, isHostReachable: () => true }).step(IMMEDIATE_REVIEW),
         'propose',
@@ -166,10 +163,13 @@ export const CLAIM_RULES: CoreRules = {
         isTaken === (copy === 'last' || copy === 'abandoned'),
         `copy ${copy}, live owner: claimed is ${isTaken}`,
       );
-      const found = copyOutcomeOf(
-        complete(fixture, claimOn(fixture, { frozenCopyChoice: choice }, known)),
+      const claim = claimOn(fixture, {}, known);
+      fixture.expect(
+        complete(fixture, claim).at(-1)?.type === 'tellSource',
+        `copy ${copy}: the receipt does not wait for the migration`,
       );
-      fixture.expect(found === fate, `copy ${copy}, choice ${choice}: ${found} instead of ${fate}`);
+      const found = copyOutcomeOf(claim.step({ type: 'sourceAnswered', copy: fate }));
+      fixture.expect(found === fate, `copy ${copy}: ${found} instead of ${fate}`);
     }
     const fixture = fresh();
     const known = leaveCopy(fixture, 'undecided');

@@ -15,6 +15,7 @@ import type {
 import type { Storage } from '../../ports/storage.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import type { CommonEffect, CommonInput } from '../../protocols/migration/types.ts';
+import type { FrozenCopyOutcome } from '../../protocols/ownership/claim.ts';
 import { assert, unreachable } from '../../util/assert.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
@@ -49,7 +50,12 @@ export type SessionCommand =
   /** The source VM's process has exited. */
   | { readonly type: 'copyGone' }
   /** An operator forcibly made this host the VM's owner, with `dwcp vm claim`. */
-  | { readonly type: 'claimed'; readonly operator: string; readonly resumeCopy?: boolean };
+  | {
+      readonly type: 'claimed';
+      readonly operator: string;
+      readonly resumeCopy: boolean;
+      readonly done: Completion<FrozenCopyOutcome>;
+    };
 
 export type SessionLinkEvent =
   | { readonly type: 'linkUp'; readonly link: SessionLink; readonly peerRestarted: boolean }

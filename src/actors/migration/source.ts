@@ -152,8 +152,12 @@ export class SourceSession {
       case 'applied':
       case 'discardCopy':
       case 'copyGone':
-      case 'claimed':
         return this.#step(message, context);
+      case 'claimed': {
+        this.#step(message, context);
+        const outcome = succeeded(this.#machine.copyOutcomeAfterClaim);
+        return context.effect(() => message.done(outcome));
+      }
       case 'input':
         return this.#step(message.input, context);
     }

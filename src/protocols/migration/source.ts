@@ -12,7 +12,7 @@
 import type { Interval } from '../../ports/placement.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, type Outcome } from '../../util/errors.ts';
-import type { FrozenCopyStatus } from '../ownership/claim.ts';
+import type { FrozenCopyOutcome, FrozenCopyStatus } from '../ownership/claim.ts';
 import { protocolViolation } from './errors.ts';
 import { abortUnlessIrreversible, cancelMigration, onPeerAborted } from './source/abort.ts';
 import { needsResumeOrDiscardChoice, provesNeverRanAtDestination } from './source/claimed-copy.ts';
@@ -188,6 +188,14 @@ export class SourceStateMachine {
     if (needsResumeOrDiscardChoice(this.#state))
       return hasPeerResumeFailed ? 'abandoned' : 'unknown';
     return hasPeerResumeFailed ? 'last' : 'harmless';
+  }
+  /** What the input `claimed` has led to. */
+  get copyOutcomeAfterClaim(): FrozenCopyOutcome {
+    const { isCommitted, hasPeerResumedVm, isVmLostOrReassigned, isFrozenProcessGone } =
+      this.#state;
+    if (isCommitted || hasPeerResumedVm || isVmLostOrReassigned || isFrozenProcessGone)
+      return 'none';
+    return this.#state.awaitsResumeOrDiscardChoice ? 'undecided' : 'resumed';
   }
   /**
    * True while this host is recording on disk that its suspended process of the VM is outdated.

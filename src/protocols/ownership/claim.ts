@@ -43,6 +43,9 @@ export type FrozenCopyStatus =
    */
   | 'undecided';
 
+/** What becomes of the frozen copy after a claim. The migration that left it decides. */
+export type FrozenCopyOutcome = 'none' | 'resumed' | 'undecided';
+
 export interface ClaimFacts {
   readonly self: string;
   readonly entry: VmOwnership;
@@ -80,9 +83,4 @@ export function claimRefusal(facts: ClaimFacts): ClaimRefusal | null {
     history === null && by.type === 'claimed' ? by.from : (history?.claimedFrom ?? null);
   if (from !== null || absent === null || absent === self || absent === owner) return null;
   return isHostReachable(absent) ? null : { type: 'ambiguous', absent };
-}
-
-/** Whether only the operator can say if this copy may be resumed. */
-export function isFrozenCopyInDoubt(copy: FrozenCopyStatus | null): boolean {
-  return copy === 'unknown' || copy === 'abandoned' || copy === 'undecided';
 }

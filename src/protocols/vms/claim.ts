@@ -16,8 +16,8 @@ import {
   type ClaimFacts,
   type ClaimRefusal,
   claimRefusal,
+  type FrozenCopyOutcome,
   type FrozenCopyStatus,
-  isFrozenCopyInDoubt,
 } from '../ownership/claim.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 
@@ -74,7 +74,9 @@ export type ClaimInput =
    */
   | { readonly type: 'formerOwnerReplied' }
   | { readonly type: 'prepared'; readonly outcome: Outcome<void>; readonly nowUs: number }
-  | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> };
+  | { readonly type: 'answered'; readonly outcome: Outcome<OwnershipAnswer> }
+  /** `copy` is null if the migration had already ended. */
+  | { readonly type: 'sourceAnswered'; readonly copy: FrozenCopyOutcome | null };
 
 export type ClaimEffect =
   /**
@@ -84,7 +86,8 @@ export type ClaimEffect =
   | { readonly type: 'awaitOwner' | 'awaitFormerOwner'; readonly owner: string }
   /**
    * Both effects go to the outgoing migration that left a stopped process of the VM on this host.
-   * `discardCopy` destroys that process, and `tellSource` reports that this host owns the VM again.
+   * `discardCopy` destroys that process, and `tellSource` reports that this host owns the VM again,
+   * and is answered with `sourceAnswered`.
    */
   | { readonly type: 'discardCopy' | 'tellSource' }
   /** Has the embedder's program prepare for the VM. The result comes back as `prepared`. */
@@ -92,8 +95,6 @@ export type ClaimEffect =
   /** Proposes the command to the replicated log. The result comes back as the input `answered`. */
   | { readonly type: 'propose'; readonly command: OwnershipCommand & { readonly type: 'claim' } }
   | { readonly type: 'finish'; readonly result: ClaimResult };
-
-export type FrozenCopyOutcome = 'none' | 'resumed' | 'undecided';
 
 export type ClaimResult =
   | { readonly type: 'claimed'; readonly epoch: number; readonly copy: FrozenCopyOutcome }
@@ -113,14 +114,22 @@ export type ClaimResult =
   | { readonly type: 'notTaken'; readonly code: OwnershipRefusal }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
-type Phase = 'new' | 'awaitingOwner' | 'preparing' | 'prepared' | 'proposing' | 'ended';
+type Phase =
+  | 'new'
+  | 'awaitingOwner'
+  | 'preparing'
+  | 'prepared'
+  | 'proposing'
+  | 'awaitingSource'
+  | 'ended';
 
 const TRANSITIONS: Transitions<Phase> = {
-  new: ['awaitingOwner', 'preparing', 'proposing', 'ended'],
-  awaitingOwner: ['awaitingOwner', 'preparing', 'proposing', 'ended'],
+  new: ['awaitingOwner', 'preparing', 'proposing', 'awaitingSource', 'ended'],
+  awaitingOwner: ['awaitingOwner', 'preparing', 'proposing', 'awaitingSource', 'ended'],
   preparing: ['prepared', 'ended'],
-  prepared: ['awaitingOwner', 'proposing', 'ended'],
-  proposing: ['ended'],
+  prepared: ['awaitingOwner', 'proposing', 'awaitingSource', 'ended'],
+  proposing: ['awaitingSource', 'ended'],
+  awaitingSource: ['ended'],
   ended: [],
 };
 
@@ -135,6 +144,7 @@ export class Claim {
    * proposed.
    */
   #migrationId: string | null = null;
+  #claimedEpoch = 0;
   #hasFormerOwnerAnswered = false;
   #wasPreparedByEmbedder = false;
 
@@ -146,6 +156,7 @@ export class Claim {
 
   step(input: ClaimInput): readonly ClaimEffect[] {
     if (input.type === 'answered') return this.#onLogAnswer(input.outcome);
+    if (input.type === 'sourceAnswered') return this.#finishClaimed(input.copy);
     if (input.type === 'prepared') return this.#onPrepared(input.outcome, input.nowUs);
     if (input.type === 'formerOwnerReplied') {
       this.#hasFormerOwnerAnswered = true;
@@ -163,15 +174,7 @@ export class Claim {
     if (input.type === 'ownerReplied') return this.#refuse({ type: 'ownerAnswers' }, entry);
     const ownCopy = entry.owner === this.#knowledge.self ? this.#knowledge.source()?.copy : null;
     if (ownCopy === 'undecided') return this.#applyOperatorChoice(entry);
-    // The receipt that asks for a choice can reach the operator before the migration hears of the claim.
-    const isChoiceEarly =
-      entry.by.type === 'claimed' &&
-      isFrozenCopyInDoubt(ownCopy ?? null) &&
-      this.#request.frozenCopyChoice !== null;
-    if (!isChoiceEarly || input.nowUs >= this.#request.linkDownDeadlineUs)
-      return this.#checkClaim(entry, input.nowUs);
-    this.#phases.enter('awaitingOwner');
-    return [{ type: 'awaitOwner', owner: entry.owner }];
+    return this.#checkClaim(entry, input.nowUs);
   }
 
   /**
@@ -203,10 +206,10 @@ export class Claim {
   #applyOperatorChoice({ epoch }: VmOwnership): readonly ClaimEffect[] {
     const { frozenCopyChoice } = this.#request;
     if (frozenCopyChoice === null) return this.#finish({ type: 'choiceMissing' });
-    const isResumed = frozenCopyChoice === 'resume';
-    if (isResumed && this.#mustEmbedderPrepare()) return this.#prepare();
-    const finish = this.#finish({ type: 'claimed', epoch, copy: isResumed ? 'resumed' : 'none' });
-    return [{ type: isResumed ? 'tellSource' : 'discardCopy' }, ...finish];
+    this.#claimedEpoch = epoch;
+    if (frozenCopyChoice === 'discard')
+      return [{ type: 'discardCopy' }, ...this.#finishClaimed('none')];
+    return this.#mustEmbedderPrepare() ? this.#prepare() : this.#tellSource();
   }
 
   #checkClaim(entry: VmOwnership, nowUs: number): readonly ClaimEffect[] {
@@ -280,32 +283,26 @@ export class Claim {
     if (!outcome.ok) return this.#finish({ type: 'failed', error: outcome.error });
     const answer = outcome.value;
     if (!answer.ok) return this.#finish({ type: 'notTaken', code: answer.code });
+    this.#claimedEpoch = answer.vm?.epoch ?? 0;
     const source = this.#knowledge.source();
+    if (source === null) return this.#finishClaimed(null);
     // This host may still have a stopped process of the VM from migrating it away. It may be
     // resumed only if that migration went to the owner that is now dead. An earlier migration
     // destroys its own process when it sees the takeover in the replicated log.
-    const isCopyOfSameMigration = source !== null && source.migrationId === this.#migrationId;
-    const epoch = answer.vm?.epoch ?? 0;
-    const copy =
-      source === null || isCopyOfSameMigration
-        ? this.#predictCopyOutcome(source?.copy ?? null, epoch)
-        : 'none';
-    const finish = this.#finish({ type: 'claimed', epoch, copy });
-    return isCopyOfSameMigration ? [{ type: 'tellSource' }, ...finish] : finish;
+    return source.migrationId === this.#migrationId
+      ? this.#tellSource()
+      : this.#finishClaimed('none');
   }
 
-  /**
-   * Predicts, for the operator, whether the stopped VM process that a migration left on this host
-   * will be resumed. That migration makes the actual decision from the same facts, but may not have
-   * seen the latest log entries yet.
-   */
-  #predictCopyOutcome(copy: FrozenCopyStatus | null, epoch: number): FrozenCopyOutcome {
-    const hasRunElsewhere = copy !== null && this.#knowledge.history()?.ranEpoch === epoch - 1;
-    if (this.#knowledge.guest() === undefined || copy === 'outdated' || hasRunElsewhere)
-      return 'none';
-    return isFrozenCopyInDoubt(copy) && this.#request.frozenCopyChoice !== 'resume'
-      ? 'undecided'
-      : 'resumed';
+  #tellSource(): readonly ClaimEffect[] {
+    this.#phases.enter('awaitingSource');
+    return [{ type: 'tellSource' }];
+  }
+
+  /** A migration that has ended has left a process only if it resumed it. */
+  #finishClaimed(decided: FrozenCopyOutcome | null): readonly ClaimEffect[] {
+    const copy = decided ?? (this.#knowledge.guest() === undefined ? 'none' : 'resumed');
+    return this.#finish({ type: 'claimed', epoch: this.#claimedEpoch, copy });
   }
 
   /** The outgoing migration on this host that gave the VM to its owner, if any. */

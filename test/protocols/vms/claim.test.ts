@@ -11,7 +11,7 @@ const REVIEW: ClaimInput = { type: 'review', nowUs: 0 };
 function claim(
   scene: Scene,
   knows: Partial<ClaimKnowledge> = {},
-  frozenCopyChoice: 'discard' | null = null,
+  frozenCopyChoice: 'discard' | 'resume' | null = null,
 ): (input: ClaimInput) => string {
   const core = new Claim(
     { vm: 'v', operator: 'ann', from: null, frozenCopyChoice, linkDownDeadlineUs: 10 },
@@ -84,16 +84,12 @@ test('a repeated claim gets a missed result only while that result still holds',
   assert.equal(repeat({ claimWithoutReceipt: earlier(0) }), 'ownVm');
 });
 
-test('a choice that arrives before the migration has heard of the claim waits for it', () => {
+test('the receipt of a claim that resumes a frozen copy waits for the migration', () => {
   const scene = new Scene();
   scene.log.apply({ type: 'claim', vm: 'v', epoch: 1, host: 'a', operator: 'ann' });
-  const migration: { migrationId: string; copy: 'unknown' | 'undecided' } = {
-    migrationId: 'm',
-    copy: 'unknown',
-  };
-  const [step, late] = [1, 2].map(() => claim(scene, { source: () => migration }, 'discard'));
-  assert.equal(step?.(REVIEW), 'awaitOwner');
-  assert.equal(late?.({ type: 'review', nowUs: 10 }), 'ownVm');
-  migration.copy = 'undecided';
-  assert.equal(step?.(REVIEW), 'discardCopy, claimed');
+  const step = claim(scene, { source: () => ({ migrationId: 'm', copy: 'undecided' }) }, 'resume');
+  assert.deepEqual(
+    [step(REVIEW), step(REVIEW), step({ type: 'sourceAnswered', copy: 'none' })],
+    ['tellSource', '', 'claimed'],
+  );
 });

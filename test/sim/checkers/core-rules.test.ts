@@ -31,7 +31,7 @@ const BUGS: Record<string, readonly Bug[]> = {
     ['a-claim-needs-a-silent-owner', 'entry.epoch !== this.#ownershipAtRequest?.epoch'],
     ['a-second-claim-names-its-host', 'host === entry.owner ||', 'true ||'],
     ['a-claim-revives-no-old-copy', 'pid !== undefined'],
-    ['a-doubtful-copy-waits', '|| hasRunElsewhere', ''],
+    ['a-doubtful-copy-waits', 'source.migrationId === this.#migrationId'],
   ],
   'claims protocols/migration/source/claimed-copy': [
     ['a-source-asks-before-it-resumes', '!hasResumedHere', 'hasResumedHere'],

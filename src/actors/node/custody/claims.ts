@@ -8,6 +8,7 @@ import type { Guest } from '../../../ports/hypervisor.ts';
 import type { OwnershipAnswer } from '../../../ports/ownership/types.ts';
 import { differenceError } from '../../../protocols/migration/difference.ts';
 import { frozenCopyUndecidedError } from '../../../protocols/migration/source/claimed-copy.ts';
+import type { FrozenCopyOutcome } from '../../../protocols/ownership/claim.ts';
 import {
   Claim,
   type ClaimEffect,
@@ -16,7 +17,7 @@ import {
   type ClaimResult,
 } from '../../../protocols/vms/claim.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
-import type { SessionLink } from '../../migration/shell.ts';
+import { migrationEndedError, type SessionLink } from '../../migration/shell.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { ClaimCommand, NodeContext } from '../messages.ts';
@@ -180,10 +181,15 @@ export class VmClaimRunner {
       }
       case 'discardCopy':
         return void sessions.sourceSessionOf(vm)?.ref.tell({ type: 'discardCopy' });
-      case 'tellSource':
-        return void sessions
-          .sourceSessionOf(vm)
-          ?.ref.tell({ type: 'claimed', operator, resumeCopy });
+      case 'tellSource': {
+        const done = context.completion<FrozenCopyOutcome>((outcome) =>
+          message({ type: 'sourceAnswered', copy: outcome.ok ? outcome.value : null }),
+        );
+        const source = sessions.sourceSessionOf(vm);
+        if (source?.ref.tell({ type: 'claimed', operator, resumeCopy, done }) === 'accepted')
+          return;
+        return context.effect(() => done(failed(migrationEndedError(source?.migrationId ?? ''))));
+      }
       case 'prepare': {
         const done = context.completion<void>((outcome) =>
           message({ type: 'prepared', outcome, nowUs: context.nowUs() }),
