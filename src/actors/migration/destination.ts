@@ -112,6 +112,10 @@ export class DestinationSession {
     this.#effectRunner.dropUnusedPrewrite();
   }
 
+  get isBeingVerified(): boolean {
+    return this.#machine.isBeingVerified;
+  }
+
   receive(message: DestinationMessage, context: Context): void {
     if (this.#isFinished) return;
     switch (message.type) {

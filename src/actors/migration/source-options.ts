@@ -28,6 +28,8 @@ export interface SourceSessionOptions extends SourceSpec, SessionDependencies {
    * not delete the VM's record.
    */
   readonly hasNewerVmProcess: () => boolean;
+  /** Has the node keep the frozen copy. Completes after the attempt to store that. */
+  readonly onDifferenceFound: (done: Completion<void>) => void;
   readonly wallMs: () => number;
   readonly publish: (status: SessionStatus) => void;
   /** Called once, even when the session fails. */

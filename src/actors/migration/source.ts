@@ -375,6 +375,10 @@ export class SourceSession {
         return context.effect(() => {
           for (const run of effect.runs) requireOpened(outgoing).resend?.(...run);
         });
+      case 'keepCopy': {
+        const kept = context.completion<void>(() => toInputMessage({ type: 'copyKept' }));
+        return context.effect(() => this.#options.onDifferenceFound(kept));
+      }
       case 'abortGuest': {
         const aborted = done('abortGuest');
         this.#returnPathReceiver = null;

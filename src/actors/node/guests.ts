@@ -14,6 +14,7 @@ import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
 import { GuestPoller, POLL_INTERVAL_US } from './guest-poller.ts';
 import { firstFreePollOffsetUs, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
+  DifferenceFound,
   GuestMessage,
   GuestRecorded,
   GuestReleased,
@@ -77,7 +78,7 @@ export class GuestTable {
         if (message.state === 'running') this.#pauseIfDifferent(message.guest, context);
         return this.#onStateObserved(message.guest, message.state, message.workload);
       case 'differenceFound':
-        return this.markDifferent(message.guestName, 'arrived', context);
+        return this.#markDifferent(message, context);
       case 'confirmedState':
         return message.isRunning ? undefined : this.#resumeUnlessMigrating(message.guest, context);
       case 'poll':
@@ -248,12 +249,16 @@ export class GuestTable {
   }
 
   /** Keeps the VM paused, or its copy frozen, until an operator decides. */
-  markDifferent(name: string, mark: DifferenceMark, context: NodeContext): void {
-    const managed = this.#guests.get(name);
-    if (managed === undefined) return;
+  #markDifferent({ guestName, mark, done }: DifferenceFound, context: NodeContext): void {
+    const managed = this.#guests.get(guestName);
+    if (managed === undefined) return context.effect(() => done?.(succeeded(undefined)));
     this.setDifference(managed, mark);
     this.#pauseIfDifferent(managed.guest, context);
-    this.storeRecord(managed, this.#reportFailure, context);
+    const stored: Completion<void> = (outcome) => {
+      this.#reportFailure(outcome);
+      done?.(outcome);
+    };
+    this.storeRecord(managed, stored, context);
   }
 
   /** Takes effect at once, and lasts beyond this agent after `storeRecord`. */

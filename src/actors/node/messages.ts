@@ -2,6 +2,7 @@
  * The messages that the node's actor receives from peer links, the public API, VMs and migration
  * sessions.
  */
+
 import type {
   ClaimReceipt,
   ClaimTerms,
@@ -17,6 +18,7 @@ import type {
 } from '../../ports/ownership/types.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import type { DestinationResult } from '../../protocols/migration/destination.ts';
+import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
@@ -120,6 +122,13 @@ export type LinkModeMessage =
 export type GuestState = 'running' | 'paused' | 'fenced';
 
 /** The result of writing the on-disk record of a VM that this node is starting to manage. */
+export interface DifferenceFound {
+  readonly type: 'differenceFound';
+  readonly guestName: string;
+  readonly mark: DifferenceMark;
+  readonly done: Completion<void> | undefined;
+}
+
 export interface GuestRecorded {
   readonly type: 'guestRecorded';
   readonly guest: Guest;
@@ -164,7 +173,7 @@ export type GuestMessage =
   | RecordRemoved
   | { readonly type: 'guestExited'; readonly guest: Guest }
   | { readonly type: 'headStartOver'; readonly name: string }
-  | { readonly type: 'differenceFound'; readonly guestName: string }
+  | DifferenceFound
   /** Whether a guest runs, asked after the log confirmed this host as its owner. */
   | { readonly type: 'confirmedState'; readonly guest: Guest; readonly isRunning: boolean }
   | {

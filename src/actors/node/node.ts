@@ -227,8 +227,6 @@ export class NodeState {
         this.#differences.guestExited(message.guest.reference.name, context);
         return this.#operatorCommands.cancelMigrationIfVmExited(message.guest.reference.name);
       case 'differenceFound':
-        this.#guests.receive(message, context);
-        return this.#operatorCommands.cancelMigrationIfVmDiffers(message.guestName);
       case 'guestRecorded':
       case 'released':
       case 'killed':

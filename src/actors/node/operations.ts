@@ -1,6 +1,5 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 
-import { differenceError } from '../../protocols/migration/difference.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
@@ -186,13 +185,6 @@ export class OperatorCommands {
     if (!guests.get(name)?.hasExited) return;
     const session = sessions.sourceSessionOf(name);
     if (session !== undefined) cancelSession(session, sourceGoneError(name));
-  }
-
-  /** The VM may have begun to migrate onwards during the comparison, and would leave its mark behind. */
-  cancelMigrationIfVmDiffers(name: string): void {
-    const session = this.#dependencies.sessions.sourceSessionOf(name);
-    if (session !== undefined)
-      cancelSession(session, differenceError(name, this.#dependencies.options.id, 'arrived'));
   }
 
   resumeGuest(name: string, context: NodeContext): void {

@@ -112,6 +112,10 @@ export class DestinationStateMachine {
   get headStartUs(): number {
     return this.#state.isComparisonOver ? 0 : HEAD_START_US.poll;
   }
+  /** The VM is here, and may still turn out to differ from its source. */
+  get isBeingVerified(): boolean {
+    return this.isCommitted && (!this.#state.isComparisonOver || this.#state.isComparing);
+  }
   get isCommitted(): boolean {
     return this.phase === 'resuming' || this.phase === 'committed';
   }

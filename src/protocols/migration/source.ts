@@ -84,6 +84,7 @@ import {
 } from './source/reattach.ts';
 import { onStorageReady } from './source/rounds.ts';
 import {
+  onCopyMarkedKept,
   onFreezeRecordDeleted,
   onSourceDestroyedOrResumed,
   onStorageLockLingerExpired,
@@ -275,6 +276,8 @@ function handleInput(state: SourceState, input: SourceInput): void {
       return onClaimedByOperator(state, input.operator);
     case 'copyGone':
       return onFrozenCopyExited(state);
+    case 'copyKept':
+      return onCopyMarkedKept(state);
     case 'foundRunning':
       return onVmFoundRunningHere(state);
     case 'history':

@@ -1,6 +1,8 @@
 /** A difference that is found after the switchover, until an operator has decided on both hosts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { sessionPath } from '../../../src/actors/migration/wire.ts';
+import type { NodeMessage } from '../../../src/actors/node/node.ts';
 import type { DifferenceDecision } from '../../../src/api.ts';
 import { until } from '../../util/until.ts';
 import {
@@ -24,22 +26,28 @@ const resolve = (node: TestNode, decision: DifferenceDecision): Promise<void> =>
 const marks = (...nodes: readonly TestNode[]) =>
   nodes.map(({ view }) => view.differenceByVm.get('vm'));
 
-async function arrivedDifferent() {
+async function pairThatDamages() {
   const log = newLog();
   const storage = { a: newStorage(), b: newStorage() };
-  const damaged = new SimulatedHypervisor({ defer: setImmediate, damagedPages: new Set([9000]) });
+  const damaged = new SimulatedHypervisor({ defer: setImmediate, damagedPages: new Set([90]) });
   const a = await startTestNode('a', log, storage.a);
   const b = await startTestNode('b', log, storage.b, damaged);
-  connect(a, b);
   await launch(a, log);
-  assert.equal((await migrate(a, { to: 'b' })).verified, false);
-  await until(() => b.view.guests.get('vm')?.state === 'paused', 'b pauses the VM');
   const restart = async (id: 'a' | 'b', node: TestNode): Promise<TestNode> => {
     await stop(node);
     const hypervisor = new SimulatedHypervisor({ defer: setImmediate }, node.hypervisor.copies);
     return startTestNode(id, log, storage[id], hypervisor);
   };
   return { log, a, b, restart };
+}
+
+async function arrivedDifferent() {
+  const pair = await pairThatDamages();
+  connect(pair.a, pair.b);
+  assert.equal((await migrate(pair.a, { to: 'b' })).verified, false);
+  assert.deepEqual(states(pair.b), ['paused'], 'the VM runs with wrong memory');
+  await until(() => pair.b.view.guests.get('vm')?.state === 'paused', 'b reports the pause');
+  return pair;
 }
 
 test('the VM stays paused and its copy frozen across restarts, until each is resolved', async () => {
@@ -61,6 +69,39 @@ test('the VM stays paused and its copy frozen across restarts, until each is res
   assert.deepEqual([states(lastA), states(lastB)], [['killed'], ['running']]);
   assert.deepEqual([lastA.view.guests.size, lastA.view.migrations.size], [0, 0]);
   await stop(lastA, lastB);
+});
+
+test('a source whose agent dies before the comparison ends still keeps its copy', async () => {
+  const { a, b, restart } = await pairThatDamages();
+  connect(a, b).drop('verifyResult');
+  migrate(a, { to: 'b' }).catch(() => {});
+  await until(() => marks(b)[0] === 'arrived', 'b finds the difference');
+  const verifyResult = { migrationId: 'm1', comparedPages: 100, differentPages: 1 };
+  a.actor.tell({ type: 'envelope', peer: 'b', envelope: { to: sessionPath('m1'), verifyResult } });
+  await until(() => marks(a)[0] === 'kept', 'a marks its copy');
+  const restarted = await restart('a', a);
+  await assert.rejects(ask(restarted, claimBy('operator')), /a keeps a frozen copy/);
+  assert.deepEqual([marks(restarted), states(restarted)], [['kept'], ['fenced']]);
+  await stop(restarted, b);
+});
+
+test('a VM does not migrate onwards while it may still turn out to differ', async () => {
+  const { a, b } = await pairThatDamages();
+  const digestBlocks: NodeMessage[] = [];
+  const tell = (message: NodeMessage) =>
+    message.type === 'envelope' && message.envelope.digestBlock
+      ? digestBlocks.push(message)
+      : b.actor.tell(message);
+  connect(a, { ...b, actor: { ...b.actor, tell } } as TestNode);
+  const first = migrate(a, { to: 'b' });
+  await until(() => digestBlocks.length > 0, 'the comparison begins');
+  const onward = assert.rejects(migrate(b, { to: 'a' }, 'm2', { mayWait: true }), /is paused on b/);
+  const { reason } = await until(() => b.view.migrations.get('m2'), 'b takes the request');
+  assert.match(reason ?? '', /queued: the VM's last migration is being verified/);
+  for (const block of digestBlocks) b.actor.tell(block);
+  await Promise.all([first, onward]);
+  assert.deepEqual(states(b), ['paused']);
+  await stop(a, b);
 });
 
 test('a VM that runs without a decision is paused again', async () => {

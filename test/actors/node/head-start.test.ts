@@ -6,22 +6,31 @@ import { ManualClock } from '../../conformance/manual-clock.ts';
 import { until } from '../../util/until.ts';
 import { migrate, pairWithGuest, states, stop } from './node-world.ts';
 
-test('a migration back during the head start is refused with the advice to wait, and succeeds afterwards', async () => {
+test('a migration that is requested during the head start begins after the comparison', async () => {
   const clock = new ManualClock();
   const { a, b } = await pairWithGuest({ a: { clock } });
   const migration = migrate(a, { to: 'b' });
   await until(() => b.view.guests.has('vm'), 'b manages the VM');
 
-  await assert.rejects(migrate(b, { to: 'a' }, 'm2'), {
-    code: 'ERR_DWCP_GUEST_STATE',
-    hint: /migration away from a has not ended yet/,
-  });
+  const back = migrate(b, { to: 'a' }, 'm2', { mayWait: true });
+  await until(() => b.view.migrations.has('m2'), 'b queues the migration');
   assert.deepEqual([states(a), states(b)], [['fenced'], ['running']]);
 
   clock.advance(HEAD_START_US.verification);
-  assert.equal((await migration).verified, true);
-  await migrate(b, { to: 'a' }, 'm3');
+  assert.deepEqual([(await migration).verified, (await back).verified], [true, true]);
   assert.deepEqual([states(a), states(b)], [['killed', 'running'], ['killed']]);
+  await stop(a, b);
+});
+
+test('a migration back to a source that still has its frozen copy is refused with the advice to wait', async () => {
+  const { a, b, link } = await pairWithGuest();
+  link.drop('verifyResult');
+  migrate(a, { to: 'b' }).catch(() => {});
+  await until(() => b.view.guests.has('vm'), 'b manages the VM');
+  await assert.rejects(migrate(b, { to: 'a' }, 'm2', { mayWait: true }), {
+    code: 'ERR_DWCP_GUEST_STATE',
+    hint: /migration away from a has not ended yet/,
+  });
   await stop(a, b);
 });
 

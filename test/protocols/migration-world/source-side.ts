@@ -208,6 +208,8 @@ export class SourceSide {
         const outcome = succeeded([{ pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) }]);
         return later('digests early', () => this.step({ type: 'earlyDigests', serial, outcome }));
       }
+      case 'keepCopy':
+        return later('keeps its copy', () => this.step({ type: 'copyKept' }));
       case 'resend':
         return;
       case 'abortGuest':

@@ -152,7 +152,7 @@ export class MigrationQueue {
     const peersWithFullLink = new Set<string>();
     for (const migration of this.#waitingMigrations()) {
       const { migrationId, guestName, options } = migration.command;
-      const { isOwnershipUnsettled, begin } = this.#dependencies;
+      const { isOwnershipUnsettled, sessions, begin } = this.#dependencies;
       const refusal = this.#refusal(migration);
       if (refusal !== null && !this.#shouldKeepWaiting(refusal, migration, context)) {
         this.removeAndFail(migrationId, refusal, context);
@@ -163,9 +163,11 @@ export class MigrationQueue {
       if (this.#isLinkFull(migration)) peersWithFullLink.add(options.to);
       if (peersWithFullLink.has(options.to) && migration.command.mayWait === true) continue;
       if (!this.#hasCapacityFor(options.to, context) || isOwnershipUnsettled(guestName)) continue;
+      // Only this host would learn of a difference, and it cannot pause a VM that has left.
+      if (sessions.isBeingVerified(guestName)) continue;
       if (this.#retryAtUsByBusyPeer.has(options.to)) this.#scheduleRetry(options.to, context);
       migration.stage = 'running';
-      this.#dependencies.sessions.reserveSlot(migrationId);
+      sessions.reserveSlot(migrationId);
       this.#removeStoredRecord(migration, context);
       begin(migration.command, context);
     }
@@ -375,6 +377,7 @@ export class MigrationQueue {
     context: NodeContext,
   ): boolean {
     const { view, resumeGraceMs } = this.#dependencies.options;
+    if (view.differenceByVm.has(migration.command.guestName)) return false;
     // The VM is in another migration, or does not respond yet.
     if (
       code === 'ERR_DWCP_GUEST_STATE' ||
@@ -446,16 +449,20 @@ export class MigrationQueue {
   ): void {
     migration.wasPublishedAsWaiting = true;
     const { id: from, view } = this.#dependencies.options;
-    const { to } = migration.command.options;
-    const busyHost = this.#retryAtUsByBusyPeer.has(to) ? to : from;
+    const waitReason = this.#waitReason(migration.command);
+    const status = queuedStatus(migration.command, { from, phase, waitReason, error }, view);
+    context.effect(() => view.publish(status));
+  }
+
+  #waitReason({ guestName, options: { to } }: MigrateCommand): string {
+    const { options, sessions } = this.#dependencies;
+    if (sessions.isBeingVerified(guestName)) return "the VM's last migration is being verified";
     const isBlockedByFullLink = this.#waitingMigrations().some(
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );
-    const waitReason = isBlockedByFullLink
-      ? `the link to "${to}" carries as many disks as it can`
-      : `"${busyHost}" is at its limit of concurrent migrations`;
-    const status = queuedStatus(migration.command, { from, phase, waitReason, error }, view);
-    context.effect(() => view.publish(status));
+    if (isBlockedByFullLink) return `the link to "${to}" carries as many disks as it can`;
+    const busyHost = this.#retryAtUsByBusyPeer.has(to) ? to : options.id;
+    return `"${busyHost}" is at its limit of concurrent migrations`;
   }
 }
 

@@ -7,6 +7,7 @@ import type { dwcp } from '#wire';
 import type { MigrationReceipt } from '../../../api.ts';
 import type { Hypervisor } from '../../../ports/hypervisor.ts';
 import { vmNameAndEpoch } from '../../../protocols/migration/destination.ts';
+import type { DifferenceMark } from '../../../protocols/migration/difference.ts';
 import {
   countTransfers,
   fitOnOneLink,
@@ -66,6 +67,8 @@ export interface MigrationSession {
   readonly frozenCopyState?: () => FrozenCopyStatus;
   /** Absent for an incoming migration. */
   readonly holdStage?: () => HeldMigrationStage | null;
+  /** Absent for an outgoing migration. */
+  readonly isBeingVerified?: () => boolean;
   readonly heldTransferCount?: number;
   readonly transfers: TransferCounts;
 }
@@ -159,6 +162,13 @@ export class SessionTable {
     );
   }
 
+  /** Whether the VM has arrived here, and is still being compared with its source. */
+  isBeingVerified(guestName: string): boolean {
+    return [...this.#sessions.values()].some(
+      (session) => session.guestName === guestName && session.isBeingVerified?.(),
+    );
+  }
+
   sourceSessionOf(guestName: string): MigrationSession | undefined {
     return [...this.#sessions.values()].find(
       (session) => session.side === 'source' && session.guestName === guestName,
@@ -204,6 +214,7 @@ export class SessionTable {
       },
       ...this.#sessionDependencies(migrationId, guestName, context),
       publish: (status) => this.#publish(status, spec.to),
+      onDifferenceFound: differenceReporter(guestName, 'kept', context),
       finished: context.completion((outcome) => ({ type: 'sourceFinished', migrationId, outcome })),
     };
     let session: SourceSession | null = null;
@@ -238,10 +249,6 @@ export class SessionTable {
         ? { type: 'received', ...outcome.value, migrationId }
         : { type: 'sessionEnded', migrationId: '' },
     );
-    const differenceFound = context.completion<void>(() => ({
-      type: 'differenceFound',
-      guestName,
-    }));
     const options: DestinationSessionOptions = {
       ...spec,
       to: id,
@@ -252,7 +259,7 @@ export class SessionTable {
       link: this.#links.get(from),
       ...this.#sessionDependencies(migrationId, guestName, context),
       publishStatus: (status) => this.#publish(status, null),
-      onDifferenceFound: () => differenceFound(succeeded(undefined)),
+      onDifferenceFound: differenceReporter(guestName, 'arrived', context),
       onGuestReceived: (guest) => received(succeeded(guest)),
       onFinished: context.completion((outcome) => ({
         type: 'destinationFinished',
@@ -260,11 +267,12 @@ export class SessionTable {
         outcome,
       })),
     };
-    const ref = this.#spawn<DestinationMessage>(
-      migrationId,
-      (sessionContext) => new DestinationSession(options, sessionContext),
-      context,
-    );
+    let session: DestinationSession | null = null;
+    const create = (sessionContext: ActorContext<DestinationMessage>): DestinationSession => {
+      session = new DestinationSession(options, sessionContext);
+      return session;
+    };
+    const ref = this.#spawn<DestinationMessage>(migrationId, create, context);
     this.#sessions.set(migrationId, {
       migrationId,
       peer: from,
@@ -272,6 +280,7 @@ export class SessionTable {
       guestName,
       ref,
       isResumedPrecopy: false,
+      isBeingVerified: () => session?.isBeingVerified ?? false,
       transfers: countTransfers(initialParameters(begin), 'destination'),
       done: null,
     });
@@ -289,9 +298,7 @@ export class SessionTable {
     const managed = this.#guests.get(session.guestName);
     if (managed?.migrationId === migrationId) {
       if (result.type === 'stayed') this.#guests.onMigrationFailed(session.guestName, context);
-      else if (result.type === 'moved' && result.isCopyKept)
-        this.#guests.markDifferent(session.guestName, 'kept', context);
-      else this.#guests.forget(session.guestName);
+      else if (managed.difference !== 'kept') this.#guests.forget(session.guestName);
     }
     const mismatchError = receipt && mismatchErrorOf(receipt);
     if (mismatchError) context.effect(() => reportFault(this.#options, mismatchError));
@@ -358,6 +365,23 @@ export class SessionTable {
       log: (what, reason) => log({ vm, migrationId, what }, reason),
     };
   }
+}
+
+/** Uses a completion, which a full mailbox cannot drop. */
+function differenceReporter(
+  guestName: string,
+  mark: DifferenceMark,
+  context: NodeContext,
+): (done?: Completion<void>) => void {
+  const report = context.completion<Completion<void> | undefined>((outcome) => {
+    return {
+      type: 'differenceFound',
+      guestName,
+      mark,
+      done: outcome.ok ? outcome.value : undefined,
+    };
+  });
+  return (done) => report(succeeded(done));
 }
 
 /**

@@ -41,6 +41,7 @@ function arrivalInDoubtError({ options: { parameters, to } }: SourceState): Dwcp
  */
 export function destroySourceWhenIdle(state: SourceState): void {
   if (state.phase !== 'releasing' || state.pendingOperation !== null) return;
+  if (state.isMarkingCopyKept) return;
   if (state.differentPages > 0) {
     deleteOutgoingRecord(state);
     return finishMigration(state);
@@ -49,6 +50,17 @@ export function destroySourceWhenIdle(state: SourceState): void {
   state.progressText = "waiting for the guest's next write to take over the storage's lock";
   state.pendingOperation = 'linger';
   state.setTimer('linger', STORAGE_LOCK_LINGER_US);
+}
+
+/** Called at the first difference: the rest may take minutes, and an agent may die meanwhile. */
+export function keepFrozenCopy(state: SourceState): void {
+  state.isMarkingCopyKept = true;
+  state.emit({ type: 'keepCopy' });
+}
+
+export function onCopyMarkedKept(state: SourceState): void {
+  state.isMarkingCopyKept = false;
+  destroySourceWhenIdle(state);
 }
 
 export function onStorageLockLingerExpired(state: SourceState): void {

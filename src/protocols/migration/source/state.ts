@@ -232,6 +232,7 @@ export class SourceState {
   inFlightDigestBlockEndPages: number[] = [];
   comparedPages = 0;
   differentPages = 0;
+  isMarkingCopyKept = false;
   /** The number of differing pages in each range: the memory, then each disk. */
   readonly differentPagesByRegion: number[];
 

@@ -179,6 +179,7 @@ export type SourceInput =
   | { readonly type: 'discardCopy' }
   /** The VM's process on this host has exited. */
   | { readonly type: 'copyGone' }
+  | { readonly type: 'copyKept' }
   /** A restarted agent has found the VM running, although its record says that it is frozen. */
   | { readonly type: 'foundRunning' }
   /** An operator's `dwcp vm claim` has taken effect, and makes this host the owner. */
@@ -241,6 +242,8 @@ export type SourceEffect =
       readonly type: 'resend';
       readonly runs: readonly (readonly [firstPage: number, pageCount: number])[];
     }
+  /** Durably marks the frozen copy as kept for an operator. Answered with `copyKept`. */
+  | { readonly type: 'keepCopy' }
   | { readonly type: 'abortGuest' }
   | { readonly type: 'unfreeze' }
   | { readonly type: 'destroySource' }

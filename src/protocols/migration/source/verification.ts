@@ -17,7 +17,7 @@ import {
   UNSENT_DIGEST_PIECES_MAX,
 } from './digest-blocks.ts';
 import { freezeForSwitchover } from './freeze.ts';
-import { destroySource, destroySourceWhenIdle } from './settlement.ts';
+import { destroySource, destroySourceWhenIdle, keepFrozenCopy } from './settlement.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
 import type { SourceMigrationSpec } from './types.ts';
 
@@ -151,6 +151,8 @@ export function onVerifyResult(state: SourceState, message: VerifyResult): void 
     logFirstDifference(state, region, message);
   state.differentPagesByRegion[region] =
     (state.differentPagesByRegion[region] ?? 0) + newDifferentPages;
+  if (state.phase === 'verifying' && state.differentPages === 0 && differentPages > 0)
+    keepFrozenCopy(state);
   state.comparedPages = comparedPages;
   state.differentPages = differentPages;
   state.inFlightDigestBlockEndPages = state.inFlightDigestBlockEndPages.filter(
