@@ -82,7 +82,7 @@ function addDefineCommand(parent: Command): void {
   addConnectionOptions(command).action(
     async (vm: string, args: string[], options: DefineOptions) => {
       const { inlineConfigFiles } = await import('../hypervisors/qemu/config-files.ts');
-      const spec = vmSpecOf(inlineConfigFiles(args, ''), options);
+      const spec = vmSpecOf(await inlineConfigFiles(args, ''), options);
       await withAgent(options, (client) => client.defineVm(vm, spec, options.autostart));
       printResult(
         options,

@@ -177,7 +177,10 @@ export interface GuestHandle {
    * Applies this handle's declarations (such as shared disks) to an already managed VM of the same
    * name. Returns false when `pid` is a different process.
    */
-  readonly declareAgain?: (host: { readonly dataDir: string; readonly pid: number }) => boolean;
+  readonly declareAgain?: (host: {
+    readonly dataDir: string;
+    readonly pid: number;
+  }) => Promise<boolean>;
 }
 
 export type GuestState = 'running' | 'paused' | 'fenced';

@@ -1,6 +1,7 @@
 /** Which of this host's configured mounts are not up. */
+import { readlinkSync } from 'node:fs';
 import { posix } from 'node:path';
-import type { HostFiles } from './host-files.ts';
+import { type HostFiles, nullOnError } from './host-files.ts';
 
 /** Units that packages ship are left out: most are conditional, like `var-lib-machines.mount`. */
 const UNIT_DIRECTORIES = [
@@ -8,6 +9,10 @@ const UNIT_DIRECTORIES = [
   '/run/systemd/system',
   '/usr/local/lib/systemd/system',
 ];
+
+const SYSTEM_MOUNT_POINTS = ['/', '/dev', '/dev/shm', '/proc', '/run', '/tmp', '/var'];
+/** The kernel's limit. */
+const LINKS_MAX = 40;
 
 /** The table is needed for every call on a VM's storage, and seldom changes. */
 const MOUNT_POINTS_KEPT_MS = 100;
@@ -47,6 +52,20 @@ export function mountPointOf(host: HostFiles, path: string): string {
   let point = posix.resolve('/', path);
   while (point !== '/' && !cachedMountPoints.points.has(point)) point = posix.dirname(point);
   return point;
+}
+
+/** As `mountPointOf`, after following the links that lie on the operating system's own mounts. */
+export function mountPointBehindLinks(host: HostFiles, path: string): string {
+  let linksLeft = LINKS_MAX;
+  const follow = (whole: string): string => {
+    if (whole === '/') return whole;
+    const directory = follow(posix.dirname(whole));
+    const place = posix.join(directory, posix.basename(whole));
+    const isOnSystemMount = SYSTEM_MOUNT_POINTS.includes(mountPointOf(host, place));
+    const target = isOnSystemMount ? nullOnError(() => readlinkSync(place)) : null;
+    return target === null || --linksLeft < 0 ? place : follow(posix.resolve(directory, target));
+  };
+  return mountPointOf(host, follow(posix.resolve(path)));
 }
 
 /** Both tables are in the format of fstab(5), which writes a blank as `\040`. */

@@ -39,7 +39,7 @@ writeFileSync(join(vms, 'leaks.qcow2'), overlayOf(secret));
 writeFileSync(join(vms, 'web.qcow2'), overlayOf('base.raw'));
 writeFileSync(join(vms, 'web.vmdk'), '# Disk DescriptorFile\nversion=1\n');
 
-test('an ordinary VM passes the file allow-list when only its own directory is listed', () => {
+test('an ordinary VM passes the file allow-list when only its own directory is listed', async () => {
   const args = [
     `-drive id=root,file=${vms}/web.qcow2,format=qcow2 -drive file=${vms}/leaks.qcow2,format=raw`,
     '-drive if=pflash,format=raw,readonly=on,file=/usr/share/OVMF/OVMF_CODE.fd -bios bios.bin',
@@ -48,10 +48,10 @@ test('an ordinary VM passes the file allow-list when only its own directory is l
     '-object rng-random,id=rng,filename=/dev/urandom -netdev user,id=n,net=10.0.2.0/24',
     `-fw_cfg name=opt/config,file=${vms}/config -serial file:@RUN@/serial -vnc unix:${vms}/vnc`,
   ].flatMap((line) => line.split(' '));
-  assert.doesNotThrow(() => checkDefinedVmFilesAllowed(host, 'web', args));
+  await assert.doesNotReject(() => checkDefinedVmFilesAllowed(host, 'web', args));
 });
 
-test('a file outside the allow-list is refused in every QEMU option syntax, and accepted if no list is set', () => {
+test('a file outside the allow-list is refused in every QEMU option syntax, and accepted if no list is set', async () => {
   for (const line of [
     secret,
     `-drive file=${secret}`,
@@ -73,12 +73,16 @@ test('a file outside the allow-list is refused in every QEMU option syntax, and 
     '-virtfs local,path=etc,mount_tag=t',
     '-object memory-backend-file,id=m,mem-path=/dev/shm/other',
   ]) {
-    assert.throws(() => checkDefinedVmFilesAllowed(host, 'web', line.split(' ')), REFUSED, line);
-    checkDefinedVmFilesAllowed({ ...host, qemu: DEFAULT_QEMU }, 'web', line.split(' '));
+    await assert.rejects(
+      () => checkDefinedVmFilesAllowed(host, 'web', line.split(' ')),
+      REFUSED,
+      line,
+    );
+    await checkDefinedVmFilesAllowed({ ...host, qemu: DEFAULT_QEMU }, 'web', line.split(' '));
   }
 });
 
-test('the allow-list also covers the TPM state, pid file and working directory of an incoming VM', () => {
+test('the allow-list also covers the TPM state, pid file and working directory of an incoming VM', async () => {
   const arrive = (launch: object) => () =>
     checkIncomingVmFilesAllowed(host, {
       kind: 'qemu',
@@ -89,13 +93,15 @@ test('the allow-list also covers the TPM state, pid file and working directory o
       launch: { ...BARE_LAUNCH, namedFiles: [], ...launch },
     });
   const tpm = { version: '2.0', identity: null, keys: [], handsOverLock: true, permissions: {} };
-  assert.doesNotThrow(arrive({ tpm: { ...tpm, statePath: `${vms}/tpm` }, pidFile: `${vms}/pid` }));
-  assert.throws(arrive({ tpm: { ...tpm, statePath: secret } }), REFUSED);
-  assert.throws(arrive({ pidFile: secret }), REFUSED);
-  assert.throws(arrive({ folder: root, args: ['-kernel', 'secret'] }), REFUSED);
+  await assert.doesNotReject(
+    arrive({ tpm: { ...tpm, statePath: `${vms}/tpm` }, pidFile: `${vms}/pid` }),
+  );
+  await assert.rejects(arrive({ tpm: { ...tpm, statePath: secret } }), REFUSED);
+  await assert.rejects(arrive({ pidFile: secret }), REFUSED);
+  await assert.rejects(arrive({ folder: root, args: ['-kernel', 'secret'] }), REFUSED);
 });
 
-test('after an upgrade, a VM keeps the paths that it had or first arrives with, and no other VM gets them', () => {
+test('after an upgrade, a VM keeps the paths that it had or first arrives with, and no other VM gets them', async () => {
   const upgraded = { dataDir: mkdtempSync(join(root, 'upgraded-')), qemu: DEFAULT_QEMU };
   writeInheritedPaths(upgraded.dataDir, {
     paths: [vms],
@@ -108,10 +114,10 @@ test('after an upgrade, a VM keeps the paths that it had or first arrives with, 
     (vm: string, disk: string, on: typeof upgraded = upgraded) =>
     () =>
       checkDefinedVmFilesAllowed(on, vm, ['-hda', disk]);
-  assert.doesNotThrow(start('stopped', '/srv/old.raw'));
-  assert.doesNotThrow(start('new', `${vms}/new.raw`));
-  assert.throws(start('new', '/srv/old.raw'), REFUSED);
-  for (const vm of ['stopped', 'running']) assert.throws(start(vm, secret), REFUSED);
+  await assert.doesNotReject(start('stopped', '/srv/old.raw'));
+  await assert.doesNotReject(start('new', `${vms}/new.raw`));
+  await assert.rejects(start('new', '/srv/old.raw'), REFUSED);
+  for (const vm of ['stopped', 'running']) await assert.rejects(start(vm, secret), REFUSED);
 
   const arriving = (pidFile: string) => ({
     kind: 'qemu' as const,
@@ -121,13 +127,13 @@ test('after an upgrade, a VM keeps the paths that it had or first arrives with, 
     machine: {},
     launch: { ...BARE_LAUNCH, namedFiles: [], pidFile },
   });
-  checkIncomingVmFilesAllowed(upgraded, arriving('/run/dry-run.pid'));
+  await checkIncomingVmFilesAllowed(upgraded, arriving('/run/dry-run.pid'));
   for (let count = 0; count < 2; count += 1)
-    admitIncomingVmFiles(upgraded, arriving('/run/vm.pid'));
-  assert.throws(() => admitIncomingVmFiles(upgraded, arriving('/run/dry-run.pid')), REFUSED);
+    await admitIncomingVmFiles(upgraded, arriving('/run/vm.pid'));
+  await assert.rejects(() => admitIncomingVmFiles(upgraded, arriving('/run/dry-run.pid')), REFUSED);
 
   writeFileSync(inheritedPathsFileOf(upgraded.dataDir), '{');
-  assert.throws(start('new', secret), { code: 'ERR_DWCP_STORAGE' });
+  await assert.rejects(start('new', secret), { code: 'ERR_DWCP_STORAGE' });
   const open = { ...upgraded, qemu: { ...DEFAULT_QEMU, allow: { paths: ['/'] } } };
-  assert.doesNotThrow(start('new', secret, open));
+  await assert.doesNotReject(start('new', secret, open));
 });

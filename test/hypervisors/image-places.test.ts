@@ -8,7 +8,7 @@ import { RealQemuInspector } from '../../src/hypervisors/qemu/real/inspector.ts'
 import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts';
 import { writeTpmRecord } from '../../src/hypervisors/qemu/tpm/record.ts';
 
-test("the locations of a VM's disk images and TPM state are cached until one of the VM's records changes", (t) => {
+test("the locations of a VM's disk images and TPM state are cached until one of the VM's records changes", async (t) => {
   const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-places-'));
   t.after(() => rmSync(runDirectory, { recursive: true }));
   const run = new RunDirectoryRecords(runDirectory);
@@ -24,10 +24,13 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
   run.writeGuestRecord(record);
   const qemu = { runDirectory, reference: { pid: process.pid } } as RealQemuProcess;
   const inspector = new RealQemuInspector(qemu, record, true);
-  assert.equal(inspector.imagePathContext().sharedFiles, inspector.imagePathContext().sharedFiles);
+  assert.equal(
+    (await inspector.imagePathContext()).sharedFiles,
+    (await inspector.imagePathContext()).sharedFiles,
+  );
 
   run.writeGuestRecord({ ...record, sharedDisks: ['/b'] });
-  assert.deepEqual([...inspector.imagePathContext().sharedFiles], ['/b']);
+  assert.deepEqual([...(await inspector.imagePathContext()).sharedFiles], ['/b']);
 
   writeTpmRecord(runDirectory, {
     process: { pid: 1, startTicks: 1 },
@@ -36,5 +39,5 @@ test("the locations of a VM's disk images and TPM state are cached until one of 
     keys: [],
     handsOverLock: false,
   });
-  assert.equal(inspector.imagePathContext().tpmDirectory, '/tpm');
+  assert.equal((await inspector.imagePathContext()).tpmDirectory, '/tpm');
 });

@@ -98,11 +98,11 @@ test('abandoning a slow QEMU start fails the launch immediately', async (t) => {
   await assert.rejects(launching, /because it was killed/);
 });
 
-test("a dry run turns off RAM preallocation and locking in QEMU's arguments", () => {
+test("a dry run turns off RAM preallocation and locking in QEMU's arguments", async () => {
   const ahead =
     '-mem-prealloc -overcommit mem-lock=on -object memory-backend-ram,prealloc=on -object {"prealloc":true}';
   assert.equal(
-    dryRunArguments('vm', ahead.split(' '), '').join(' '),
+    (await dryRunArguments('vm', ahead.split(' '), '')).join(' '),
     '-overcommit mem-lock=off -object qom-type=memory-backend-ram,prealloc=off -object {"prealloc":false}',
   );
 });

@@ -71,7 +71,7 @@ test('a destination QEMU does not truncate existing log files or wait for a clie
     filesCreatedByQemu(args),
     [...LOGS, 'waits'].map((name) => join(directory, name)),
   );
-  await startOnce(t, withAppendingOutputs(args, directory));
+  await startOnce(t, await withAppendingOutputs(args, directory));
   for (const name of LOGS) assert.match(fs.readFileSync(join(directory, name), 'utf8'), /^earlier/);
   assert.ok(fs.statSync(join(directory, 'capture.1')).size > 0);
 });
@@ -108,17 +108,17 @@ test('the QEMU of a dry run changes no file, replaces no socket and connects to 
       return { name, ino, size, ctimeMs };
     });
   const before = inspect();
-  await startOnce(t, dryRunArguments('vm', args, directory));
+  await startOnce(t, await dryRunArguments('vm', args, directory));
   assert.deepEqual([inspect(), clients], [before, 0]);
 
   const tried =
     (...more: string[]) =>
     () =>
       dryRunArguments('vm', more, directory);
-  assert.throws(tried('-serial', `telnet::${port},server=on`), /port \d+, which is in use/);
-  assert.throws(tried('-nic', `user,hostfwd=tcp:127.0.0.1:${port}-:22`), /in use/);
-  assert.throws(tried('-serial', 'unix:absent'), /needs absent, which this host lacks/);
-  assert.throws(tried('-chardev', 'pipe,id=p,path=absent'), /lacks/);
+  await assert.rejects(tried('-serial', `telnet::${port},server=on`), /port \d+, which is in use/);
+  await assert.rejects(tried('-nic', `user,hostfwd=tcp:127.0.0.1:${port}-:22`), /in use/);
+  await assert.rejects(tried('-serial', 'unix:absent'), /needs absent, which this host lacks/);
+  await assert.rejects(tried('-chardev', 'pipe,id=p,path=absent'), /lacks/);
   assert.deepEqual(
     [supportsDryRun(args), supportsDryRun(['-device', 'vhost-user-fs-pci'])],
     [true, false],
@@ -165,7 +165,7 @@ test('privileges are dropped with -runas and -chroot, or with -run-with, whichev
 
 test("directories for a VM are created only under allowed paths, and belong to the VM's user or to root", {
   skip,
-}, (t) => {
+}, async (t) => {
   const directory = scratch(t);
   const top = join(directory, 'top');
   fs.mkdirSync(top);
@@ -173,13 +173,13 @@ test("directories for a VM are created only under allowed paths, and belong to t
   const check = (path: string) => () =>
     requireDirectoryAvailable('vm', path, { directories: [top] });
   for (const path of ['top2/x', 'top/../x', 'top/link/x', 'top/systemd/x', 'top/cron.d']) {
-    assert.throws(check(`${directory}/${path}`), { hint: /qemu\.allow\.directories/ }, path);
+    await assert.rejects(check(`${directory}/${path}`), { hint: /qemu\.allow\.directories/ }, path);
   }
   const [outer, inner] = [join(top, 'outer'), join(top, 'outer/inner')];
-  check(inner)();
+  await check(inner)();
   const asked = (uid: number) => ({ uid, gid: uid, mode: 0o6777 });
   const permissions = { [top]: asked(65_534), [outer]: asked(1), [inner]: asked(65_534) };
-  createMissingDirectories(inner, { permissions, account: NOBODY });
+  await createMissingDirectories(inner, { permissions, account: NOBODY });
   assert.deepEqual(
     [top, outer, inner].map((path) => fs.statSync(path).uid),
     [0, 0, 65_534],
@@ -187,25 +187,22 @@ test("directories for a VM are created only under allowed paths, and belong to t
   assert.equal(fs.statSync(inner).mode & 0o7777, 0o775);
 });
 
-test('writing a pid file replaces a stale one, but not an unrelated file or the pid file of a live process', (t) => {
+test('writing a pid file replaces a stale one, but not an unrelated file or the pid file of a live process', async (t) => {
   const path = join(scratch(t), 'pid');
-  const after = (former: string): string => {
+  const after = async (former: string): Promise<string> => {
     fs.writeFileSync(path, former);
-    writePidFile(path, 77);
+    await writePidFile(path, 77);
     return fs.readFileSync(path, 'utf8');
   };
-  assert.deepEqual(['text', `${process.pid}`, '99999999\n'].map(after), [
-    'text',
-    `${process.pid}`,
-    '77\n',
-  ]);
+  for (const kept of ['text', `${process.pid}`]) assert.equal(await after(kept), kept);
+  assert.equal(await after('99999999\n'), '77\n');
 });
 
-test('a pid file from before the boot is replaced even if its pid is in use again', (t) => {
+test('a pid file from before the boot is replaced even if its pid is in use again', async (t) => {
   const path = join(scratch(t), 'pid');
   fs.writeFileSync(path, `${process.pid}\n`);
   fs.utimesSync(path, 1, 1);
-  writePidFile(path, 77);
+  await writePidFile(path, 77);
   assert.equal(fs.readFileSync(path, 'utf8'), '77\n');
 });
 
@@ -225,17 +222,20 @@ test('a -readconfig file is converted to options that QEMU accepts, or refused w
     ...['[device]', '  driver = "virtio-rng-pci"', '  rng = "r"'],
   ];
   fs.writeFileSync(join(directory, 'vm.cfg'), lines.join('\n'));
-  const args = inlineConfigFiles(['--readconfig', 'vm.cfg', '-usb'], directory);
+  const args = await inlineConfigFiles(['--readconfig', 'vm.cfg', '-usb'], directory);
   assert.deepEqual(args, [
     ...['-m', 'size=32', '-smp', 'cpus=2', '-object', 'id=r,qom-type=rng-builtin'],
     ...['-name', 'guest=a,,b', '-device', 'driver=virtio-rng-pci,rng=r', '-usb'],
   ]);
   await startOnce(t, args);
-  assert.throws(
+  await assert.rejects(
     () => inlineConfigFiles(['-readconfig', 'gone'], directory),
     /-readconfig .*ENOENT/,
   );
-  assert.throws(() => inlineConfigFiles(['-readconfig', '.'], directory), /not a regular file/);
+  await assert.rejects(
+    () => inlineConfigFiles(['-readconfig', '.'], directory),
+    /not a regular file/,
+  );
   for (const text of ['secret', '[plugin]', 'key = "secret"']) {
     assert.throws(() => parseConfigFile(text, 'f'), /: dwcp cannot express line 1 as a [\w -]+$/);
   }

@@ -16,7 +16,7 @@ import {
   writeTpmRecord,
 } from '../../src/hypervisors/qemu/tpm/record.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
-import { blockingStorage, storage } from '../../src/hypervisors/storage/storage.ts';
+import { storage } from '../../src/hypervisors/storage/storage.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 
@@ -25,7 +25,7 @@ const withSwtpm = { skip: spawnSync('swtpm', ['--version']).status !== 0 && 'swt
 async function damaged(t: TestContext) {
   const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-tpm-record-'));
   const socket = join(runDirectory, 'socket');
-  const state = TpmState.create(runDirectory, '2.0');
+  const state = await TpmState.create(runDirectory, '2.0');
   writeFileSync(state.file, 'keys');
   writeFileSync(join(runDirectory, 'tpm.json'), '');
   const places = ['--tpmstate', `dir=${state.path}`, '--ctrl', `type=unixio,path=${socket}`];
@@ -37,7 +37,7 @@ async function damaged(t: TestContext) {
     rmSync(runDirectory, { recursive: true });
   });
   await until(() => isListening(socket), 'swtpm listens');
-  const isAlive = (): boolean => swtpmsListeningAt(socket).length > 0;
+  const isAlive = async (): Promise<boolean> => (await swtpmsListeningAt(socket)).length > 0;
   return { runDirectory, socket, state, isAlive, pid: qemu.pid ?? assert.fail() };
 }
 
@@ -50,11 +50,14 @@ test(
     const client = connect(socket).on('error', () => {});
     t.after(() => client.destroy());
     await once(client, 'connect');
-    await until(() => swtpmsListeningAt(socket)[0]?.hasClient === true, 'swtpm has its client');
+    await until(
+      async () => (await swtpmsListeningAt(socket))[0]?.hasClient === true,
+      'swtpm has its client',
+    );
     await makeTpmStateCurrent(runDirectory, pid, 'db');
-    assert.ok(state.isCurrent);
+    assert.ok(await state.isCurrent());
     await killSwtpmOfQemu(runDirectory, pid, true);
-    assert.deepEqual([isAlive(), state.isMarkedOutdated], [false, true]);
+    assert.deepEqual([await isAlive(), await state.isMarkedOutdated()], [false, true]);
   },
 );
 
@@ -64,15 +67,15 @@ test(
   async (t) => {
     const [ended, other] = [await damaged(t), await damaged(t)];
     await killAgentStartedSwtpm(ended.runDirectory);
-    assert.deepEqual([ended.isAlive(), other.isAlive()], [false, true]);
+    assert.deepEqual([await ended.isAlive(), await other.isAlive()], [false, true]);
   },
 );
 
 /** The state and record of a swtpm that has ended. */
-function recorded(t: TestContext) {
+async function recorded(t: TestContext) {
   const runDirectory = mkdtempSync(join(tmpdir(), 'dwcp-tpm-record-'));
   t.after(() => rmSync(runDirectory, { recursive: true }));
-  const state = TpmState.create(runDirectory, '2.0');
+  const state = await TpmState.create(runDirectory, '2.0');
   writeFileSync(state.file, 'keys');
   const ended = { pid: spawnSync('true').pid, startTicks: 0 };
   const settings = { version: '2.0', keys: [], handsOverLock: false } as const;
@@ -81,8 +84,8 @@ function recorded(t: TestContext) {
 }
 
 test('a slow flush delays making a TPM state current, and a kill meanwhile does not remove the state', async (t) => {
-  const { runDirectory, state, pid } = recorded(t);
-  const blockingFlushes = t.mock.method(blockingStorage, 'syncPath').mock;
+  const { runDirectory, state, pid } = await recorded(t);
+
   let killed: Promise<void> | undefined;
   const killDuringFlush = async (): Promise<void> => {
     killed = killSwtpmOfQemu(runDirectory, pid, false);
@@ -91,20 +94,20 @@ test('a slow flush delays making a TPM state current, and a kill meanwhile does 
   t.mock.method(storage, 'syncPath', killDuringFlush, { times: 1 });
   await makeTpmStateCurrent(runDirectory, pid, 'db');
   await killed;
-  assert.deepEqual([state.isCurrent, blockingFlushes.callCount()], [true, 0]);
+  assert.ok(await state.isCurrent());
 });
 
 test('a TPM state that the VM leaves while its storage hangs is marked outdated once that answers', async (t) => {
-  const { runDirectory, state, pid } = recorded(t);
+  const { runDirectory, state, pid } = await recorded(t);
   await makeTpmStateCurrent(runDirectory, pid, 'db');
-  const hang = (): never => {
+  const hang = async (): Promise<never> => {
     throw new DwcpError('ERR_DWCP_STORAGE', 'no answer', { errno: 'ETIMEDOUT' });
   };
-  t.mock.method(blockingStorage, 'readlink', hang, { times: 1 });
+  t.mock.method(storage, 'readlink', hang, { times: 1 });
   let hasEnded = false;
   void killSwtpmOfQemu(runDirectory, pid, true).then(() => {
     hasEnded = true;
   });
   await until(() => hasEnded, 'the kill ends');
-  assert.ok(state.isMarkedOutdated);
+  assert.ok(await state.isMarkedOutdated());
 });

@@ -35,25 +35,25 @@ function argumentsFor(directory: string): readonly string[] {
   return ['-chardev', `socket,id=c,path=${directory}/s`, '-tpmdev', 'type=emulator,id=t,chardev=c'];
 }
 
-function generation(directory: string, content: string): TpmState {
-  const state = TpmState.create(directory, '2.0');
+async function generation(directory: string, content: string): Promise<TpmState> {
+  const state = await TpmState.create(directory, '2.0');
   writeFileSync(state.file, content);
   return state;
 }
 
 test('the TPM state file shows only the copy marked current, and aborted or outdated copies are removed', async () => {
   const directory = newDirectory();
-  const source = generation(directory, 'source');
+  const source = await generation(directory, 'source');
   await source.makeCurrent('vm', false);
-  await generation(directory, 'aborted').removeIfUnused();
-  const destination = generation(directory, 'destination');
+  await (await generation(directory, 'aborted')).removeIfUnused();
+  const destination = await generation(directory, 'destination');
   assert.equal(stateIn(directory), 'source');
   await destination.makeCurrent('vm', true);
   writeFileSync(source.file, 'late write of the old copy');
   await source.markOutdated();
   for (const state of [source, destination]) await state.removeIfUnused();
   assert.equal(stateIn(directory), 'destination');
-  assert.ok(!destination.isMarkedOutdated && !existsSync(source.path));
+  assert.ok(!(await destination.isMarkedOutdated()) && !existsSync(source.path));
   assert.equal(readdirSync(directory).length, 2);
 });
 
@@ -79,33 +79,36 @@ test("an incoming migration backs up an unknown TPM state at its path, and is re
     String(collector.warningsForSource?.warnings),
     /a TPM state that dwcp does not know/,
   );
-  await generation(directory, 'arrived').makeCurrent('first', false);
+  await (await generation(directory, 'arrived')).makeCurrent('first', false);
   const kept = readdirSync(directory).find((name) => name.includes('.before-')) ?? '';
   assert.equal(readFileSync(join(directory, kept), 'utf8'), 'unknown');
   await assert.rejects(arrive('second'), /that of "first" at the destination/);
-  assert.throws(() => checkTpmBoot('second', argumentsFor(directory), true), /belongs to "first"/);
+  await assert.rejects(
+    () => checkTpmBoot('second', argumentsFor(directory), true),
+    /belongs to "first"/,
+  );
 });
 
 test("a symlink in a TPM state directory, which the VM's user controls, is not written through", async () => {
-  const state = generation(newDirectory(), 'state');
+  const state = await generation(newDirectory(), 'state');
   const other = join(newDirectory(), 'other');
   writeFileSync(other, 'untouched');
   symlinkSync(other, join(state.path, 'vm'));
   await state.makeCurrent('vm', false);
-  assert.deepEqual([readFileSync(other, 'utf8'), state.vm], ['untouched', 'vm']);
+  assert.deepEqual([readFileSync(other, 'utf8'), await state.vm()], ['untouched', 'vm']);
 });
 
 test('a VM does not start with a missing, outdated or encrypted TPM state', async () => {
   const directory = newDirectory();
   const check = () => checkTpmBoot('vm', argumentsFor(directory), false);
-  assert.throws(check, /has no TPM state/);
+  await assert.rejects(check, /has no TPM state/);
   const state = new TpmState(directory, '1.2');
   writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 0]));
-  assert.equal(check()?.currentState?.version, '1.2');
+  assert.equal((await check())?.currentState?.version, '1.2');
   await state.markOutdated();
-  assert.throws(check, /out of date/);
+  await assert.rejects(check, /out of date/);
   writeFileSync(state.file, Buffer.from([2, 1, 0, 10, 0, 1]));
-  assert.throws(check, /is encrypted/);
+  await assert.rejects(check, /is encrypted/);
 });
 
 test("swtpm's version, state directory and keys are read from each syntax of its options", () => {

@@ -28,7 +28,7 @@ import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts'
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { nullIfAbsentOrDenied } from '../../src/hypervisors/storage/failed-reads.ts';
 import { inspectImage, openFdPathsOf } from '../../src/hypervisors/storage/image-files.ts';
-import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
+import { blockingStorage, storage } from '../../src/hypervisors/storage/storage.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
@@ -149,7 +149,8 @@ async function whileFailing(
       throw Object.assign(new Error(code), { code });
     };
   mock.method(fs, `${name}Sync`, failing(fs[`${name}Sync`]));
-  mock.method(blockingStorage, name, failing(blockingStorage[name]));
+  const failingCall = failing(storage[name]);
+  mock.method(storage, name, async (path: string) => failingCall(path));
   if (name === 'stat') mock.method(blockingStorage, 'identify', failing(blockingStorage.identify));
   syncBuiltinESMExports();
   try {
@@ -182,15 +183,15 @@ test('a failure to read a process from /proc is thrown, not treated as an exit o
 });
 
 test('a failure to read a TPM state is thrown, not treated as an absent, unowned or unused state', async () => {
-  const state = TpmState.create(dataDir, '2.0');
+  const state = await TpmState.create(dataDir, '2.0');
   writeFileSync(state.file, 'keys');
   await state.makeCurrent('db', true);
   const errno = 'ESTALE';
   await whileFailing('stat', errno, () =>
-    assert.throws(() => TpmState.current(dataDir, ['2.0']), { errno }),
+    assert.rejects(() => TpmState.current(dataDir, ['2.0']), { errno }),
   );
   await whileFailing('readlink', errno, () => assert.rejects(state.removeIfUnused(), { errno }));
-  await whileFailing('readFile', errno, () => assert.throws(() => state.vm, { errno }));
+  await whileFailing('readFile', errno, () => assert.rejects(state.vm(), { errno }));
 });
 
 test('an outdated disk image is still refused at boot if its storage fails during the check', async () => {

@@ -3,7 +3,7 @@ import { mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { peerXmlCheck } from '../../src/hypervisors/libvirt/real/peer-xml.ts';
+import { type PeerXmlChecks, peerXmlChecks } from '../../src/hypervisors/libvirt/real/peer-xml.ts';
 import type { LibvirtAllowed } from '../../src/ports/libvirt/daemon.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
 import { readQcow2Links } from '../../src/protocols/vmm/disks/qcow2-links.ts';
@@ -18,17 +18,17 @@ after(() => {
   for (const directory of [images, outside]) rmSync(directory, { recursive: true });
 });
 
-function check(body: string, allow: LibvirtAllowed = {}): void {
-  const xml = `<domain type='kvm' id='3'><name>vm1</name><uuid>${ID.uuid}</uuid>${body}</domain>`;
-  const settings = {
-    libvirt: {
-      socket: `${outside}/run/libvirt/libvirt-sock`,
-      allow: { paths: [images], ...allow },
-    },
-    network: { allow: ['br*'] },
-  };
-  peerXmlCheck(settings)(parseXml(xml), ID);
+function checksOf(allow: LibvirtAllowed = {}): PeerXmlChecks {
+  const socket = `${outside}/run/libvirt/libvirt-sock`;
+  const libvirt = { socket, allow: { paths: [images], ...allow } };
+  return peerXmlChecks({ libvirt, network: { allow: ['br*'] } });
 }
+
+const domainOf = (body: string) =>
+  parseXml(`<domain type='kvm' id='3'><name>vm1</name><uuid>${ID.uuid}</uuid>${body}</domain>`);
+const check = (body: string, allow?: LibvirtAllowed): void =>
+  checksOf(allow).checkXml(domainOf(body), ID);
+const checkFiles = (body: string): Promise<void> => checksOf().checkXmlAndFiles(domainOf(body));
 
 const devices = (xml: string): string => `<devices>${xml}</devices>`;
 const disk = (file: string, more = ''): string =>
@@ -131,19 +131,22 @@ test('refused XML is accepted once the libvirt.allow setting that the refusal na
   check(devices(ceph), { servers: ['ceph*'] });
 });
 
-test('symlinks and qcow2 headers cannot point outside the allowed directories', () => {
+test('symlinks and qcow2 headers cannot point outside the allowed directories', async () => {
   symlinkSync(SECRET, join(images, 'link'));
-  assert.throws(() => check(disk(join(images, 'link'))), /by the link/);
+  await assert.rejects(checkFiles(disk(join(images, 'link'))), /by the link/);
   image('base', qcow2(''));
-  check(disk(image('good', qcow2('base'))));
+  await checkFiles(disk(image('good', qcow2('base'))));
   const leak = image('leak', qcow2(SECRET, 'raw'));
-  assert.throws(() => check(disk(image('top', qcow2('leak')))), /the path .*secret/);
-  check(disk(leak, '<backingStore/>'));
-  assert.throws(() => check(`<os><nvram format='qcow2'>${leak}</nvram></os>`), /secret/);
-  assert.throws(() => check(disk(image('data', qcow2('', '', 4)), '<backingStore/>')), /data file/);
-  assert.throws(() => check(disk(image('json', qcow2('json:{}')))), /not a file/);
-  assert.throws(() => check(disk(image('vmdk', qcow2('base', 'vmdk')))), /raw or qcow2/);
-  assert.throws(() => check(disk(image('loop', qcow2('loop')))), /endless/);
+  await assert.rejects(checkFiles(disk(image('top', qcow2('leak')))), /the path .*secret/);
+  await checkFiles(disk(leak, '<backingStore/>'));
+  await assert.rejects(checkFiles(`<os><nvram format='qcow2'>${leak}</nvram></os>`), /secret/);
+  await assert.rejects(
+    checkFiles(disk(image('data', qcow2('', '', 4)), '<backingStore/>')),
+    /data file/,
+  );
+  await assert.rejects(checkFiles(disk(image('json', qcow2('json:{}')))), /not a file/);
+  await assert.rejects(checkFiles(disk(image('vmdk', qcow2('base', 'vmdk')))), /raw or qcow2/);
+  await assert.rejects(checkFiles(disk(image('loop', qcow2('loop')))), /endless/);
 });
 
 test('a corrupted qcow2 header yields a plain backing file path or none, never a protocol or a NUL byte', () => {

@@ -21,25 +21,18 @@ const DIRECT_ACCESS = {
     qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
     qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,
   "the host's configuration, and libvirt's own directories": `
-    system/host-files process/systemd-scope libvirt/disks/real-host libvirt/real/daemon
-    libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation
+    system/host-files system/mount-table process/systemd-scope libvirt/disks/real-host libvirt/real/daemon
+    libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation libvirt/real/local-libvirt
     libvirt/real/needs libvirt/real/running-domains libvirt/real/stream-socket
     libvirt/real/switch-ports`,
   "the files with a VM's RAM": `
     memory/memory libvirt/real/backing-directory libvirt/real/ram qemu/direct/early-ram
     qemu/direct/huge-pages qemu/direct/own-ram vmm/digests/ram-digests vmm/direct/other-writers
-    vmm/direct/ram-files`,
+    vmm/direct/ram-files vmm/ram-arguments`,
 };
 
 /** These hold up the event loop for a moment when storage hangs. New code awaits `storage` instead. */
-const BLOCKING_ACCESS = `
-  storage/image-files storage/storage libvirt/real/local-libvirt libvirt/real/snapshots qemu/config-files
-  qemu/disks/confined-images qemu/host-files/created-files qemu/host-files/directories
-  qemu/host-files/dry-run-arguments qemu/host-files/named-paths qemu/host-files/pid-file
-  qemu/monitors qemu/network/open-interfaces qemu/runtime/chardevs qemu/startup/allowed-files
-  qemu/tpm/arrival qemu/tpm/boot qemu/tpm/find-swtpm qemu/tpm/record
-  qemu/tpm/state vmm/allowed-paths vmm/direct/ram-files vmm/disks/images/files vmm/memory
-  vmm/ram-arguments process/socket-listener`;
+const BLOCKING_ACCESS = 'storage/image-files storage/storage vmm/disks/images/files';
 
 /** `spawn` waits until its child has entered the directory. These name none of a VM's. */
 const WORKING_DIRECTORY_ACCESS = 'system/commit libvirt/real/keeper qemu/tpm/start-swtpm';
@@ -51,7 +44,7 @@ const RULES = [
     advice: "use storage.ts for a VM's files, and list any other use of node:fs",
   },
   {
-    isUsedBy: ({ code }: SourceFile) => /\b(?:blockingStorage|pathExists)\b/.test(code),
+    isUsedBy: ({ code }: SourceFile) => /\bblockingStorage\b/.test(code),
     allowed: BLOCKING_ACCESS,
     advice: 'await storage, unless the caller cannot and is listed',
   },

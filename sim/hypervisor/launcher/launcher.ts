@@ -56,8 +56,8 @@ class SimLauncher implements QemuLauncher {
     this.#guests.killIfAlive(reference, done);
   }
 
-  reserve(options: IncomingOptions): DestinationSlot {
-    return new SimSlot(this.#guests, options);
+  reserve(options: IncomingOptions, done: Completion<DestinationSlot>): void {
+    this.#guests.answer(done, () => attempt(() => new SimSlot(this.#guests, options)));
   }
 
   protectFromOrphanKill({ socketPath }: GuestReference): void {

@@ -26,7 +26,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     daemon: host.daemon,
     hook: daemon.hook,
     isPresent: () => true,
-    isSaved: () => false,
+    isSaved: (_name, done) => guests.answer(done, () => succeeded(false)),
     moveSavedMemoryAside: () => assert(false, 'no modelled domain has saved memory'),
     keepDefinition: host.keepDefinition,
     wasActiveAtDaemonStop: (name) => host.findQemu(name) !== null,
@@ -38,6 +38,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     records: host.records,
     findUnmetNeeds: host.findUnmetNeeds,
     checkXml: host.checkXml,
+    checkXmlAndFiles: host.checkXmlAndFiles,
     checkFilesAllowed: (_name, _spec, done) => guests.answer(done, () => succeeded(undefined)),
   });
   return { hypervisor: checkResumes(guests, hypervisor), domains };

@@ -83,6 +83,7 @@ export class LibvirtMachine {
       findUnmetNeeds: (needs, done) =>
         guests.answer(done, () => succeeded(findUnmetNeeds(guests, needs))),
       checkXml: () => {},
+      checkXmlAndFiles: (_domain, done) => this.guests.answer(done, () => succeeded(undefined)),
       findQemu: (name, uuid) => {
         const qemu = daemon.domain(name)?.qemu ?? null;
         if (qemu === null || (uuid && uuid !== daemon.domain(name)?.id.uuid)) return null;

@@ -60,7 +60,7 @@ function filesOf(qemu: SimQemu): GuestFiles {
     savedMigrationSettings: () => run.savedMigrationSettings(),
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
-    placeFilesAndChownImages: () => {},
+    placeFilesAndChownImages: (done) => done(),
     release: () => {
       run.release();
       qemu.wasReleased = true;

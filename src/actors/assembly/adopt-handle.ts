@@ -28,14 +28,15 @@ export function adoptHandle(
     return calls.begin(adopt, options).then(() => handle.name);
   }
   const { dataDir, qemu, directUnderKvm } = settings;
-  const managedGuest = view.guests.get(handle.name);
-  if (managedGuest && handle.declareAgain?.({ dataDir, pid: managedGuest.pid }) === true)
-    return Promise.resolve(handle.name);
   const open = (opened: Completion<Guest>): void =>
     completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), opened);
-  return calls.begin<string>((done) => {
-    const name = validateGuestName(handle.name);
-    handle.check?.();
-    adoption.adopt({ name, open, adoptsProcess: handle.adoptsProcess === true }, done);
-  }, options);
+  const adopt = (): Promise<string> =>
+    calls.begin<string>((done) => {
+      const name = validateGuestName(handle.name);
+      handle.check?.();
+      adoption.adopt({ name, open, adoptsProcess: handle.adoptsProcess === true }, done);
+    }, options);
+  const managedGuest = view.guests.get(handle.name);
+  const declaring = managedGuest && handle.declareAgain?.({ dataDir, pid: managedGuest.pid });
+  return declaring?.then((isDeclared) => (isDeclared ? handle.name : adopt())) ?? adopt();
 }

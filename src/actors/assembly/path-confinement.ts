@@ -39,27 +39,26 @@ async function pathsInUse({ log, vms }: SpawnedNode): Promise<readonly Inherited
   const specByVm = new Map(definitions.map(({ vm, spec }) => [vm, spec]));
   const { machine } = log;
   const names = new Set([...specByVm.keys(), ...machine.list().map(({ vm }) => vm)]);
-  return [...names]
-    .filter((vm) => vms.knowledge.domains.get(vm) === null)
-    .map((vm) => inheritedPathsOf(vm, specByVm.get(vm), machine));
+  const plainVms = [...names].filter((vm) => vms.knowledge.domains.get(vm) === null);
+  return Promise.all(plainVms.map((vm) => inheritedPathsOf(vm, specByVm.get(vm), machine)));
 }
 
-export function inheritedPathsOf(
+export async function inheritedPathsOf(
   vm: string,
   spec: VmSpec | undefined,
   machine: OwnershipMachine,
-): InheritedVmPaths {
+): Promise<InheritedVmPaths> {
   const images = machine.histories.get(vm)?.images ?? [];
   // The former files of a disk include its backing files.
   const diskFiles = images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]);
-  const paths = [...new Set([...definedPathsOf(spec), ...diskFiles])];
+  const paths = [...new Set([...(await definedPathsOf(spec)), ...diskFiles])];
   return { vm, paths, isComplete: machine.get(vm) === null };
 }
 
-function definedPathsOf(spec: VmSpec | undefined): readonly string[] {
+async function definedPathsOf(spec: VmSpec | undefined): Promise<readonly string[]> {
   if (spec?.kind !== 'qemu') return [];
   const directory = process.cwd();
-  const named = pathsInArguments(spec.args, directory).map(({ name }) => name);
+  const named = (await pathsInArguments(spec.args, directory)).map(({ name }) => name);
   return [...named, ...spec.sharedDisks, ...spec.localDisks].map((name) =>
     absolutePathOf(name, directory),
   );

@@ -17,6 +17,7 @@ import {
 } from '../../hypervisors/qemu/disks/templates.ts';
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
+import { checkTpmBoot } from '../../hypervisors/qemu/tpm/boot.ts';
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';
@@ -50,6 +51,10 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
         () => requireMounts(vm, [spec, templates], new UsedMounts(dataDir)),
         done,
       ),
+    checkTpm: (vm, spec, done) =>
+      completeFromPromise(async () => {
+        if (spec.kind === 'qemu') await checkTpmBoot(vm, spec.args, spec.mayCreateTpm ?? false);
+      }, done),
     findNewerOverlay: (disk, declared, done) =>
       completeFromPromise(() => findNewerOverlay(disk, declared), done),
     findMissingState: (paths, done) => completeFromPromise(() => findMissingState(paths), done),

@@ -357,8 +357,9 @@ export class VmSubsystem implements StartChecks {
 
   *#checkDisks(vm: string, spec: StoredSpec): Steps<void> {
     const { ports, volumes } = this.#dependencies;
-    const { checkMounts } = ports;
+    const { checkMounts, checkTpm } = ports;
     const templates = this.#definitions.get(vm)?.templates ?? [];
+    if (checkTpm) yield* call<void>((done) => checkTpm(vm, spec, done));
     // After a failure the marks stay, and the refusal of the start names them.
     attempt(() => this.#forgetAbortedCopies(vm));
     yield* call<void>((done) => this.run(new CheckDiskWriters(vm, spec, this.knowledge), done));

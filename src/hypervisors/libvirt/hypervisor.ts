@@ -17,7 +17,7 @@ import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
-import { attempt, call, runSteps, type Steps } from '../../util/steps.ts';
+import { attempt, call, callEach, runSteps, type Steps } from '../../util/steps.ts';
 import { checkHostNeedsAtArrival } from './admission.ts';
 import { IncomingRamAllocator, restrictRestoredRamFileAccess } from './direct/incoming.ts';
 import {
@@ -146,7 +146,7 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
-    const { live, definition } = this.#admitIncomingXml(options.description);
+    const { live, definition } = yield* this.#admitIncomingXml(options.description);
     const snapshots = yield* validateSnapshots(this.#host, options.description);
     yield* checkHostNeedsAtArrival(this.#host, live, options.description, 'migration');
     return yield* receiveDisks(this.#diskDependenciesFor(live), options, (place) =>
@@ -160,7 +160,7 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#check(description: GuestDescription): Steps<MigrationWarnings | null> {
-    const { live, definition } = this.#admitIncomingXml(description);
+    const { live, definition } = yield* this.#admitIncomingXml(description);
     yield* validateSnapshots(this.#host, description);
     const { warnings } = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
     const admissionWarnings = yield* checkHostNeedsAtArrival(
@@ -183,24 +183,26 @@ export class LibvirtHypervisor implements Hypervisor {
       host: host.disks,
       clock: host.clock,
       domain,
-      checkXmlAllowed: (xml) => host.checkXml(xml),
+      checkXmlAllowed: host.checkXmlAndFiles,
     };
   }
 
-  #admitIncomingXml({ name, launch }: GuestDescription): AdmittedDomain {
+  *#admitIncomingXml({ name, launch }: GuestDescription): Steps<AdmittedDomain> {
     const { uuid, xml, definition } = readDomainLaunch(launch);
     if (this.#host.hook.problem) throw this.#host.hook.problem;
     refuseIfDomainActive(this.#host, name);
-    const admit = (text: string): XmlElement => {
+    const parse = (text: string): XmlElement => {
       const root = parseXml(text, "the source's domain XML");
       const hasSoleValue = (path: string, wanted: string): boolean =>
         findAll(root, path).length === 1 && textAt(root, path) === wanted;
       if (!hasSoleValue('name', name) || !hasSoleValue('uuid', uuid))
         throw protocolViolation(`the source sent the XML of another domain than "${name}"`);
-      this.#host.checkXml(root);
+
       return root;
     };
-    return { live: admit(xml), definition: admit(definition) };
+    const admitted = { live: parse(xml), definition: parse(definition) };
+    yield* callEach(Object.values(admitted), this.#host.checkXmlAndFiles);
+    return admitted;
   }
 }
 

@@ -17,7 +17,6 @@ import type {
   LibvirtDaemon,
 } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
-import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
 import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { definitionChecksum, writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
@@ -48,7 +47,7 @@ export interface LocalLibvirtDependencies
   readonly watchQemuStartProgress?: LibvirtDriverHost['watchQemuStartProgress'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
-  readonly isSaved: (name: string) => boolean;
+  readonly isSaved: (name: string, done: Completion<boolean>) => void;
   /** Keeps that image under a name that libvirt ignores, and tells the operator. */
   readonly moveSavedMemoryAside: (name: string, done: Completion<void>) => void;
   /** Whether the domain had a QEMU when libvirt's daemon stopped. */
@@ -56,8 +55,8 @@ export interface LocalLibvirtDependencies
   /** Absent if the host has no real files. */
   readonly overlays?: OverlaySearch;
   readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
-  /** Throws unless this host allows what a definition from another host asks for. */
-  readonly checkXml: (xml: XmlElement, domain: DomainId) => void;
+  readonly checkXml: LibvirtDriverHost['checkXml'];
+  readonly checkXmlAndFiles: LibvirtDriverHost['checkXmlAndFiles'];
   /** Fails if the domain must not use the files that a definition from another host names. */
   readonly checkFilesAllowed: (name: string, spec: DomainSpec, done: Completion<void>) => void;
 }
@@ -95,15 +94,20 @@ export class HostLibvirt implements LocalLibvirt {
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {
-    const { isSaved, wasActiveAtDaemonStop, clock, overlays, records } = this.#dependencies;
+    const { isSaved, wasActiveAtDaemonStop, clock } = this.#dependencies;
     // A domain outlives a stopped daemon. With one, the attempt to connect says what is wrong.
-    const mayExist = attempt(
-      () => this.isPresent() || wasActiveAtDaemonStop(name) || isSaved(name),
-    );
-    if (!(mayExist.ok && mayExist.value))
-      return void clock.setTimer(clock.nowUs(), () =>
-        done(mayExist.ok ? succeeded(null) : mayExist),
-      );
+    const mayExist = attempt(() => this.isPresent() || wasActiveAtDaemonStop(name));
+    if (!mayExist.ok) clock.setTimer(clock.nowUs(), () => done(mayExist));
+    else if (mayExist.value) this.#readFromDaemon(name, done);
+    else
+      isSaved(name, (saved) => {
+        if (saved.ok && saved.value) this.#readFromDaemon(name, done);
+        else done(saved.ok ? succeeded(null) : saved);
+      });
+  }
+
+  #readFromDaemon(name: string, done: Completion<LocalDomain | null>): void {
+    const { isSaved, overlays, records } = this.#dependencies;
     const found = overlays?.lastFoundOverlays(name);
     const read: typeof done = (outcome) => {
       const domain = outcome.ok ? outcome.value : null;
@@ -119,7 +123,8 @@ export class HostLibvirt implements LocalLibvirt {
       const xml = yield* call<string>((next) => libvirt.xml(domain, DEFINITION_XML_FLAGS, next));
       const autostart = yield* call<boolean>((next) => libvirt.autostart(domain, next));
       const isActive = (yield* stateOf(libvirt, name)).state !== 'off';
-      return { uuid: domain.uuid, xml, autostart, isActive, isSaved: isSaved(name) };
+      const hasSavedMemory = yield* call<boolean>((next) => isSaved(name, next));
+      return { uuid: domain.uuid, xml, autostart, isActive, isSaved: hasSavedMemory };
     });
   }
 
@@ -164,8 +169,11 @@ export class HostLibvirt implements LocalLibvirt {
       if (localDomain !== null && localDomain.uuid !== spec.uuid)
         throw domainNameConflictError(name);
       // While libvirt has the domain, the log follows it, as after `virsh managedsave-remove`.
-      if (localDomain === null && spec.isSaved && !dependencies.isSaved(name))
+      const needsSavedMemory = localDomain === null && spec.isSaved;
+      if (needsSavedMemory && !(yield* call<boolean>((next) => dependencies.isSaved(name, next))))
         throw missingStateError(name, `the saved memory of "${name}" is missing`);
+      if (!isHome)
+        yield* call<void>((next) => dependencies.checkXmlAndFiles(parseXml(spec.xml), next));
       const xml =
         localDomain !== null && isHome
           ? yield* call<string>((next) => libvirt.xml(localDomain, DEFINITION_XML_FLAGS, next))
@@ -218,9 +226,10 @@ export class HostLibvirt implements LocalLibvirt {
       if ((yield* stateOf(libvirt, name)).state !== 'off') throw unmanagedCopyError(name);
       const refusal = this.check(name, spec);
       if (refusal !== null) throw refusal;
+      yield* call<void>((next) => this.#dependencies.checkXmlAndFiles(parseXml(spec.xml), next));
       yield* call<void>((next) => this.#dependencies.checkFilesAllowed(name, spec, next));
       if (localDomain !== null) {
-        const wasSaved = this.#dependencies.isSaved(name);
+        const wasSaved = yield* call<boolean>((next) => this.#dependencies.isSaved(name, next));
         yield* keepWhatOnlyThisHostHas(this.#dependencies, libvirt, localDomain, spec);
         // libvirt would go on listing it as saved. Any other definition is only replaced, because
         // libvirt does not undefine a domain with snapshots.
@@ -279,7 +288,7 @@ function* keepWhatOnlyThisHostHas(
   { xml }: DomainSpec,
 ): Steps<void> {
   yield* keepDefinitionIfChanged(host, libvirt, domain, definitionChecksum(xml));
-  if (host.isSaved(domain.name))
+  if (yield* call<boolean>((done) => host.isSaved(domain.name, done)))
     yield* call<void>((done) => host.moveSavedMemoryAside(domain.name, done));
 }
 

@@ -3,19 +3,22 @@
  * so both hosts keep the metadata in a file of their own, and the one that runs the domain afterwards
  * gives it back to libvirt.
  */
+
 import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
+import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
 import {
   invalidSnapshotsError,
+  refusalOfSnapshot,
   snapshotForDestination,
   validateSnapshot,
 } from '../../protocols/libvirt/snapshots.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
-import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
+import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 
 type LaunchData = GuestDescription['launch'];
@@ -98,7 +101,7 @@ export function matchesDescribedSnapshots(
   );
 }
 
-/** The destination's check. It pauses after each snapshot, whose files are checked synchronously. */
+/** The destination's check. */
 export function* validateSnapshots(
   host: LibvirtDriverHost,
   { name, launch }: GuestDescription,
@@ -106,8 +109,13 @@ export function* validateSnapshots(
   const id = { name, uuid: readDomainLaunch(launch).uuid };
   const accepted: Snapshot[] = [];
   for (const unvalidatedSnapshot of unpackSnapshots(launch)) {
-    accepted.push(validateSnapshot(unvalidatedSnapshot, id, (domain) => host.checkXml(domain)));
-    yield* sleep(host.clock, 0);
+    const domains: XmlElement[] = [];
+    const snapshot = validateSnapshot(unvalidatedSnapshot, id, (domain) => domains.push(domain));
+    for (const domain of domains) {
+      const checked = yield* tryCall<void>((done) => host.checkXmlAndFiles(domain, done));
+      if (!checked.ok) throw refusalOfSnapshot(snapshot, checked.error);
+    }
+    accepted.push(snapshot);
   }
   return accepted;
 }

@@ -1,6 +1,6 @@
 /** Finds a running QEMU by the socket that it listens on. */
 import { basename, resolve } from 'node:path';
-import { blockingStorage, isHang } from '../storage/storage.ts';
+import { isHang, storage } from '../storage/storage.ts';
 import { allPids, descriptorLinks, listeningSockets, workingDirectoryOf } from './find.ts';
 
 /**
@@ -8,25 +8,22 @@ import { allPids, descriptorLinks, listeningSockets, workingDirectoryOf } from '
  * kernel lists a socket under the path that was bound, which may be relative or go through a
  * symlink.
  */
-export function socketListenerPid(path: string): number | null {
-  const file = realPath(path);
+export async function socketListenerPid(path: string): Promise<number | null> {
+  const file = await realPath(path);
   const names = [basename(path), basename(file)];
   const matchingSockets = listeningSockets().filter(({ name }) => names.includes(basename(name)));
   if (matchingSockets.length === 0) return null;
   for (const pid of allPids()) {
     const links = descriptorLinks(pid);
-    const processSockets = matchingSockets.filter(({ link }) => links.includes(link));
-    if (
-      processSockets.some(({ name }) => realPath(resolve(workingDirectoryOf(pid), name)) === file)
-    )
-      return pid;
+    for (const { name } of matchingSockets.filter(({ link }) => links.includes(link)))
+      if ((await realPath(resolve(workingDirectoryOf(pid), name))) === file) return pid;
   }
   return null;
 }
 
-function realPath(path: string): string {
+async function realPath(path: string): Promise<string> {
   try {
-    return blockingStorage.realpath(path);
+    return await storage.realpath(path);
   } catch (error) {
     if (isHang(error)) throw error;
     return path; // Its file was removed, and its process still listens.

@@ -5,7 +5,7 @@
 
 import { resolve } from 'node:path';
 import { DwcpError } from '../../util/errors.ts';
-import { blockingStorage, isHang } from '../storage/storage.ts';
+import { isHang, storage } from '../storage/storage.ts';
 import { type CommandOption, readCommandLine, writeCommandLine } from '../vmm/command-line.ts';
 
 const CONFIG_FILE_BYTES_MAX = 256 * 1024;
@@ -24,18 +24,18 @@ const SECTIONS_NAMED_AS_OPTION: ReadonlySet<string> = new Set([
 ]);
 
 /** Throws `ERR_DWCP_UNSUPPORTED` if a file cannot be read, or has a section that no option expresses. */
-export function inlineConfigFiles(
+export async function inlineConfigFiles(
   args: readonly string[],
   workingDirectory: string,
-): readonly string[] {
+): Promise<readonly string[]> {
   const options = readCommandLine(args);
   if (!options.some(({ name }) => name === 'readconfig')) return args;
-  const inlined = options.flatMap((option) => {
+  const inlined = options.map(async (option) => {
     if (option.name !== 'readconfig') return [option];
     const path = resolve(workingDirectory, option.value ?? '');
-    return parseConfigFile(readConfigFile(path), path);
+    return parseConfigFile(await readConfigFile(path), path);
   });
-  return writeCommandLine(inlined);
+  return writeCommandLine((await Promise.all(inlined)).flat());
 }
 
 /** Errors give a line's number and never its text, because the agent may read more than QEMU could. */
@@ -67,11 +67,11 @@ export function parseConfigFile(text: string, path: string): readonly CommandOpt
   );
 }
 
-function readConfigFile(path: string): string {
+async function readConfigFile(path: string): Promise<string> {
   try {
-    const stat = blockingStorage.stat(path);
+    const stat = await storage.stat(path);
     if (stat.isFile() && stat.size <= CONFIG_FILE_BYTES_MAX)
-      return String(blockingStorage.readFile(path));
+      return String(await storage.readFile(path));
   } catch (cause) {
     if (isHang(cause)) throw cause;
     throw unusableConfigError(path, `it cannot be read (${(cause as NodeJS.ErrnoException).code})`);

@@ -7,7 +7,7 @@
 import { join } from 'node:path';
 import { z } from 'zod';
 import { expandShortSymlink } from '../host/short-path.ts';
-import { blockingStorage } from '../storage/storage.ts';
+import { storage } from '../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
 import { resolveImagePath } from '../vmm/inventory.ts';
 import { READY_SOCKET_SUFFIX } from '../vmm/ready.ts';
@@ -138,13 +138,16 @@ export function monitorSocketsByLinkPath(
  * After the migration, symlinks the monitors' original paths to their new sockets. A file that is
  * not a socket is never replaced.
  */
-export function symlinkMonitorSockets(monitors: readonly Monitor[], runDirectory: string): void {
+export async function symlinkMonitorSockets(
+  monitors: readonly Monitor[],
+  runDirectory: string,
+): Promise<void> {
   for (const [path, target] of monitorSocketsByLinkPath(monitors, runDirectory)) {
     try {
-      if (!blockingStorage.exists(target) || !isAbsentOrSocket(path)) continue;
-      blockingStorage.remove(`${path}.new`);
-      blockingStorage.symlink(expandShortSymlink(target), `${path}.new`);
-      blockingStorage.rename(`${path}.new`, path);
+      if (!(await storage.exists(target)) || !(await isAbsentOrSocket(path))) continue;
+      await storage.remove(`${path}.new`);
+      await storage.symlink(expandShortSymlink(target), `${path}.new`);
+      await storage.rename(`${path}.new`, path);
     } catch {
       // The symlink is optional: the monitor is still reachable at its socket in the VM's run
       // directory.
@@ -158,7 +161,7 @@ function destinationSocketPath({ path }: Monitor, index: number): string {
     : join(RUN_DIRECTORY_PLACEHOLDER, `monitor-${index}`);
 }
 
-function isAbsentOrSocket(path: string): boolean {
+async function isAbsentOrSocket(path: string): Promise<boolean> {
   // A dangling symlink counts as free, because a VM that migrated away leaves one behind.
-  return blockingStorage.statIfPresent(path)?.isSocket() ?? true;
+  return (await storage.statIfPresent(path))?.isSocket() ?? true;
 }

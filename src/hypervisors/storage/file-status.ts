@@ -5,7 +5,7 @@ const NS_PER_SECOND = 1_000_000_000n;
 
 export type FileIdentity = Pick<
   FileStatus,
-  'dev' | 'rdev' | 'ino' | 'birthtimeNs' | 'isFile' | 'isBlockDevice'
+  'dev' | 'rdev' | 'ino' | 'birthtimeNs' | 'isFile' | 'isBlockDevice' | 'isCharacterDevice'
 >;
 
 export class FileStatus {

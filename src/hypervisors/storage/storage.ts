@@ -5,7 +5,7 @@
  */
 
 import { type OpenFile, type StorageAnswer, StorageCalls, type StorageLimits } from './calls.ts';
-import { isHang, readOrNull } from './failed-reads.ts';
+import { isHang, nullIfAbsentOrDenied } from './failed-reads.ts';
 import * as operations from './operations.ts';
 
 export type { OpenFile } from './calls.ts';
@@ -56,9 +56,9 @@ export async function withFile<T>(
   return work(file).finally(() => storage.close(file));
 }
 
-/** Unlike `exists`, it throws if the storage reports an error. */
-export function pathExists(path: string): boolean {
-  return readOrNull(() => blockingStorage.stat(path)) !== null;
+/** Unlike `exists`, it rejects if the storage reports an error. */
+export async function pathExists(path: string): Promise<boolean> {
+  return (await storage.stat(path).catch(nullIfAbsentOrDenied)) !== null;
 }
 
 /** For a `catch` to which no failure matters, except that the answer is unknown. */

@@ -11,7 +11,7 @@ import {
 } from '../../protocols/vmm/allow-list.ts';
 import { QCOW2_HEADER_READ_BYTES, readQcow2Links } from '../../protocols/vmm/disks/qcow2-links.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { blockingStorage } from '../storage/storage.ts';
+import { storage } from '../storage/storage.ts';
 
 /** libvirt's own limit. */
 const BACKING_CHAIN_LENGTH_MAX = 200;
@@ -26,31 +26,34 @@ export interface PathPolicy {
   readonly overrideHint: string;
 }
 
-export function checkPathAllowed(
-  path: string,
-  { vm, settingKey, directories, overrideHint }: PathPolicy,
-): void {
+/** Judges the path only by its spelling. */
+export function checkPathListed(path: string, { vm, settingKey, directories }: PathPolicy): void {
   if (!isInsideDirectories(path, directories)) throw pathNotAllowedError(vm, path, settingKey);
+}
+
+export async function checkPathAllowed(path: string, policy: PathPolicy): Promise<void> {
+  const { vm, settingKey, directories, overrideHint } = policy;
+  checkPathListed(path, policy);
   // Only this host's root writes to these, and their links lead anywhere.
   if (isInsideDirectories(path, ['/dev', '/usr']) && !isInsideDirectories(path, ['/dev/shm']))
     return;
-  const target = resolveLinks(path);
-  if (!isInsideDirectories(target, directories.map(resolveLinks)))
+  const target = await resolveLinks(path);
+  if (!(await staysInside(path, target, directories)))
     throw pathNotAllowedError(vm, `${target}, by the link ${path}`, settingKey);
-  const stats = blockingStorage.statIfPresent(target);
+  const stats = await storage.statIfPresent(target);
   const isDeviceOrFifo = stats?.isBlockDevice() || stats?.isCharacterDevice() || stats?.isFIFO();
   if (isDeviceOrFifo && !isInsideDirectories(target, ['/dev']))
     throw refusal(vm, `the special file ${path}`, overrideHint);
 }
 
 /** Checks the header of an image that is not raw, and with `followsBackingChain` its backing files too. */
-export function checkQcow2References(
+export async function checkQcow2References(
   path: string,
   policy: PathPolicy,
   followsBackingChain: boolean,
   depth = 0,
-): void {
-  const links = readQcow2Links(readFileHead(path));
+): Promise<void> {
+  const links = readQcow2Links(await readFileHead(path));
   if (links === null) return;
   const problem = depth > BACKING_CHAIN_LENGTH_MAX ? 'an endless backing chain' : links.problem;
   if (problem !== null)
@@ -58,15 +61,20 @@ export function checkQcow2References(
   if (!followsBackingChain || links.backingFile === null) return;
   const { backingFile, isBackingRaw } = links;
   const backingPath = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
-  const backing = backingPath.split('/').includes('..') ? resolveLinks(backingPath) : backingPath;
-  checkPathAllowed(backing, policy);
-  if (!isBackingRaw) checkQcow2References(backing, policy, true, depth + 1);
+  const backing = backingPath.split('/').includes('..')
+    ? await resolveLinks(backingPath)
+    : backingPath;
+  await checkPathAllowed(backing, policy);
+  if (!isBackingRaw) await checkQcow2References(backing, policy, true, depth + 1);
 }
 
 /** Runs checks, and turns a file that cannot be read into a refusal. */
-export function refuseOnUnreadableFile(vm: string, checks: () => void): void {
+export async function refuseOnUnreadableFile(
+  vm: string,
+  checks: () => Promise<void>,
+): Promise<void> {
   try {
-    checks();
+    await checks();
   } catch (cause) {
     if (cause instanceof DwcpError) throw cause;
     const what = `cannot check the files of "${vm}": ${(cause as Error).message}`;
@@ -74,17 +82,30 @@ export function refuseOnUnreadableFile(vm: string, checks: () => void): void {
   }
 }
 
+/** Asks only about the directory that `path` is in if it can, because another one may hang. */
+async function staysInside(
+  path: string,
+  target: string,
+  directories: readonly string[],
+): Promise<boolean> {
+  if (isInsideDirectories(target, directories)) return true;
+  const own = directories.filter((directory) => isInsideDirectories(path, [directory]));
+  for (const directory of new Set([...own, ...directories]))
+    if (isInsideDirectories(target, [await resolveLinks(directory)])) return true;
+  return false;
+}
+
 /** Follows all links. The end of the path need not exist yet, but a dangling link throws. */
-function resolveLinks(path: string): string {
-  const exists = blockingStorage.lstatIfPresent(path) !== null;
+async function resolveLinks(path: string): Promise<string> {
+  const exists = (await storage.lstatIfPresent(path)) !== null;
   return exists
-    ? blockingStorage.realpath(path)
-    : join(resolveLinks(dirname(path)), basename(path));
+    ? await storage.realpath(path)
+    : join(await resolveLinks(dirname(path)), basename(path));
 }
 
 /** Empty for a disk that a migration has yet to create. */
-export function readFileHead(path: string): Uint8Array {
-  const stats = blockingStorage.statIfPresent(path);
+export async function readFileHead(path: string): Promise<Uint8Array> {
+  const stats = await storage.statIfPresent(path);
   if (!stats?.isFile() && !stats?.isBlockDevice()) return new Uint8Array();
-  return blockingStorage.readHead(path, QCOW2_HEADER_READ_BYTES);
+  return storage.readHead(path, QCOW2_HEADER_READ_BYTES);
 }

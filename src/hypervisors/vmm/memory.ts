@@ -1,13 +1,15 @@
 /** The files in which a QEMU process shares its guest's RAM, found from outside of the process. */
 
-import { constants, readdirSync, readFileSync } from 'node:fs';
+import { constants, readdirSync, readFileSync, type Stats, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { readWholeFile } from '../../native.ts';
-import { linkTargetOf } from '../process/find.ts';
-import { blockingStorage, type FileStatus, nullUnlessHung, withFile } from '../storage/storage.ts';
+import { linkTargetOf, readTextOrEmpty } from '../process/find.ts';
+import { withFile } from '../storage/storage.ts';
 
 /** The unit of `st_blocks`. */
 const STAT_BLOCK_BYTES = 512;
+const SERVER_FILE_SYSTEM_PATTERN =
+  /^(?:nfs|ceph|cifs|smb|fuse|9p|virtiofs|lustre|gfs2|ocfs2|gpfs|beegfs)/;
 
 /** A file that QEMU maps whole, shared and writable. */
 export interface MappedFile {
@@ -61,20 +63,32 @@ export async function smapsEntriesOf(
 type FileMapping = Omit<MappedFile, 'path'>;
 type NamedMapping = FileMapping & { readonly name: string };
 
-/** `root` is the directory that contains `/proc`. */
+/**
+ * Leaves out files on a server, which could hang whoever opens or maps them. `root` is the directory
+ * that contains `/proc`.
+ */
 export function sharedFiles(pid: number, root: string = '/'): readonly MappedFile[] {
   const directory = join(root, 'proc', String(pid));
   const descriptors = readdirSync(join(directory, 'fd')).map((fd) => {
     const path = join(directory, 'fd', fd);
     return { path, target: linkTargetOf(path) };
   });
+  const serverDevices = serverDevicesIn(readTextOrEmpty(join(directory, 'mountinfo')));
   return readSharedMappings(join(directory, 'maps')).flatMap(({ name, ...mapping }) => {
+    if (serverDevices.includes(mapping.device)) return [];
     // The name comes first, so that the storage of the VM's other files is not asked.
     const path = descriptors.find(
       (each) => each.target === name && statIfMappedFile(each.path, mapping) !== null,
     )?.path;
     return path === undefined ? [] : [{ ...mapping, path }];
   });
+}
+
+/** The devices of the mounts that a server or a program answers for, as `/proc/PID/maps` has them. */
+function serverDevicesIn(mountInfo: string): readonly string[] {
+  return [...mountInfo.matchAll(/^\d+ \d+ (\d+):(\d+) .* - (\S+)/gm)]
+    .filter(([, , , type = '']) => SERVER_FILE_SYSTEM_PATTERN.test(type))
+    .map(([, major, minor]) => formatMajorAndMinor(Number(major), Number(minor)));
 }
 
 /** The shared writable mappings from offset 0. Adjacent lines are merged, because the kernel may split a mapping. */
@@ -102,19 +116,20 @@ function readSharedMappings(path: string): readonly NamedMapping[] {
 }
 
 /** Null unless `path` leads to the mapped file. */
-function statIfMappedFile(path: string, { device, inode }: FileMapping): FileStatus | null {
+function statIfMappedFile(path: string, { device, inode }: FileMapping): Stats | null {
   try {
-    const found = blockingStorage.stat(path);
-    return Number(found.ino) === inode && formatDeviceNumber(Number(found.dev)) === device
-      ? found
-      : null;
-  } catch (error) {
-    return nullUnlessHung(error); // Closed meanwhile.
+    const found = statSync(path);
+    return found.ino === inode && formatDeviceNumber(found.dev) === device ? found : null;
+  } catch {
+    return null; // Closed meanwhile.
   }
 }
 
 /** Formats a Linux `dev_t` as in `/proc/PID/maps`. */
 export function formatDeviceNumber(dev: number): string {
-  const [major, minor] = [(dev >> 8) & 0xfff, (dev & 0xff) | ((dev >> 12) & 0xfff00)];
+  return formatMajorAndMinor((dev >> 8) & 0xfff, (dev & 0xff) | ((dev >> 12) & 0xfff00));
+}
+
+function formatMajorAndMinor(major: number, minor: number): string {
   return [major, minor].map((part) => part.toString(16).padStart(2, '0')).join(':');
 }

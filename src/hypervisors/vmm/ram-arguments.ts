@@ -1,7 +1,9 @@
 /** The size and page size of a QEMU's RAM, read from its command line. */
 
-import { dirname } from 'node:path';
-import { blockingStorage } from '../storage/storage.ts';
+import { statfsSync } from 'node:fs';
+import { basename } from 'node:path';
+import { HOST_FILES, nullOnError } from '../../system/host-files.ts';
+import { fileSystemTypesByMount, mountPointBehindLinks } from '../../system/mount-table.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -114,19 +116,19 @@ export function ramPartOf(settings: OptionSettings, pid: number | null = null): 
   return { sizeBytes, hugePageBytes: parseSizeBytes(settings.get('hugetlbsize') ?? '2M', 1) ?? 0 };
 }
 
-/** The huge page size, in bytes, of this host's file system at `path`. 0 outside hugetlbfs. */
+/** The huge page size of the file system at `path`, or 0. No file system that could hang is asked. */
 function hugePageBytesAt(path: string | null, pid: number | null): number {
   if (path === null || (pid === null && path.startsWith(FD_PATH_PREFIX))) return 0;
-  const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
-  for (const place of [processPath, dirname(processPath)]) {
-    try {
-      const { type, bsize } = blockingStorage.statfs(place);
-      return type === HUGETLBFS_MAGIC ? bsize : 0;
-    } catch {
-      // The file may not exist yet, so its directory is tried next. What hangs is no hugetlbfs.
-    }
-  }
-  return 0;
+  const mountPoint = mountPointBehindLinks(
+    HOST_FILES,
+    path.replace(/^\/proc\/self\//, `/proc/${pid}/`),
+  );
+  // A memfd is on no mount, and its name reads like a file in the root directory.
+  const isMemfd = path.startsWith(FD_PATH_PREFIX) && mountPoint === '/';
+  if (!isMemfd && fileSystemTypesByMount(HOST_FILES).get(mountPoint) !== 'hugetlbfs') return 0;
+  const place = isMemfd ? `/proc/${pid}/fd/${basename(path)}` : mountPoint;
+  const status = nullOnError(() => statfsSync(place));
+  return status?.type === HUGETLBFS_MAGIC ? status.bsize : 0;
 }
 
 export function isMemoryBackend({ name, value }: CommandOption): boolean {

@@ -43,8 +43,10 @@ export interface LibvirtDriverHost {
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;
   readonly findUnmetNeeds: FindUnmetNeeds;
-  /** Throws unless this host allows everything in a peer's XML. */
-  checkXml(domain: XmlElement): void;
+  /** Throws unless this host allows everything in a peer's XML. Looks at no file. */
+  checkXml(domain: XmlElement, id?: DomainId): void;
+  /** As `checkXml`, and also follows the links and backing chains of the domain's files. */
+  checkXmlAndFiles(domain: XmlElement, done: Completion<void>): void;
   /**
    * The QEMU that libvirt runs for the domain, found without asking libvirtd. Null if none. Without
    * `uuid`, any domain of that name counts.

@@ -37,8 +37,11 @@ export interface GuestFiles {
   savedMigrationSettings(): SavedMigrationSettings | null;
   saveMigrationSettings(settings: MigrationSettings): void;
   forgetMigrationSettings(): void;
-  /** Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its images. */
-  placeFilesAndChownImages(): void;
+  /**
+   * Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its
+   * images. The VM runs without these, so it never fails.
+   */
+  placeFilesAndChownImages(done: () => void): void;
   /** Makes this QEMU's TPM state the one that the VM's next start uses. Absent in simulations. */
   adoptTpmState?(done: Completion<void>): void;
   /** Records that dwcp no longer manages the VM, so that no later agent kills it as an orphan. */

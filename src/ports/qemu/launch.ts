@@ -20,10 +20,10 @@ export interface QemuLauncher {
   kill(reference: GuestReference, done: Completion<void>): void;
   /**
    * Validates the incoming VM's launch data, and reserves RAM and a run directory for it. If the
-   * QEMU of an earlier attempt (`options.former`) is still alive, its RAM is reused. Throws a
+   * QEMU of an earlier attempt (`options.former`) is still alive, its RAM is reused. Fails with a
    * preflight error if this host cannot accept the VM.
    */
-  reserve(options: IncomingOptions): DestinationSlot;
+  reserve(options: IncomingOptions, done: Completion<DestinationSlot>): void;
   /**
    * Marks the QEMU's run directory so that the QEMU is never killed as an orphan. Write errors are
    * ignored.

@@ -84,18 +84,20 @@ export function validateSnapshot(
     ...findAll(root, 'inactiveDomain'),
     snapshotFilesAsDomain(root, id),
   ];
+  const name = nameElement.text;
   for (const domain of domains) {
     if (textAt(domain, 'uuid') !== id.uuid) throw invalidSnapshotsError();
     const checkOutcome = outcomeOf(() => checkDomain({ ...domain, name: 'domain' }));
-    if (checkOutcome.ok) continue;
-    const { code, message, hint } = checkOutcome.error;
-    throw new DwcpError(
-      code,
-      `in its ${kind} "${nameElement.text}", ${message}`,
-      hint === null ? {} : { hint },
-    );
+    if (!checkOutcome.ok) throw refusalOfSnapshot({ kind, name }, checkOutcome.error);
   }
-  return { kind, name: nameElement.text, xml: formatXml(root), isCurrent: isCurrent === true };
+  return { kind, name, xml: formatXml(root), isCurrent: isCurrent === true };
+}
+
+export function refusalOfSnapshot(
+  { kind, name }: Pick<Snapshot, 'kind' | 'name'>,
+  { code, message, hint }: DwcpError,
+): DwcpError {
+  return new DwcpError(code, `in its ${kind} "${name}", ${message}`, hint === null ? {} : { hint });
 }
 
 /** A domain whose disks are the overlays and the saved memory of the snapshot. */

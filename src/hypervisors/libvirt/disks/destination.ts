@@ -29,8 +29,8 @@ export interface ArrivingDisksDependencies {
   readonly clock: Clock;
   /** The running domain, as the source described it. It must have passed the allow list. */
   readonly domain: XmlElement;
-  /** Throws if the allow list refuses this XML. It judges the paths that an operator chose. */
-  readonly checkXmlAllowed: (domain: XmlElement) => void;
+  /** Fails if the allow list refuses this XML. It judges the paths that an operator chose. */
+  readonly checkXmlAllowed: (domain: XmlElement, done: Completion<void>) => void;
 }
 
 /** Makes a domain's XML, running or as defined, name this host's images. */
@@ -45,7 +45,7 @@ export function* receiveDisks(
   const { host, clock } = dependencies;
   const { contents, reserved } = host;
   const sourceDescription = options.description;
-  checkDiskParameters(dependencies, readDiskParameters(sourceDescription));
+  yield* checkDiskParameters(dependencies, readDiskParameters(sourceDescription));
   const description = contents
     ? yield* call<GuestDescription>((done) => contents.compare(sourceDescription, done))
     : sourceDescription;
@@ -75,7 +75,7 @@ export function* dryRunReceiveDisks(
   description: GuestDescription,
 ): Steps<DiskSpace | null> {
   const { checkTargetImages } = dependencies.host;
-  checkDiskParameters(dependencies, readDiskParameters(description));
+  yield* checkDiskParameters(dependencies, readDiskParameters(description));
   return checkTargetImages
     ? yield* call<DiskSpace | null>((done) => checkTargetImages(description, done))
     : null;
@@ -86,10 +86,10 @@ export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): v
   checkImagesCurrent(records, diskFilesOf(domain));
 }
 
-function checkDiskParameters(
+function* checkDiskParameters(
   { host, domain, checkXmlAllowed }: ArrivingDisksDependencies,
   diskParameters: DiskParameters,
-): void {
+): Steps<void> {
   checkDisksBelongToDomain(domain, diskParameters);
   const images = diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
     const file = target ?? sourceFile;
@@ -107,7 +107,8 @@ function checkDiskParameters(
     };
   });
   const rewrittenDomain = withDestinationImages(domain, images);
-  if (diskParameters.copied.some(({ target }) => target !== null)) checkXmlAllowed(rewrittenDomain);
+  if (diskParameters.copied.some(({ target }) => target !== null))
+    yield* call<void>((done) => checkXmlAllowed(rewrittenDomain, done));
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);
   checkImagesCurrent(host.records, diskFilesOf(domain, copied));

@@ -27,7 +27,7 @@ import { libvirtRootOf } from './installation.ts';
 import { keepDefinition, type WarningLogger } from './keep-aside.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
 import { realFindUnmetNeeds } from './needs.ts';
-import { peerXmlCheck } from './peer-xml.ts';
+import { peerXmlChecks } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu, hasMonitorTaint } from './running-domains.ts';
 import { openSnapshotStore } from './snapshots.ts';
@@ -54,6 +54,7 @@ export function realDomainHost(
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   const runDirectory = dirname(socket);
   const daemon = libvirtDaemon(socket);
+  const { checkXml, checkXmlAndFiles } = peerXmlChecks(options);
   return {
     clock: systemClock(),
     daemon,
@@ -66,7 +67,8 @@ export function realDomainHost(
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
     findUnmetNeeds: realFindUnmetNeeds(socket),
-    checkXml: peerXmlCheck(options),
+    checkXml,
+    checkXmlAndFiles: (domain, done) => completeFromPromise(() => checkXmlAndFiles(domain), done),
     findQemu: (name, uuid) => findQemu(socket, name, uuid),
     hasMigrated: (name) => hasMigrated(socket, name),
     keepDefinition: (id, xml, done) =>

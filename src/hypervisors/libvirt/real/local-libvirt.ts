@@ -1,10 +1,12 @@
 /** The production implementation of `LocalLibvirt`. */
 
+import { statSync } from 'node:fs';
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
 import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
+import { readOrNull } from '../../storage/failed-reads.ts';
 import { pathExists } from '../../storage/storage.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
@@ -37,11 +39,11 @@ export function realLocalLibvirt(
   return new HostLibvirt({
     ...driver,
     isPresent: () => hasLibvirt(libvirt),
-    isSaved: (name) => pathExists(savedMemoryFileOf(name)),
+    isSaved: (name, done) => completeFromPromise(() => pathExists(savedMemoryFileOf(name)), done),
     moveSavedMemoryAside: (name, done) =>
       completeFromPromise(() => moveSavedMemoryAside(name, savedMemoryFileOf(name), logger), done),
     wasActiveAtDaemonStop: (name) =>
-      pathExists(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`),
+      readOrNull(() => statSync(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`)) !== null,
     activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),
     overlays: new RealOverlaySearch(),
     checkFilesAllowed: (name, spec, done) =>

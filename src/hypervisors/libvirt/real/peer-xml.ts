@@ -26,6 +26,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { readPools } from '../../storage/libvirt-pools.ts';
 import {
   checkPathAllowed,
+  checkPathListed,
   checkQcow2References,
   type PathPolicy,
   refuseOnUnreadableFile,
@@ -38,11 +39,21 @@ export interface PeerXmlSettings extends Pick<QemuSettings, 'network'> {
   readonly libvirt?: LibvirtSettings | undefined;
 }
 
-/** The returned function throws a `DwcpError` unless this host allows the domain, and it is `id`. */
-export function peerXmlCheck({
-  libvirt = {},
-  network,
-}: PeerXmlSettings): (domain: XmlElement, id?: DomainId) => void {
+export interface PeerXmlChecks {
+  /** Throws a `DwcpError` unless this host allows the domain, and it is `id`. Looks at no file. */
+  checkXml(domain: XmlElement, id?: DomainId): void;
+  /** As `checkXml`, and also follows the links and backing chains of the domain's files. */
+  checkXmlAndFiles(domain: XmlElement, id?: DomainId): Promise<void>;
+}
+
+interface NamedFile {
+  readonly path: string;
+  readonly policy: PathPolicy;
+  /** Whose qcow2 header libvirt or QEMU may read. */
+  readonly headers: 'none' | 'own' | 'chain';
+}
+
+export function peerXmlChecks({ libvirt = {}, network }: PeerXmlSettings): PeerXmlChecks {
   const policy = { ...libvirt.allow, networks: network?.allow ?? DEFAULT_NETWORK.allow };
   const root = libvirtRootOf(libvirt.socket ?? DEFAULT_LIBVIRT_SOCKET);
 
@@ -68,37 +79,46 @@ export function peerXmlCheck({
     return null;
   };
 
-  const checkBackingChainLayer = (vm: string, layer: XmlElement): void => {
+  const fileOfLayer = (vm: string, layer: XmlElement): NamedFile | null => {
     const volume = poolVolumeOf(layer);
     const path = volume === null ? sourceFileOf(layer) : checkedVolumePath(vm, volume);
-    if (path === null) return;
-    checkPathAllowed(path, pathPolicyFor(vm));
+    if (path === null) return null;
     // A raw image starts with whatever its guest wrote there.
     const format =
       layer.name === 'disk'
         ? (attributeAt(layer, 'driver', 'type') ?? 'raw')
         : attributeAt(layer, 'format', 'type');
     // libvirt reads the rest of a chain from the headers, unless the XML goes on or ends it.
-    if (format !== 'raw')
-      checkQcow2References(path, pathPolicyFor(vm), find(layer, 'backingStore') === undefined);
+    const headers = find(layer, 'backingStore') === undefined ? 'chain' : 'own';
+    return { path, policy: pathPolicyFor(vm), headers: format === 'raw' ? 'none' : headers };
   };
 
-  return (domain, id = idOf(domain)) => {
-    const paths = checkDomainXml(domain, id, policy);
-    const disks = policy.unchecked?.includes('devices/disk') ? [] : findAll(domain, 'devices/disk');
-    const layers = disks
-      .flatMap(descendants)
-      .filter(({ name }) => /^(?:disk|backingStore)$/.test(name));
-    refuseOnUnreadableFile(id.name, () => {
-      for (const { path, use } of paths) checkPathAllowed(path, pathPolicyFor(id.name, use));
+  const checkXml = (domain: XmlElement, id = idOf(domain)): readonly NamedFile[] => {
+    const otherFiles = checkDomainXml(domain, id, policy).map(({ path, use }): NamedFile => {
       // NVRAM and firmware can be qcow2 too.
-      for (const { path, use } of paths) {
-        if (use === 'nvram' || use === 'firmware' || path === textAt(domain, 'os/loader'))
-          checkQcow2References(path, pathPolicyFor(id.name), true);
-      }
-      for (const layer of layers) checkBackingChainLayer(id.name, layer);
+      const isImage = use === 'nvram' || use === 'firmware' || path === textAt(domain, 'os/loader');
+      return { path, policy: pathPolicyFor(id.name, use), headers: isImage ? 'chain' : 'none' };
     });
+    const disks = policy.unchecked?.includes('devices/disk') ? [] : findAll(domain, 'devices/disk');
+    const diskFiles = disks
+      .flatMap(descendants)
+      .filter(({ name }) => /^(?:disk|backingStore)$/.test(name))
+      .flatMap((layer) => fileOfLayer(id.name, layer) ?? []);
+    const files = [...otherFiles, ...diskFiles];
+    for (const file of files) checkPathListed(file.path, file.policy);
+    return files;
   };
+
+  const checkXmlAndFiles = (domain: XmlElement, id = idOf(domain)): Promise<void> =>
+    refuseOnUnreadableFile(id.name, async () => {
+      for (const { path, policy, headers } of checkXml(domain, id)) {
+        await checkPathAllowed(path, policy);
+        if (headers !== 'none')
+          await checkQcow2References(path, pathPolicyFor(id.name), headers === 'chain');
+      }
+    });
+
+  return { checkXml, checkXmlAndFiles };
 }
 
 function idOf(domain: XmlElement): DomainId {

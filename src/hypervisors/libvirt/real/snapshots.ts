@@ -1,13 +1,13 @@
 /** Snapshots and checkpoints on a real host: libvirt's calls about them, and dwcp's own files. */
 
-import { rmSync } from 'node:fs';
+import { rmSync, statSync } from 'node:fs';
 import { mkdir, open, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { DomainId, LibvirtConnection, Snapshot } from '../../../ports/libvirt/daemon.ts';
 import type { SnapshotStore } from '../../../ports/libvirt/host.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
-import { pathExists } from '../../storage/storage.ts';
+import { readOrNull } from '../../storage/failed-reads.ts';
 import type { RpcChannel } from './rpc.ts';
 import { domain, int, text, type XdrReader } from './xdr.ts';
 
@@ -88,7 +88,7 @@ export function openSnapshotStore(directory: string): SnapshotStore {
   };
   return {
     has: (uuid) => {
-      const existsOutcome = attempt(() => pathExists(pathOf(uuid)));
+      const existsOutcome = attempt(() => readOrNull(() => statSync(pathOf(uuid))) !== null);
       return !existsOutcome.ok || existsOutcome.value;
     },
     read: (uuid, done) =>

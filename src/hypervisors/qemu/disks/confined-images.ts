@@ -9,7 +9,7 @@ import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { chownImage, openFdPathsOf } from '../../storage/image-files.ts';
-import { blockingStorage, storage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -124,16 +124,16 @@ export async function checkImageOwners(
  * Gives the VM's user the images that migrations created for it on this host, so that QEMU can open
  * them again for a snapshot. Only this host's own records choose the files, never a peer.
  */
-export function chownImagesToVmUser(dataDir: string, vm: string, pid: number): void {
+export async function chownImagesToVmUser(dataDir: string, vm: string, pid: number): Promise<void> {
   const ids = effectiveIdsOf(pid);
   if (ids === null || ids.uid === 0 || process.geteuid?.() !== 0) return;
   const records = new ImageRecords(dataDir);
   const directory = records.directoryOf(vm);
   for (const { file, state } of records.recordsOfFiles(openFdPathsOf(pid) ?? [], vm)) {
-    if (state !== 'here' || !blockingStorage.lstat(file).isFile()) continue;
+    if (state !== 'here' || !(await storage.lstat(file)).isFile()) continue;
     chownImage(file, ids);
     if (dirname(file) !== directory) continue;
-    for (const ancestor of [dataDir, dirname(directory), directory]) makeSearchable(ancestor);
+    for (const ancestor of [dataDir, dirname(directory), directory]) await makeSearchable(ancestor);
   }
 }
 

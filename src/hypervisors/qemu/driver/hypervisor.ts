@@ -9,7 +9,7 @@ import type {
   IncomingGuest,
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
-import type { IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
+import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { DestinationImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { canReceiveBeforeLaunch } from '../../../protocols/qemu/destination/data-path.ts';
@@ -109,13 +109,21 @@ export class QemuHypervisor implements Hypervisor {
     options: IncomingOptions,
     done: Completion<IncomingQemu>,
   ): void {
-    const { launcher, clock } = this.#dependencies;
-    const { former, mayPostcopy = false, onStarted } = options;
     // Reserve RAM before the QEMU of an earlier attempt is killed. The reservation takes over that
     // QEMU's RAM with the pages already received, which would otherwise be freed with the process.
-    const reserved = attempt(() => launcher.reserve(options));
-    if (!reserved.ok) return launcher.defer(() => done(reserved));
-    const slot = reserved.value;
+    this.#dependencies.launcher.reserve(options, (slot) =>
+      slot.ok ? this.#receiveInto(slot.value, hasDisks, options, done) : done(slot),
+    );
+  }
+
+  #receiveInto(
+    slot: DestinationSlot,
+    hasDisks: boolean,
+    options: IncomingOptions,
+    done: Completion<IncomingQemu>,
+  ): void {
+    const { launcher, clock } = this.#dependencies;
+    const { former, mayPostcopy = false, onStarted } = options;
     const { isDirectOffered, mayFillRamBeforeLaunch } = slot;
     const dataPathOptions = { isDirectOffered, mayPostcopy };
     const dependencies = { clock, launcher, slot, dataPathOptions, options };
@@ -126,7 +134,7 @@ export class QemuHypervisor implements Hypervisor {
         needsQemuAtOnce,
       })
     ) {
-      return launcher.defer(() => receiveBeforeLaunch(dependencies, done));
+      return receiveBeforeLaunch(dependencies, done);
     }
     startDestination({ slot, dataPathOptions, former }, (started) => {
       if (!started.ok) return slot.destroy(() => done(started));

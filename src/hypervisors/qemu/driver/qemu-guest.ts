@@ -14,8 +14,8 @@ import { DwcpError } from '../../../util/errors.ts';
 import { commandArgument, path } from '../../../util/input/schemas.ts';
 import { validateInput } from '../../../util/input/validate.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { attempt } from '../../../util/steps.ts';
 import { awaitOwnEventLoopTurn } from '../../host/own-turn.ts';
+import { valueIfPresent } from '../../host/record-file.ts';
 import { identifyProcess } from '../../process/control.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { socketListenerPid } from '../../process/socket-listener.ts';
@@ -50,7 +50,7 @@ import { refuseLibvirtQemu } from '../startup/libvirt-qemu.ts';
 import { killRunProcesses, type ManageQemuOptions, manageQemu } from '../startup/managed.ts';
 import { filesNeededOnArrival } from '../startup/needed-files.ts';
 import { withSecretsInFiles } from '../startup/secret-files.ts';
-import { checkTpmBoot, withBootTpm } from '../tpm/boot.ts';
+import { withBootTpm } from '../tpm/boot.ts';
 import { QemuHypervisor } from './hypervisor.ts';
 
 export { DEFAULT_QEMU };
@@ -94,7 +94,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
     const commonOptions = { name, sharedDisks, runDirectory, directUnderKvm };
     try {
       if ('qmpPath' in options) {
-        const runningQemu = inspectRunningQemu(dataDir, options.qmpPath);
+        const runningQemu = await inspectRunningQemu(dataDir, options.qmpPath);
         await awaitStarted(runningQemu.process);
         await refuseStaleOpenImages(dataDir, name, runningQemu.process.pid);
         const { guest } = await manageQemu({
@@ -106,11 +106,11 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         return guest;
       }
       const { qemu = DEFAULT_QEMU, network, isForeign = false, mayCreateTpm = false } = options;
-      const inlinedArgs = inlineConfigFiles(options.args, '');
+      const inlinedArgs = await inlineConfigFiles(options.args, '');
       const { args, attachments = [] } = network
         ? parseDefinedTaps(inlinedArgs)
         : { args: inlinedArgs };
-      if (isForeign) checkDefinedVmFilesAllowed({ dataDir, qemu }, name, args);
+      if (isForeign) await checkDefinedVmFilesAllowed({ dataDir, qemu }, name, args);
       refuseStaleImagesInArgs(dataDir, name, args);
       const ram = new AgentOwnedRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
@@ -142,13 +142,15 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
   };
   const handle = { kind: 'qemu', name, check: () => checkOptions(options), open } as const;
   if (!('qmpPath' in options)) return handle;
-  const declareAgain: NonNullable<GuestHandle['declareAgain']> = ({ dataDir, pid }) => {
-    if (socketListenerPid(options.qmpPath) !== pid) return false;
-    const runningQemu = QemuRunDirectories.in(dataDir)
-      .listReadableRecords()
-      .find(({ record }) => socketListenerPid(record.qmpPath) === pid);
-    runningQemu?.run.writeGuestRecord({ ...runningQemu.record, sharedDisks });
-    return runningQemu !== undefined;
+  const declareAgain: NonNullable<GuestHandle['declareAgain']> = async ({ dataDir, pid }) => {
+    if ((await socketListenerPid(options.qmpPath)) !== pid) return false;
+    for (const { run, record } of QemuRunDirectories.in(dataDir).listReadableRecords()) {
+      // Another VM's socket may be on storage that hangs.
+      if ((await socketListenerPid(record.qmpPath).catch(() => null)) !== pid) continue;
+      run.writeGuestRecord({ ...(valueIfPresent(run.guest()) ?? record), sharedDisks });
+      return true;
+    }
+    return false;
   };
   return { ...handle, declareAgain, adoptsProcess: true };
 }
@@ -171,7 +173,7 @@ async function launchManagedQemu(
   if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);
   return provisionAndLaunch({
     ...start,
-    args: withAppendingOutputs(withoutConfinement(args), ''),
+    args: await withAppendingOutputs(withoutConfinement(args), ''),
     confinement,
     workingDirectory: '',
     writableImages: images,
@@ -197,7 +199,6 @@ function checkOptions(options: QemuGuestOptions): void {
   if ('qmpPath' in options) validateInput(path, 'qmpPath', options.qmpPath);
   else validateInput(z.array(commandArgument), 'args', options.args);
   validateInput(z.array(path), 'sharedDisks', options.sharedDisks ?? []);
-  if ('args' in options) checkTpmBoot(options.name, options.args, options.mayCreateTpm ?? false);
 }
 
 export function qemuHypervisor(
@@ -216,7 +217,7 @@ export function qemuHypervisor(
     reserved,
     compareReadOnlyFiles: (description, done) =>
       completeFromPromise(async () => {
-        admitIncomingVmFiles(host, description);
+        await admitIncomingVmFiles(host, description);
         await requireHostNeedsMet(filesNeededOnArrival(description), 'migration');
         const compared = await requireSameFiles(description, HASH_TIMEOUT_MS.migration);
         // The check for free memory follows, and looks at every VM of the host.
@@ -231,11 +232,11 @@ export function qemuHypervisor(
   });
 }
 
-function inspectRunningQemu(
+async function inspectRunningQemu(
   dataDir: string,
   qmpPath: string,
-): Pick<ManageQemuOptions, 'qmpPath' | 'process' | 'args' | 'monitors'> {
-  const pid = socketListenerPid(qmpPath);
+): Promise<Pick<ManageQemuOptions, 'qmpPath' | 'process' | 'args' | 'monitors'>> {
+  const pid = await socketListenerPid(qmpPath);
   if (pid !== null) refuseLibvirtQemu(commandLine(pid));
   const process = pid === null ? null : identifyProcess(pid);
   if (pid === null || process === null) {
@@ -250,8 +251,9 @@ function inspectRunningQemu(
   }
   const commandLineArgs = commandLine(pid).slice(1);
   // A VM whose configuration file is gone can still be managed. Only its migration is refused.
-  const inlinedArgs = attempt(() => inlineConfigFiles(commandLineArgs, workingDirectoryOf(pid)));
-  const argv = inlinedArgs.ok ? inlinedArgs.value : commandLineArgs;
+  const argv = await inlineConfigFiles(commandLineArgs, workingDirectoryOf(pid)).catch(
+    () => commandLineArgs,
+  );
   const monitors = readMonitors(readCommandLine(argv), workingDirectoryOf(pid), qmpPath);
   const args = portableArguments(withExplicitHugePages(argv, pid), null);
   return { qmpPath, process, args, monitors };

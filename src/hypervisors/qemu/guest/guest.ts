@@ -171,12 +171,11 @@ export class QemuGuest implements Guest {
   recordImagesAsCurrent(done: Completion<void>): void {
     this.settings.end();
     const recorded = attempt(() =>
-      this.#recordOwnPauseCause(() => {
-        this.#dependencies.disks.recordImagesAsCurrent();
-        this.#dependencies.files.placeFilesAndChownImages();
-      }),
+      this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesAsCurrent()),
     );
-    this.#adoptTpmState((adopted) => done(recorded.ok ? adopted : recorded));
+    this.#dependencies.files.placeFilesAndChownImages(() =>
+      this.#adoptTpmState((adopted) => done(recorded.ok ? adopted : recorded)),
+    );
   }
 
   /** A failure must not keep the VM paused, and `recordImagesAsCurrent` tries again. */

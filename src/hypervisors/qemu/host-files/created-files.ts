@@ -1,7 +1,7 @@
 /** The sockets, logs and recordings that QEMU creates as it starts. */
 
 import { resolve } from 'node:path';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -41,10 +41,10 @@ export function outputFilesOf(args: readonly string[]): readonly string[] {
  * Rewrites the arguments of a VM that may have run elsewhere. Its logs may be on shared
  * storage, or left from an earlier stay, so none is emptied. No socket waits for a client.
  */
-export function withAppendingOutputs(
+export async function withAppendingOutputs(
   args: readonly string[],
   workingDirectory: string,
-): readonly string[] {
+): Promise<readonly string[]> {
   const options = mapChardevs(readCommandLine(args), (chardev) => {
     const backend = chardev.get('backend');
     const waitsForClient =
@@ -57,7 +57,9 @@ export function withAppendingOutputs(
     };
     return Object.keys(changes).length === 0 ? chardev : chardev.with(changes);
   });
-  return writeCommandLine(options.map((option) => withNextRecordingPath(option, workingDirectory)));
+  return writeCommandLine(
+    await Promise.all(options.map((option) => withNextRecordingPath(option, workingDirectory))),
+  );
 }
 
 export function recordingFileOf(option: CommandOption): NonAppendableFile | null {
@@ -81,18 +83,21 @@ export function recordingFileOf(option: CommandOption): NonAppendableFile | null
 }
 
 /** A recording cannot be appended to, so it continues in the first unused one of PATH.1, PATH.2 and so on. */
-function withNextRecordingPath(option: CommandOption, workingDirectory: string): CommandOption {
+async function withNextRecordingPath(
+  option: CommandOption,
+  workingDirectory: string,
+): Promise<CommandOption> {
   const recording = recordingFileOf(option);
   if (recording === null) return option;
   let path = recording.path;
-  for (let count = 1; hasContent(resolve(workingDirectory, path)); count += 1) {
+  for (let count = 1; await hasContent(resolve(workingDirectory, path)); count += 1) {
     path = `${recording.path}.${count}`;
   }
   return path === recording.path ? option : recording.withPath(path);
 }
 
-function hasContent(path: string): boolean {
-  return (blockingStorage.statIfPresent(path)?.size ?? 0) > 0;
+async function hasContent(path: string): Promise<boolean> {
+  return ((await storage.statIfPresent(path))?.size ?? 0) > 0;
 }
 
 /** The Unix sockets that consoles and networks bind. */

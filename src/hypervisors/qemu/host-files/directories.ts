@@ -6,7 +6,7 @@ import { z } from 'zod';
 import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import type { Account } from '../../vmm/host/account.ts';
 
 export interface Permissions {
@@ -36,39 +36,45 @@ const ALLOWED_MODE_BITS = 0o775;
 /** Programs that run as root read their configuration from directories of these names. */
 const CONFIG_DIRECTORY_PATTERN = /\/(?:systemd|udev|[^/]+\.d)(?:\/|$)/;
 
-export function permissionsOf(paths: readonly string[]): SourcePermissions {
+export async function permissionsOf(paths: readonly string[]): Promise<SourcePermissions> {
   const permissionsByPath: Record<string, Permissions> = {};
   for (const path of new Set(paths.flatMap(withAncestors))) {
-    if (!blockingStorage.exists(path)) continue;
-    const { uid, gid, mode } = blockingStorage.stat(path);
+    if (!(await storage.exists(path))) continue;
+    const { uid, gid, mode } = await storage.stat(path);
     permissionsByPath[path] = { uid, gid, mode: mode & 0o777 };
   }
   return permissionsByPath;
 }
 
 /** Whether `path` lies below an allowed directory, after all symbolic links are followed. */
-export function isInAllowedDirectory(path: string, allowed: QemuAllowed = {}): boolean {
-  const real = realPath(path);
-  return (allowed.directories ?? DEFAULT_ALLOWED_DIRECTORIES).some((directory) => {
-    const allowedPrefix = join(realPath(directory), '/');
-    return (
-      `${real}/`.startsWith(allowedPrefix) &&
-      !CONFIG_DIRECTORY_PATTERN.test(real.slice(allowedPrefix.length - 1))
-    );
-  });
+export async function isInAllowedDirectory(
+  path: string,
+  allowed: QemuAllowed = {},
+): Promise<boolean> {
+  const real = await realPath(path);
+  for (const directory of allowed.directories ?? DEFAULT_ALLOWED_DIRECTORIES) {
+    const allowedPrefix = join(await realPath(directory), '/');
+    const isInside = `${real}/`.startsWith(allowedPrefix);
+    if (isInside && !CONFIG_DIRECTORY_PATTERN.test(real.slice(allowedPrefix.length - 1)))
+      return true;
+  }
+  return false;
 }
 
-export function existsOrMayBeCreated(directory: string, allowed: QemuAllowed | undefined): boolean {
-  return blockingStorage.exists(directory) || isInAllowedDirectory(directory, allowed);
+export async function existsOrMayBeCreated(
+  directory: string,
+  allowed: QemuAllowed | undefined,
+): Promise<boolean> {
+  return (await storage.exists(directory)) || (await isInAllowedDirectory(directory, allowed));
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for a directory that is missing and may not be created. */
-export function requireDirectoryAvailable(
+export async function requireDirectoryAvailable(
   vm: string,
   path: string,
   allowed: QemuAllowed | undefined,
-): void {
-  if (existsOrMayBeCreated(path, allowed)) return;
+): Promise<void> {
+  if (await existsOrMayBeCreated(path, allowed)) return;
   const what = `"${vm}" needs the directory ${path}, which this host lacks and may not create`;
   throw new DwcpError('ERR_DWCP_INCOMPATIBLE', what, {
     hint: `Run "mkdir -p ${shellQuote(path)}" there, or add a directory above it to qemu.allow.directories.`,
@@ -79,20 +85,24 @@ export function requireDirectoryAvailable(
  * Creates what is missing of a directory that passed `requireDirectoryAvailable`. What exists is
  * never changed.
  */
-export function createMissingDirectories(directory: string, owners: FileOwnershipPolicy): void {
+export async function createMissingDirectories(
+  directory: string,
+  owners: FileOwnershipPolicy,
+): Promise<void> {
   for (const path of withAncestors(directory).reverse()) {
-    if (blockingStorage.exists(path)) continue;
-    blockingStorage.mkdir(path, 0o700);
+    if (await storage.exists(path)) continue;
+    // Another VM that starts may have made it meanwhile.
+    if (await storage.mkdir(path, 0o700).then(() => false, isAlreadyThere)) continue;
     // Go through a descriptor, because a local user could replace the name with a link.
-    const created = blockingStorage.open(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
+    const created = await storage.open(path, constants.O_DIRECTORY | constants.O_NOFOLLOW);
     try {
-      blockingStorage.fchmod(
+      await storage.fchmod(
         created,
         ((owners.permissions[path]?.mode ?? DEFAULT_DIRECTORY_MODE) & ALLOWED_MODE_BITS) | 0o700,
       );
-      blockingStorage.fchown(created, ...chownIdsFor(path, owners));
+      await storage.fchown(created, ...chownIdsFor(path, owners));
     } finally {
-      blockingStorage.close(created);
+      await storage.close(created);
     }
   }
 }
@@ -101,31 +111,34 @@ export function createMissingDirectories(directory: string, owners: FileOwnershi
  * Gives a socket or log that QEMU has just created as root to the VM's user, if its `sourcePath` at
  * the source was theirs.
  */
-export function chownToVmUser(
+export async function chownToVmUser(
   path: string,
   owners: FileOwnershipPolicy,
   sourcePath: string = path,
-): void {
-  const stat = blockingStorage.lstatIfPresent(path);
+): Promise<void> {
+  const stat = await storage.lstatIfPresent(path);
   if (owners.account === null || stat?.uid !== 0 || stat.nlink !== 1) return;
   if (stat.isSocket() || stat.isFile())
-    blockingStorage.lchown(path, ...chownIdsFor(sourcePath, owners));
+    await storage.lchown(path, ...chownIdsFor(sourcePath, owners));
 }
 
 /** Lets others pass through a private directory. What it hid so far stays private. */
-export function makeSearchable(directory: string): void {
-  const { mode } = blockingStorage.stat(directory);
+export async function makeSearchable(directory: string): Promise<void> {
+  const { mode } = await storage.stat(directory);
   if ((mode & GROUP_OTHER_SEARCH_BITS) === GROUP_OTHER_SEARCH_BITS) return;
-  for (const name of (mode & GROUP_AND_OTHER_BITS) === 0
-    ? blockingStorage.readdir(directory)
-    : []) {
-    const entry = blockingStorage.lstatIfPresent(join(directory, name));
+  for (const name of (mode & GROUP_AND_OTHER_BITS) === 0 ? await storage.readdir(directory) : []) {
+    const entry = await storage.lstatIfPresent(join(directory, name));
     if (entry === null || entry.isSymbolicLink() || entry.uid !== 0) continue;
     // A directory that is only searchable was opened on purpose.
     if ([0, GROUP_OTHER_SEARCH_BITS].includes(entry.mode & GROUP_AND_OTHER_BITS)) continue;
-    blockingStorage.chmod(join(directory, name), entry.mode & ~GROUP_AND_OTHER_BITS);
+    await storage.chmod(join(directory, name), entry.mode & ~GROUP_AND_OTHER_BITS);
   }
-  blockingStorage.chmod(directory, mode | GROUP_OTHER_SEARCH_BITS);
+  await storage.chmod(directory, mode | GROUP_OTHER_SEARCH_BITS);
+}
+
+function isAlreadyThere(error: NodeJS.ErrnoException): true {
+  if (error.code !== 'EEXIST') throw error;
+  return true;
 }
 
 /** The arguments of `chown`, in which -1 changes nothing. */
@@ -143,8 +156,8 @@ function withAncestors(path: string): string[] {
   return path === dirname(path) ? [] : [path, ...withAncestors(dirname(path))];
 }
 
-function realPath(path: string): string {
+async function realPath(path: string): Promise<string> {
   const absolutePath = resolve(path);
-  const existingAncestor = blockingStorage.nearestExisting(absolutePath);
-  return join(blockingStorage.realpath(existingAncestor), relative(existingAncestor, absolutePath));
+  const existingAncestor = await storage.nearestExisting(absolutePath);
+  return join(await storage.realpath(existingAncestor), relative(existingAncestor, absolutePath));
 }

@@ -6,7 +6,7 @@
 
 import { dirname, resolve } from 'node:path';
 import { DwcpError } from '../../../util/errors.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -21,8 +21,10 @@ import { recordingFileOf } from './created-files.ts';
 interface DryRunContext {
   /** An unused path in the run directory, which is removed afterwards. */
   newScratchPath(): string;
-  /** Refuses the VM unless this host has the file, device or socket. */
-  requireFile(path: string): void;
+  /** Refuses the VM unless this host has the file, device or socket, or else all the `alternatives`. */
+  requireFile(path: string, alternatives?: readonly string[]): void;
+  /** Refuses the VM unless this host has every required file. */
+  checkFiles(): Promise<void>;
   /** Refuses the VM if something listens on the TCP port. An empty host means every address. */
   requireFreePort(host: string, port: string): void;
 }
@@ -33,10 +35,7 @@ const DRY_RUN_REWRITES: ReadonlyMap<string, (value: string, dryRun: DryRunContex
     ['netdev', rewriteNetworkForDryRun],
     ['nic', rewriteNetworkForDryRun],
     ['net', rewriteNetworkForDryRun],
-    [
-      'object',
-      (value, dryRun) => rewriteMemoryFileForDryRun(withSettingOff(value, 'prealloc'), dryRun),
-    ],
+    ['object', (value) => withSettingOff(value, 'prealloc')],
     ['overcommit', (value) => withSettingOff(value, 'mem-lock')],
     ['vnc', withScratchSockets],
     ['display', withScratchSockets],
@@ -58,13 +57,14 @@ export function supportsDryRun(args: readonly string[]): boolean {
 }
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` for something that the VM would miss on this host. */
-export function dryRunArguments(
+export async function dryRunArguments(
   vm: string,
   args: readonly string[],
   workingDirectory: string,
-): readonly string[] {
+): Promise<readonly string[]> {
   const dryRun = createDryRunContext(vm, workingDirectory);
-  const options = mapChardevs(readCommandLine(args), (chardev) =>
+  const originals = readCommandLine(args).map((option) => withoutNewMemoryFile(option, dryRun));
+  const options = mapChardevs(await Promise.all(originals), (chardev) =>
     rewriteChardevForDryRun(chardev, dryRun),
   );
   const dryRunOptions = options.map((option) => {
@@ -76,6 +76,7 @@ export function dryRunArguments(
       ? option
       : { name, value: rewrite(value, dryRun) };
   });
+  await dryRun.checkFiles();
   return writeCommandLine(dryRunOptions.filter(({ name }) => name !== 'mem-prealloc'));
 }
 
@@ -96,14 +97,25 @@ function needsHostDeviceOrServer({ name, value }: CommandOption): boolean {
 
 function createDryRunContext(vm: string, workingDirectory: string): DryRunContext {
   let count = 0;
+  const required: { path: string; alternatives: readonly string[] }[] = [];
+  const exist = async (paths: readonly string[]): Promise<boolean> => {
+    const found = paths.map((path) => storage.exists(resolve(workingDirectory, path)));
+    return (await Promise.all(found)).every(Boolean);
+  };
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_INCOMPATIBLE', `"${vm}" needs ${what}`, { hint });
   };
   return {
     newScratchPath: () => `${RUN_DIRECTORY_PLACEHOLDER}/scratch-${++count}`,
-    requireFile: (path) => {
-      if (blockingStorage.exists(resolve(workingDirectory, path))) return;
-      refuse(`${path}, which this host lacks`, 'Create it there, or start the program that does.');
+    requireFile: (path, alternatives = [path]) => required.push({ path, alternatives }),
+    checkFiles: async () => {
+      for (const { path, alternatives } of required) {
+        if ((await exist([path])) || (await exist(alternatives))) continue;
+        refuse(
+          `${path}, which this host lacks`,
+          'Create it there, or start the program that does.',
+        );
+      }
     },
     requireFreePort: (host, port) => {
       if (!isPortTaken(host, Number(port))) return;
@@ -138,7 +150,7 @@ function rewriteChardevForDryRun(
       requireSocketAvailable(chardev, dryRun);
       return withBackend({ backend, path: dryRun.newScratchPath(), server: 'on', wait: 'off' });
     case 'pipe':
-      dryRun.requireFile(blockingStorage.exists(`${path}.in`) ? `${path}.out` : (path ?? ''));
+      dryRun.requireFile(path ?? '', [`${path}.in`, `${path}.out`]);
       return withBackend({ backend: 'null' });
     case 'serial':
     case 'parallel':
@@ -186,13 +198,17 @@ function rewriteNetworkForDryRun(value: string, dryRun: DryRunContext): string {
 }
 
 /** QEMU creates a memory backend's file, or sets the size of an empty one. */
-function rewriteMemoryFileForDryRun(value: string, dryRun: DryRunContext): string {
-  const settings = OptionSettings.read(value, 'qom-type');
+async function withoutNewMemoryFile(
+  option: CommandOption,
+  dryRun: DryRunContext,
+): Promise<CommandOption> {
+  if (option.name !== 'object') return option;
+  const settings = OptionSettings.read(option.value ?? '', 'qom-type');
   const path = settings.get('mem-path');
-  if (path === null || path.startsWith('/proc/') || blockingStorage.exists(path)) return value;
+  if (path === null || path.startsWith('/proc/') || (await storage.exists(path))) return option;
   dryRun.requireFile(dirname(path));
   // In a directory, QEMU uses a file without a name.
-  return String(settings.with({ 'mem-path': dirname(path) }));
+  return { ...option, value: String(settings.with({ 'mem-path': dirname(path) })) };
 }
 
 /** The other drivers open a sound card, or connect to a sound server. */

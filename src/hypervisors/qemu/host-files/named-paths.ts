@@ -2,7 +2,7 @@
  * The paths on a QEMU command line. QEMU has too many options to list, so every value that could be
  * a path counts as one, unless it is known to be text.
  */
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { filesCreatedByQemu } from './created-files.ts';
@@ -31,11 +31,14 @@ const PATH_SETTING_PATTERN =
 /** A character device or a console in its short form. */
 const BACKEND_PREFIX_PATTERN = /^(?:mon:)?(?:file|pipe|unix|pty):/;
 
-export function pathsInArguments(args: readonly string[], directory: string): readonly NamedPath[] {
-  return [
-    ...readCommandLine(args).flatMap((option) => pathsOf(option, directory)),
-    ...filesCreatedByQemu(args).map(defaultNamedPath),
-  ];
+export async function pathsInArguments(
+  args: readonly string[],
+  directory: string,
+): Promise<readonly NamedPath[]> {
+  const paths = await Promise.all(
+    readCommandLine(args).map((option) => pathsOf(option, directory)),
+  );
+  return [...paths.flat(), ...filesCreatedByQemu(args).map(defaultNamedPath)];
 }
 
 export function defaultNamedPath(name: string): NamedPath {
@@ -49,7 +52,10 @@ export function absolutePathOf(name: string, directory: string): string {
     : `${directory.replace(/\/$/, '')}/${name}`;
 }
 
-function pathsOf({ name: option, value }: CommandOption, directory: string): readonly NamedPath[] {
+async function pathsOf(
+  { name: option, value }: CommandOption,
+  directory: string,
+): Promise<readonly NamedPath[]> {
   if (value === null) return [];
   const wholeValuePath = defaultNamedPath(value);
   if (IMAGE_OPTION_PATTERN.test(option))
@@ -58,8 +64,9 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
   if (FIRMWARE_OPTION_PATTERN.test(option)) {
     // A multiboot kernel takes a list of modules.
     const names = option === 'initrd' ? [value, ...value.split(',')] : [value];
+    const arePaths = await Promise.all(names.map((name) => couldBePath(name, directory)));
     return names
-      .filter((name) => couldBePath(name, directory))
+      .filter((_, at) => arePaths[at])
       .map((name) => ({ ...defaultNamedPath(name), isReadOnly: true }));
   }
   const settings = OptionSettings.read(value, '').withDottedKeys();
@@ -71,11 +78,15 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
   const isReadOnlyDrive =
     isBlockOption &&
     (settings.isOn('readonly') || settings.isOn('read-only') || settings.get('media') === 'cdrom');
-  return pairs.flatMap(([key, text]): NamedPath[] => {
+  const paths = pairs.map(async ([key, text]): Promise<NamedPath[]> => {
     const optionAndKey = `${option} ${key}`;
     if (text === '' || NON_PATH_SETTING_PATTERN.test(optionAndKey)) return [];
     const name = text.replace(BACKEND_PREFIX_PATTERN, '');
-    if (name === text && !PATH_SETTING_PATTERN.test(optionAndKey) && !couldBePath(name, directory))
+    if (
+      name === text &&
+      !PATH_SETTING_PATTERN.test(optionAndKey) &&
+      !(await couldBePath(name, directory))
+    )
       return [];
     const use = key === 'mem-path' ? 'ram' : isBlockOption ? 'image' : 'other';
     return [
@@ -87,10 +98,11 @@ function pathsOf({ name: option, value }: CommandOption, directory: string): rea
       },
     ];
   });
+  return (await Promise.all(paths)).flat();
 }
 
 /** QEMU looks for a bare name in its working directory. */
-function couldBePath(text: string, directory: string): boolean {
+async function couldBePath(text: string, directory: string): Promise<boolean> {
   if (text.includes('/')) return true;
-  return blockingStorage.statIfPresent(`${directory}/${text}`)?.isFile() === true;
+  return (await storage.statIfPresent(`${directory}/${text}`))?.isFile() === true;
 }

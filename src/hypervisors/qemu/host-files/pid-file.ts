@@ -6,7 +6,7 @@
 import { uptime } from 'node:os';
 import { basename, resolve } from 'node:path';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
 
 const PID_FILE_BYTES_MAX = 16;
@@ -19,19 +19,19 @@ export function pidFileOf(pid: number): string | null {
 }
 
 /** Replaces only the pid file of a QEMU, or of a process that has ended. */
-export function writePidFile(path: string, pid: number): void {
-  const stat = blockingStorage.lstatIfPresent(path);
+export async function writePidFile(path: string, pid: number): Promise<void> {
+  const stat = await storage.lstatIfPresent(path);
   if (stat !== null) {
     const previousPid =
       stat.isFile() && stat.size <= PID_FILE_BYTES_MAX
-        ? String(blockingStorage.readFile(path)).trim()
+        ? String(await storage.readFile(path)).trim()
         : '';
     if (!/^\d+$/.test(previousPid) || Number(previousPid) === pid) return;
     const [program = 'qemu'] = commandLine(Number(previousPid));
     // A pid from before the boot may have been given to any process since.
     const isFromThisBoot = stat.mtimeMs >= Date.now() - uptime() * 1000;
     if (isFromThisBoot && !/qemu|kvm/.test(basename(program))) return;
-    blockingStorage.remove(path);
+    await storage.remove(path);
   }
-  blockingStorage.createFile(path, `${pid}\n`, 0o644);
+  await storage.createFile(path, `${pid}\n`, 0o644);
 }

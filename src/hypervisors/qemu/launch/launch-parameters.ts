@@ -90,7 +90,7 @@ export async function describeLaunch(
     monitors,
     confinement,
     pidFile,
-    permissions: permissionsOf(
+    permissions: await permissionsOf(
       files.flatMap((file) => (file ? resolve(workingDirectory, file) : [])),
     ),
     ramBlocks,

@@ -43,7 +43,7 @@ export class TapDeviceOpener {
     const device = macvtapDeviceNumber(name, ifindex);
     if (device === '') throw new Error(`/sys/class/net does not show the macvtap ${name}`);
     const defaultPath = `/dev/tap${ifindex}`;
-    if (charDeviceNumberAt(defaultPath) === device)
+    if ((await charDeviceNumberAt(defaultPath)) === device)
       return { name, queues: this.#openQueueFds(defaultPath, count) };
     // Interface indexes repeat between network namespaces, so that node may be another macvtap's.
     const privateDevicePath = `/dev/dwcp-tap-${randomBytes(4).toString('hex')}`;

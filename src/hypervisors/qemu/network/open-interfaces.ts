@@ -2,21 +2,20 @@
 
 import { readdirSync } from 'node:fs';
 import { allPids, linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
-export function interfaceNamesByFd(pid: number): ReadonlyMap<string, string> {
+export async function interfaceNamesByFd(pid: number): Promise<ReadonlyMap<string, string>> {
   // Only its device number identifies a macvtap, and asking for that also asks the VM's storage.
   const hasMacvtaps = ['macvtap', 'ipvtap'].some(
     (kind) => namesIn(`/sys/class/${kind}`).length > 0,
   );
-  return new Map(
-    namesIn(`/proc/${pid}/fd`).flatMap((fd) => {
-      const tap = /^iff:\s*(\S+)/m.exec(readTextOrEmpty(`/proc/${pid}/fdinfo/${fd}`))?.[1];
-      const name = tap ?? (hasMacvtaps ? macvtapAt(`/proc/${pid}/fd/${fd}`) : undefined);
-      return name === undefined ? [] : [[fd, name] as const];
-    }),
-  );
+  const names = namesIn(`/proc/${pid}/fd`).map(async (fd) => {
+    const tap = /^iff:\s*(\S+)/m.exec(readTextOrEmpty(`/proc/${pid}/fdinfo/${fd}`))?.[1];
+    const name = tap ?? (hasMacvtaps ? await macvtapAt(`/proc/${pid}/fd/${fd}`) : undefined);
+    return name === undefined ? [] : [[fd, name] as const];
+  });
+  return new Map((await Promise.all(names)).flat());
 }
 
 /** A macvtap's character device, as `MAJOR:MINOR`. Empty if sysfs does not show the interface. */
@@ -24,17 +23,20 @@ export function macvtapDeviceNumber(name: string, ifindex: number): string {
   return readTextOrEmpty(`/sys/class/net/${name}/macvtap/tap${ifindex}/dev`).trim();
 }
 
-export function isOpenInQemu(device: string): boolean {
-  return allPids()
+/** The character devices that any QEMU has open, as `MAJOR:MINOR`. */
+export async function devicesOpenInQemus(): Promise<ReadonlySet<string | null>> {
+  const paths = allPids()
     .filter((pid) => /qemu|kvm/.test(linkTargetOf(`/proc/${pid}/exe`)))
-    .flatMap((pid) => namesIn(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`))
-    .some((path) => charDeviceNumberAt(path) === device);
+    .flatMap((pid) => namesIn(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`));
+  return new Set(await Promise.all(paths.map(charDeviceNumberAt)));
 }
 
 /** The numbers of the character device at `path`, as `MAJOR:MINOR`. Null for anything else. */
-export function charDeviceNumberAt(path: string): string | null {
+export async function charDeviceNumberAt(path: string): Promise<string | null> {
+  // Sockets, pipes and event descriptors have no path, and need no thread.
+  if (/^\w+:/.test(linkTargetOf(path))) return null;
   try {
-    const stat = blockingStorage.stat(path);
+    const stat = await storage.identify(path);
     if (!stat.isCharacterDevice()) return null;
     const { rdev } = stat;
     return `${(rdev >> 8n) & 0xfffn}:${(rdev & 0xffn) | ((rdev >> 12n) & 0xfff00n)}`;
@@ -43,8 +45,8 @@ export function charDeviceNumberAt(path: string): string | null {
   }
 }
 
-function macvtapAt(path: string): string | undefined {
-  const device = charDeviceNumberAt(path);
+async function macvtapAt(path: string): Promise<string | undefined> {
+  const device = await charDeviceNumberAt(path);
   if (device === null) return undefined;
   return /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(linkTargetOf(`/sys/dev/char/${device}`))?.[1];
 }

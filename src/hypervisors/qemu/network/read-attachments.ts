@@ -54,7 +54,7 @@ export async function readAttachments(
     );
   }
   const links = await readLinks();
-  const linksByBackend = matchBackendsToLinks(backends, interfaceNamesByFd(pid), links);
+  const linksByBackend = matchBackendsToLinks(backends, await interfaceNamesByFd(pid), links);
   return Promise.all(
     backends.map((backend) => {
       const link = linksByBackend.get(backend);

@@ -10,7 +10,13 @@ import { ANNOUNCE_SELF_ARGUMENTS } from '../../../protocols/vmm/settings.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { ProcessIdentity } from '../../process/control.ts';
 import { type OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { linkInfoDataOf, readLinks, readVlans, runIproute } from '../../vmm/host/iproute.ts';
+import {
+  linkInfoDataOf,
+  linkKindOf,
+  readLinks,
+  readVlans,
+  runIproute,
+} from '../../vmm/host/iproute.ts';
 import {
   INTERFACE_NAME_PATTERN,
   QUEUES_MAX,
@@ -20,7 +26,7 @@ import {
 import { commandsOnVmArrival, configureInterface } from './configure.ts';
 import { type OpenedTapQueues, TapDeviceOpener } from './devices.ts';
 import { NetworkHook } from './hook.ts';
-import { isOpenInQemu, macvtapDeviceNumber } from './open-interfaces.ts';
+import { devicesOpenInQemus, macvtapDeviceNumber } from './open-interfaces.ts';
 import { checkNonTapBackendsAllowed } from './other-backends.ts';
 import { PendingCommands } from './pending-commands.ts';
 import { type HostNetwork, incompatibleNetworkError, planTap, type TapPlan } from './plan.ts';
@@ -179,11 +185,14 @@ export class VmNetworks {
     if (taps.length === 0) return [];
     await this.#pendingCommands.cleanUpExitedQemus();
     const links = await readLinks();
+    const hasMacvtaps = links.some((link) => linkKindOf(link) === 'macvtap');
+    const wantsMacvtap = attachments.some((each) => each.macvtap !== null);
+    const openDevices = hasMacvtaps && wantsMacvtap ? await devicesOpenInQemus() : new Set();
     const host: HostNetwork = {
       links,
       vlans: await readVlans(links),
       allow,
-      isMacvtapOpen: ({ ifname, ifindex }) => isOpenInQemu(macvtapDeviceNumber(ifname, ifindex)),
+      isMacvtapOpen: ({ ifname, ifindex }) => openDevices.has(macvtapDeviceNumber(ifname, ifindex)),
     };
     const planned: PlannedTap[] = [];
     for (const { id, settings } of taps) {

@@ -7,7 +7,6 @@ import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
 import type { GuestFiles } from '../../../ports/qemu/guest.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
-import { attempt } from '../../../util/steps.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { chownImagesToVmUser } from '../disks/confined-images.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
@@ -32,12 +31,14 @@ export function guestFiles(
     savedMigrationSettings: () => run.savedMigrationSettings(),
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
-    placeFilesAndChownImages: () => {
+    placeFilesAndChownImages: (done) => {
       const { monitors, pidFile } = record;
-      symlinkMonitorSockets(monitors, runDirectory);
-      // The VM runs without these, so a failure must not fail its arrival.
-      if (pidFile !== undefined) attempt(() => writePidFile(pidFile, pid));
-      attempt(() => chownImagesToVmUser(dataDirectoryOf(runDirectory), name, pid));
+      const changes = [
+        symlinkMonitorSockets(monitors, runDirectory),
+        pidFile !== undefined && writePidFile(pidFile, pid),
+        chownImagesToVmUser(dataDirectoryOf(runDirectory), name, pid),
+      ];
+      void Promise.allSettled(changes).then(done);
     },
     adoptTpmState: (done) =>
       completeFromPromise(() => makeTpmStateCurrent(runDirectory, pid, name), done),

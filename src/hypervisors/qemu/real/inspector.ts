@@ -128,7 +128,7 @@ export class RealQemuInspector implements QemuInspector {
       const qmp = await this.#sharedQmpSnapshot();
       const warnings = new WarningCollector();
       const record = this.#rereadRecord();
-      const args = inlineConfigFiles(record.args, workingDirectoryOf(this.#pid));
+      const args = await inlineConfigFiles(record.args, workingDirectoryOf(this.#pid));
       const networks = readNetworkBackends(qmp);
       // The first waits mostly for QEMU and for files, and the second for other programs.
       const [{ launch, disks }, attachments] = await Promise.all([
@@ -149,7 +149,7 @@ export class RealQemuInspector implements QemuInspector {
     warnings: WarningCollector,
   ): Promise<LaunchDataAndDisks> {
     const { reference, runDirectory } = this.#process;
-    const tpm = describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
+    const tpm = await describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
     const [launch, cpu] = await Promise.all([
       describeLaunch(qmp, this.#pid, source, warnings),
       this.cpu(),
@@ -235,7 +235,7 @@ export class RealQemuInspector implements QemuInspector {
   readImages(done: Completion<readonly OpenImage[]>): void {
     completeFromPromise(async () => {
       // Read /proc first: a successful query then proves that the process was alive during the read.
-      const pathContext = this.imagePathContext();
+      const pathContext = await this.imagePathContext();
       this.#blockWatch ??= new BlockDeviceWatch(this.#process, () =>
         requireOpenFilesAnswer(this.#pid, 'images'),
       );
@@ -244,23 +244,23 @@ export class RealQemuInspector implements QemuInspector {
   }
 
   /** Asked for every second, so it is read again only after a record has been written. */
-  imagePathContext(): ImagePathContext {
+  async imagePathContext(): Promise<ImagePathContext> {
     const { runDirectory } = this.#process;
     const run = new RunDirectoryRecords(runDirectory);
     const version = `${run.guestRecordVersion()} ${tpmRecordChangeStamp(runDirectory)}`;
     if (this.#cachedImagePathContext?.version === version) return this.#cachedImagePathContext;
     const record = valueIfPresent(run.guest());
-    const pathContext = this.#imagePathContextOf(record ?? this.#record);
+    const pathContext = await this.#imagePathContextOf(record ?? this.#record);
     // A read that failed may succeed next time.
     this.#cachedImagePathContext = record === null ? null : { ...pathContext, version };
     return pathContext;
   }
 
-  #imagePathContextOf({ sharedDisks }: QemuRecord): ImagePathContext {
+  async #imagePathContextOf({ sharedDisks }: QemuRecord): Promise<ImagePathContext> {
     const workingDirectory = workingDirectoryOf(this.#pid);
     const resolve = (file: string): string => resolveImagePath(file, workingDirectory);
     const sharedFiles = new Set(sharedDisks.map(resolve));
-    const tpm = readTpmRecord(this.#process.runDirectory, this.#pid);
+    const tpm = await readTpmRecord(this.#process.runDirectory, this.#pid);
     const tpmDirectory = tpmStateOf(tpm)?.directory ?? null;
     return { resolve, sharedFiles, tpmDirectory };
   }

@@ -2,9 +2,8 @@
 
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../../util/steps.ts';
 import { descriptorLinks } from '../../process/find.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { qomChildrenOf, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
@@ -71,7 +70,8 @@ export async function withCurrentChardevs(
       const frontendOptions =
         option.name === 'chardev' ? [] : [{ ...option, value: `chardev:${id}` }];
       changes.set(option, [await recreateChardevOption(chardev, vm), ...frontendOptions]);
-    } else if (option !== undefined) warnIfOutputFileChanged(id, backendOf(originalOption), vm);
+    } else if (option !== undefined)
+      await warnIfOutputFileChanged(id, backendOf(originalOption), vm);
   }
   return [...options.flatMap((option) => changes.get(option) ?? option), ...added];
 }
@@ -132,16 +132,16 @@ function hasChanged(before: ChardevBackend | null, now: ChardevBackend): boolean
 }
 
 /** QEMU does not tell a chardev's file, so all that can be seen is that the first one is closed. */
-function warnIfOutputFileChanged(
+async function warnIfOutputFileChanged(
   id: string,
   before: ChardevBackend | null,
   { pid, warnings }: RunningVm,
-): void {
+): Promise<void> {
   const path = before?.kind === 'file' ? before.path : null;
   if (!path?.startsWith('/') || /^\/(?:dev|proc)\//.test(path)) return;
   const links = descriptorLinks(pid);
-  const file = attempt(() => blockingStorage.realpath(path));
-  if (links.length === 0 || !file.ok || links.includes(file.value)) return;
+  const file = await storage.realpath(path).catch(() => null);
+  if (links.length === 0 || file === null || links.includes(file)) return;
   warnings.warn(`chardev ${id} no longer writes to ${path}, but does so again at the destination`);
 }
 

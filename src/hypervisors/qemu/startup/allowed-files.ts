@@ -2,7 +2,7 @@
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import { refusal } from '../../../protocols/vmm/allow-list.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import {
   checkPathAllowed,
   checkQcow2References,
@@ -53,32 +53,42 @@ const NETWORK_IMAGE_URL = /^(?:(?:nbd|iscsi|nfs|gluster|https?):\/\/|nbd:(?!unix
 const FILE_REFERENCING_FORMATS = /^(?:vmdk|qed|qcow)$/;
 const FILE_REFERENCING_HEADER = /^(?:KDMV|COWD|QED\0|(?:[# ].*\r?\n)*version=)/;
 
-export function checkDefinedVmFilesAllowed(host: Host, vm: string, args: readonly string[]): void {
+export async function checkDefinedVmFilesAllowed(
+  host: Host,
+  vm: string,
+  args: readonly string[],
+): Promise<void> {
   const allowList = allowListOf(host, vm);
   if (allowList === null) return;
   const directory = process.cwd();
-  refuseOnUnreadableFile(vm, () =>
-    checkNamedPaths(host, allowList, vm, directory, pathsInArguments(args, directory)),
+  await refuseOnUnreadableFile(vm, async () =>
+    checkNamedPaths(host, allowList, vm, directory, await pathsInArguments(args, directory)),
   );
 }
 
-export function checkIncomingVmFilesAllowed(host: Host, description: GuestDescription): void {
+export async function checkIncomingVmFilesAllowed(
+  host: Host,
+  description: GuestDescription,
+): Promise<void> {
   const vm = description.name;
   const allowList = allowListOf(host, vm);
   if (allowList === null || allowList.awaitsFirstArrival) return;
-  refuseOnUnreadableFile(vm, () => {
-    const { directory, paths } = pathsOfIncomingVm(description);
-    checkNamedPaths(host, allowList, vm, directory, paths);
+  await refuseOnUnreadableFile(vm, async () => {
+    const { directory, paths } = await pathsOfIncomingVm(description);
+    await checkNamedPaths(host, allowList, vm, directory, paths);
   });
 }
 
 /** The check of a real migration. Unlike a dry run's, it may complete the host's inherited list. */
-export function admitIncomingVmFiles(host: Host, description: GuestDescription): void {
-  completeInheritedPaths(host.dataDir, description.name, () => {
-    const { directory, paths } = pathsOfIncomingVm(description);
+export async function admitIncomingVmFiles(
+  host: Host,
+  description: GuestDescription,
+): Promise<void> {
+  await completeInheritedPaths(host.dataDir, description.name, async () => {
+    const { directory, paths } = await pathsOfIncomingVm(description);
     return paths.map(({ name }) => absolutePathOf(name, directory));
   });
-  checkIncomingVmFilesAllowed(host, description);
+  await checkIncomingVmFilesAllowed(host, description);
 }
 
 /** Null if every path is allowed. */
@@ -96,10 +106,10 @@ function allowListOf({ dataDir, qemu }: Host, vm: string): AllowList | null {
 }
 
 /** Relative paths resolve against `directory`. */
-function pathsOfIncomingVm(description: GuestDescription): {
+async function pathsOfIncomingVm(description: GuestDescription): Promise<{
   readonly directory: string;
   readonly paths: readonly NamedPath[];
-} {
+}> {
   const { launch } = description;
   const { copied, shared } = readDiskParameters(description);
   // A copied disk is used at its target. dwcp chooses the default one, so that needs no permission.
@@ -114,7 +124,7 @@ function pathsOfIncomingVm(description: GuestDescription): {
   const parameters = readDestinationParameters(
     images.length === 0 ? launch : withLocalImagePaths(launch, images),
   );
-  const directory = blockingStorage.exists(parameters.workingDirectory)
+  const directory = (await storage.exists(parameters.workingDirectory))
     ? parameters.workingDirectory
     : process.cwd();
   const writtenPaths = [
@@ -129,22 +139,25 @@ function pathsOfIncomingVm(description: GuestDescription): {
     ...parseNamedReadOnlyFiles(launch),
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
-  ].filter(({ file }) => blockingStorage.exists(file));
+  ];
+  const arePresent = await Promise.all(readOnlyFiles.map(({ file }) => storage.exists(file)));
   const paths = [
-    ...pathsInArguments(parameters.args, directory),
+    ...(await pathsInArguments(parameters.args, directory)),
     ...writtenPaths.map(defaultNamedPath),
-    ...readOnlyFiles.map(({ file }) => ({ ...defaultNamedPath(file), isReadOnly: true })),
+    ...readOnlyFiles
+      .filter((_, at) => arePresent[at])
+      .map(({ file }) => ({ ...defaultNamedPath(file), isReadOnly: true })),
   ];
   return { directory, paths };
 }
 
-function checkNamedPaths(
+async function checkNamedPaths(
   { dataDir, qemu }: Host,
   allowList: AllowList,
   vm: string,
   directory: string,
   paths: readonly NamedPath[],
-): void {
+): Promise<void> {
   const writableDirectories = [
     ...allowList.directories,
     ...ALWAYS_ALLOWED_PATHS,
@@ -161,7 +174,7 @@ function checkNamedPaths(
   for (const path of paths) {
     if (allowList.inheritedPaths.includes(absolutePathOf(path.name, directory))) continue;
     const directories = path.isReadOnly ? readableDirectories : writableDirectories;
-    checkNamedPath(path, directory, {
+    await checkNamedPath(path, directory, {
       vm,
       settingKey: ALLOW_PATHS_CONFIG_KEY,
       directories,
@@ -170,11 +183,11 @@ function checkNamedPaths(
   }
 }
 
-function checkNamedPath(
+async function checkNamedPath(
   { name, use, blockDrivers }: NamedPath,
   directory: string,
   policy: PathPolicy,
-): void {
+): Promise<void> {
   const toAbsolute = (path: string): string => absolutePathOf(path, directory);
   const uncheckableImageError = (): Error =>
     refusal(
@@ -186,16 +199,16 @@ function checkNamedPath(
   if (use !== 'image') return checkPathAllowed(toAbsolute(name), policy);
   if (NETWORK_IMAGE_URL.test(name)) {
     const files = name.matchAll(/:(?:conf|\w*(?:file|keyring|socket|dir))=([^:]+)/g);
-    for (const [, file = ''] of files) checkPathAllowed(toAbsolute(file), policy);
+    for (const [, file = ''] of files) await checkPathAllowed(toAbsolute(file), policy);
     return;
   }
   if (/^[^/]*:/.test(name) || blockDrivers.some((each) => FILE_REFERENCING_FORMATS.test(each)))
     throw uncheckableImageError();
   const path = toAbsolute(name);
-  checkPathAllowed(path, policy);
+  await checkPathAllowed(path, policy);
   // A raw image starts with whatever its guest wrote there.
   if (blockDrivers.includes('raw') && !blockDrivers.includes('qcow2')) return;
-  if (FILE_REFERENCING_HEADER.test(Buffer.from(readFileHead(path)).toString('latin1')))
+  if (FILE_REFERENCING_HEADER.test(Buffer.from(await readFileHead(path)).toString('latin1')))
     throw uncheckableImageError();
-  checkQcow2References(path, policy, true);
+  await checkQcow2References(path, policy, true);
 }

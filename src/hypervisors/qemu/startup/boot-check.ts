@@ -32,27 +32,27 @@ export async function checkBoot(
 ): Promise<void> {
   const { dataDir, qemu } = host;
   const { args, attachments } = parseDefinedTaps(definedArgs);
-  checkDefinedVmFilesAllowed(host, vm, args);
+  await checkDefinedVmFilesAllowed(host, vm, args);
   await requireHostNeedsMet(filesToBoot(args), 'start');
   refuseStaleImagesInArgs(dataDir, vm, args);
   const confinement = await resolveConfinement(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
   if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);
-  requireDirectoriesAvailable(vm, { args, confinement }, qemu.allow);
+  await requireDirectoriesAvailable(vm, { args, confinement }, qemu.allow);
   await new VmNetworks({ ...host, vm, attachments }).check(args);
-  checkPortsAndSockets(vm, args);
+  await checkPortsAndSockets(vm, args);
   await checkCpuAvailable(qemu, args);
 }
 
 /** The TPM's socket is left out, because the start itself launches swtpm. */
-function checkPortsAndSockets(vm: string, args: readonly string[]): void {
+async function checkPortsAndSockets(vm: string, args: readonly string[]): Promise<void> {
   const tpmChardevIds = settingValuesOf(args, ['tpmdev'], 'chardev');
   const nonTpmOptions = readCommandLine(args).filter(
     ({ name, value }) =>
       name !== 'chardev' ||
       !tpmChardevIds.includes(OptionSettings.read(value ?? '', 'backend').get('id') ?? ''),
   );
-  dryRunArguments(vm, writeCommandLine(nonTpmOptions), '');
+  await dryRunArguments(vm, writeCommandLine(nonTpmOptions), '');
 }
 
 /** Starts a paused QEMU with only the VM's accelerator and CPU. No answer in time proves nothing. */

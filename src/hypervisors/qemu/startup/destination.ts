@@ -191,12 +191,12 @@ export class DestinationQemu {
       attachments: parameters.taps,
     });
     this.#networks = networks;
-    const launch = (argsAndDescriptors: ArgsAndDescriptors): Promise<RunningQemu> => {
+    const launch = async (argsAndDescriptors: ArgsAndDescriptors): Promise<RunningQemu> => {
       const start = {
         ...parameters,
         vm: description.name,
         qemu,
-        args: withAppendingOutputs(argsAndDescriptors.args, workingDirectory),
+        args: await withAppendingOutputs(argsAndDescriptors.args, workingDirectory),
         runDirectory,
         descriptors: argsAndDescriptors.descriptors,
         writableImages: writableImageFiles(parameters.vm.drives),
@@ -205,7 +205,7 @@ export class DestinationQemu {
         onProgress: this.#dependencies.onProgress,
         warnings: this.#dependencies.warnings,
       };
-      return provisionAndLaunch(this.#dependencies.isDryRun ? asDryRunStart(start) : start);
+      return provisionAndLaunch(this.#dependencies.isDryRun ? await asDryRunStart(start) : start);
     };
     const consoles = {
       vm: description.name,
@@ -215,7 +215,7 @@ export class DestinationQemu {
     const started = await withConsolePortsReserved(consoles, (argsWithConsoles) =>
       networks.launch({ args: argsWithConsoles, descriptors: ram.descriptors }, launch),
     );
-    if (!this.#dependencies.isDryRun) chownMonitorSockets(parameters, runDirectory);
+    if (!this.#dependencies.isDryRun) await chownMonitorSockets(parameters, runDirectory);
     const recordFields = { name: description.name, sharedDisks, runDirectory, args, monitors };
     const managed = await manageQemu({
       ...recordFields,

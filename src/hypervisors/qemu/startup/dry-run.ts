@@ -4,7 +4,7 @@ import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
-import { sanitizeWarnings } from '../../../protocols/migration/warnings.ts';
+import { sanitizeWarnings, WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { awaitOwnEventLoopTurn } from '../../host/own-turn.ts';
 import { isAlive, pollUntil } from '../../process/control.ts';
@@ -19,6 +19,7 @@ import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { checkIncomingVmFilesAllowed } from './allowed-files.ts';
 import type { QemuHostSettings } from './destination.ts';
 import { withDryRunImages } from './dry-run-images.ts';
+import { allowedPidAndMonitorFiles } from './host-needs.ts';
 import { killRunProcesses } from './managed.ts';
 import { filesNeededOnArrival } from './needed-files.ts';
 import { RealDestinationSlot } from './slot.ts';
@@ -36,7 +37,7 @@ export async function checkDestination(
   reservedTargets: readonly TargetImage[] = [],
 ): Promise<MigrationWarnings | null> {
   await awaitOwnEventLoopTurn();
-  checkIncomingVmFilesAllowed(host, description);
+  await checkIncomingVmFilesAllowed(host, description);
   const { args } = readDestinationParameters(description.launch);
   const refusal = memoryShortageError(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
@@ -48,10 +49,19 @@ export async function checkDestination(
     const parameters = readDestinationParameters(
       await withDryRunImages(host, description, runDirectory),
     );
+    const warnings = new WarningCollector();
+    const files = await allowedPidAndMonitorFiles(
+      description.name,
+      parameters,
+      host.qemu.allow,
+      warnings,
+    );
     const slot = new RealDestinationSlot({
       host,
       description,
       parameters,
+      files,
+      warnings,
       runDirectory,
       former: null,
       mayPostcopy,

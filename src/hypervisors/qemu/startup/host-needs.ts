@@ -47,23 +47,27 @@ export interface PidAndMonitorFiles {
  * Decides which files of an incoming VM this host provides, and changes nothing. Warns about those
  * that the VM can do without, and throws `ERR_DWCP_INCOMPATIBLE` for the others.
  */
-export function allowedPidAndMonitorFiles(
+export async function allowedPidAndMonitorFiles(
   vm: string,
   parameters: DestinationParameters,
   allowed: QemuAllowed | undefined,
   warnings: WarningCollector,
-): PidAndMonitorFiles {
-  requireDirectoriesAvailable(vm, parameters, allowed);
+): Promise<PidAndMonitorFiles> {
+  await requireDirectoriesAvailable(vm, parameters, allowed);
   const warnUnlessAllowed = (file: string, mayCreateFile: boolean): boolean => {
     if (!mayCreateFile)
       warnings.warn(`${file} is not created: it is outside qemu.allow.directories`);
     return mayCreateFile;
   };
-  const monitors = monitorLinkPaths(parameters.monitors).filter((file) =>
-    warnUnlessAllowed(file, existsOrMayBeCreated(dirname(file), allowed)),
-  );
+  const monitors: string[] = [];
+  for (const file of monitorLinkPaths(parameters.monitors))
+    if (warnUnlessAllowed(file, await existsOrMayBeCreated(dirname(file), allowed)))
+      monitors.push(file);
   const pidFile = parameters.pidFile === null ? null : resolve(parameters.pidFile);
-  if (pidFile !== null && warnUnlessAllowed(pidFile, isInAllowedDirectory(pidFile, allowed))) {
+  if (
+    pidFile !== null &&
+    warnUnlessAllowed(pidFile, await isInAllowedDirectory(pidFile, allowed))
+  ) {
     return { pidFile, filesCreatedAfterArrival: [...monitors, pidFile] };
   }
   return { pidFile: undefined, filesCreatedAfterArrival: monitors };
@@ -90,13 +94,14 @@ export async function provisionAndLaunch(start: ProvisionedStartOptions): Promis
   const { vm, qemu, args, workingDirectory, confinement, permissions, filesCreatedAfterArrival } =
     start;
   const account = await admitAccountAndWarn(vm, confinement, qemu.allow, start.warnings);
-  requireDirectoriesAvailable(vm, start, qemu.allow);
+  await requireDirectoriesAvailable(vm, start, qemu.allow);
   const owners = { permissions, account };
   const files = filesCreatedByQemu(args).map((file) => resolve(workingDirectory, file));
   const directories = [...files, ...filesCreatedAfterArrival].map((file) => dirname(resolve(file)));
   if (confinement.root !== null) directories.push(resolve(confinement.root));
   for (const directory of directories) {
-    if (existsOrMayBeCreated(directory, qemu.allow)) createMissingDirectories(directory, owners);
+    if (await existsOrMayBeCreated(directory, qemu.allow))
+      await createMissingDirectories(directory, owners);
   }
   // QEMU replaces a socket, but a log that exists keeps its owner.
   const newFiles: string[] = [];
@@ -111,13 +116,17 @@ export async function provisionAndLaunch(start: ProvisionedStartOptions): Promis
   for (const file of newFiles) {
     const isInVmUserDirectory =
       (await storage.statIfPresent(dirname(file)))?.uid === account?.user.id;
-    if (isInVmUserDirectory || isInAllowedDirectory(file, qemu.allow)) chownToVmUser(file, owners);
+    if (isInVmUserDirectory || (await isInAllowedDirectory(file, qemu.allow)))
+      await chownToVmUser(file, owners);
   }
   return started;
 }
 
 /** Lets the VM's user reach those monitors that were theirs at the source. */
-export function chownMonitorSockets(parameters: DestinationParameters, runDirectory: string): void {
+export async function chownMonitorSockets(
+  parameters: DestinationParameters,
+  runDirectory: string,
+): Promise<void> {
   const {
     permissions,
     confinement: { account },
@@ -130,31 +139,34 @@ export function chownMonitorSockets(parameters: DestinationParameters, runDirect
       dirname(runDirectory),
       dataDirectoryOf(runDirectory),
     ];
-    for (const directory of ancestorDirectories) makeSearchable(directory);
-    chownToVmUser(socket, { permissions, account }, path);
+    for (const directory of ancestorDirectories) await makeSearchable(directory);
+    await chownToVmUser(socket, { permissions, account }, path);
   }
 }
 
 /** The same start for a dry run, which creates nothing outside its run directory. */
-export function asDryRunStart(start: ProvisionedStartOptions): ProvisionedStartOptions {
+export async function asDryRunStart(
+  start: ProvisionedStartOptions,
+): Promise<ProvisionedStartOptions> {
   const { vm, args, workingDirectory, confinement, runDirectory } = start;
   const root = confinement.root === null ? null : runDirectory;
   return {
     ...start,
-    args: dryRunArguments(vm, args, workingDirectory),
+    args: await dryRunArguments(vm, args, workingDirectory),
     confinement: { ...confinement, root },
     filesCreatedAfterArrival: [],
   };
 }
 
-export function requireDirectoriesAvailable(
+export async function requireDirectoriesAvailable(
   vm: string,
   { args, confinement }: Pick<ConfinedStartOptions, 'args' | 'confinement'>,
   allowed: QemuAllowed | undefined,
-): void {
+): Promise<void> {
   // A relative path needs none: without its directory, QEMU starts in the agent's.
   for (const file of filesCreatedByQemu(args).filter(isAbsolute)) {
-    requireDirectoryAvailable(vm, dirname(resolve(file)), allowed);
+    await requireDirectoryAvailable(vm, dirname(resolve(file)), allowed);
   }
-  if (confinement.root !== null) requireDirectoryAvailable(vm, resolve(confinement.root), allowed);
+  if (confinement.root !== null)
+    await requireDirectoryAvailable(vm, resolve(confinement.root), allowed);
 }

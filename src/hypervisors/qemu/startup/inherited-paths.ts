@@ -49,17 +49,21 @@ export function writeInheritedPaths(dataDir: string, list: InheritedPaths): void
 }
 
 /** Gives a VM whose entry is incomplete the paths with which it arrives, and no others from then on. */
-export function completeInheritedPaths(
+export async function completeInheritedPaths(
   dataDir: string,
   vm: string,
-  paths: () => readonly string[],
-): void {
+  findPaths: () => Promise<readonly string[]>,
+): Promise<void> {
+  const awaitsPaths = (entry: InheritedVmPaths): boolean => entry.vm === vm && !entry.isComplete;
+  if (!readInheritedPaths(dataDir)?.vms.some(awaitsPaths)) return;
+  const paths = await findPaths();
+  // Read again, because another VM may have arrived meanwhile.
   const list = readInheritedPaths(dataDir);
-  const entry = list?.vms.find((each) => each.vm === vm);
-  if (list === null || entry?.isComplete !== false) return;
-  const completed = { vm, paths: [...new Set([...entry.paths, ...paths()])], isComplete: true };
-  writeInheritedPaths(dataDir, {
-    ...list,
-    vms: list.vms.map((each) => (each === entry ? completed : each)),
-  });
+  if (list === null) return;
+  const vms = list.vms.map((entry) =>
+    awaitsPaths(entry)
+      ? { vm, paths: [...new Set([...entry.paths, ...paths])], isComplete: true }
+      : entry,
+  );
+  writeInheritedPaths(dataDir, { ...list, vms });
 }

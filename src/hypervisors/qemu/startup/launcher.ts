@@ -7,6 +7,7 @@ import { rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
+import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -18,6 +19,7 @@ import { readDestinationParameters } from '../launch/destination-parameters.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { QemuRunDirectories } from '../run-directory.ts';
 import type { QemuHostSettings } from './destination.ts';
+import { allowedPidAndMonitorFiles } from './host-needs.ts';
 import { killRunProcesses, liveSocketOf } from './managed.ts';
 import { RealDestinationSlot } from './slot.ts';
 
@@ -51,11 +53,22 @@ export class RealLauncher implements QemuLauncher {
     kill(reference, done);
   }
 
-  reserve(options: IncomingOptions): DestinationSlot {
+  reserve(options: IncomingOptions, done: Completion<DestinationSlot>): void {
+    completeFromPromise(() => this.#reserve(options), done);
+  }
+
+  async #reserve(options: IncomingOptions): Promise<DestinationSlot> {
     const { description, mayPostcopy = false, onProgress } = options;
     const former = options.former?.reference ?? null;
     const host = this.#host;
     const parameters = readDestinationParameters(description.launch);
+    const warnings = new WarningCollector();
+    const files = await allowedPidAndMonitorFiles(
+      description.name,
+      parameters,
+      host.qemu.allow,
+      warnings,
+    );
     // A replacement QEMU reuses its predecessor's memory, so it needs no check for free memory.
     const refusal =
       former === null
@@ -68,6 +81,8 @@ export class RealLauncher implements QemuLauncher {
         host,
         description,
         parameters,
+        files,
+        warnings,
         runDirectory,
         former,
         mayPostcopy,

@@ -61,7 +61,7 @@ export async function manageQemu(options: ManageQemuOptions): Promise<ManagedQem
     restoresSettings: true,
     pidFile: options.pidFile,
   };
-  recordSwtpm(runDirectory, process.pid, args);
+  await recordSwtpm(runDirectory, process.pid, args);
   const run = new RunDirectoryRecords(runDirectory);
   run.writeGuestRecord(record);
   run.recordPauseCause('own');

@@ -20,7 +20,7 @@ import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vm
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { DestinationRam, RamDigests } from '../../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
-import { WarningCollector } from '../../../protocols/migration/warnings.ts';
+import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { assert } from '../../../util/assert.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
@@ -42,13 +42,15 @@ import { uncopiedFiles } from '../disks/uncopied-files.ts';
 import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { DestinationQemu, type QemuHostSettings } from './destination.ts';
-import { admitAccountAndWarn, allowedPidAndMonitorFiles } from './host-needs.ts';
+import { admitAccountAndWarn, type PidAndMonitorFiles } from './host-needs.ts';
 import { killRunProcesses } from './managed.ts';
 
 export interface DestinationSlotDependencies {
   readonly host: QemuHostSettings;
   readonly description: GuestDescription;
   readonly parameters: DestinationParameters;
+  readonly files: PidAndMonitorFiles;
+  readonly warnings: WarningCollector;
   readonly runDirectory: string;
   readonly former: GuestReference | null;
   readonly mayPostcopy: boolean;
@@ -63,7 +65,7 @@ export class RealDestinationSlot implements DestinationSlot {
   readonly hasRamFromEarlierAttempt: boolean;
   readonly #dependencies: DestinationSlotDependencies;
   readonly #ram: AgentOwnedRam;
-  readonly #warnings = new WarningCollector();
+  readonly #warnings: WarningCollector;
   readonly #destination: DestinationQemu;
   /** The current QEMU. The paths of its RAM files are valid only while that process lives. */
   #currentQemu: { readonly pid: number; readonly files: readonly RamFile[] } | null = null;
@@ -73,21 +75,14 @@ export class RealDestinationSlot implements DestinationSlot {
   constructor(dependencies: DestinationSlotDependencies) {
     const { host, parameters, former } = dependencies;
     const { directUnderKvm } = host;
-    const files = allowedPidAndMonitorFiles(
-      dependencies.description.name,
-      parameters,
-      host.qemu.allow,
-      this.#warnings,
-    );
     const ram = new AgentOwnedRam(parameters.args, { isDestination: true, directUnderKvm, former });
     this.#dependencies = dependencies;
     this.#ram = ram;
+    this.#warnings = dependencies.warnings;
     this.#destination = new DestinationQemu({
       ...host,
       ...dependencies,
       ram,
-      files,
-      warnings: this.#warnings,
     });
     this.isDirectOffered = parameters.isDirectOffered;
     this.keepsRamOnQemuExit = ram.outlivesQemu;
@@ -138,7 +133,7 @@ export class RealDestinationSlot implements DestinationSlot {
       host.qemu.allow,
       this.#warnings,
     );
-    dryRunArguments(
+    await dryRunArguments(
       description.name,
       await this.#destination.dryRunWithoutQemu(),
       parameters.workingDirectory,

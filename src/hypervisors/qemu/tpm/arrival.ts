@@ -5,9 +5,8 @@ import { resolve } from 'node:path';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { attempt } from '../../../util/steps.ts';
 import { isListening } from '../../process/find.ts';
-import { blockingStorage, storage } from '../../storage/storage.ts';
+import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import { createMissingDirectories, requireDirectoryAvailable } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
 import { allSwtpms, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
@@ -36,8 +35,8 @@ export async function withArrivingTpm(arrival: TpmArrivalOptions): Promise<reado
   const socket = resolve(arrival.workingDirectory, tpmSocket);
   const sourceState = tpmStateOf(parameters);
   const sharesStateDirectory =
-    parameters?.identity != null && sourceState?.identity === parameters.identity;
-  const listeners = swtpmsListeningAt(socket);
+    parameters?.identity != null && (await sourceState?.identity()) === parameters.identity;
+  const listeners = await swtpmsListeningAt(socket);
   const waitingSwtpm = listeners.find((swtpm) =>
     canReceiveTpmState(swtpm, parameters, sharesStateDirectory),
   );
@@ -54,14 +53,14 @@ export async function withArrivingTpm(arrival: TpmArrivalOptions): Promise<reado
   }
   const binary = swtpmBinary(vm);
   const { directory, version } = sourceState;
-  requireDirectoryAvailable(vm, directory, arrival.allowed);
-  checkStateDirectoryWritable(vm, directory);
-  if (!sharesStateDirectory) checkTpmDirectoryUnused(vm, directory, arrival.warnings);
+  await requireDirectoryAvailable(vm, directory, arrival.allowed);
+  await checkStateDirectoryWritable(vm, directory);
+  if (!sharesStateDirectory) await checkTpmDirectoryUnused(vm, directory, arrival.warnings);
   if (isDryRun) return withBlankTpm(arrival, null);
   const account = await arrival.account();
   const hasMadeDirectory = !(await storage.exists(directory));
-  createMissingDirectories(directory, { permissions: parameters.permissions, account });
-  const state = TpmState.create(directory, version);
+  await createMissingDirectories(directory, { permissions: parameters.permissions, account });
+  const state = await TpmState.create(directory, version);
   return startSwtpm({
     ...arrival,
     account,
@@ -91,16 +90,16 @@ async function withBlankTpm(
 ): Promise<readonly string[]> {
   const { vm, parameters, runDirectory } = arrival;
   const account = await arrival.account();
-  const binary = (waitingSwtpm && trustedBinaryOf(waitingSwtpm)) ?? swtpmBinary(vm);
-  const state = TpmState.create(runDirectory, (parameters ?? waitingSwtpm)?.version ?? '2.0');
+  const binary = (waitingSwtpm && (await trustedBinaryOf(waitingSwtpm))) ?? swtpmBinary(vm);
+  const state = await TpmState.create(runDirectory, (parameters ?? waitingSwtpm)?.version ?? '2.0');
   return startSwtpm({ ...arrival, account, binary, state });
 }
 
 /** Any user can name a process swtpm, and the agent must not run that user's program. */
-function trustedBinaryOf(swtpm: Swtpm): string | null {
+async function trustedBinaryOf(swtpm: Swtpm): Promise<string | null> {
   const binary = `/proc/${swtpm.process.pid}/exe`;
-  const owner = attempt(() => blockingStorage.stat(binary).uid);
-  return owner.ok && [0, process.geteuid?.()].includes(owner.value) ? binary : null;
+  const status = await storage.stat(binary).catch(() => null);
+  return status !== null && [0, process.geteuid?.()].includes(status.uid) ? binary : null;
 }
 
 function checkWaitingSwtpm(
@@ -140,9 +139,10 @@ function waitingSwtpmRequiredError(
   });
 }
 
-function checkStateDirectoryWritable(vm: string, directory: string): void {
-  const existingAncestor = blockingStorage.nearestExisting(directory);
-  if (attempt(() => blockingStorage.access(`${existingAncestor}/`, constants.W_OK)).ok) return;
+async function checkStateDirectoryWritable(vm: string, directory: string): Promise<void> {
+  const existingAncestor = await storage.nearestExisting(directory);
+  const access = storage.access(`${existingAncestor}/`, constants.W_OK);
+  if (await access.then(() => true, nullUnlessHung)) return;
   const what = `the destination cannot keep the TPM state of "${vm}" in ${directory}`;
   throw new DwcpError('ERR_DWCP_STORAGE', what, {
     hint: `Let its agent write to ${existingAncestor}.`,
@@ -150,13 +150,18 @@ function checkStateDirectoryWritable(vm: string, directory: string): void {
 }
 
 /** The same path on this host may hold the TPM of another VM. */
-function checkTpmDirectoryUnused(vm: string, directory: string, warnings: WarningCollector): void {
-  const state = TpmState.current(directory, TPM_VERSIONS);
+async function checkTpmDirectoryUnused(
+  vm: string,
+  directory: string,
+  warnings: WarningCollector,
+): Promise<void> {
+  const state = await TpmState.current(directory, TPM_VERSIONS);
   const activeSwtpm = allSwtpms().find(
     (swtpm) => swtpm.hasClient && tpmStateOf(swtpm)?.directory === directory,
   );
-  const owner = state === null || state.isMarkedOutdated ? null : state.vm;
-  if (state?.vm === null && !state.isMarkedOutdated) {
+  const isWanted = state !== null && !(await state.isMarkedOutdated());
+  const owner = isWanted ? await state.vm() : null;
+  if (isWanted && owner === null) {
     warnings.warn(
       `${directory} at the destination holds a TPM state that dwcp does not know; that of "${vm}" takes its place, and the old one is kept beside it`,
     );

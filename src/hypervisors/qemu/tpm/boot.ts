@@ -22,30 +22,31 @@ interface TpmBootPlan {
  * Throws if the VM would get no TPM, or a blank or outdated one. Returns null if dwcp need not
  * start a swtpm. `mayCreateState` allows a new TPM where there is no state.
  */
-export function checkTpmBoot(
+export async function checkTpmBoot(
   vm: string,
   args: readonly string[],
   mayCreateState: boolean,
-): TpmBootPlan | null {
+): Promise<TpmBootPlan | null> {
   const tpmSocket = tpmSocketOf(args);
   if (tpmSocket === null) return null;
   const socket = resolve(tpmSocket);
-  const listeners = swtpmsListeningAt(socket);
+  const listeners = await swtpmsListeningAt(socket);
   const waitingSwtpm = listeners.find(({ hasClient }) => !hasClient);
   if (waitingSwtpm !== undefined) {
     const { statePath, version } = waitingSwtpm;
-    if (statePath !== null) refuseOutdatedState(vm, TpmState.current(statePath, [version]));
+    if (statePath !== null)
+      await refuseOutdatedState(vm, await TpmState.current(statePath, [version]));
     return null;
   }
   if (listeners.length === 0 && isListening(socket)) return null;
   const directory = dirname(socket);
-  const current = TpmState.current(directory, TPM_VERSIONS);
-  if (current === null && !(mayCreateState && pathExists(directory))) {
+  const current = await TpmState.current(directory, TPM_VERSIONS);
+  if (current === null && !(mayCreateState && (await pathExists(directory)))) {
     const remedy = 'A new TPM needs that directory, declared as a --shared-disk or --local-disk.';
     throw missingStateError(vm, `${directory} has no TPM state for "${vm}"`, remedy);
   }
-  refuseOutdatedState(vm, current);
-  if (current !== null) refuseUnusableState(vm, socket, current);
+  await refuseOutdatedState(vm, current);
+  if (current !== null) await refuseUnusableState(vm, socket, current);
   return { binary: swtpmBinary(vm), directory, currentState: current };
 }
 
@@ -54,7 +55,7 @@ export async function withBootTpm(
   client: QemuNeedingTpm,
   mayCreateState: boolean,
 ): Promise<readonly string[]> {
-  const boot = checkTpmBoot(client.vm, client.args, mayCreateState);
+  const boot = await checkTpmBoot(client.vm, client.args, mayCreateState);
   if (boot === null) return client.args;
   const account = await client.account();
   // A generation is used in place, so that swtpm's lock keeps a second copy of the VM from starting.
@@ -68,7 +69,7 @@ async function createFirstStateGeneration(
   vm: string,
   { directory, currentState }: TpmBootPlan,
 ): Promise<TpmState> {
-  const state = TpmState.create(directory, currentState?.version ?? '2.0');
+  const state = await TpmState.create(directory, currentState?.version ?? '2.0');
   if (currentState !== null) {
     const { mode } = await storage.stat(currentState.file);
     await storage.createFile(state.file, await storage.readFile(currentState.file), mode & 0o777);
@@ -77,22 +78,23 @@ async function createFirstStateGeneration(
   return state;
 }
 
-function refuseOutdatedState(vm: string, state: TpmState | null): void {
-  if (!state?.isMarkedOutdated) return;
+async function refuseOutdatedState(vm: string, state: TpmState | null): Promise<void> {
+  if (state === null || !(await state.isMarkedOutdated())) return;
   const what = `the TPM state of "${vm}" in ${state.directory} is out of date: the VM has migrated away from it`;
   throw new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: `Start the VM on the host where it last ran, or copy the state from there. To accept the old state, remove ${join(state.path, 'left')}.`,
   });
 }
 
-function refuseUnusableState(vm: string, socket: string, state: TpmState): void {
+async function refuseUnusableState(vm: string, socket: string, state: TpmState): Promise<void> {
   const { directory } = state;
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_UNSUPPORTED', `the TPM state in ${directory} ${what}`, { hint });
   };
-  if ((state.vm ?? vm) !== vm) {
+  const owner = (await state.vm()) ?? vm;
+  if (owner !== vm) {
     const hint = `Give each VM's TPM socket a directory of its own. If the VM was renamed, remove ${join(state.path, 'vm')}.`;
-    refuse(`belongs to "${state.vm}", not to "${vm}"`, hint);
+    refuse(`belongs to "${owner}", not to "${vm}"`, hint);
   }
   const activeSwtpm = allSwtpms().find(
     (each) => each.hasClient && tpmStateOf(each)?.directory === directory,
@@ -100,7 +102,7 @@ function refuseUnusableState(vm: string, socket: string, state: TpmState): void 
   if (activeSwtpm !== undefined) {
     refuse(`is in use by a swtpm (pid ${activeSwtpm.process.pid})`, 'Stop the VM that uses it.');
   }
-  if (state.isEncrypted) {
+  if (await state.isEncrypted()) {
     const hint = `Start a swtpm with its --key that waits at ${socket}, then start "${vm}" again.`;
     refuse('is encrypted, and dwcp has no key for it', hint);
   }

@@ -5,7 +5,6 @@
 
 import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
-import { attempt } from '../../../util/steps.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process/control.ts';
 import {
   allPids,
@@ -14,7 +13,7 @@ import {
   linkTargetOf,
   readTextIfPresent,
 } from '../../process/find.ts';
-import { blockingStorage } from '../../storage/storage.ts';
+import { storage } from '../../storage/storage.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
 import type { TpmVersion } from './state.ts';
 
@@ -32,7 +31,7 @@ export interface SwtpmSettings {
 
 export interface Swtpm extends SwtpmSettings {
   readonly process: ProcessIdentity;
-  /** The paths at which it listens. */
+  /** The paths at which it listens. They may lead through links. */
   readonly sockets: readonly string[];
   readonly hasClient: boolean;
 }
@@ -71,7 +70,7 @@ export function allSwtpms(): readonly Swtpm[] {
       // A daemon has left the directory in which it bound its socket.
       sockets: processSockets.flatMap(({ name }) =>
         [workingDirectory, environmentVariable('PWD') ?? workingDirectory].map((from) =>
-          realSocketPath(resolve(from, name)),
+          resolve(from, name),
         ),
       ),
       hasClient: processSockets.some(({ state }) => state === SOCKET_STATE_CONNECTED),
@@ -79,9 +78,13 @@ export function allSwtpms(): readonly Swtpm[] {
   });
 }
 
-export function swtpmsListeningAt(socket: string): readonly Swtpm[] {
-  const path = realSocketPath(socket);
-  return allSwtpms().filter(({ sockets }) => sockets.includes(path));
+export async function swtpmsListeningAt(socket: string): Promise<readonly Swtpm[]> {
+  const path = await realSocketPath(socket);
+  const listeners = allSwtpms().map(async (swtpm) => {
+    const namesakes = swtpm.sockets.filter((each) => basename(each) === basename(socket));
+    return (await Promise.all(namesakes.map(realSocketPath))).includes(path) ? [swtpm] : [];
+  });
+  return (await Promise.all(listeners)).flat();
 }
 
 export function readSwtpmArguments(
@@ -113,7 +116,7 @@ function namedSockets(): readonly { name: string; state: string; link: string }[
 }
 
 /** Resolves the directory only, because the socket's file may have been removed. */
-function realSocketPath(socket: string): string {
-  const directory = attempt(() => blockingStorage.realpath(resolve(socket, '..')));
-  return directory.ok ? resolve(directory.value, basename(socket)) : socket;
+export async function realSocketPath(socket: string): Promise<string> {
+  const directory = await storage.realpath(resolve(socket, '..')).catch(() => null);
+  return directory === null ? socket : resolve(directory, basename(socket));
 }

@@ -31,24 +31,24 @@ export const tpmParametersSchema: z.ZodType<TpmParameters> = z.object({
 });
 
 /** Null if the VM has no TPM, or an emulator that dwcp cannot inspect. */
-export function describeTpm(
+export async function describeTpm(
   vm: string,
   pid: number,
   runDirectory: string,
   args: readonly string[],
-): TpmParameters | null {
+): Promise<TpmParameters | null> {
   refusePassthroughTpm(vm, args);
-  const record = recordSwtpm(runDirectory, pid, args);
+  const record = await recordSwtpm(runDirectory, pid, args);
   if (record === null) return null;
   const { version, statePath, keys, handsOverLock } = record;
   const state = tpmStateOf(record);
-  const permissions = permissionsOf(state === null ? [] : [state.directory]);
+  const permissions = await permissionsOf(state === null ? [] : [state.directory]);
   return {
     version,
     statePath,
     keys,
     handsOverLock,
-    identity: state?.identity ?? null,
+    identity: (await state?.identity()) ?? null,
     permissions,
   };
 }

@@ -7,7 +7,8 @@ import { killSwtpmOfQemu } from './record.ts';
 export class QemuWithSwtpm extends RealQemuProcess {
   override kill(done: Completion<void>): void {
     // Only a migration freezes a QEMU, and it kills that copy once the VM is elsewhere.
-    const swtpmEnded = killSwtpmOfQemu(this.runDirectory, this.reference.pid, this.isFrozen());
-    super.kill((outcome) => void swtpmEnded.then(() => done(outcome)));
+    const swtpmEnded = killSwtpmOfQemu(this.runDirectory, this.reference.pid, this.isFrozen(), () =>
+      super.kill((outcome) => void swtpmEnded.then(() => done(outcome))),
+    );
   }
 }

@@ -3,8 +3,7 @@
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
-import { attempt } from '../../../util/steps.ts';
-import { type RecordRead, readRecordFile } from '../../host/record-file.ts';
+import { type RecordRead, readRecordFile, valueIfPresent } from '../../host/record-file.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host/records.ts';
 import { kill, type ProcessIdentity } from '../../process/control.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
@@ -13,6 +12,7 @@ import { tpmSocketOf } from './arguments.ts';
 import {
   allSwtpms,
   ENCRYPTION_KEY_OPTIONS,
+  realSocketPath,
   type Swtpm,
   type SwtpmSettings,
   swtpmsListeningAt,
@@ -50,11 +50,11 @@ const lastChanges = new Map<string, Promise<unknown>>();
  * Null if no swtpm was recorded. If the record is unreadable, the swtpm is looked up in `/proc`.
  * Throws if that fails too.
  */
-export function readTpmRecord(runDirectory: string, pid: number): TpmRecord | null {
+export async function readTpmRecord(runDirectory: string, pid: number): Promise<TpmRecord | null> {
   const read = readTpmRecordFile(runDirectory);
   if (read.type !== 'unreadable') return read.type === 'present' ? read.value : null;
   const socket = tpmSocketOf(commandLine(pid).slice(1));
-  const swtpm = socket === null ? null : findServingSwtpm(socket, pid);
+  const swtpm = socket === null ? null : await findServingSwtpm(socket, pid);
   if (swtpm === null) throw read.error;
   return swtpm;
 }
@@ -68,8 +68,8 @@ function readTpmRecordFile(runDirectory: string): RecordRead<TpmRecord> {
   return readRecordFile(REAL_RECORD_FILES, path, (text) => schema.parse(JSON.parse(text)));
 }
 
-function findServingSwtpm(socket: string, pid: number): Swtpm | null {
-  const servingSwtpms = swtpmsListeningAt(resolve(workingDirectoryOf(pid), socket)).filter(
+async function findServingSwtpm(socket: string, pid: number): Promise<Swtpm | null> {
+  const servingSwtpms = (await swtpmsListeningAt(resolve(workingDirectoryOf(pid), socket))).filter(
     ({ hasClient }) => hasClient,
   );
   return servingSwtpms.length === 1 ? (servingSwtpms[0] ?? null) : null;
@@ -83,16 +83,16 @@ export function writeTpmRecord(runDirectory: string, record: TpmRecord): void {
 }
 
 /** Records the swtpm of a running QEMU. Null if it has none, or if that cannot be told for sure. */
-export function recordSwtpm(
+export async function recordSwtpm(
   runDirectory: string,
   pid: number,
   args: readonly string[],
-): TpmRecord | null {
+): Promise<TpmRecord | null> {
   const socket = tpmSocketOf(commandLine(pid).slice(1)) ?? tpmSocketOf(args);
   if (socket === null) return null;
-  const tpmRecord = readTpmRecord(runDirectory, pid);
+  const tpmRecord = await readTpmRecord(runDirectory, pid);
   if (tpmRecord !== null) return tpmRecord;
-  const swtpm = findServingSwtpm(socket, pid);
+  const swtpm = await findServingSwtpm(socket, pid);
   if (swtpm !== null) writeTpmRecord(runDirectory, swtpm);
   return swtpm;
 }
@@ -109,9 +109,9 @@ export function tpmStateOf(
  */
 export function makeTpmStateCurrent(runDirectory: string, pid: number, vm: string): Promise<void> {
   return afterEarlierChanges(runDirectory, async () => {
-    const record = readTpmRecord(runDirectory, pid);
+    const record = await readTpmRecord(runDirectory, pid);
     const state = tpmStateOf(record);
-    if (state?.isInGenerationDirectory && pathExists(state.file))
+    if (state?.isInGenerationDirectory && (await pathExists(state.file)))
       await state.makeCurrent(vm, record?.own?.isShared ?? false);
   });
 }
@@ -127,18 +127,25 @@ function afterEarlierChanges(runDirectory: string, change: () => Promise<void>):
 }
 
 /**
- * Sends a QEMU's swtpm SIGKILL at once. Do so before QEMU is killed: a swtpm of 0.8 or later that
- * loses its client saves its state once more, possibly over that of the VM's new owner.
+ * Sends a QEMU's swtpm SIGKILL, and only then calls `killQemu`: a swtpm of 0.8 or later that loses
+ * its client saves its state once more, possibly over that of the VM's new owner. Both happen at
+ * once, unless the swtpm must be searched for.
  */
 export async function killSwtpmOfQemu(
   runDirectory: string,
   pid: number,
   hasVmLeft: boolean,
+  killQemu: () => void = () => {},
 ): Promise<void> {
+  const read = readTpmRecordFile(runDirectory);
   // A swtpm that cannot be found must not keep a QEMU from being killed.
-  const read = attempt(() => readTpmRecord(runDirectory, pid));
-  if (read.ok && read.value !== null)
-    await killSwtpmAndCleanUp(runDirectory, read.value, hasVmLeft);
+  const record =
+    read.type === 'unreadable'
+      ? await readTpmRecord(runDirectory, pid).catch(() => null)
+      : valueIfPresent(read);
+  const cleanedUp = record && killSwtpmAndCleanUp(runDirectory, record, hasVmLeft);
+  killQemu();
+  await cleanedUp;
 }
 
 async function killSwtpmAndCleanUp(
@@ -172,7 +179,9 @@ export async function killAgentStartedSwtpm(runDirectory: string): Promise<void>
   if (read.type !== 'unreadable') return;
   // Only a swtpm that dwcp started listens in the run directory.
   const runDirectoryPrefix = `${await storage.realpath(runDirectory)}/`;
-  for (const swtpm of allSwtpms())
-    if (swtpm.sockets.some((path) => path.startsWith(runDirectoryPrefix)))
+  for (const swtpm of allSwtpms()) {
+    const sockets = await Promise.all(swtpm.sockets.map(realSocketPath));
+    if (sockets.some((path) => path.startsWith(runDirectoryPrefix)))
       await killSwtpmAndCleanUp(runDirectory, swtpm, false);
+  }
 }

@@ -12,8 +12,8 @@
 
 import { createHash, randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
-import { readOrNull } from '../../storage/failed-reads.ts';
-import { blockingStorage, pathExists, storage } from '../../storage/storage.ts';
+import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
+import { pathExists, storage } from '../../storage/storage.ts';
 
 export const TPM_VERSIONS = ['2.0', '1.2'] as const;
 export type TpmVersion = (typeof TPM_VERSIONS)[number];
@@ -35,20 +35,23 @@ export class TpmState {
   }
 
   /** The state that a swtpm would read from `directory`. Null if it would make a blank TPM. */
-  static current(directory: string, versions: readonly TpmVersion[]): TpmState | null {
+  static async current(
+    directory: string,
+    versions: readonly TpmVersion[],
+  ): Promise<TpmState | null> {
     for (const version of versions) {
       const file = join(directory, STATE_FILES[version]);
-      const target = dirname(linkTargetOf(file));
+      const target = dirname(await linkTargetOf(file));
       const path = GENERATION_NAME_PATTERN.test(target) ? join(directory, target) : directory;
-      if (pathExists(file)) return new TpmState(path, version);
+      if (await pathExists(file)) return new TpmState(path, version);
     }
     return null;
   }
 
   /** Creates an empty generation. */
-  static create(directory: string, version: TpmVersion): TpmState {
+  static async create(directory: string, version: TpmVersion): Promise<TpmState> {
     const path = join(directory, `dwcp-${randomBytes(8).toString('hex')}`);
-    blockingStorage.mkdir(path, 0o700);
+    await storage.mkdir(path, 0o700);
     return new TpmState(path, version);
   }
 
@@ -64,31 +67,31 @@ export class TpmState {
     return join(this.path, STATE_FILES[this.version]);
   }
 
-  get isCurrent(): boolean {
-    return this.#readCurrentState()?.path === this.path;
+  async isCurrent(): Promise<boolean> {
+    return (await this.#readCurrentState())?.path === this.path;
   }
 
-  get isEncrypted(): boolean {
-    return (
-      ((blockingStorage.readFile(this.file)[HEADER_FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED_FLAG) !== 0
-    );
+  async isEncrypted(): Promise<boolean> {
+    const content = await storage.readFile(this.file);
+    return ((content[HEADER_FLAGS_OFFSET + 1] ?? 0) & ENCRYPTED_FLAG) !== 0;
   }
 
   /** The VM that the state belongs to. Null if dwcp never ran it. */
-  get vm(): string | null {
-    return (this.isInGenerationDirectory && readTextIfPresent(join(this.path, 'vm'))) || null;
-  }
-
-  /** The mark ends when the state changes, as when an operator copies the current one here. */
-  get isMarkedOutdated(): boolean {
+  async vm(): Promise<string | null> {
     return (
-      pathExists(this.file) && readTextIfPresent(join(this.path, 'left')) === this.#hashStateFile()
+      (this.isInGenerationDirectory && (await readTextIfPresent(join(this.path, 'vm')))) || null
     );
   }
 
+  /** The mark ends when the state changes, as when an operator copies the current one here. */
+  async isMarkedOutdated(): Promise<boolean> {
+    const mark = await readTextIfPresent(join(this.path, 'left'));
+    return mark !== '' && (await pathExists(this.file)) && mark === (await this.#hashStateFile());
+  }
+
   /** The same text on two hosts means that they see the same directory. Null if it was never used. */
-  get identity(): string | null {
-    const lock = blockingStorage.statIfPresent(join(this.path, '.lock'));
+  async identity(): Promise<string | null> {
+    const lock = await storage.statIfPresent(join(this.path, '.lock'));
     return lock === null ? null : `${Number(lock.ino)} ${lock.mtimeMs}`;
   }
 
@@ -97,17 +100,17 @@ export class TpmState {
    * the only copy of some TPM stays in the directory.
    */
   async makeCurrent(vm: string, isPreviousStateRedundant: boolean): Promise<void> {
-    const former = this.#readCurrentState();
+    const former = await this.#readCurrentState();
     if (former?.path === this.path) return;
     const name = basename(this.path);
     const link = join(this.directory, basename(this.file));
-    const isOutdated = former?.isMarkedOutdated ?? false;
+    const isOutdated = (await former?.isMarkedOutdated()) ?? false;
     const backupPath = `${link}.before-${name}`;
     if (
       former?.isInGenerationDirectory === false &&
       !isOutdated &&
       !isPreviousStateRedundant &&
-      !pathExists(backupPath)
+      !(await pathExists(backupPath))
     ) {
       await storage.link(link, backupPath);
     }
@@ -115,7 +118,7 @@ export class TpmState {
     const temporaryLink = join(this.path, 'link');
     await storage.remove(temporaryLink);
     await storage.symlink(join(name, basename(this.file)), temporaryLink);
-    if (pathExists(this.file)) await storage.syncPath(this.file);
+    if (await pathExists(this.file)) await storage.syncPath(this.file);
     await storage.rename(temporaryLink, link);
     await storage.syncPath(this.directory);
     if (isOutdated && former?.isInGenerationDirectory) await storage.removeTree(former.path);
@@ -123,34 +126,37 @@ export class TpmState {
   }
 
   async markOutdated(): Promise<void> {
-    if (!this.isCurrent) return;
+    if (!(await this.isCurrent())) return;
     const markerPath = join(this.path, 'left');
-    await recreateFile(markerPath, this.#hashStateFile());
+    await recreateFile(markerPath, await this.#hashStateFile());
     await storage.syncPath(markerPath);
   }
 
   /** Removes a generation that never became current, or that another has succeeded. */
   async removeIfUnused(): Promise<void> {
-    if (!this.isInGenerationDirectory || this.isCurrent) return;
+    if (!this.isInGenerationDirectory || (await this.isCurrent())) return;
     if (
-      this.vm !== null &&
-      pathExists(this.file) &&
-      !this.#readCurrentState()?.isInGenerationDirectory
+      (await this.vm()) !== null &&
+      (await pathExists(this.file)) &&
+      !(await this.#readCurrentState())?.isInGenerationDirectory
     )
       return;
     const link = join(this.directory, basename(this.file));
     // A new TPM is made current before swtpm has written its state, which it may never do.
-    const isLinked = blockingStorage.lstatIfPresent(link)?.isSymbolicLink();
-    if (isLinked && dirname(linkTargetOf(link)) === basename(this.path)) await storage.remove(link);
+    const isLinked = (await storage.lstatIfPresent(link))?.isSymbolicLink();
+    if (isLinked && dirname(await linkTargetOf(link)) === basename(this.path))
+      await storage.remove(link);
     await storage.removeTree(this.path);
   }
 
-  #readCurrentState(): TpmState | null {
+  async #readCurrentState(): Promise<TpmState | null> {
     return TpmState.current(this.directory, [this.version]);
   }
 
-  #hashStateFile(): string {
-    return createHash('sha256').update(blockingStorage.readFile(this.file)).digest('hex');
+  async #hashStateFile(): Promise<string> {
+    return createHash('sha256')
+      .update(await storage.readFile(this.file))
+      .digest('hex');
   }
 }
 
@@ -161,10 +167,10 @@ async function recreateFile(path: string, text: string): Promise<void> {
 }
 
 /** Empty if `path` is no link. */
-function linkTargetOf(path: string): string {
-  return readOrNull(() => blockingStorage.readlink(path)) ?? '';
+async function linkTargetOf(path: string): Promise<string> {
+  return (await storage.readlink(path).catch(nullIfAbsentOrDenied)) ?? '';
 }
 
-function readTextIfPresent(path: string): string {
-  return String(readOrNull(() => blockingStorage.readFile(path)) ?? '');
+async function readTextIfPresent(path: string): Promise<string> {
+  return String((await storage.readFile(path).catch(nullIfAbsentOrDenied)) ?? '');
 }

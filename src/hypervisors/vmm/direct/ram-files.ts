@@ -10,7 +10,7 @@ import type { DirtyTracker } from '../../../ports/memory.ts';
 import type { DestinationRam } from '../../../ports/vmm/ram.ts';
 import { nativePageOperations } from '../../pages/operations.ts';
 import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
-import { blockingStorage, nullUnlessHung } from '../../storage/storage.ts';
+import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import { qomChildrenOf } from '../inventory.ts';
 import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
@@ -75,7 +75,7 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<RamFilesOrRe
         ? mappedFiles.find((each) => each.address === address && each.sizeBytes === sizeBytes)
         : type === MEMFD_BACKEND
           ? memfdBySize(sizeBytes, mappedFiles)
-          : fileByPath(await get<string>('mem-path'), sizeBytes, pid, mappedFiles);
+          : await fileByPath(await get<string>('mem-path'), sizeBytes, pid, mappedFiles);
     if (file === undefined)
       return { reason: `dwcp cannot tell which of QEMU's files holds its RAM "${id}"` };
     files.push({ ...file, id });
@@ -123,14 +123,14 @@ async function readRamBlockAddresses(qmp: QmpClient): Promise<ReadonlyMap<string
 }
 
 /** Matches a backend to a mapping by the inode of its path or, if it is unlinked, by a unique size. */
-function fileByPath(
+async function fileByPath(
   path: string | null,
   sizeBytes: number,
   pid: number,
   mappedFiles: readonly MappedFile[],
-): MappedFile | undefined {
+): Promise<MappedFile | undefined> {
   if (path === null) return undefined;
-  const pathIdentity = deviceAndInodeOf(path, pid);
+  const pathIdentity = await deviceAndInodeOf(path, pid);
   const filesWithSameInode = mappedFiles.filter(
     (file) => `${file.device} ${file.inode}` === pathIdentity,
   );
@@ -142,10 +142,10 @@ function fileByPath(
   return matchingFiles.length === 1 && file?.sizeBytes === sizeBytes ? file : undefined;
 }
 
-function deviceAndInodeOf(path: string, pid: number): string | null {
+async function deviceAndInodeOf(path: string, pid: number): Promise<string | null> {
   const processPath = path.replace(/^\/proc\/self\//, `/proc/${pid}/`);
   try {
-    const { dev, ino } = blockingStorage.stat(resolve(workingDirectoryOf(pid), processPath));
+    const { dev, ino } = await storage.stat(resolve(workingDirectoryOf(pid), processPath));
     return `${formatDeviceNumber(Number(dev))} ${ino}`;
   } catch (error) {
     return nullUnlessHung(error);

@@ -112,7 +112,7 @@ function allocatedSharedRamBytes(vm: CachedVmProcess, pid: number, root: string)
     vm.sharedRamFiles = sharedFiles(pid, root);
     return allocatedBytes(vm.sharedRamFiles) ?? 0;
   } catch {
-    vm.sharedRamFiles = []; // The process is gone or not ours to inspect, or its RAM file hangs.
+    vm.sharedRamFiles = []; // The process is gone or not ours to inspect.
     return 0;
   }
 }
