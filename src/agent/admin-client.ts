@@ -28,7 +28,6 @@ import type {
   VmRules,
 } from '../ports/placement.ts';
 import type { FlagStatus, RolloutOrder } from '../ports/rollout.ts';
-import type { ShutdownOptions, ShutdownProgress } from '../ports/shutdown.ts';
 import type { HostPort } from '../ports/transport.ts';
 import { SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
 import type { DefinedVm, VmSpec } from '../ports/vms.ts';
@@ -36,6 +35,7 @@ import { formatAddress } from '../util/input/address.ts';
 import { downloadBackup, uploadBackup } from './admin/backup.ts';
 import { fromGrpcError } from './admin/error.ts';
 import { membersFromWire } from './admin/group-wire.ts';
+import { refuseIgnoredOptions } from './admin/known-options.ts';
 import { type Encodable, omitEmpty } from './admin/messages.ts';
 import {
   adminMethods,
@@ -113,7 +113,9 @@ export class AdminClient {
   }
 
   async checkMove(guest: string, options: MigrateOptions): Promise<MoveCheck> {
-    return moveCheckFromWire(await this.call('checkMove', migrateRequestToWire(guest, options)));
+    return moveCheckFromWire(
+      await this.call('checkMove', await this.#migrateRequest(guest, options)),
+    );
   }
 
   async cancel(migrationId: string): Promise<void> {
@@ -152,14 +154,6 @@ export class AdminClient {
   async startGuest(kind: string, name: string, options: object): Promise<GuestStatus> {
     const optionsJson = JSON.stringify(options);
     return guestFromWire(await this.#callSlow('startGuest', { kind, name, optionsJson }));
-  }
-
-  async localDomains(): Promise<readonly string[]> {
-    return (await this.call('listLocalDomains', {})).names;
-  }
-
-  async unmanagedDomains(): Promise<readonly string[]> {
-    return (await this.call('listLocalDomains', {})).unmanaged;
   }
 
   /** Resolves with warnings for the operator. */
@@ -207,10 +201,6 @@ export class AdminClient {
     return JSON.parse((await this.call('listClusterVms', {})).json) as ClusterVm[];
   }
 
-  async prepareShutdown(options: ShutdownOptions): Promise<ShutdownProgress> {
-    return this.call('prepareShutdown', options);
-  }
-
   async setDrained(host: string, isDrained: boolean): Promise<void> {
     await this.call('setDrained', { host, isDrained });
   }
@@ -243,11 +233,6 @@ export class AdminClient {
     return (await this.call('listForecasts', {})).forecasts.map(forecastFromWire);
   }
 
-  /** Returns a login link to the agent's web UI, valid once and for one minute. */
-  async openPage(): Promise<string> {
-    return (await this.call('openPage', {})).url;
-  }
-
   /** Applies the rollout request, if one is given, and returns the agent's feature flags. */
   async rollout(order?: RolloutOrder): Promise<readonly FlagStatus[]> {
     const orderJson = order === undefined ? '' : JSON.stringify(order);
@@ -274,22 +259,23 @@ export class AdminClient {
     return (await this.call('listPlans', {})).plans.map(planFromWire);
   }
 
-  migrate(
+  async migrate(
     guest: string,
     options: MigrateOptions,
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationReceipt> {
     const isHeld = options.hold === true || options.cutoverAt !== undefined;
     const method = isHeld ? 'migrateHeld' : 'migrate';
-    return this.#followMigration(method, migrateRequestToWire(guest, options), onProgress);
+    return this.#followMigration(method, await this.#migrateRequest(guest, options), onProgress);
   }
 
   /** Starts a held migration, and resolves once its copy is current. The agent goes on holding it. */
-  hold(
+  async hold(
     guest: string,
     options: MigrateOptions,
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationProgress | MigrationReceipt> {
+    const request = await this.#migrateRequest(guest, { ...options, hold: true });
     return new Promise((resolve, reject) => {
       const stopFollowing = new AbortController();
       const handleProgress = (progress: MigrationProgress): void => {
@@ -298,7 +284,6 @@ export class AdminClient {
         resolve(progress);
         stopFollowing.abort();
       };
-      const request = migrateRequestToWire(guest, { ...options, hold: true });
       this.#followMigration('migrateHeld', request, handleProgress, stopFollowing.signal).then(
         resolve,
         reject,
@@ -311,6 +296,15 @@ export class AdminClient {
     onProgress: (progress: MigrationProgress) => void,
   ): Promise<MigrationReceipt> {
     return this.#followMigration('cutover', { migrationId }, onProgress);
+  }
+
+  async #migrateRequest(
+    guest: string,
+    options: MigrateOptions,
+  ): Promise<Encodable<Request<'migrate'>>> {
+    const agent = `the agent at ${this.#address}`;
+    await refuseIgnoredOptions(options, agent, () => this.call('listMigrateOptions', {}));
+    return migrateRequestToWire(guest, options);
   }
 
   #followMigration<M extends 'migrate' | 'migrateHeld' | 'cutover'>(

@@ -122,7 +122,7 @@ function followShutdown(
   return withAgent(options, async (client) => {
     let lastOutput = '';
     for (;;) {
-      const progress = await client.prepareShutdown({ isPowerOff });
+      const progress = await client.call('prepareShutdown', { isPowerOff });
       if (progress.isOver) return progress;
       const remaining = progress.remaining.join(', ');
       if (remaining !== lastOutput && remaining !== '') reportStep(`waiting for ${remaining}`);

@@ -70,7 +70,9 @@ async function adoptDomains(name: string | undefined, options: AdoptOptions): Pr
   const results: AdoptionResult[] = [];
   await withAgent(options, async (client) => {
     const managed = name === undefined ? await managedDomains(client) : [];
-    for (const vm of name === undefined ? await client.localDomains() : [name]) {
+    for (const vm of name === undefined
+      ? (await client.call('listLocalDomains', {})).names
+      : [name]) {
       const managedDomain = managed.find((domain) => domain.vm === vm);
       const result: AdoptionResult = managedDomain
         ? { result: 'skipped', ...managedDomain }
@@ -116,7 +118,7 @@ async function adoptDomain(
 
 /** Leaves out a VM whose name this host's libvirt has given to another domain. */
 async function managedDomains(client: AdminClient): Promise<readonly DefinedDomain[]> {
-  const unmanaged = await client.unmanagedDomains();
+  const { unmanaged } = await client.call('listLocalDomains', {});
   return (await definedDomainsOf(client)).filter(({ vm }) => !unmanaged.includes(vm));
 }
 

@@ -353,3 +353,10 @@ test('a very long error is shortened in the middle and keeps its code', async (t
     );
   }
 });
+
+test('a migration with an option that the agent lacks does not begin', async () => {
+  const options = { to: 'b', ofALaterRelease: true };
+  const migration = asked(operator, (client) => client.migrate('vm1', options, () => {}));
+  await assert.rejects(migration, /lacks the option ofALaterRelease$/);
+  assert.deepEqual(node.calls, []);
+});

@@ -62,3 +62,25 @@ test('a migration that breaks a rule is not passed on, because its source may ru
   await assert.rejects(forwarder.migrate(request, 'root').done, error);
   await assert.rejects(forwarder.check(request, 'root'), error);
 });
+
+test('a migration is not passed on to a source of 0.3.0 that would ignore one of its options', async () => {
+  const node = {
+    id: 'a',
+    group: () => ({ consensus: { engine: 'raft' } }),
+    owners: () => [{ vm: 'web', owner: 'b' }],
+    guests: () => [],
+    peers: () => [{ id: 'b', connected: true }],
+  } as unknown as DwcpNode;
+  const asked: string[] = [];
+  const call = (_: string, { admin }: { admin: { method: string } }, done: Completion<never>) => {
+    asked.push(admin.method);
+    done(failed(new DwcpError('ERR_DWCP_USAGE', 'a forwarded request: method: Invalid option')));
+  };
+  actorsByNode.set(node, { calls: new PendingCalls(), vms: { call } } as unknown as NodeActors);
+  const { requestSerialize, requestDeserialize } = adminMethods.migrate;
+  const known = requestDeserialize(requestSerialize({ guest: 'web', to: 'c' }));
+  const request = { ...known, ofALaterRelease: true };
+  const { done } = new MigrationForwarder(node).migrate(request, 'root');
+  await assert.rejects(done, /the agent of "b" lacks the option ofALaterRelease$/);
+  assert.deepEqual(asked, ['listMigrateOptions']);
+});

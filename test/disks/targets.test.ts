@@ -13,7 +13,6 @@ import {
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
-import { parseDiskCopyOptions } from '../../src/cli/disk-options.ts';
 import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { withLocalImagePaths } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-cache.ts';
@@ -43,6 +42,7 @@ import {
   targetFile,
 } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
+import { parseMigrateFlags } from '../util/migrate-flags.ts';
 import { applyAtOnce, copiedDisk, MIB, unused } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
@@ -317,7 +317,7 @@ describe('a disk description', () => {
 
   it('is parsed from --disk options, and malformed or duplicate options are refused', () => {
     const parseDiskOptions = (...disk: string[]) =>
-      parseDiskCopyOptions({ disks: 'auto', disk, overwrite: true });
+      parseMigrateFlags('--overwrite', ...disk.flatMap((choice) => ['--disk', choice]));
     assert.deepEqual(parseDiskOptions('a=shared', 'b=/x=y').diskChoices, {
       a: 'shared',
       b: '/x=y',

@@ -6,10 +6,10 @@ import fs from 'node:fs';
 import { join } from 'node:path';
 import { after, afterEach, before, test } from 'node:test';
 import type { MigrateOptions } from '../../src/api.ts';
-import { parseDiskCopyOptions } from '../../src/cli/disk-options.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { loopDevice, MIB, makeQcow2, testQemu } from '../disks/images.ts';
 import { settled } from '../util/cluster.ts';
+import { parseMigrateFlags } from '../util/migrate-flags.ts';
 import { type SeparateCluster, startSeparateCluster } from '../util/separate-hosts.ts';
 import { until } from '../util/until.ts';
 
@@ -87,7 +87,10 @@ async function refused(vm: string, options: Partial<MigrateOptions>, why: RegExp
   );
   assert.match(message, why);
   const disk = /--disk '?(vda=(?:shared|\/[^\s']+))/.exec(hint ?? '')?.slice(1) ?? [];
-  return parseDiskCopyOptions({ disks: 'shared', disk, overwrite: /--overwrite/.test(hint ?? '') });
+  return parseMigrateFlags(
+    ...disk.flatMap((choice) => ['--disk', choice]),
+    ...(/--overwrite/.exec(hint ?? '') ?? []),
+  );
 }
 
 test("a SAN volume is never copied onto itself, and following the error's hint migrates the VM", async (t) => {

@@ -14,13 +14,12 @@ import {
   type StartNodeOptions,
 } from '../../api.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
-import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
-import { TRANSFER_PROFILES } from '../../ports/transfer-profile.ts';
 import { RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { isDiskChoice } from '../../util/input/name.ts';
+import * as schemas from '../../util/input/schemas.ts';
 import {
+  bandwidth,
   byteAmount,
   flag,
   guestName,
@@ -34,23 +33,17 @@ import {
 } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
+import { DOWNTIME_MS_MAX, MIGRATE_OPTIONS } from './migrate-options.ts';
 import { FENCING_OPTIONS, NETWORK_OPTIONS, SHUTDOWN_OPTIONS } from './vm-settings.ts';
 
 const KIB = 2 ** 10;
 const MIB = 2 ** 20;
-const DOWNTIME_MS_MAX = 3_600_000;
 const DAY_MS = 86_400_000;
-/** The latest time that a `Date` can hold. */
-const DATE_MS_MAX = 8.64e15;
 
 /** A schema for each option of `T`, so that none is forgotten. */
 type Shape<T> = { readonly [K in keyof T]-?: z.ZodType<NonNullable<T[K]>> };
 
 const autoKeyword = keyword(['auto']);
-const bandwidth = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
-  min: 0,
-  max: Number.MAX_SAFE_INTEGER,
-});
 
 export const linkMode = keyword(['auto', ...LINK_MODES]);
 
@@ -87,28 +80,6 @@ export const HOST_LIMIT_OPTIONS: Shape<HostLimits> = {
   cpus: integerInRange({ min: 0, max: 1_000_000 }),
   uplinkBytesPerSec: bandwidth,
   reserve: flag,
-};
-
-const MIGRATE_OPTIONS: Shape<MigrateOptions> = {
-  to: nodeId,
-  maxDowntimeMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
-  maxDowntimeCeilingMs: integerInRange({ min: 0, max: DOWNTIME_MS_MAX }),
-  throttlePercentMax: integerInRange({ min: 0, max: 99 }),
-  allowPostcopy: flag,
-  maxBandwidth: bandwidth,
-  verify: keyword(['after', 'strict', 'off']),
-  profile: keyword(TRANSFER_PROFILES),
-  disks: keyword(DISK_POLICIES),
-  diskChoices: z.record(
-    z.string(),
-    z.custom<string>(isDiskChoice, 'copy, shared, or a full path at the destination'),
-  ),
-  overwriteDisks: flag,
-  hold: flag,
-  cutoverAt: integerInRange({ min: 1, max: DATE_MS_MAX }),
-  holdIntervalMs: integerInRange({ min: 10, max: 600_000 }),
-  sharedRam: flag,
-  ignoreRules: flag,
 };
 
 const PEER_OPTIONS: Shape<PeerAddress> = { id: nodeId, host, port, trustedNetwork: flag };
@@ -181,7 +152,12 @@ export function validateNodeOptions(options: StartNodeOptions): StartNodeOptions
   return accepted;
 }
 
-const migrateOptionsSchema = optionsSchema<MigrateOptions>(MIGRATE_OPTIONS, ['to']);
+const migrateOptionsSchema = optionsSchema<MigrateOptions>(
+  Object.fromEntries(
+    Object.entries(MIGRATE_OPTIONS).map(([key, { schema }]) => [key, schema(schemas)]),
+  ) as Shape<MigrateOptions>,
+  ['to'],
+);
 
 export function validateGuestName(name: string): string {
   return validateInput(guestName, 'the name of a VM', name);

@@ -7,6 +7,7 @@ import { Subject } from 'rxjs';
 import { z } from 'zod';
 import type { admin } from '#wire';
 import { actorsByNode, actorsOf } from '../../actors/assembly/node-actors.ts';
+import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
 import { checkRules } from '../../actors/placement/spawn.ts';
 import { validate } from '../../actors/schemas.ts';
 import { toProblem } from '../../actors/view/view.ts';
@@ -16,8 +17,9 @@ import { DwcpError, type ErrorCode } from '../../util/errors.ts';
 import { operatorName } from '../../util/input/schemas.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
+import { refuseIgnoredOptions } from './known-options.ts';
 import type { Encodable } from './messages.ts';
-import { adminMethods, type Request, type Response } from './methods.ts';
+import { adminMethods, type Reply, type Request, type Response } from './methods.ts';
 import {
   migrateOptionsFromWire,
   progressFromWire,
@@ -27,20 +29,31 @@ import {
 import { guestFromWire } from './status-wire.ts';
 
 /** These change nothing, so they are served under PBFT too. */
-const READ_METHODS = ['listGuests', 'listUnmanagedDomains'] as const;
-/** What one agent may ask of another. An RPC that is not listed is never forwarded. */
-const FORWARDED_METHODS = [
-  ...READ_METHODS,
-  ...(['checkMove', 'cancel', 'limitMigration', 'migrate', 'cutover'] as const),
-  /** Asks for the latest event of a migration that `migrate` or `cutover` began to follow. */
-  'follow',
-] as const;
+const READ_METHODS = ['listGuests', 'listUnmanagedDomains', 'listMigrateOptions'] as const;
+const UNARY_METHODS = [...READ_METHODS, 'checkMove', 'cancel', 'limitMigration'] as const;
+/**
+ * What one agent may ask of another. An RPC that is not listed is never forwarded. `follow` asks for
+ * the latest event of a migration that `migrate` or `cutover` began to follow.
+ */
+const FORWARDED_METHODS = [...UNARY_METHODS, 'migrate', 'cutover', 'follow'] as const;
 type ForwardedMethod = (typeof FORWARDED_METHODS)[number];
-type ForwardedUnaryMethod =
-  | (typeof READ_METHODS)[number]
-  | 'checkMove'
-  | 'cancel'
-  | 'limitMigration';
+type UnaryMethod = (typeof UNARY_METHODS)[number];
+
+/** What the agent does at which a request ends, whether an operator or another agent sent it. */
+const LOCAL_HANDLERS: {
+  readonly [M in UnaryMethod]: (
+    node: DwcpNode,
+    request: Request<M>,
+  ) => Reply<M> | Promise<Reply<M>>;
+} = {
+  listGuests: (node) => ({ guests: node.guests() }),
+  listUnmanagedDomains: async (node) => ({ names: await node.domains.local('unmanagedRunning') }),
+  listMigrateOptions: () => ({ names: Object.keys(MIGRATE_OPTIONS) }),
+  checkMove: (node, request) => node.checkMove(request.guest, migrateOptionsFromWire(request)),
+  cancel: (node, { migrationId }) => node.cancel(migrationId),
+  limitMigration: (node, { migrationId, bytesPerSec }) =>
+    node.setMigrationBandwidth(migrationId, bytesPerSec),
+};
 
 /** Requests and answers are messages of `admin.proto` in base64, and must fit into one frame. */
 const MESSAGE_CHARS_MAX = 900_000;
@@ -75,7 +88,7 @@ export class MigrationForwarder {
     if (source === null) return this.#migrateHere(request, operator);
     const message = adminMethods.migrate.requestSerialize(request);
     return this.#followRemoteMigration(async () => {
-      await this.#checkRules(request);
+      await this.#checkForSource(source, request, operator);
       return [source, await this.#call(source, 'migrate', message, operator)];
     });
   }
@@ -90,29 +103,34 @@ export class MigrationForwarder {
     ]);
   }
 
-  async check(
-    request: admin.MigrateRequest,
-    operator: string,
-  ): Promise<Encodable<admin.MoveCheck>> {
+  async check(request: admin.MigrateRequest, operator: string): Promise<Reply<'checkMove'>> {
     const source = this.#remoteOwnerOfVm(request.guest);
-    if (source === null)
-      return this.#node.checkMove(request.guest, migrateOptionsFromWire(request));
-    await this.#checkRules(request);
-    return this.#forwardCall(source, 'checkMove', request, operator);
+    if (source !== null) await this.#checkForSource(source, request, operator);
+    return this.callOn(source, 'checkMove', request, operator);
   }
 
-  async cancel(migrationId: string, operator: string): Promise<void> {
+  async cancel(request: Request<'cancel'>, operator: string): Promise<void> {
+    const { migrationId } = request;
     // A destination can cancel too.
     const isHere = this.#node.migrations().some((each) => each.migrationId === migrationId);
     const source = isHere ? null : await this.#sourceOfMigration(migrationId);
-    if (source === null) return this.#node.cancel(migrationId);
-    await this.#forwardCall(source, 'cancel', { migrationId }, operator);
+    await this.callOn(source, 'cancel', request, operator);
   }
 
-  async limit(migrationId: string, bytesPerSec: number, operator: string): Promise<void> {
-    const source = await this.#sourceOfMigration(migrationId);
-    if (source === null) return this.#node.setMigrationBandwidth(migrationId, bytesPerSec);
-    await this.#forwardCall(source, 'limitMigration', { migrationId, bytesPerSec }, operator);
+  async limit(request: Request<'limitMigration'>, operator: string): Promise<void> {
+    const source = await this.#sourceOfMigration(request.migrationId);
+    await this.callOn(source, 'limitMigration', request, operator);
+  }
+
+  /** Runs the request on `host`. Null is this host. */
+  async callOn<M extends UnaryMethod>(
+    host: string | null,
+    method: M,
+    request: Request<M>,
+    operator: string,
+  ): Promise<Reply<M>> {
+    if (host === null || host === this.#node.id) return LOCAL_HANDLERS[method](this.#node, request);
+    return (await this.#forwardCall(host, method, request as never, operator)) as Reply<M>;
   }
 
   /** The VMs that `host` has a process of. */
@@ -121,12 +139,6 @@ export class MigrationForwarder {
     return (await this.#forwardCall(host, 'listGuests', {}, this.#node.id)).guests.map(
       guestFromWire,
     );
-  }
-
-  /** The domains that run on `host` outside dwcp. */
-  async unmanagedDomainsOf(host: string, operator: string): Promise<readonly string[]> {
-    if (host === this.#node.id) return this.#node.domains.local('unmanagedRunning');
-    return (await this.#forwardCall(host, 'listUnmanagedDomains', { host }, operator)).names;
   }
 
   /** Whether agents take each other's requests. Under PBFT, none trusts another. */
@@ -156,11 +168,18 @@ export class MigrationForwarder {
     return found === undefined || found.from === id ? null : found.from;
   }
 
-  /** A source of 0.3.0 would not check them. */
-  #checkRules(request: admin.MigrateRequest): Promise<void> {
+  /** Refuses what an older source would let pass: an option that it lacks, or a broken rule. */
+  async #checkForSource(
+    source: string,
+    request: admin.MigrateRequest,
+    operator: string,
+  ): Promise<void> {
     const { placement, calls } = actorsOf(this.#node);
     const options = migrateOptionsFromWire(request);
-    return calls.begin((done) =>
+    await refuseIgnoredOptions(options, `the agent of "${source}"`, () =>
+      this.#forwardCall(source, 'listMigrateOptions', {}, operator),
+    );
+    await calls.begin<void>((done) =>
       checkRules(this.#node.id, placement, request.guest, options, done),
     );
   }
@@ -192,7 +211,7 @@ export class MigrationForwarder {
     return { progress$, done: follow() };
   }
 
-  async #forwardCall<M extends ForwardedUnaryMethod>(
+  async #forwardCall<M extends UnaryMethod>(
     host: string,
     method: M,
     request: Encodable<Request<M>>,
@@ -238,29 +257,6 @@ export class MigrationForwarder {
   async #answer(method: ForwardedMethod, request: Buffer, operator: string): Promise<Uint8Array> {
     const node = this.#node;
     switch (method) {
-      case 'listGuests':
-        return adminMethods.listGuests.responseSerialize({ guests: node.guests() });
-      case 'listUnmanagedDomains': {
-        const names = await node.domains.local('unmanagedRunning');
-        return adminMethods.listUnmanagedDomains.responseSerialize({ names });
-      }
-      case 'checkMove': {
-        const migrateRequest = adminMethods.checkMove.requestDeserialize(request);
-        const check = await node.checkMove(
-          migrateRequest.guest,
-          migrateOptionsFromWire(migrateRequest),
-        );
-        return adminMethods.checkMove.responseSerialize(check);
-      }
-      case 'cancel':
-        await node.cancel(adminMethods.cancel.requestDeserialize(request).migrationId);
-        return new Uint8Array();
-      case 'limitMigration': {
-        const { migrationId, bytesPerSec } =
-          adminMethods.limitMigration.requestDeserialize(request);
-        await node.setMigrationBandwidth(migrationId, bytesPerSec);
-        return new Uint8Array();
-      }
       case 'migrate': {
         const session = this.#migrateHere(
           adminMethods.migrate.requestDeserialize(request),
@@ -277,6 +273,11 @@ export class MigrationForwarder {
         if (event === undefined) throw agentRestartedError(node.id);
         if ('code' in event) throw errorOf(event);
         return adminMethods.migrate.responseSerialize(event);
+      }
+      default: {
+        const { requestDeserialize, responseSerialize } = adminMethods[method];
+        const reply = await this.callOn(null, method, requestDeserialize(request), operator);
+        return responseSerialize(reply ?? {});
       }
     }
   }

@@ -20,7 +20,7 @@ import type { FollowedMigration } from './follow-cutover.ts';
 import { MigrationForwarder } from './forwarding.ts';
 import { changeFromWire, membersToWire } from './group-wire.ts';
 import type { Encodable } from './messages.ts';
-import type { MethodName, Request, Response } from './methods.ts';
+import type { MethodName, Reply, Request } from './methods.ts';
 import { migrationToWire, progressToWire } from './migration-wire.ts';
 import { forecastToWire, goalFromWire, rulesFromWire, specFromWire } from './plan-wire.ts';
 import { answerRecovery, type RecoveryService } from './recovery.ts';
@@ -36,8 +36,6 @@ export interface HandlerOptions extends RecoveryService {
   readonly migrations?: MigrationForwarder;
   readonly logger?: Logger;
 }
-
-type Reply<M extends MethodName> = Encodable<Response<M>>;
 
 /** The operator's name comes from the certificate, never from the request. */
 export type Handler<Input, Output> = (
@@ -55,6 +53,22 @@ type Handlers = {
       : Handler<Request<M>, Reply<M>>;
 };
 
+/** The methods that change a VM, and so are logged, each with the end of "the VM was ...". */
+export const VM_ACTIONS: Readonly<Partial<Record<MethodName, string>>> = {
+  adoptDomain: 'adopted',
+  startGuest: 'taken into the cluster',
+  releaseGuest: 'released',
+  defineVm: 'defined',
+  defineAutostartVm: 'defined with autostart',
+  startVm: 'started',
+  stopVm: 'stopped',
+  claim: 'claimed',
+  resumeDifferentVm: 'resumed despite its difference',
+  discardKeptCopy: 'rid of its frozen copy',
+  migrate: 'migrated',
+  migrateHeld: 'migrated',
+};
+
 export function adminHandlers(options: HandlerOptions): Handlers {
   const { node } = options;
   const migrations = options.migrations ?? new MigrationForwarder(node);
@@ -64,7 +78,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     streamMigration(
       call,
       () => migrations.migrate(call.request, operator),
-      requestLog(options.logger, 'migrate', call.request),
+      requestLog(options.logger, VM_ACTIONS.migrate, call.request),
     );
   return {
     migrate,
@@ -90,14 +104,13 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
     listGuests: () => ({ guests: node.guests() }),
+    listMigrateOptions: (request, operator) =>
+      migrations.callOn(null, 'listMigrateOptions', request, operator),
     listMigrations: () => ({
       migrations: node.migrations().map(migrationToWire),
     }),
     checkMove: (request, operator) => migrations.check(request, operator),
-    cancel: async ({ migrationId }, operator) => {
-      await migrations.cancel(migrationId, operator);
-      return {};
-    },
+    cancel: (request, operator) => migrations.cancel(request, operator),
     claim: ({ guest, from, discardCopy, resumeCopy }, operator) =>
       node.claim(guest, operator, { from: from || undefined, discardCopy, resumeCopy }),
     setMaxBandwidth: (request) => {
@@ -107,16 +120,9 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         });
       }
       node.setMaxBandwidth(request.peer, request.bytesPerSec);
-      return {};
     },
-    limitMigration: async ({ migrationId, bytesPerSec }, operator) => {
-      await migrations.limit(migrationId, bytesPerSec, operator);
-      return {};
-    },
-    setLinkMode: async (request) => {
-      await node.setLinkMode(request.peer, request.policy as LinkMode | 'auto');
-      return {};
-    },
+    limitMigration: (request, operator) => migrations.limit(request, operator),
+    setLinkMode: (request) => node.setLinkMode(request.peer, request.policy as LinkMode | 'auto'),
     listGroup: () => membersToWire(node.groupMembers()),
     joinGroup: async ({ host, port }) => membersToWire(await node.joinGroup({ host, port })),
     changeGroup: async (request) => membersToWire(await node.changeGroup(changeFromWire(request))),
@@ -124,18 +130,9 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       const handle = options.makeGuest(request.kind, request.name, request.optionsJson);
       return guestStatusOf(node, await node.adopt(handle));
     },
-    releaseGuest: async (request) => {
-      await node.release(request.guest);
-      return {};
-    },
-    resumeDifferentVm: async ({ vm }) => {
-      await node.resolveDifference(vm, 'resume');
-      return {};
-    },
-    discardKeptCopy: async ({ vm }) => {
-      await node.resolveDifference(vm, 'discardCopy');
-      return {};
-    },
+    releaseGuest: (request) => node.release(request.guest),
+    resumeDifferentVm: ({ vm }) => node.resolveDifference(vm, 'resume'),
+    discardKeptCopy: ({ vm }) => node.resolveDifference(vm, 'discardCopy'),
     proposePlan,
     proposeHeldPlan: proposePlan,
     cutoverPlan: ({ id }) => node.placement.cutover(id),
@@ -144,24 +141,17 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     listPlans: () => ({ plans: node.placement.plans() }),
     listMoves: () => node.placement.moves(),
     explainVm: async ({ vm }) => ({ verdicts: await node.placement.explain(vm) }),
-    defineVm: async ({ vm, specJson }) => {
-      await node.vms.define(vm, specFromWire(specJson));
-      return {};
-    },
-    defineAutostartVm: async ({ vm, specJson }) => {
-      await node.vms.define(vm, specFromWire(specJson), { autostart: true });
-      return {};
-    },
+    defineVm: ({ vm, specJson }) => node.vms.define(vm, specFromWire(specJson)),
+    defineAutostartVm: ({ vm, specJson }) =>
+      node.vms.define(vm, specFromWire(specJson), { autostart: true }),
     listClusterVms: async () => {
       // In a large cluster, asking for the migrations opens the links that are closed when idle.
       if (node.peers().length + 1 < node.groupMembers().length) await node.placement.moves();
       const reports = await collectHostReports(node, (host) => migrations.guestsOf(host));
       return { json: JSON.stringify(clusterVms(node, reports)) };
     },
-    setDrained: async ({ host, isDrained }) => {
-      await (isDrained ? node.maintenance.drain(host) : node.maintenance.reopen(host));
-      return {};
-    },
+    setDrained: ({ host, isDrained }) =>
+      isDrained ? node.maintenance.drain(host) : node.maintenance.reopen(host),
     prepareShutdown: ({ isPowerOff }) => node.maintenance.prepareShutdown({ isPowerOff }),
     listDefinedVms: async () => ({
       json: JSON.stringify([...(await node.vms.list()), ...(await node.domains.list())]),
@@ -170,9 +160,8 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       names: await node.domains.local(),
       unmanaged: await node.domains.local('unmanaged'),
     }),
-    listUnmanagedDomains: async ({ host }, operator) => ({
-      names: await migrations.unmanagedDomainsOf(host, operator),
-    }),
+    listUnmanagedDomains: (request, operator) =>
+      migrations.callOn(request.host, 'listUnmanagedDomains', request, operator),
     adoptDomain: async ({ name, sharedDisks, disksAreCurrent, autostart, noAutostart }) => {
       const domainOptions = {
         ...(sharedDisks.length > 0 && { sharedDisks }),
@@ -188,10 +177,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     startVm: ({ vm, host, stateIsLost }) =>
       node.vms.start(vm, { stateIsLost, ...(host && { host }) }),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
-    setVmRules: async ({ vm, rulesJson }) => {
-      await node.placement.setRules(vm, rulesFromWire(rulesJson));
-      return {};
-    },
+    setVmRules: ({ vm, rulesJson }) => node.placement.setRules(vm, rulesFromWire(rulesJson)),
     listForecasts: () => ({
       forecasts: node.placement.forecasts().map(forecastToWire),
     }),

@@ -6,6 +6,10 @@ import { decode, type Encodable, encode } from './messages.ts';
 export type MethodName = keyof AdminRpcs;
 export type Request<M extends MethodName> = AdminRpcs[M]['request'];
 export type Response<M extends MethodName> = AdminRpcs[M]['response'];
+/** What a handler returns: nothing, if the response has no fields. */
+export type Reply<M extends MethodName> = keyof Response<M> extends never
+  ? Awaited<void>
+  : Encodable<Response<M>>;
 
 /** The methods that stream in neither direction. */
 export type UnaryMethodName = {

@@ -16,10 +16,13 @@ import {
   omitEmpty,
 } from './messages.ts';
 
+/** Does not compile while an option lacks its field. */
+type MigrateRequest = Pick<admin.MigrateRequest, keyof MigrateOptions | 'guest' | 'noSharedRam'>;
+
 export function migrateRequestToWire(
   guest: string,
   options: MigrateOptions,
-): Encodable<admin.MigrateRequest> {
+): Encodable<MigrateRequest> {
   return { guest, ...options, noSharedRam: options.sharedRam === false };
 }
 

@@ -17,7 +17,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { formatAddress } from '../../util/input/address.ts';
 import { requestLog } from '../log/requests.ts';
 import { toGrpcFailure } from './error.ts';
-import { adminHandlers, type Handler, type HandlerOptions } from './handlers.ts';
+import { adminHandlers, type Handler, type HandlerOptions, VM_ACTIONS } from './handlers.ts';
 import { adminMethods, type MethodName } from './methods.ts';
 import { AdminServerCredentials } from './tls.ts';
 
@@ -69,7 +69,11 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
   for (const [name, { requestStream, responseStream }] of Object.entries(adminMethods)) {
     const handle = handlers[name as MethodName] as Handler<object, unknown>;
     authorizedHandlers[name] = async (call: UnaryCall, reply: sendUnaryData<unknown>) => {
-      const log = requestLog(options.logger, name, requestStream ? {} : call.request);
+      const log = requestLog(
+        options.logger,
+        VM_ACTIONS[name as MethodName],
+        requestStream ? {} : call.request,
+      );
       try {
         const certificate = certificateOf(call);
         const operator = authorize(certificate, options);
@@ -78,7 +82,7 @@ function addHandlers(server: Server, options: AdminServiceOptions): void {
         // The handler ends its own stream.
         if (responseStream) return;
         log?.succeeded(operator);
-        reply(null, value);
+        reply(null, value ?? {});
       } catch (error) {
         log?.failed(error);
         if (responseStream) call.emit('error', toGrpcFailure(error));

@@ -1,9 +1,10 @@
 /** `dwcp demo`: runs a complete migration on one machine, with nothing to install or configure. */
 import { type Command, Option } from 'commander';
+import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
 import { NODE_DEFAULTS } from '../../api.ts';
 import type { DemoCommandOptions } from '../demo/options.ts';
+import { flagOf } from '../migrate-flags.ts';
 import { addCommand } from '../output.ts';
-import { postcopyOption, profileOption } from './migrate.ts';
 
 export function addDemoCommand(program: Command): void {
   addCommand(
@@ -36,8 +37,8 @@ export function addDemoCommand(program: Command): void {
       'link mode: datacenter, hybrid or internet (as root, over an emulated 100 Mbit/s WAN)',
       'datacenter',
     )
-    .addOption(profileOption())
-    .addOption(postcopyOption())
+    .addOption(flagOf(MIGRATE_OPTIONS.profile))
+    .addOption(flagOf(MIGRATE_OPTIONS.allowPostcopy))
     .option('--disk', 'qemu, libvirt: give the VM a local disk and migrate that too')
     .addOption(
       new Option('--transport <kind>', 'transport for memory')

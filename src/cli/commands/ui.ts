@@ -11,7 +11,7 @@ export function addUiCommand(program: Command): void {
     'dwcp ui --config agent.yaml',
   );
   addConnectionOptions(command).action(async (options: ConnectionOptions) => {
-    const url = await withAgent(options, (client) => client.openPage());
+    const { url } = await withAgent(options, (client) => client.call('openPage', {}));
     printResult(options, { url }, url);
   });
 }

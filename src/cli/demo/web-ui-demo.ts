@@ -40,7 +40,7 @@ export async function runWebUiDemo(options: DemoCommandOptions): Promise<void> {
     const migrator = new RoundRobinMigrator(cluster);
     for (const [vm, host] of Object.entries(INITIAL_HOST_BY_VM))
       await migrator.startVmWhenReady(vm, host, GUEST_OPTIONS);
-    const url = await migrator.client('a').openPage();
+    const { url } = await migrator.client('a').call('openPage', {});
     const config = join(cluster.directory, 'a.yaml');
     report(
       `web and db keep migrating for ${seconds} s, or until Ctrl-C; migrate mail and wiki from the web UI`,

@@ -7,6 +7,13 @@
 /** In the launch data of plain QEMU: the source can send pages while the destination QEMU starts. */
 export const QEMU_LAUNCH_FOR_0_3_0 = { awaitsStart: true } as const;
 
+/** The options of a migration that 0.3.0 obeys. It ignores a VM's rules in any case. */
+export const MIGRATE_OPTIONS_OF_0_3_0: readonly string[] = [
+  ...['to', 'maxDowntimeMs', 'maxDowntimeCeilingMs', 'throttlePercentMax', 'allowPostcopy'],
+  ...['maxBandwidth', 'verify', 'profile', 'disks', 'diskChoices', 'overwriteDisks', 'hold'],
+  ...['cutoverAt', 'holdIntervalMs', 'sharedRam', 'ignoreRules'],
+];
+
 /** In a `PrepareReply` that accepts. */
 export const PREPARE_REPLY_FOR_0_3_0 = { canRecheck: true } as const;
 

@@ -6,7 +6,14 @@
 import { z } from 'zod';
 import { parseBytes } from '../units.ts';
 import { isHost, splitHostPort } from './address.ts';
-import { GUEST_NAME_RULE, isGuestName, isNodeId, NODE_ID_RULE, utf8Length } from './name.ts';
+import {
+  GUEST_NAME_RULE,
+  isDiskChoice,
+  isGuestName,
+  isNodeId,
+  NODE_ID_RULE,
+  utf8Length,
+} from './name.ts';
 
 interface Range {
   readonly min: number;
@@ -77,6 +84,17 @@ export function byteAmount(allowed: string, range: Range): z.ZodType<number> {
     integer(allowed, range),
   );
 }
+
+/** Bytes per second; 0 is unlimited. */
+export const bandwidth = byteAmount('a number of 0 or more, or a rate such as 100MiB/s', {
+  min: 0,
+  max: Number.MAX_SAFE_INTEGER,
+});
+
+export const diskChoices = z.record(
+  z.string(),
+  z.custom<string>(isDiskChoice, 'copy, shared, or a full path at the destination'),
+);
 
 export const port = integerInRange({ min: 0, max: 65_535 });
 

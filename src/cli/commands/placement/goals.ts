@@ -1,5 +1,6 @@
 /** `dwcp evacuate`, `dwcp place` and `dwcp rebalance`: each shows its plan, and then runs it. */
 import type { Command } from 'commander';
+import { MIGRATE_OPTIONS } from '../../../actors/options/migrate-options.ts';
 import type { DiskPolicy } from '../../../ports/guest-description.ts';
 import type { Plan, PlanGoal } from '../../../ports/placement.ts';
 import { DRY_RUN_RULE_NAME } from '../../../protocols/placement/host-rules.ts';
@@ -7,8 +8,8 @@ import { DwcpError } from '../../../util/errors.ts';
 import { parseBytes } from '../../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../../agent-connection.ts';
 import { parseCutoverEpochMs, parseMsUntilDeadline } from '../../deadline.ts';
-import { diskPolicyOption } from '../../disk-options.ts';
 import { runAndFollowPlan } from '../../follow-plan.ts';
+import { flagOf } from '../../migrate-flags.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMigrations } from '../../plan-display.ts';
 
@@ -67,7 +68,7 @@ export function addPlanGoalCommand(
   const helpText = 'only show the plan; "dwcp plan run" accepts it for ten minutes';
   const command = addCommand(program, usage, description, example)
     .option('--dry-run', helpText)
-    .addOption(diskPolicyOption())
+    .addOption(flagOf(MIGRATE_OPTIONS.disks))
     .option('--assume-rate <rate>', 'throughput to assume for unmeasured links, such as 1Gbit/s')
     .option('--use-reserve', 'allow the plan to use failover capacity');
   return addConnectionOptions(command);
