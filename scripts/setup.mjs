@@ -23,7 +23,7 @@ export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const stamps = join(root, 'build', 'stamps');
 const ADDON = 'native/build/Release/dwcp.node';
 const WIRE = 'scripts/wire.mjs';
-const GENERATORS = [WIRE, 'scripts/wire-admin.mjs'];
+const GENERATORS = [WIRE, 'scripts/wire-admin.mjs', 'scripts/wire-types.mjs'];
 const BUNDLE = 'scripts/bundle.mjs';
 
 const header = (name) => `echo '#include <${name}>' | g++ -E -x c++ - > /dev/null`;

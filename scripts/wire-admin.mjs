@@ -1,6 +1,7 @@
 // Derives from proto/admin.proto what protobufjs does not generate: the list of the service's RPCs,
 // and the type of each message as `src/agent/admin/messages.ts` decodes it, with every field set.
 import protobuf from 'protobufjs';
+import { decodedTypeOf, qualifiedName } from './wire-types.mjs';
 
 /** Returns the text to append to wire.js and to wire.d.ts. */
 export function adminService(protoFile) {
@@ -13,9 +14,9 @@ export function adminService(protoFile) {
   }
   const table = (refer) => `{\n${rpcs.map((rpc) => row(rpc, refer)).join('')}}`;
   return {
-    code: `\nexport const adminRpcs = ${table(className)};\n`,
+    code: `\nexport const adminRpcs = ${table(qualifiedName)};\n`,
     types: [
-      `\nexport const adminRpcs: ${table((message) => `typeof ${className(message)}`)};`,
+      `\nexport const adminRpcs: ${table((message) => `typeof ${qualifiedName(message)}`)};`,
       `export interface AdminRpcs ${table((message) => `admin.${typeName(message)}`)}`,
       `export namespace admin {\n${[...messages].map(declaration).join('')}}\n`,
     ].join('\n'),
@@ -23,13 +24,12 @@ export function adminService(protoFile) {
 }
 
 const messagesOf = (rpc) => [rpc.resolvedRequestType, rpc.resolvedResponseType];
-const className = (message) => message.fullName.slice(1);
 const typeName = (message) => message.fullName.replace(/^\.dwcp\.(Admin)?|\./g, '');
 
 function row(rpc, refer) {
   const [request, response] = messagesOf(rpc).map(refer);
   const fields = [
-    `path: '/${className(rpc.parent)}/${rpc.name}'`,
+    `path: '/${qualifiedName(rpc.parent)}/${rpc.name}'`,
     `request: ${request}, requestStream: ${rpc.requestStream === true}`,
     `response: ${response}, responseStream: ${rpc.responseStream === true}`,
   ];
@@ -37,18 +37,8 @@ function row(rpc, refer) {
 }
 
 function declaration(message) {
-  const fields = message.fieldsArray.map((field) => `    ${field.name}: ${typeOf(field)};\n`);
+  const fields = message.fieldsArray.map(
+    (field) => `    ${field.name}: ${decodedTypeOf(field, typeName)};\n`,
+  );
   return `  interface ${typeName(message)} {\n${fields.join('')}  }\n`;
-}
-
-const SCALARS = { string: 'string', bool: 'boolean', bytes: 'Uint8Array' };
-
-function typeOf(field) {
-  const type = field.resolvedType
-    ? typeName(field.resolvedType)
-    : (SCALARS[field.type] ?? 'number');
-  if (field.map) return `Record<string, ${type}>`;
-  if (field.repeated) return `${type}[]`;
-  // An `optional` field is a oneof of its own.
-  return field.resolvedType || field.partOf ? `${type} | null` : type;
 }

@@ -6,11 +6,16 @@ import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { pbjs, pbts } from 'protobufjs-cli';
+import { pbjs } from 'protobufjs-cli';
 import { adminService } from './wire-admin.mjs';
+import { declarations } from './wire-types.mjs';
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 const require = createRequire(import.meta.url);
+const protoDirectory = join(root, 'proto');
+const protoFiles = readdirSync(protoDirectory)
+  .filter((name) => name.endsWith('.proto'))
+  .map((name) => join(protoDirectory, name));
 
 /** dwcp calls only `encode` and `decode`. */
 const UNUSED = ['create', 'verify', 'convert', 'delimited', 'typeurl', 'service'];
@@ -38,22 +43,13 @@ function runtime() {
   return `/*\n${read('LICENSE')}*/\n${patch(isolated, /\/\/# sourceMappingURL=.*/, '')}`;
 }
 
-function classes(...flags) {
-  const directory = join(root, 'proto');
-  const protos = readdirSync(directory).filter((name) => name.endsWith('.proto'));
+function classes() {
   return promisify(pbjs.main)([
-    ...['--target', 'static-module', '--wrap', 'esm', '--force-number', '--path', directory],
+    ...['--target', 'static-module', '--wrap', 'esm', '--force-number', '--path', protoDirectory],
+    ...['--no-comments', '--dependency', './protobuf.cjs'],
     ...UNUSED.map((name) => `--no-${name}`),
-    ...flags,
-    ...protos.map((name) => join(directory, name)),
+    ...protoFiles,
   ]);
-}
-
-/** pbts derives the types from the comments, so it gets classes that still have them. */
-async function types() {
-  const text = await promisify(pbts.process)(await classes(), ['--no-comments']);
-  // No field has this type, and dwcp does not depend on the package.
-  return patch(text, /import Long = .*\n/, '');
 }
 
 function patch(text, pattern, replacement) {
@@ -61,11 +57,11 @@ function patch(text, pattern, replacement) {
   return text.replace(pattern, () => replacement);
 }
 
-const admin = adminService(join(root, 'proto/admin.proto'));
+const admin = adminService(join(protoDirectory, 'admin.proto'));
 const files = {
   'protobuf.cjs': runtime(),
-  'wire.js': (await classes('--no-comments', '--dependency', './protobuf.cjs')) + admin.code,
-  'wire.d.ts': (await types()) + admin.types,
+  'wire.js': (await classes()) + admin.code,
+  'wire.d.ts': declarations(protoFiles) + admin.types,
 };
 mkdirSync(join(root, 'build/wire'), { recursive: true });
 for (const [name, text] of Object.entries(files)) {

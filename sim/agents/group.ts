@@ -2,6 +2,7 @@
  * Simulates the cluster that keeps the ownership log. Each host runs the replica actor, the owner
  * actor and the real log format on a simulated disk. Messages can be lost, duplicated and delayed.
  */
+
 import { createHash } from 'node:crypto';
 import { dwcp } from '#wire';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
@@ -19,6 +20,7 @@ import type { RaftLog } from '../../src/protocols/raft/log-storage.ts';
 import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
+import { asReceived } from '../../src/util/protobuf.ts';
 import { Epochs } from '../checkers/epochs.ts';
 import { GroupLog } from '../checkers/group-log.ts';
 import { LogRecovery } from '../checkers/log-recovery.ts';
@@ -196,7 +198,9 @@ export class SimGroup {
       requestId: 0,
       data,
     }));
-    const envelope = { raftProposals: { group: GROUP, proposals, relayed: true } };
+    const envelope = asReceived(dwcp.Envelope, {
+      raftProposals: { group: GROUP, proposals, relayed: true },
+    });
     replica.tell({
       type: 'envelope',
       peer: this.#names.find((other) => other !== name) ?? name,

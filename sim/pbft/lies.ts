@@ -213,8 +213,8 @@ export const LIES: Readonly<Record<string, Lie>> = {
       ) {
         return sendUnchanged(message);
       }
-      const wire = dwcp.PbftStatement.decode(message.signed.statement);
-      mutate(random, wire as unknown as Record<string, unknown>);
+      const wire: dwcp.IPbftStatement = dwcp.PbftStatement.decode(message.signed.statement);
+      mutate(random, wire as Record<string, unknown>);
       wire.member = self;
       const statement = dwcp.PbftStatement.encode(wire).finish();
       const signature = simulatedSignature(self, statement);

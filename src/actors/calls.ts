@@ -14,6 +14,7 @@ import {
   succeeded,
 } from '../util/errors.ts';
 import { readJson } from '../util/input/json.ts';
+import { tryDecode } from '../util/protobuf.ts';
 import { callWithThrowAsFailure } from '../util/steps.ts';
 import type { ActorContext, ActorRef, SpawnOptions } from './host/system.ts';
 import type { PeerEvent } from './router.ts';
@@ -134,7 +135,7 @@ class PeerCallActor {
   }
 
   #onMessage(peer: string, body: Uint8Array, context: Context): void {
-    const wire = tryDecodeVmCall(body);
+    const wire = tryDecode(dwcp.VmCall, body);
     if (wire === null) return;
     const { id, requestJson } = wire;
     if (requestJson === '') {
@@ -171,7 +172,7 @@ class PeerCallActor {
     context.effect(() => done(outcome));
   }
 
-  #send(peer: string, wire: dwcp.VmCall.$Properties, context: Context): void {
+  #send(peer: string, wire: dwcp.IVmCall, context: Context): void {
     context.effect(() => this.#dependencies.send(peer, dwcp.VmCall.encode(wire).finish()));
   }
 }
@@ -200,15 +201,7 @@ export function tellOrFail<M>(actor: ActorRef<M>, message: M, done: Completion<n
   if (actor.tell(message) !== 'accepted') done(failed(tooManyCallsError()));
 }
 
-function tryDecodeVmCall(body: Uint8Array): dwcp.VmCall | null {
-  try {
-    return dwcp.VmCall.decode(body);
-  } catch {
-    return null;
-  }
-}
-
-function answerToWire(outcome: Outcome<unknown>): dwcp.VmCall.$Properties {
+function answerToWire(outcome: Outcome<unknown>): dwcp.IVmCall {
   if (outcome.ok) return { answerJson: JSON.stringify(outcome.value ?? null) };
   const { code, message, hint } = outcome.error;
   return { errorCode: code, errorMessage: message, errorHint: hint };

@@ -70,8 +70,7 @@ export function discardingActor(): ActorRef<LinkReport> {
   return { path: '/nobody', incarnation: 0, tell: () => 'accepted' };
 }
 
-function routePrefixOf({ to }: dwcp.IEnvelope): string {
-  const path = to ?? '';
+function routePrefixOf({ to: path }: dwcp.Envelope): string {
   const end = path.indexOf('/');
   return end < 0 ? path : path.slice(0, end);
 }

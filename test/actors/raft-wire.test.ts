@@ -13,6 +13,7 @@ import { founder } from '../../src/protocols/raft/fresh.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
 import type { Input } from '../../src/protocols/raft/types.ts';
 import type { Outcome } from '../../src/util/errors.ts';
+import { asReceived } from '../../src/util/protobuf.ts';
 import { fc } from '../util/fast-check.ts';
 import { someMessage } from './raft-wire-messages.ts';
 
@@ -82,7 +83,7 @@ describe('the wire encoding of Raft', () => {
   });
 
   it('ignores the envelopes of other protocols', () => {
-    const other = decodeRaft({ linkPing: {} }, ADDRESS);
+    const other = decodeRaft(asReceived(dwcp.Envelope, { linkPing: {} }), ADDRESS);
     assert.ok(other.ok && other.value === null);
   });
 });
@@ -138,7 +139,7 @@ describe('a Raft message is refused', () => {
   it('with a protocol error, not an exception, if random or mutated bytes make it invalid', () => {
     let refused = 0;
     const inspect = (frame: Uint8Array): void => {
-      let envelope: dwcp.IEnvelope;
+      let envelope: dwcp.Envelope;
       try {
         envelope = dwcp.Envelope.decode(frame);
       } catch {

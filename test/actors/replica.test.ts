@@ -3,6 +3,7 @@ import { describe, it } from 'node:test';
 import { dwcp } from '#wire';
 import type { AppliedReadIndex } from '../../src/actors/consensus/messages.ts';
 import type { Outcome } from '../../src/util/errors.ts';
+import { asReceived } from '../../src/util/protobuf.ts';
 import {
   answer,
   answered,
@@ -258,7 +259,11 @@ describe('a message that a replica refuses', () => {
     const world = new ReplicaWorld(3);
     const leader = world.leader();
     const strange = (envelope: dwcp.IEnvelope): void => {
-      world.bootOf(leader).ref.tell({ type: 'envelope', peer: world.follower(), envelope });
+      world.bootOf(leader).ref.tell({
+        type: 'envelope',
+        peer: world.follower(),
+        envelope: asReceived(dwcp.Envelope, envelope),
+      });
     };
     for (let time = 0; time < 3; time += 1) {
       strange({ raftMessage: { group: 'others', from: 1, to: 2, term: 3, voteReply: true } });
@@ -287,7 +292,11 @@ describe('a message that a replica refuses', () => {
     ];
     for (const lie of lies) {
       const raftMessage = { group: GROUP, from: id(liar), to: id(leader), term, ...lie };
-      world.bootOf(leader).ref.tell({ type: 'envelope', peer: liar, envelope: { raftMessage } });
+      world.bootOf(leader).ref.tell({
+        type: 'envelope',
+        peer: liar,
+        envelope: asReceived(dwcp.Envelope, { raftMessage }),
+      });
     }
     const proposed = world.propose(leader, 'still here');
     world.await('the answer', () => answered([proposed]));

@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { dwcp } from '#wire';
 import type { ActorRef, TellResult } from '../../src/actors/host/system.ts';
 import type { LinkCommand, LinkReport } from '../../src/actors/link/reports.ts';
 import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';
 import { PeerLinks, Router } from '../../src/actors/router.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { asReceived } from '../../src/util/protobuf.ts';
 
 /** A fake actor that records its messages and returns the `tell` result that the test chose. */
 class Ear<M> implements ActorRef<M> {
@@ -22,12 +24,12 @@ class Ear<M> implements ActorRef<M> {
 const RAFT: LinkReport = {
   type: 'envelope',
   peer: 'b',
-  envelope: { to: 'replica/owners', raftMessage: {} },
+  envelope: asReceived(dwcp.Envelope, { to: 'replica/owners', raftMessage: {} }),
 };
 const MIGRATION: LinkReport = {
   type: 'envelope',
   peer: 'b',
-  envelope: { to: 'migration/m1', copied: {} },
+  envelope: asReceived(dwcp.Envelope, { to: 'migration/m1', copied: {} }),
 };
 
 function createFixture(): {
@@ -98,7 +100,10 @@ test('a message for an unregistered protocol is dropped without blocking the lin
   const { node, replica, router } = createFixture();
   node.answer = 'full';
   for (const to of ['gossip/1', '', 'migration-of-old']) {
-    assert.equal(router.tell({ type: 'envelope', peer: 'b', envelope: { to } }), 'accepted');
+    assert.equal(
+      router.tell({ type: 'envelope', peer: 'b', envelope: asReceived(dwcp.Envelope, { to }) }),
+      'accepted',
+    );
   }
   assert.deepEqual([node.received, replica.received], [[], []]);
 });

@@ -1,4 +1,5 @@
 /** Verification with runs of digests finds what a comparison page by page would find. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
@@ -13,6 +14,7 @@ import {
   totalPageCount,
 } from '../../src/protocols/migration/digest-runs.ts';
 import { DIGEST_BLOCK_PAGES } from '../../src/protocols/migration/types.ts';
+import { asReceived } from '../../src/util/protobuf.ts';
 import { fc } from '../util/fast-check.ts';
 
 const PAGES = 40;
@@ -89,5 +91,8 @@ test('a malformed or oversized digest block is refused', () => {
     { digests: one, runs: [{}] },
     { digests: full, runs: [{ digests: one }] },
   ])
-    assert.match(String(decodeDigests(block)), /^a list of memory checksums/);
+    assert.match(
+      String(decodeDigests(asReceived(dwcp.DigestBlock, block))),
+      /^a list of memory checksums/,
+    );
 });

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { dwcp } from '#wire';
 import { decodeDigests, encodeDigests } from '../../src/actors/migration/digest-wire.ts';
 import { encodeMessage } from '../../src/actors/migration/wire.ts';
 import { decodeMessage } from '../../src/actors/migration/wire-decode.ts';
@@ -11,6 +12,7 @@ import {
   type MigrationMessage,
 } from '../../src/protocols/migration/types.ts';
 import { succeeded } from '../../src/util/errors.ts';
+import { asReceived } from '../../src/util/protobuf.ts';
 import { advanceTo, assertMigrated } from './migration-scenes.ts';
 import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
 
@@ -95,7 +97,11 @@ function verified(dataPages: number, damagedPage: number): readonly Digests[] {
   const { comparedPages, differentPages } = world.verification ?? assert.fail();
   assert.deepEqual([comparedPages, differentPages], [PAGES, 1]);
   assert.match(notes.join('\n'), new RegExp(`first in page ${damagedPage} `));
-  for (const block of blocks) assert.notEqual(typeof decodeDigests(encodeDigests(block)), 'string');
+  for (const block of blocks)
+    assert.notEqual(
+      typeof decodeDigests(asReceived(dwcp.DigestBlock, encodeDigests(block))),
+      'string',
+    );
   return blocks;
 }
 
@@ -132,7 +138,7 @@ function migrateWithout(field: string): string {
     const payload = envelope.prepareRequest ?? envelope.prepareReply;
     if (!payload) return message;
     Reflect.deleteProperty(payload, field);
-    const decoded = decodeMessage('m1', envelope);
+    const decoded = decodeMessage('m1', asReceived(dwcp.Envelope, envelope));
     assert.ok(decoded.ok && decoded.value !== null);
     return decoded.value;
   };
@@ -167,7 +173,7 @@ test('a difference pauses the VM, unless the source runs 0.3.0: then it is only 
         if (effect.type !== 'send' || effect.message.type !== 'digestBlock') return [effect];
         const envelope = encodeMessage('m1', effect.message);
         Reflect.deleteProperty(envelope.digestBlock ?? {}, lostField);
-        const decoded = decodeMessage('m1', envelope);
+        const decoded = decodeMessage('m1', asReceived(dwcp.Envelope, envelope));
         assert.ok(decoded.ok && decoded.value !== null);
         return [{ ...effect, message: decoded.value }];
       },

@@ -50,7 +50,7 @@ export type ReplicaCommand =
   | { readonly type: 'linkUp'; readonly peer: string }
   | { readonly type: 'linkDown'; readonly peer: string }
   /** `peer` is the sender's identity according to the link. */
-  | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
+  | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.Envelope };
 
 /** The application has applied at least `index`. */
 export interface AppliedReadIndex {

@@ -3,10 +3,12 @@
  * PBFT voters, and sends this host's key on request. This doubles as a dry run: a host that replies
  * is up, connected, and supports the change.
  */
+
 import { dwcp } from '#wire';
 import type { VoterKey } from '../../ports/ownership/types.ts';
 import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { Keyring, OpenedKeys } from '../pbft/options.ts';
@@ -147,11 +149,8 @@ class KeyExchange {
 }
 
 function decodeVoterKey(body: Uint8Array): VoterKey | null {
-  try {
-    return voterKeyFromWire(dwcp.PbftCard.decode(body));
-  } catch {
-    return null;
-  }
+  const wire = tryDecode(dwcp.PbftCard, body);
+  return wire && voterKeyFromWire(wire);
 }
 
 function missingKeysError(hosts: readonly string[]): DwcpError {

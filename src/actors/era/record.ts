@@ -43,7 +43,7 @@ export function readEra(storage: Storage, done: Completion<EraRecord>): void {
     );
     done(
       succeeded({
-        chain: chainFromWire(chain ?? {}),
+        chain: chain ? chainFromWire(chain) : [],
         state: Uint8Array.from(state),
         namesake: namesake || null,
       }),

@@ -3,14 +3,16 @@
  * its own, suspended process of the VM only after receiving that confirmation, and logs it so that
  * the destination cannot deny it later. Under Raft the authenticated link is enough.
  */
+
 import { dwcp } from '#wire';
 import type { RunAttestations } from '../../ports/group/ownership.ts';
 import {
   type HostSignature,
   type Signer,
+  signatureFromWire,
   signatureToWire,
-  voterKeyFromWire,
 } from '../../protocols/consensus/hand-over.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import {
   consensusGroupNameOf,
   type EngineDependencies,
@@ -102,10 +104,6 @@ export class SignedRunAttestations implements RunAttestations {
 }
 
 function decodeAttestation(attestation: Uint8Array): HostSignature | null {
-  try {
-    const { card, signature } = dwcp.EraSignature.decode(attestation);
-    return { voterKey: voterKeyFromWire(card ?? {}), signature: Uint8Array.from(signature) };
-  } catch {
-    return null;
-  }
+  const wire = tryDecode(dwcp.EraSignature, attestation);
+  return wire && signatureFromWire(wire);
 }

@@ -88,7 +88,7 @@ export class EngineSwitch implements ActorRef<ReplicaCommand> {
     if (message.type === 'linkUp') this.linkedPeers.add(message.peer);
     if (message.type === 'linkDown') this.linkedPeers.delete(message.peer);
     if (message.type === 'envelope') {
-      const era = Number(message.envelope.to?.split('/')[2] ?? 1);
+      const era = Number(message.envelope.to.split('/')[2] ?? 1);
       if (era !== this.#era.eraConfiguration.era || !this.#wiring.mayVote()) return 'dead';
     }
     return this.#activeEngine?.engine.tell(message) ?? 'dead';

@@ -13,6 +13,7 @@ import { applyMembershipChange } from '../../protocols/ownership/era-voting.ts';
 import { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import { type AppliedLog, createInitialMachine } from '../consensus/applied-log.ts';
 import { RestartNeededError } from '../consensus/cluster-errors.ts';
 import { consensusGroupNameOf, type EngineWiring } from '../consensus/engine.ts';
@@ -128,8 +129,8 @@ class EraTransitionActor {
     }
   }
 
-  #onMessage(peer: string, { body }: dwcp.IEnvelope, context: Context): void {
-    const message = decodeEraMessage(body ?? new Uint8Array());
+  #onMessage(peer: string, { body }: dwcp.Envelope, context: Context): void {
+    const message = body && tryDecode(dwcp.EraMessage, body);
     if (message === null) return;
     const input = { type: 'message', peer, message } as const;
     if (this.#activeTransition !== null) return this.#step(input, context);
@@ -291,13 +292,5 @@ class EraTransitionActor {
       'a new era of the cluster began',
     );
     this.#run(this.#activeTransition.signer, context);
-  }
-}
-
-function decodeEraMessage(bytes: Uint8Array): dwcp.EraMessage | null {
-  try {
-    return dwcp.EraMessage.decode(bytes);
-  } catch {
-    return null;
   }
 }

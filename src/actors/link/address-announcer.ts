@@ -2,10 +2,12 @@
  * A call introduces two hosts that are not peers yet. The caller sends its listening address in a
  * single frame. The callee then opens a link to that address, which verifies the host's identity.
  */
+
 import { dwcp } from '#wire';
 import type { ControlChannel, HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { address as addressForm } from '../../util/input/schemas.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import type { LinksOptions } from './options.ts';
 
 /** The limit on accepted connections that have not sent a frame yet. */
@@ -76,7 +78,7 @@ export class AddressAnnouncer {
  * connection, because closing it here could lose the reply.
  */
 export function refuseIfNameTaken(
-  call: dwcp.ILinkCall | null | undefined,
+  call: dwcp.LinkCall | null | undefined,
   channel: ControlChannel,
   { isNameTaken, log }: LinksOptions,
 ): boolean {
@@ -106,10 +108,6 @@ function nameTakenError(name: string, refusingHost: string): DwcpError {
  * Decodes a frame in which a host asks for a link to be opened to it, or is refused one. Null for
  * any other frame.
  */
-function decodeLinkCall(frame: Uint8Array): dwcp.ILinkCall | null {
-  try {
-    return dwcp.Envelope.decode(frame).linkCall ?? null;
-  } catch {
-    return null;
-  }
+function decodeLinkCall(frame: Uint8Array): dwcp.LinkCall | null {
+  return tryDecode(dwcp.Envelope, frame)?.linkCall ?? null;
 }

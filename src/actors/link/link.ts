@@ -355,7 +355,7 @@ export class Link {
     this.#fail(protocolViolationError(message), context);
   }
 
-  #onEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
+  #onEnvelope(session: LinkSession, envelope: dwcp.Envelope, context: LinkContext): void {
     const { linkHello, linkRefused, linkPing, linkPong, linkLaneWish: laneRequest } = envelope;
     if (linkHello) {
       const effects = session.handshake.step({ type: 'hello', hello: linkHello });
@@ -383,7 +383,7 @@ export class Link {
     }
   }
 
-  #reportEnvelope(session: LinkSession, envelope: dwcp.IEnvelope, context: LinkContext): void {
+  #reportEnvelope(session: LinkSession, envelope: dwcp.Envelope, context: LinkContext): void {
     if (this.#endSessionIfRefused(session, context)) return;
     const backlogCount = session.isUp ? this.#reportQueue.waiting : session.earlyEnvelopes.length;
     if (backlogCount >= UNDELIVERED_MESSAGES_MAX) {

@@ -151,7 +151,7 @@ export class LinkModeController {
   }
 
   /** Handles a peer's mode message, ignoring one it may not send. False for any other envelope. */
-  receiveEnvelope(envelope: dwcp.IEnvelope, context: LinkContext): boolean {
+  receiveEnvelope(envelope: dwcp.Envelope, context: LinkContext): boolean {
     const { linkModeView, linkModeSwitch, linkModeAnswer } = envelope;
     const nowUs = context.nowUs();
     const { isDialler } = this.#options;
@@ -159,14 +159,13 @@ export class LinkModeController {
       if (isDialler) this.#onPeerModeView(linkModeView, context);
     } else if (linkModeSwitch) {
       const to = parseLinkMode(linkModeSwitch.mode);
-      const attempt = linkModeSwitch.attempt ?? 0;
-      const reason = linkModeSwitch.reason ?? '';
+      const { attempt, reason } = linkModeSwitch;
       if (isDialler || to === null) return true;
       this.#changeDecidedAtUs = nowUs;
       this.#modeDetectionDelayMs = null;
       this.#run({ type: 'requested', nowUs, attempt, to, reason }, context);
     } else if (linkModeAnswer) {
-      const attempt = linkModeAnswer.attempt ?? 0;
+      const { attempt } = linkModeAnswer;
       const error = linkModeAnswer.error || null;
       if (isDialler) this.#run({ type: 'answered', nowUs, attempt, error }, context);
     } else {
@@ -225,13 +224,13 @@ export class LinkModeController {
     this.#options.send({ from: 'link', to: 'link', linkModeView }, context);
   }
 
-  #onPeerModeView(wire: dwcp.ILinkModeView, context: LinkContext): void {
+  #onPeerModeView(wire: dwcp.LinkModeView, context: LinkContext): void {
     const isFirst = this.#peerModeView === null;
     const mode = parseLinkMode(wire.verdict);
     const sinceUs = context.nowUs();
     this.#peerModeView = {
       policy: parseLinkMode(wire.policy) ?? 'auto',
-      verdict: mode === null ? null : { mode, reason: wire.reason ?? '', sinceUs },
+      verdict: mode === null ? null : { mode, reason: wire.reason, sinceUs },
     };
     if (!this.#considerModeChange(context) && isFirst)
       this.#perform([this.#modeSwitch.resendMode()], context);
@@ -272,7 +271,7 @@ export class LinkModeController {
           break;
         }
         case 'answer': {
-          const linkModeAnswer = { attempt: effect.attempt, error: effect.error ?? '' };
+          const linkModeAnswer = { attempt: effect.attempt, error: effect.error };
           this.#options.send({ from: 'link', to: 'link', linkModeAnswer }, context);
           break;
         }
@@ -406,7 +405,7 @@ export class LinkModeController {
   }
 }
 
-function parseLinkMode(name: string | null | undefined): LinkMode | null {
+function parseLinkMode(name: string): LinkMode | null {
   return LINK_MODES.find((mode) => mode === name) ?? null;
 }
 

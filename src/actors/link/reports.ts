@@ -32,7 +32,7 @@ export type LinkReport =
   /** The peer answers, but no bulk stream is up. Sent once per reason, and with null on recovery. */
   | { readonly type: 'linkTrouble'; readonly peer: string; readonly error: DwcpError | null }
   | { readonly type: 'linkMode'; readonly peer: string; readonly status: LinkModeStatus }
-  | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.IEnvelope };
+  | { readonly type: 'envelope'; readonly peer: string; readonly envelope: dwcp.Envelope };
 
 /**
  * A command from any actor to a link. It is lost if the link's mailbox is full or the link is down.

@@ -1,8 +1,10 @@
 /** One control channel to a peer, with its state. A new channel is a new session. */
+
 import { dwcp } from '#wire';
 import type { BulkLink, ControlChannel } from '../../ports/transport.ts';
 import type { LinkAgreement, LinkHandshake } from '../../protocols/link/handshake.ts';
 import type { DwcpError } from '../../util/errors.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import type { LinkContext } from './messages.ts';
 import type { LinkStreams } from './streams.ts';
 
@@ -28,7 +30,7 @@ export class LinkSession {
   /**
    * Messages that the peer sent before our first bulk stream connected. They are delivered then.
    */
-  earlyEnvelopes: dwcp.IEnvelope[] = [];
+  earlyEnvelopes: dwcp.Envelope[] = [];
   lastContactUs: number;
   /**
    * Callbacks of pending liveness checks. Each is called once, when the peer's next frame arrives.
@@ -84,12 +86,8 @@ export class LinkSession {
   }
 
   /** Returns null for a frame that cannot be decoded. */
-  decode(frame: Uint8Array): dwcp.IEnvelope | null {
-    try {
-      return dwcp.Envelope.decode(frame);
-    } catch {
-      return null;
-    }
+  decode(frame: Uint8Array): dwcp.Envelope | null {
+    return tryDecode(dwcp.Envelope, frame);
   }
 
   /**

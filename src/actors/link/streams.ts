@@ -155,9 +155,9 @@ export class LinkStreams {
   }
 
   /** Carries out the peer's request to add or drop a stream, within this host's limits. */
-  applyLaneRequest(request: dwcp.ILinkLaneWish, context: LinkContext): void {
+  applyLaneRequest(request: dwcp.LinkLaneWish, context: LinkContext): void {
     if (!this.#options.isDialler || this.#streamCountTuner === null) return;
-    const reason = `${this.#options.peer.id}: ${request.reason ?? ''}`;
+    const reason = `${this.#options.peer.id}: ${request.reason}`;
     if (request.add) return this.#addLane(reason, context);
     const lane = [...this.#lanes].find(([, each]) => each.streamIndex === request.dropStreamIndex);
     if (lane !== undefined) this.#dropLane(lane[0], reason, context);

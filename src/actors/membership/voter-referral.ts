@@ -25,7 +25,7 @@ export function voterReferralFor(
 
 /** Contacts the voter that a peer referred us to, unless this host is already in a cluster. */
 export function contactReferredVoter(
-  referral: dwcp.ILinkCall,
+  referral: dwcp.LinkCall,
   { log, peers }: LinkNeedsDependencies,
 ): void {
   const address = addressForm.safeParse(referral).data ?? null;

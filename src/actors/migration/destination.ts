@@ -184,10 +184,10 @@ export class DestinationSession {
    * Handles acknowledgements of QEMU's return-path bytes, and resends the unacknowledged bytes when
    * the source reconnects (`reattach`). The source sends its acknowledgement first.
    */
-  #onReturnPathAckOrReattach({ returnTaken, reattach }: dwcp.IEnvelope, context: Context): void {
+  #onReturnPathAckOrReattach({ returnTaken, reattach }: dwcp.Envelope, context: Context): void {
     // An earlier agent sent the bytes, and the transfer is over.
     if (this.#options.begin.type === 'arrived') return;
-    if (returnTaken && !this.#returnPathBuffer.acknowledge(returnTaken.bytes ?? 0)) {
+    if (returnTaken && !this.#returnPathBuffer.acknowledge(returnTaken.bytes)) {
       const error = new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `protocol error in a migration: the source ${this.#options.from} acknowledged more bytes than the destination QEMU of "${this.#guestName}" had sent back to it`,

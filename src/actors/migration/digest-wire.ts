@@ -11,13 +11,11 @@ export const DIGEST_ABILITIES = {
   takesDiskRuns: true,
 } as const;
 
-export function hasDigestAbilities(reply: dwcp.IPrepareReply): boolean {
-  return Boolean(reply.usesDigestKey && reply.takesDigestRuns && reply.takesDiskRuns);
+export function hasDigestAbilities(reply: dwcp.PrepareReply): boolean {
+  return reply.usesDigestKey && reply.takesDigestRuns && reply.takesDiskRuns;
 }
 
-type WireDigests = Pick<dwcp.IDigestBlock, 'digests' | 'equalPages' | 'runs'>;
-
-export function encodeDigests(digests: Digests): WireDigests {
+export function encodeDigests(digests: Digests): dwcp.IDigestBlock {
   const [first, ...runs] = digests.map((run) => ({
     digests: run.bytes,
     ...(isRepeatedDigestRun(run) && { equalPages: run.pageCount }),
@@ -26,11 +24,10 @@ export function encodeDigests(digests: Digests): WireDigests {
 }
 
 /** Returns what is wrong instead, if the block is malformed or has too many digests. */
-export function decodeDigests(block: WireDigests): Digests | string {
+export function decodeDigests(block: dwcp.DigestBlock): Digests | string {
   const runs: DigestRun[] = [];
   let totalDigestBytes = 0;
-  for (const { digests, equalPages } of [block, ...(block.runs ?? [])]) {
-    const bytes = digests ?? new Uint8Array();
+  for (const { digests: bytes, equalPages } of [block, ...block.runs]) {
     const digestCount = bytes.length / PAGE_DIGEST_BYTES;
     totalDigestBytes += bytes.length;
     const isWellFormed = equalPages

@@ -13,7 +13,7 @@ export class ReceivedWarnings {
   }
 
   /** Each of the destination's reports replaces the one before. Returns the new warnings. */
-  receiveReport({ prepareReply, started, resumed }: dwcp.IEnvelope): readonly string[] {
+  receiveReport({ prepareReply, started, resumed }: dwcp.Envelope): readonly string[] {
     const warnings = (prepareReply ?? started ?? resumed)?.remarks ?? null;
     const isAccepted = prepareReply && !prepareReply.errorCode;
     if (warnings === null && !isAccepted) return [];

@@ -60,7 +60,7 @@ export type SessionCommand =
 export type SessionLinkEvent =
   | { readonly type: 'linkUp'; readonly link: SessionLink; readonly peerRestarted: boolean }
   | { readonly type: 'linkDown'; readonly error: DwcpError; readonly isRefusal: boolean }
-  | { readonly type: 'envelope'; readonly envelope: dwcp.IEnvelope };
+  | { readonly type: 'envelope'; readonly envelope: dwcp.Envelope };
 
 export interface SessionLink {
   readonly link: ActorRef<LinkCommand>;
@@ -120,7 +120,7 @@ export class MigrationEffectRunner<M> {
         }
         const { resumed } = command.envelope;
         const { runAttestations } = this.#dependencies.ownership;
-        if (resumed && runAttestations?.accept(this.migrationId, resumed.word ?? null) === false)
+        if (resumed && runAttestations?.accept(this.migrationId, resumed.word) === false)
           return null;
         return decoded.value === null ? null : { type: 'message', message: decoded.value };
       }

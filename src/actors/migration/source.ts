@@ -213,12 +213,12 @@ export class SourceSession {
     if (input !== null) this.#step(input, context);
   }
 
-  #onReturnBytes(piece: dwcp.IReturnBytes, context: Context): void {
+  #onReturnBytes(piece: dwcp.ReturnBytes, context: Context): void {
     const outgoing = this.#outgoing;
     const returnPathReceiver = this.#returnPathReceiver;
     if (returnPathReceiver === null) return;
     const data = returnPathReceiver.take({
-      offset: piece.offset ?? 0,
+      offset: piece.offset,
       data: piece.data ?? EMPTY_BYTES,
     });
     if (data === null) {

@@ -1,30 +1,23 @@
 /** Addresses and encodes migration messages. `wire-decode.ts` decodes them. */
 
-import { dwcp } from '#wire';
+import type { dwcp } from '#wire';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { HONOURED_FOR_0_3_0, PREPARE_REPLY_FOR_0_3_0 } from '../../protocols/compat/migration.ts';
-import type {
-  MigrationMessage,
-  MigrationParameters,
-  VerifyMode,
-} from '../../protocols/migration/types.ts';
+import type { MigrationMessage, MigrationParameters } from '../../protocols/migration/types.ts';
 import { unreachable } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { DIGEST_ABILITIES, encodeDigests } from './digest-wire.ts';
 
-export const VERIFY_TO_WIRE: Readonly<Record<VerifyMode, dwcp.VerifyMode>> = {
-  after: dwcp.VerifyMode.VERIFY_AFTER,
-  strict: dwcp.VerifyMode.VERIFY_STRICT,
-  off: dwcp.VerifyMode.VERIFY_OFF,
-};
+/** In the order of the values of `dwcp.VerifyMode`. */
+export const VERIFY_MODES = ['after', 'strict', 'off'] as const;
 
 export function sessionPath(migrationId: string): string {
   return `migration/${migrationId}`;
 }
 
 /** The migration an envelope is about, or null when it is about none. */
-export function migrationIdOf(envelope: dwcp.IEnvelope): string | null {
-  const match = /^migration\/([A-Za-z0-9._-]{1,64})$/.exec(envelope.to ?? '');
+export function migrationIdOf(envelope: dwcp.Envelope): string | null {
+  const match = /^migration\/([A-Za-z0-9._-]{1,64})$/.exec(envelope.to);
   return match?.[1] ?? null;
 }
 
@@ -42,19 +35,13 @@ export function attachWarningsToReply(
   const message = envelope.prepareReply ?? envelope.started ?? envelope.resumed;
   const isAccepted = envelope.prepareReply && !envelope.prepareReply.errorCode;
   if (!message || (migrationWarnings === null && !isAccepted)) return;
-  const { warnings = [], notes = [] } = migrationWarnings ?? {};
-  message.remarks = {
-    warnings: [...warnings],
-    notes: [...notes],
-    honoured: [...HONOURED_FOR_0_3_0],
-  };
+  message.remarks = { ...migrationWarnings, honoured: HONOURED_FOR_0_3_0 };
 }
 
 function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEnvelope {
   switch (message.type) {
-    case 'prepareRequest': {
+    case 'prepareRequest':
       return { prepareRequest: encodeParameters(message.parameters) };
-    }
     case 'prepareReply': {
       const { outcome } = message;
       if (!outcome.ok) return { prepareReply: { migrationId, ...errorFields(outcome) } };
@@ -69,21 +56,23 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
         },
       };
     }
+    // These messages have the same fields on the wire.
     case 'recheck':
-      return { recheck: { migrationId, serial: message.serial } };
+    case 'roundDone':
+    case 'copied':
+    case 'starting':
+    case 'started':
+    case 'reattach':
+    case 'heldRequest':
+    case 'heldPages':
+    case 'loaded':
+    case 'resumedQuery':
+    case 'abort':
+    case 'verifyResult':
+      return { [message.type]: { migrationId, ...message } };
     case 'rechecked':
       return {
         rechecked: { migrationId, serial: message.serial, ...errorFields(message.outcome) },
-      };
-    case 'roundDone':
-      return {
-        roundDone: {
-          migrationId,
-          round: message.round,
-          sentPages: message.sentPages,
-          remainingBytes: message.remainingBytes,
-          heldDowntimeMs: message.heldDowntimeMs ?? null,
-        },
       };
     case 'earlyDigests': {
       const { serial, firstPage, digests } = message;
@@ -96,77 +85,33 @@ function encodePayload(migrationId: string, message: MigrationMessage): dwcp.IEn
       const result = outcome.ok ? { different: outcome.value } : errorFields(outcome);
       return { earlyResult: { migrationId, serial, firstPage, ...result } };
     }
-    case 'copied':
-      return { copied: { migrationId } };
-    case 'starting':
-      return { starting: { migrationId } };
-    case 'started':
-      return { started: { migrationId } };
-    case 'reattach':
-      return { reattach: { migrationId } };
     case 'reattachAfterRestart':
       return { regain: { migrationId } };
-    case 'heldRequest': {
-      const { firstPage, pageCount, key } = message;
-      return { heldRequest: { migrationId, firstPage, pageCount, key } };
-    }
-    case 'heldPages':
-      return {
-        heldPages: { migrationId, firstPage: message.firstPage, hashes: message.hashes },
-      };
-    case 'loaded':
-      return { loaded: { migrationId } };
     case 'fenced':
-      return {
-        fenced: {
-          migrationId,
-          epoch: message.epoch,
-          postcopy: message.postcopy,
-          held: message.staysPaused ?? false,
-        },
-      };
+      return { fenced: { migrationId, ...message, held: message.staysPaused } };
     case 'resumed':
       return { resumed: { migrationId, whole: message.isWhole } };
-    case 'resumedQuery':
-      return { resumedQuery: { migrationId, ...(message.postcopy && { postcopy: true }) } };
-    case 'abort':
-      return { abort: { migrationId, errorCode: message.errorCode, reason: message.reason } };
     case 'digestBlock': {
       const { firstPage, digests, last } = message;
       return {
         digestBlock: { migrationId, firstPage, ...encodeDigests(digests), last, keepsCopy: true },
       };
     }
-    case 'verifyResult':
-      return {
-        verifyResult: {
-          migrationId,
-          comparedPages: message.comparedPages,
-          differentPages: message.differentPages,
-          firstDifferent: [...message.firstDifferent],
-        },
-      };
     case 'migrationFailed': {
       const { code, message: text, hint } = message.error;
-      return { migrationFailed: { migrationId, errorCode: code, message: text, hint: hint ?? '' } };
+      return { migrationFailed: { migrationId, errorCode: code, message: text, hint } };
     }
     default:
       return unreachable(message);
   }
 }
 
-function errorFields(outcome: Outcome<unknown>): Readonly<Record<string, string>> {
+function errorFields(outcome: Outcome<unknown>): dwcp.IRechecked {
   if (outcome.ok) return {};
   const { code, message, hint } = outcome.error;
-  return { errorCode: code, errorMessage: message, errorHint: hint ?? '' };
+  return { errorCode: code, errorMessage: message, errorHint: hint };
 }
 
 export function encodeParameters(parameters: MigrationParameters): dwcp.IPrepareRequest {
-  const { verify, machine, disks = [], ...scalarFields } = parameters;
-  const convertedFields = {
-    machine: { ...machine },
-    disks: [...disks],
-    verify: VERIFY_TO_WIRE[verify],
-  };
-  return { ...scalarFields, ...convertedFields };
+  return { disks: [], ...parameters, verify: VERIFY_MODES.indexOf(parameters.verify) };
 }

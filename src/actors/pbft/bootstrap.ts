@@ -3,9 +3,11 @@
  * other's key. Replicas forward all keys that they have, so a host that presents two different keys
  * is detected before either is used.
  */
+
 import { dwcp } from '#wire';
 import type { VoterKey } from '../../ports/ownership/types.ts';
 import { voterKeyFromWire } from '../../protocols/consensus/hand-over.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import type { Genesis } from './options.ts';
 
 export interface BootstrapOptions {
@@ -63,16 +65,12 @@ export class BootstrapKeyExchange {
 }
 
 export function encodeVoterKeys(group: string, voterKeys: readonly VoterKey[]): Uint8Array {
-  return dwcp.PbftMessage.encode({ group, cards: { cards: [...voterKeys] } }).finish();
+  return dwcp.PbftMessage.encode({ group, cards: { cards: voterKeys } }).finish();
 }
 
 /** Returns null for any other kind of message. */
 export function decodeVoterKeys(bytes: Uint8Array): readonly VoterKey[] | null {
-  try {
-    return dwcp.PbftMessage.decode(bytes).cards?.cards?.map(voterKeyFromWire) ?? null;
-  } catch {
-    return null;
-  }
+  return tryDecode(dwcp.PbftMessage, bytes)?.cards?.cards.map(voterKeyFromWire) ?? null;
 }
 
 /** A digest of the cluster's name, keys and parameters. Every signed statement includes it. */

@@ -1,4 +1,5 @@
 /** Encodes and decodes PBFT messages. Decoding never throws, and returns null for invalid input. */
+
 import { dwcp } from '#wire';
 import {
   certificateFromWire,
@@ -6,7 +7,8 @@ import {
   isPositiveCounter,
   signedFromWire,
 } from '../../protocols/pbft/statement.ts';
-import type { Message, StatementMessage, ViewStatus } from '../../protocols/pbft/types.ts';
+import type { Message, StatementMessage } from '../../protocols/pbft/types.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 
 const DIGEST_PATTERN = /^[0-9a-f]{64}$/;
 
@@ -16,22 +18,17 @@ export function encodeMessage(group: string, message: Message): Uint8Array {
 
 function toWire(message: Message): dwcp.IPbftMessage {
   switch (message.type) {
-    case 'statement': {
-      const { signed, batch, proposalSignature } = message;
-      const signatureFields = proposalSignature === null ? {} : { proposalSignature };
-      return { said: { signed, ...(batch === null ? {} : { batch }), ...signatureFields } };
-    }
-    case 'status': {
-      const { view, active, stable, executed } = message;
-      return { status: { view, active, stable, executed } };
-    }
+    case 'statement':
+      return { said: message };
+    case 'status':
+      return { status: message };
     case 'committed': {
       const { certificate, batch } = message;
       return { committed: { certificate: certificateToWire(certificate), batch } };
     }
     case 'stable': {
       const { certificate, chunks } = message;
-      return { stable: { certificate: certificateToWire(certificate), chunks: [...chunks] } };
+      return { stable: { certificate: certificateToWire(certificate), chunks } };
     }
     case 'recollect':
       return { recollect: true };
@@ -45,12 +42,8 @@ function toWire(message: Message): dwcp.IPbftMessage {
 }
 
 export function decodeMessage(group: string, bytes: Uint8Array): Message | null {
-  try {
-    const wire = dwcp.PbftMessage.decode(bytes);
-    return wire.group === group ? fromWire(wire) : null;
-  } catch {
-    return null;
-  }
+  const wire = tryDecode(dwcp.PbftMessage, bytes);
+  return wire?.group === group ? fromWire(wire) : null;
 }
 
 function fromWire(wire: dwcp.PbftMessage): Message | null {
@@ -61,12 +54,11 @@ function fromWire(wire: dwcp.PbftMessage): Message | null {
   if (wire.reminder) return { type: 'reminder', word: signedFromWire(wire.reminder.word) };
   if (committed) {
     const certificate = certificateFromWire(committed.certificate);
-    const content = committed.batch ?? new Uint8Array();
-    return certificate && { type: 'committed', certificate, batch: content };
+    return certificate && { type: 'committed', certificate, batch: committed.batch };
   }
   if (stable) {
     const certificate = certificateFromWire(stable.certificate);
-    const chunks = stable.chunks ?? [];
+    const { chunks } = stable;
     return certificate && chunks.every(isDigest) ? { type: 'stable', certificate, chunks } : null;
   }
   if (fetch) return fetchFromWire(fetch);
@@ -74,20 +66,20 @@ function fromWire(wire: dwcp.PbftMessage): Message | null {
   return chunk ? { type: 'chunk', bytes: chunk } : null;
 }
 
-function fetchFromWire(wire: dwcp.IPbftFetch): Message | null {
+function fetchFromWire(wire: dwcp.PbftFetch): Message | null {
   const what = wire.batch ? 'batch' : 'chunk';
   const digest = wire[what];
   return isDigest(digest) ? { type: 'fetch', what, digest } : null;
 }
 
-function statementMessageFromWire(wire: dwcp.IPbftSaid): StatementMessage | null {
+function statementMessageFromWire(wire: dwcp.PbftSaid): StatementMessage | null {
   const signed = signedFromWire(wire.signed);
   const { proposalSignature } = wire;
   if (signed === null) return null;
   return {
     type: 'statement',
     signed: { statement: copyOf(signed.statement), signature: copyOf(signed.signature) },
-    batch: wire.batch ?? null,
+    batch: wire.batch,
     proposalSignature: proposalSignature?.length === 64 ? copyOf(proposalSignature) : null,
   };
 }
@@ -100,21 +92,12 @@ function copyOf(view: Uint8Array): Uint8Array {
   return new Uint8Array(view);
 }
 
-function viewStatusFromWire(
-  wire: dwcp.IPbftStatus,
-): (ViewStatus & { readonly type: 'status' }) | null {
-  const { view, active = false, stable = 0, executed = 0 } = wire;
+function viewStatusFromWire({ view, active, stable, executed }: dwcp.PbftStatus): Message | null {
   const areCountersValid = [stable, executed].every(
     (each) => each === 0 || isPositiveCounter(each),
   );
   if (!isPositiveCounter(view) || !areCountersValid) return null;
-  return {
-    type: 'status',
-    view,
-    active: active === true,
-    stable: stable ?? 0,
-    executed: executed ?? 0,
-  };
+  return { type: 'status', view, active, stable, executed };
 }
 
 function isDigest(value: unknown): value is string {

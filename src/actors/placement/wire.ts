@@ -54,43 +54,41 @@ export function decodePlacement(body: Uint8Array): PlacementMessage | null {
   }
 }
 
-function toWire(message: PlacementMessage): dwcp.PlacementMessage.$Properties {
+function toWire(message: PlacementMessage): dwcp.IPlacementMessage {
   switch (message.type) {
     case 'hostQuery':
       return { hostQuery: {} };
     case 'hostReply':
       return { hostReply: hostReplyToWire(message.facts) };
     case 'moveOrder':
-      return {
-        moveOrder: { ...message, hold: message.hold ?? null, disks: message.disks ?? null },
-      };
+      return { moveOrder: message };
     case 'checkOrder':
-      return { checkOrder: { ...message, disks: message.disks ?? null } };
+      return { checkOrder: message };
     case 'checkReport':
       return { checkReport: { ...message, ...checkReportToWire(message.report) } };
     case 'moveReport': {
       const { report } = message;
-      const {
-        code = '',
-        message: what = '',
-        hint = '',
-      } = 'problem' in report ? (report.problem ?? {}) : {};
-      const error = { errorCode: code, errorMessage: what, errorHint: hint };
+      const problem = 'problem' in report ? report.problem : undefined;
+      const error = {
+        errorCode: problem?.code,
+        errorMessage: problem?.message,
+        errorHint: problem?.hint,
+      };
       const hold = report.type === 'moving' && report.hold && { ...report.hold, isHolding: true };
-      const warnings = [...((report.type === 'moved' && report.warnings) || [])];
+      const warnings = report.type === 'moved' ? report.warnings : [];
       return { moveReport: { ...message, ...error, ...hold, warnings, state: report.type } };
     }
   }
 }
 
-function checkReportToWire(report: DryRunReport): dwcp.CheckReport.$Properties {
+function checkReportToWire(report: DryRunReport): dwcp.ICheckReport {
   if (report.type === 'passed')
-    return { diskBytes: report.diskBytes, ...report.space, warnings: [...(report.warnings ?? [])] };
+    return { diskBytes: report.diskBytes, ...report.space, warnings: report.warnings };
   const { code, message, hint } = report.problem;
   return { errorCode: code, errorMessage: message, errorHint: hint };
 }
 
-function checkReportFromWire(wire: dwcp.CheckReport.$Properties): DryRunReport {
+function checkReportFromWire(wire: dwcp.CheckReport): DryRunReport {
   const { errorCode: code, errorMessage: message, errorHint: hint } = wire;
   if (code) return { type: 'refused', problem: problemSchema.parse({ code, message, hint }) };
   const { diskBytes, ...space } = passedDryRunSchema.parse(wire);
@@ -98,28 +96,25 @@ function checkReportFromWire(wire: dwcp.CheckReport.$Properties): DryRunReport {
   return { type: 'passed', diskBytes, space, ...(warnings.length > 0 && { warnings }) };
 }
 
-function disksFromWire(disks: string | null | undefined): Pick<PlanMigrationOrder, 'disks'> {
+function disksFromWire(disks: string | null): Pick<PlanMigrationOrder, 'disks'> {
   return disks ? { disks: z.enum(DISK_POLICIES).parse(disks) } : {};
 }
 
-function hostReplyToWire(facts: Omit<HostFacts, 'name'>): dwcp.HostReply.$Properties {
-  const { vms, links, moves: migrations, machine, plans, cpuFeatures = {} } = facts;
+function hostReplyToWire(facts: Omit<HostFacts, 'name'>): dwcp.IHostReply {
+  const { vms, machine, cpuFeatures = {} } = facts;
   return {
     ...facts,
     ...HOST_FACTS_FOR_0_3_0,
     vms: vms.map((vm) => ({ ...vm, ...cpuToWire(vm.cpu, cpuFeatures) })),
-    links: [...links],
-    moves: [...migrations],
     machine: stringListsToWire(machine),
     cpuFeatures: stringListsToWire(cpuFeatures),
-    plans: plans.map(({ id, leaving, into }) => ({ id, leaving: [...leaving], into: [...into] })),
   };
 }
 
-function stringListsToWire(lists: HostFacts['machine']): Record<string, { words: string[] }> {
-  return Object.fromEntries(
-    Object.entries(lists).map(([what, words]) => [what, { words: [...words] }]),
-  );
+function stringListsToWire(
+  lists: HostFacts['machine'],
+): Record<string, { words: readonly string[] }> {
+  return Object.fromEntries(Object.entries(lists).map(([what, words]) => [what, { words }]));
 }
 
 function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
@@ -155,7 +150,7 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
     state === 'failed' || (state === 'moved' && code)
       ? { type: state, problem: problemSchema.parse({ code, message, hint }) }
       : { type: migrationStateSchema.parse(state) };
-  const downtimeMs = amount.nullable().parse(moveReport.downtimeMs ?? null);
+  const downtimeMs = amount.nullable().parse(moveReport.downtimeMs);
   const hold = moveReport.isHolding && report.type === 'moving' && { hold: { downtimeMs } };
   const { warnings } = sanitizeWarnings({ warnings: moveReport.warnings });
   const warningFields = report.type === 'moved' && warnings.length > 0 && { warnings };

@@ -7,11 +7,13 @@
  * whole snapshot. After any failure, or if the follower never sets `takesBulk`, the chunks go over
  * the control channel as usual.
  */
-import type { dwcp } from '#wire';
+
+import { dwcp } from '#wire';
 import { SHARED_STATE_LIMITS } from '../../ports/group/shared-state.ts';
 import type { SnapshotChunk } from '../../protocols/raft/data.ts';
 import type { RaftLog, SnapshotCarrier } from '../../protocols/raft/log-storage.ts';
 import type { Completion, DwcpError } from '../../util/errors.ts';
+import { asReceived } from '../../util/protobuf.ts';
 import type { ActorRef, TellResult } from '../host/system.ts';
 import type { ReplicaMessage } from './messages.ts';
 import type { ReplicaOptions } from './options.ts';
@@ -69,7 +71,7 @@ export class BulkSnapshotRouter implements ActorRef<ReplicaMessage> {
     else if (snapshotReply) this.#outgoingTransferByPeer.delete(peer);
     if (!snapshotChunk?.isDelivered) return this.#replica.tell(message);
     if (this.#options.isClusterMember(peer))
-      this.#receiveBulkSnapshot(peer, envelope, snapshotChunk.snapshot?.digest ?? '');
+      this.#receiveBulkSnapshot(peer, envelope, snapshotChunk);
     return 'accepted';
   }
 
@@ -90,16 +92,13 @@ export class BulkSnapshotRouter implements ActorRef<ReplicaMessage> {
     const delivery = this.#outgoingTransferByPeer.get(peer);
     if (delivery?.digest !== chunk.snapshot.digest) this.#sendBulkSnapshot(peer, envelope, chunk);
     else if (delivery.phase === 'failed') send(peer, envelope);
-    else if (delivery.phase === 'done') send(peer, withChunkData(envelope, null));
+    else if (delivery.phase === 'done') send(peer, markedAsDelivered(envelope));
   }
 
-  #decodeLargeSnapshotChunk(envelope: dwcp.IEnvelope): SnapshotChunk | null {
-    const { from, to } = envelope.raftMessage ?? {};
-    const decoded = decodeRaft(envelope, {
-      group: this.#options.group,
-      peer: from ?? 0,
-      self: to ?? 0,
-    });
+  #decodeLargeSnapshotChunk(outgoing: dwcp.IEnvelope): SnapshotChunk | null {
+    const envelope = asReceived(dwcp.Envelope, outgoing);
+    const { from = 0, to = 0 } = envelope.raftMessage ?? {};
+    const decoded = decodeRaft(envelope, { group: this.#options.group, peer: from, self: to });
     const message = decoded.ok && decoded.value?.type === 'message' ? decoded.value.message : null;
     if (message?.type !== 'snapshotChunk') return null;
     const { sizeBytes } = message.snapshot;
@@ -115,7 +114,7 @@ export class BulkSnapshotRouter implements ActorRef<ReplicaMessage> {
     const ended: Completion<void> = (outcome) => {
       if (!outcome.ok) return this.#fail(peer, delivery, outcome.error);
       delivery.phase = 'done';
-      send(peer, withChunkData(envelope, null));
+      send(peer, markedAsDelivered(envelope));
     };
     log.readSnapshot(snapshot, 0, snapshot.sizeBytes, (read) => {
       if (read.ok) carrier.deliver(peer, transferNameFor(envelope), read.value, ended);
@@ -127,7 +126,8 @@ export class BulkSnapshotRouter implements ActorRef<ReplicaMessage> {
    * Reads a snapshot that arrived by bulk transfer and passes it to the replica as one chunk. The
    * Raft core then verifies its digest, as for any other snapshot.
    */
-  #receiveBulkSnapshot(peer: string, envelope: dwcp.IEnvelope, digest: string): void {
+  #receiveBulkSnapshot(peer: string, envelope: dwcp.Envelope, chunk: dwcp.RaftSnapshotChunk): void {
+    const digest = chunk.snapshot?.digest ?? '';
     if (this.#incomingTransfer?.digest === digest || this.#incomingTransfer?.phase === 'underWay')
       return;
     const incomingTransfer: SnapshotTransfer = { digest, phase: 'underWay' };
@@ -140,11 +140,8 @@ export class BulkSnapshotRouter implements ActorRef<ReplicaMessage> {
         { peer, sizeBytes: outcome.value.length },
         'received a snapshot by bulk transfer',
       );
-      this.#replica.tell({
-        type: 'envelope',
-        peer,
-        envelope: withChunkData(envelope, outcome.value),
-      });
+      Object.assign(chunk, { data: outcome.value, isDelivered: false });
+      this.#replica.tell({ type: 'envelope', peer, envelope });
     });
   }
 
@@ -161,12 +158,9 @@ function transferNameFor({ raftMessage }: dwcp.IEnvelope): string {
   return `for-${raftMessage?.to}`;
 }
 
-/**
- * Copies a Raft snapshot chunk message with other `data`. Null marks the snapshot as already
- * delivered over the bulk data connections.
- */
-function withChunkData(envelope: dwcp.IEnvelope, data: Uint8Array | null): dwcp.IEnvelope {
+/** Copies a chunk's message without its data, which went over the bulk data connections. */
+function markedAsDelivered(envelope: dwcp.IEnvelope): dwcp.IEnvelope {
   const { raftMessage } = envelope;
-  const snapshotChunk = { ...raftMessage?.snapshotChunk, data, isDelivered: data === null };
+  const snapshotChunk = { ...raftMessage?.snapshotChunk, data: null, isDelivered: true };
   return { ...envelope, raftMessage: { ...raftMessage, snapshotChunk } };
 }

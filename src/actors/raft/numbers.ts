@@ -53,15 +53,14 @@ export class ReplicaNumbers {
    * Records the voters and learners that a peer named. The host table may lack one, or list it as
    * the host without a vote that it was before this host went offline. It may be the leader now.
    */
-  recordReportedHosts(hosts: readonly dwcp.IRaftHost[]): void {
-    for (const { host, number } of hosts) {
+  recordReportedHosts(hosts: readonly dwcp.RaftHost[]): void {
+    for (const { host, number: id } of hosts) {
       if (
         !host ||
-        !Number.isSafeInteger(number) ||
+        !Number.isSafeInteger(id) ||
         this.#reportedHostByNumber.size >= REPORTED_HOSTS_MAX
       )
         continue;
-      const id = number ?? 0;
       const registeredHost = this.#hosts?.hostOf(id) ?? null;
       if (registeredHost === null || (registeredHost === host && !this.isVoterOrLearner(id)))
         this.#reportedHostByNumber.set(id, host);
@@ -82,6 +81,6 @@ export class ReplicaNumbers {
     if (table === null || table.isInInitialState) return null;
     const hosts = table.list().filter(({ role }) => role !== 'none');
     const path = replicaActorPath(group);
-    return { from: path, to: path, raftHosts: { group, appliedIndex, hosts: [...hosts] } };
+    return { from: path, to: path, raftHosts: { group, appliedIndex, hosts } };
   }
 }

@@ -293,7 +293,7 @@ class Replica {
     }
     if (raftHosts?.group === group) {
       if (this.#voterRetirement.onRemovalNotice(id, raftHosts)) this.#reportStatus();
-      return this.#replicaNumbers.recordReportedHosts(raftHosts.hosts ?? []);
+      return this.#replicaNumbers.recordReportedHosts(raftHosts.hosts);
     }
     if (!decoded.ok) return this.#refuse(peer, decoded.error.message);
     const payload = decoded.value;

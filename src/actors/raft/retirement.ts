@@ -68,7 +68,7 @@ export class RemovedVoterRetirement {
    * Handles a peer's notice that this replica's removal is committed, and returns true if the
    * replica may now shut down. If a leader is known, only the leader's notice counts.
    */
-  onRemovalNotice(from: number, { released }: dwcp.IRaftHosts): boolean {
+  onRemovalNotice(from: number, { released }: dwcp.RaftHosts): boolean {
     if (!released || this.#mayShutDown) return false;
     const { id, leader } = this.#status();
     this.#mayShutDown = released === id && (leader ?? from) === from;

@@ -2,11 +2,12 @@
  * Decodes and validates a peer's Raft messages: numbers, lengths, order and sender. The core gets
  * only messages that a correct replica could have sent.
  */
+
 import type { dwcp } from '#wire';
 import { EMPTY_CONFIGURATION } from '../../protocols/raft/configuration/configuration.ts';
 import type { Configuration, Entry, Message, Snapshot } from '../../protocols/raft/data.ts';
 import type { Command } from '../../protocols/raft/types.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { type ForwardRejectionCode, REJECTION_TO_WIRE, type RejectedProposal } from './wire.ts';
 import {
   invalidMessageError,
@@ -46,18 +47,13 @@ const GROUP_NAME_PATTERN = /^[A-Za-z0-9._-]{1,64}$/;
 
 /** Null for an envelope without a Raft payload, and `ERR_DWCP_PROTOCOL` for an invalid one. */
 export function decodeRaft(
-  envelope: dwcp.IEnvelope,
+  envelope: dwcp.Envelope,
   address: ExpectedRaftAddressing,
 ): Outcome<RaftPayload | null> {
-  try {
-    return succeeded(decode(envelope, address));
-  } catch (error) {
-    if (error instanceof DwcpError) return failed(error);
-    throw error;
-  }
+  return outcomeOf(() => decode(envelope, address));
 }
 
-function decode(envelope: dwcp.IEnvelope, address: ExpectedRaftAddressing): RaftPayload | null {
+function decode(envelope: dwcp.Envelope, address: ExpectedRaftAddressing): RaftPayload | null {
   const { raftMessage, raftProposals, raftRejections } = envelope;
   if (raftMessage) {
     checkGroup(raftMessage.group, address);
@@ -65,7 +61,7 @@ function decode(envelope: dwcp.IEnvelope, address: ExpectedRaftAddressing): Raft
   }
   if (raftProposals) {
     checkGroup(raftProposals.group, address);
-    const relayed = raftProposals.relayed ?? false;
+    const { relayed } = raftProposals;
     return { type: 'proposals', proposals: decodeProposals(raftProposals), relayed };
   }
   if (raftRejections) {
@@ -75,18 +71,18 @@ function decode(envelope: dwcp.IEnvelope, address: ExpectedRaftAddressing): Raft
   return null;
 }
 
-function checkGroup(group: string | null | undefined, address: ExpectedRaftAddressing): void {
-  const what = (): string => `a message for another cluster, "${String(group).slice(0, 64)}"`;
+function checkGroup(group: string, address: ExpectedRaftAddressing): void {
+  const what = (): string => `a message for another cluster, "${group.slice(0, 64)}"`;
   requireValid(group === address.group, what);
 }
 
-function decodeMessage(wire: dwcp.IRaftMessage, address: ExpectedRaftAddressing): Message {
+function decodeMessage(wire: dwcp.RaftMessage, address: ExpectedRaftAddressing): Message {
   const from = requireInteger(wire.from, 'from', 1);
   const to = requireInteger(wire.to, 'to', 1);
   requireValid(from === address.peer, () => `a message that claims to be from replica ${from}`);
   requireValid(to === address.self, () => `a message for replica ${to}`);
   // Term 0 is valid only in a refused pre-vote, from a replica that has seen no election yet.
-  const isRefusal = wire.preVoteReply != null && wire.preVoteReply.granted !== true;
+  const isRefusal = wire.preVoteReply?.granted === false;
   const term = requireInteger(wire.term, 'term', isRefusal ? 0 : 1);
   return decodeBody(wire, { from, to, term });
 }
@@ -97,7 +93,7 @@ interface MessageHeader {
   readonly term: number;
 }
 
-function decodeBody(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
+function decodeBody(wire: dwcp.RaftMessage, header: MessageHeader): Message {
   const { appendRequest, appendReply, heartbeat, heartbeatReply, isResting } = wire;
   if (appendRequest) return decodeAppend(appendRequest, header);
   if (appendReply) return decodeAppendReply(appendReply, header);
@@ -114,7 +110,7 @@ function decodeBody(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
   return decodeElection(wire, header) ?? decodeSnapshotMessage(wire, header);
 }
 
-function decodeElection(wire: dwcp.IRaftMessage, header: MessageHeader): Message | null {
+function decodeElection(wire: dwcp.RaftMessage, header: MessageHeader): Message | null {
   const { preVoteRequest, preVoteReply, voteRequest, voteReply } = wire;
   if (preVoteRequest) {
     const { index: lastIndex, term: lastTerm } = requireLogPosition(preVoteRequest, header.term);
@@ -122,17 +118,11 @@ function decodeElection(wire: dwcp.IRaftMessage, header: MessageHeader): Message
   }
   if (preVoteReply) {
     const { granted, damaged } = preVoteReply;
-    return {
-      type: 'preVoteReply',
-      ...header,
-      granted: granted ?? false,
-      damaged: damaged ?? false,
-    };
+    return { type: 'preVoteReply', ...header, granted, damaged };
   }
   if (voteRequest) {
     const { index: lastIndex, term: lastTerm } = requireLogPosition(voteRequest.last, header.term);
-    const transfer = voteRequest.transfer ?? false;
-    const unanimous = voteRequest.unanimous ?? false;
+    const { transfer, unanimous } = voteRequest;
     return { type: 'voteRequest', ...header, lastIndex, lastTerm, transfer, unanimous };
   }
   if (voteReply != null) return { type: 'voteReply', ...header, granted: voteReply };
@@ -140,21 +130,17 @@ function decodeElection(wire: dwcp.IRaftMessage, header: MessageHeader): Message
   return null;
 }
 
-function decodeSnapshotMessage(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
+function decodeSnapshotMessage(wire: dwcp.RaftMessage, header: MessageHeader): Message {
   const { snapshotOffer, snapshotChunk, snapshotReply } = wire;
   if (snapshotOffer) {
     const snapshot = decodeSnapshot(snapshotOffer.snapshot, header.term);
-    return {
-      type: 'snapshotOffer',
-      ...header,
-      snapshot,
-      round: requireInteger(snapshotOffer.round, 'round'),
-    };
+    const round = requireInteger(snapshotOffer.round, 'round');
+    return { type: 'snapshotOffer', ...header, snapshot, round };
   }
   if (snapshotChunk) {
     const snapshot = decodeSnapshot(snapshotChunk.snapshot, header.term);
     const offset = requireInteger(snapshotChunk.offset, 'offset');
-    const data = snapshotChunk.data ?? new Uint8Array();
+    const { data } = snapshotChunk;
     const fitsInSnapshot = offset + data.length <= snapshot.sizeBytes;
     requireValid(
       fitsInSnapshot && data.length > 0,
@@ -171,13 +157,13 @@ function decodeSnapshotMessage(wire: dwcp.IRaftMessage, header: MessageHeader): 
       index: requireInteger(snapshotReply.index, 'index', 1),
       digest: requireDigest(snapshotReply.digest),
       receivedBytes: requireInteger(snapshotReply.receivedBytes, 'receivedBytes'),
-      installed: snapshotReply.installed ?? false,
+      installed: snapshotReply.installed,
     };
   }
   return decodeReadIndex(wire, header);
 }
 
-function decodeReadIndex(wire: dwcp.IRaftMessage, header: MessageHeader): Message {
+function decodeReadIndex(wire: dwcp.RaftMessage, header: MessageHeader): Message {
   const { readIndexRequest: request, readIndexReply: reply } = wire;
   const readIndexFields = request ?? reply;
   if (readIndexFields == null) throw invalidMessageError('a message of an unknown type');
@@ -209,36 +195,32 @@ export interface FeedHeader {
 }
 
 export function decodeFeedMessage(
-  wire: dwcp.IRaftFollowed,
+  wire: dwcp.RaftFollowed,
 ): Outcome<{ readonly header: FeedHeader; readonly followed: FeedData }> {
-  try {
+  return outcomeOf(() => {
     const term = requireInteger(wire.term, 'term');
     const commit = requireInteger(wire.commit, 'commit');
-    const { group = '', leader } = wire;
-    requireValid(GROUP_NAME_PATTERN.test(group ?? ''), () => 'an invalid cluster name');
-    const header = { group: group ?? '', leader: leader || null, term, commit };
-    return succeeded({ header, followed: decodeFeedUpdate(wire, term) });
-  } catch (error) {
-    if (error instanceof DwcpError) return failed(error);
-    throw error;
-  }
+    const { group, leader } = wire;
+    requireValid(GROUP_NAME_PATTERN.test(group), () => 'an invalid cluster name');
+    const header = { group, leader: leader || null, term, commit };
+    return { header, followed: decodeFeedUpdate(wire, term) };
+  });
 }
 
-function decodeFeedUpdate(wire: dwcp.IRaftFollowed, term: number): FeedData {
-  const { entries, state, founders: initialVoters = [] } = wire;
-  requireValid((initialVoters?.length ?? 0) <= MEMBERS_MAX, () => 'too many initial voters');
-  if (initialVoters && initialVoters.length > 0)
-    return { type: 'founders', founders: initialVoters };
+function decodeFeedUpdate(wire: dwcp.RaftFollowed, term: number): FeedData {
+  const { entries, state, founders } = wire;
+  requireValid(founders.length <= MEMBERS_MAX, () => 'too many initial voters');
+  if (founders.length > 0) return { type: 'founders', founders };
   if (entries) {
     const index = requireInteger(entries.previousIndex, 'index');
     const previous = { index, term: 0 };
-    return { type: 'entries', entries: decodeEntries(entries.entries ?? [], previous, term) };
+    return { type: 'entries', entries: decodeEntries(entries.entries, previous, term) };
   }
   if (!state) return { type: 'nothing' };
   const sizeBytes = requireInteger(state.sizeBytes, 'sizeBytes', 1);
   requireValid(sizeBytes <= FEED_SNAPSHOT_BYTES_MAX, () => `a snapshot of ${sizeBytes} bytes`);
   const offset = requireInteger(state.offset, 'offset');
-  const data = state.data ?? new Uint8Array();
+  const { data } = state;
   requireValid(
     offset + data.length <= sizeBytes,
     () => `a chunk of ${data.length} bytes at ${offset}`,
@@ -254,9 +236,9 @@ function decodeFeedUpdate(wire: dwcp.IRaftFollowed, term: number): FeedData {
   return { type: 'state', snapshot, offset, data };
 }
 
-function decodeAppend(wire: dwcp.IRaftAppendRequest, header: MessageHeader): Message {
+function decodeAppend(wire: dwcp.RaftAppendRequest, header: MessageHeader): Message {
   const previous = requireLogPosition(wire.previous, header.term);
-  const entries = decodeEntries(wire.entries ?? [], previous, header.term);
+  const entries = decodeEntries(wire.entries, previous, header.term);
   return {
     type: 'appendRequest',
     ...header,
@@ -269,7 +251,7 @@ function decodeAppend(wire: dwcp.IRaftAppendRequest, header: MessageHeader): Mes
 }
 
 function decodeEntries(
-  wire: readonly dwcp.IRaftEntry[],
+  wire: readonly dwcp.RaftEntry[],
   previous: { readonly index: number; readonly term: number },
   termMax: number,
 ): readonly Entry[] {
@@ -287,17 +269,17 @@ function decodeEntries(
   return entries;
 }
 
-function decodeEntry(wire: dwcp.IRaftEntry, index: number, term: number): Entry {
+function decodeEntry(wire: dwcp.RaftEntry, index: number, term: number): Entry {
   const { command, configuration } = wire;
   if (command != null) return { kind: 'command', index, term, data: command };
   if (configuration == null) return { kind: 'noop', index, term };
   return { kind: 'configuration', index, term, configuration: decodeConfiguration(configuration) };
 }
 
-function decodeAppendReply(wire: dwcp.IRaftAppendReply, header: MessageHeader): Message {
+function decodeAppendReply(wire: dwcp.RaftAppendReply, header: MessageHeader): Message {
   const round = requireInteger(wire.round, 'round');
   const matchIndex = wire.matchIndex == null ? null : requireInteger(wire.matchIndex, 'matchIndex');
-  const refusal = wire.refused ?? null;
+  const refusal = wire.refused;
   requireValid(
     matchIndex === null || refusal === null,
     () => 'a reply that both accepts and rejects',
@@ -307,17 +289,14 @@ function decodeAppendReply(wire: dwcp.IRaftAppendReply, header: MessageHeader): 
   }
   const refused = {
     previousIndex: requireInteger(refusal.previousIndex, 'previousIndex'),
-    hintIndex: requireInteger(refusal.hint?.index, 'hint'),
-    hintTerm: requireInteger(refusal.hint?.term, 'hint'),
-    damaged: refusal.damaged ?? false,
+    hintIndex: requireInteger(refusal.hint?.index ?? 0, 'hint'),
+    hintTerm: requireInteger(refusal.hint?.term ?? 0, 'hint'),
+    damaged: refusal.damaged,
   };
   return { type: 'appendReply', ...header, round, matchIndex, refused };
 }
 
-function decodeSnapshot(
-  wire: dwcp.IRaftSnapshot | null | undefined,
-  messageTerm: number,
-): Snapshot {
+function decodeSnapshot(wire: dwcp.RaftSnapshot | null, messageTerm: number): Snapshot {
   if (wire == null) throw invalidMessageError('a snapshot without metadata');
   const { index, term } = requireLogPosition(wire, messageTerm);
   requireValid(index > 0, () => 'a snapshot at index 0');
@@ -328,7 +307,7 @@ function decodeSnapshot(
   return { index, term, configuration, sizeBytes, digest: requireDigest(wire.digest) };
 }
 
-function decodeConfiguration(wire: dwcp.IRaftConfiguration): Configuration {
+function decodeConfiguration(wire: dwcp.RaftConfiguration): Configuration {
   const voters = decodeMemberIds(wire.voters);
   // An empty voter set would make every quorum check succeed.
   requireValid(voters.size > 0, () => 'a configuration without voters');
@@ -337,27 +316,25 @@ function decodeConfiguration(wire: dwcp.IRaftConfiguration): Configuration {
     votersOutgoing: decodeMemberIds(wire.votersOutgoing),
     learners: decodeMemberIds(wire.learners),
     learnersNext: decodeMemberIds(wire.learnersNext),
-    autoLeave: wire.autoLeave ?? false,
+    autoLeave: wire.autoLeave,
   };
 }
 
-function decodeMemberIds(ids: readonly number[] | null | undefined): ReadonlySet<number> {
-  const list = ids ?? [];
+function decodeMemberIds(list: readonly number[]): ReadonlySet<number> {
   requireValid(list.length <= MEMBERS_MAX, () => `a configuration of ${list.length} members`);
   const set = new Set(list.map((id) => requireInteger(id, 'member', 1)));
   requireValid(set.size === list.length, () => 'a configuration with a duplicate member');
   return set;
 }
 
-function decodeProposals(wire: dwcp.IRaftProposals): readonly Command[] {
-  const proposals = wire.proposals ?? [];
+function decodeProposals({ proposals }: dwcp.RaftProposals): readonly Command[] {
   requireValid(
     proposals.length <= ITEMS_PER_MESSAGE_MAX,
     () => `${proposals.length} proposals in one message`,
   );
   return proposals.map(({ requestId, data }) => ({
     requestId: requireInteger(requestId, 'requestId'),
-    data: data ?? new Uint8Array(),
+    data,
   }));
 }
 
@@ -368,8 +345,8 @@ const REJECTION_FROM_WIRE: ReadonlyMap<number, ForwardRejectionCode> = new Map(
   ]),
 );
 
-function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
-  const list = wire.rejections ?? [];
+function decodeRejections(wire: dwcp.RaftRejections): RaftPayload {
+  const { rejections: list } = wire;
   requireValid(
     list.length <= ITEMS_PER_MESSAGE_MAX,
     () => `${list.length} rejections in one message`,
@@ -377,7 +354,7 @@ function decodeRejections(wire: dwcp.IRaftRejections): RaftPayload {
   const rejections = list.map((rejection) => {
     const requestId = requireInteger(rejection.requestId, 'requestId');
     // An unknown code from a newer release still means that the command was not appended.
-    const code = REJECTION_FROM_WIRE.get(rejection.code ?? 0) ?? 'uncommittedLimit';
+    const code = REJECTION_FROM_WIRE.get(rejection.code) ?? 'uncommittedLimit';
     return { requestId, code };
   });
   const leader = requireInteger(wire.leader, 'leader');

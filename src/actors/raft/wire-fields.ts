@@ -7,28 +7,22 @@ const DIGEST_PATTERN = /^[0-9a-f]{64}$/;
 
 /** Validates a log position: index and term are 0 only together, and term <= `messageTerm`. */
 export function requireLogPosition(
-  wire: { readonly index?: number | null; readonly term?: number | null } | null | undefined,
+  wire: { readonly index: number; readonly term: number } | null,
   messageTerm: number,
 ): { readonly index: number; readonly term: number } {
-  const index = requireInteger(wire?.index, 'index');
-  const term = requireInteger(wire?.term, 'term of an entry');
+  const index = requireInteger(wire?.index ?? 0, 'index');
+  const term = requireInteger(wire?.term ?? 0, 'term of an entry');
   const isConsistent = (index === 0) === (term === 0) && term <= messageTerm;
   requireValid(isConsistent, () => `an entry ${index} of term ${term} in term ${messageTerm}`);
   return { index, term };
 }
 
-export function requireDigest(value: string | null | undefined): string {
-  const text = value ?? '';
+export function requireDigest(text: string): string {
   requireValid(DIGEST_PATTERN.test(text), () => 'a malformed digest');
   return text;
 }
 
-export function requireInteger(
-  value: number | null | undefined,
-  name: string,
-  min: number = 0,
-): number {
-  const number = value ?? 0;
+export function requireInteger(number: number, name: string, min = 0): number {
   const isValid = Number.isSafeInteger(number) && number >= min && number <= WIRE_INTEGER_MAX;
   requireValid(isValid, () => `${name} ${number}`);
   return number;

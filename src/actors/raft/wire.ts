@@ -44,7 +44,7 @@ export function encodeProposals(
   isRelayed = false,
 ): dwcp.IEnvelope {
   const path = replicaActorPath(group);
-  const raftProposals = { group, proposals: proposals as never[], relayed: isRelayed };
+  const raftProposals = { group, proposals, relayed: isRelayed };
   return { from: path, to: path, raftProposals };
 }
 
@@ -58,7 +58,7 @@ export function encodeRejections(
     requestId,
     code: REJECTION_TO_WIRE[code],
   }));
-  return { from: path, to: path, raftRejections: { group, leader: leader ?? 0, rejections } };
+  return { from: path, to: path, raftRejections: { group, leader, rejections } };
 }
 
 export function encodeRaftMessage(group: string, message: Message): dwcp.IEnvelope {
@@ -82,16 +82,14 @@ function bodyToWire(message: Message): dwcp.IRaftMessage {
       const hint = { index: hintIndex, term: hintTerm };
       return { appendReply: { round, matchIndex, refused: { previousIndex, hint, damaged } } };
     }
-    case 'heartbeat': {
-      const { commit, round, restUs = null } = message;
-      return { heartbeat: { commit, round, restUs } };
-    }
+    case 'heartbeat':
+      return { heartbeat: message };
     case 'heartbeatReply':
-      return { heartbeatReply: message.round, isResting: message.isResting ?? null };
+      return { heartbeatReply: message.round, isResting: message.isResting };
     case 'preVoteRequest':
       return { preVoteRequest: { index: message.lastIndex, term: message.lastTerm } };
     case 'preVoteReply':
-      return { preVoteReply: { granted: message.granted, damaged: message.damaged } };
+      return { preVoteReply: message };
     case 'voteRequest': {
       const last = { index: message.lastIndex, term: message.lastTerm };
       const { transfer, unanimous } = message;
@@ -99,28 +97,19 @@ function bodyToWire(message: Message): dwcp.IRaftMessage {
     }
     case 'voteReply':
       return { voteReply: message.granted };
-    case 'snapshotOffer': {
-      const { snapshot, round } = message;
-      return { snapshotOffer: { snapshot: snapshotToWire(snapshot), round } };
-    }
-    case 'snapshotChunk': {
-      const { snapshot, offset, data, round } = message;
-      return { snapshotChunk: { snapshot: snapshotToWire(snapshot), offset, data, round } };
-    }
-    case 'snapshotReply': {
-      const { index, digest, receivedBytes, installed, round } = message;
-      return { snapshotReply: { index, digest, receivedBytes, installed, round } };
-    }
+    case 'snapshotOffer':
+      return { snapshotOffer: { ...message, snapshot: snapshotToWire(message.snapshot) } };
+    case 'snapshotChunk':
+      return { snapshotChunk: { ...message, snapshot: snapshotToWire(message.snapshot) } };
+    case 'snapshotReply':
+      // A copy, because the bulk snapshot router adds to it.
+      return { snapshotReply: { ...message } };
     case 'timeoutNow':
       return { timeoutNow: {} };
-    case 'readIndexRequest': {
-      const { incarnation, requestId } = message;
-      return { readIndexRequest: { incarnation, requestId } };
-    }
-    case 'readIndexReply': {
-      const { incarnation, requestId, index } = message;
-      return { readIndexReply: { incarnation, requestId, index } };
-    }
+    case 'readIndexRequest':
+      return { readIndexRequest: message };
+    case 'readIndexReply':
+      return { readIndexReply: message };
     default:
       return unreachable(message);
   }
@@ -139,14 +128,8 @@ export function entryToWire(entry: Entry): dwcp.IRaftEntry {
   return { term, configuration: configurationToWire(entry.configuration) };
 }
 
-function snapshotToWire({ index, term, configuration, sizeBytes, digest }: Snapshot): {
-  index: number;
-  term: number;
-  configuration: dwcp.IRaftConfiguration;
-  sizeBytes: number;
-  digest: string;
-} {
-  return { index, term, configuration: configurationToWire(configuration), sizeBytes, digest };
+function snapshotToWire(snapshot: Snapshot): dwcp.IRaftSnapshot {
+  return { ...snapshot, configuration: configurationToWire(snapshot.configuration) };
 }
 
 function configurationToWire(configuration: Configuration): dwcp.IRaftConfiguration {

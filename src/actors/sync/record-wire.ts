@@ -6,11 +6,11 @@
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
-import type { RecordVersion } from '../../protocols/sync/record-table.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
 import { isGuestName } from '../../util/input/name.ts';
-import { isSafeCounter, tryDecode } from '../membership/wire.ts';
+import { tryDecode } from '../../util/protobuf.ts';
+import { isSafeCounter } from '../membership/wire.ts';
 
 /**
  * The limit for a record's body plus signature, chosen so that a full batch fits one control frame.
@@ -24,28 +24,21 @@ export function encodeRecords({ type, ...fields }: RecordMessage): Uint8Array {
 /** Returns null for a malformed message, or for a message type of a newer release. */
 export function decodeRecords(body: Uint8Array): RecordMessage | null {
   const { digest, versions, records } = tryDecode(dwcp.RecordMessage, body) ?? {};
-  if (digest) {
-    const bucketChecksums = digest.sums ?? [];
-    return isBucketCount(bucketChecksums.length) ? { type: 'digest', sums: bucketChecksums } : null;
-  }
+  if (digest)
+    return isBucketCount(digest.sums.length) ? { type: 'digest', sums: digest.sums } : null;
   if (versions) {
-    const bucketCount = versions.bucketCount ?? 0;
-    const decodedVersions = (versions.versions ?? []).map(versionFromWire);
+    const { bucketCount, buckets } = versions;
     if (!isBucketCount(bucketCount)) return null;
-    return {
-      type: 'versions',
-      bucketCount,
-      buckets: versions.buckets ?? [],
-      versions: decodedVersions,
-    };
+    const known = versions.versions.map(({ host, version }) => ({ host, version }));
+    return { type: 'versions', bucketCount, buckets, versions: known };
   }
   if (!records) return null;
   return {
     type: 'records',
-    records: (records.records ?? [])
+    records: records.records
       .slice(0, RECORDS_PER_MESSAGE_MAX)
       .flatMap((each) => signedRecordFromWire(each) ?? []),
-    wanted: (records.wanted ?? []).slice(0, RECORDS_PER_MESSAGE_MAX),
+    wanted: records.wanted.slice(0, RECORDS_PER_MESSAGE_MAX),
   };
 }
 
@@ -53,21 +46,15 @@ function isBucketCount(count: number): boolean {
   return count >= 1 && count <= BUCKETS_MAX;
 }
 
-function versionFromWire({ host, version }: dwcp.IRecordVersion): RecordVersion {
-  return { host: host ?? '', version: version ?? 0 };
-}
-
 /**
  * Decodes a host record, or returns null if it is invalid. The bytes are copied, because a subarray
  * would keep the whole network frame in memory as long as the record.
  */
-function signedRecordFromWire(wire: dwcp.ISignedRecord): TransmittedRecord | null {
-  const [body, proof] = [new Uint8Array(wire.body ?? []), new Uint8Array(wire.proof ?? [])];
-  const record = { ...versionFromWire(wire), body, proof, ageMs: wire.ageMs ?? 0 };
+function signedRecordFromWire(wire: dwcp.SignedRecord): TransmittedRecord | null {
+  const { host, version, ageMs, body, proof } = wire;
   const fits = body.length + proof.length <= RECORD_BYTES_MAX;
-  return fits && isSafeCounter(record.version) && isSafeCounter(record.ageMs * 1_000)
-    ? record
-    : null;
+  if (!fits || !isSafeCounter(version) || !isSafeCounter(ageMs * 1_000)) return null;
+  return { host, version, body: new Uint8Array(body), proof: new Uint8Array(proof), ageMs };
 }
 
 export function encodeReport(report: HostReport): Uint8Array {
@@ -84,35 +71,28 @@ export function recordToWire({ ageMs, isStale, ...report }: HostRecord): dwcp.IS
   return { report, ageMs, isStale };
 }
 
-export function recordFromWire({ report, ageMs, isStale }: dwcp.IShownRecord): HostRecord {
-  return { ...reportFromWire(report ?? {}), ageMs: ageMs ?? 0, isStale: isStale ?? false };
+export function recordFromWire({ report, ageMs, isStale }: dwcp.ShownRecord): HostRecord {
+  return { ...reportFromWire(report ?? new dwcp.RecordReport()), ageMs, isStale };
 }
 
-function reportFromWire(wire: dwcp.IRecordReport): HostReport {
-  const load = wire.load ?? 0;
+function reportFromWire(wire: dwcp.RecordReport): HostReport {
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
-  const [differentVms, keptCopies] = [
-    validVmNames(wire.differentVms),
-    validVmNames(wire.keptCopies),
-  ];
+  const differentVms = wire.differentVms.filter(isGuestName);
+  const keptCopies = wire.keptCopies.filter(isGuestName);
   return {
-    labels: replaceControlChars(wire.labels ?? {}),
-    processors: wire.processors ?? 0,
-    load: Number.isFinite(load) ? load : 0,
-    memoryBytes: wire.memoryBytes ?? 0,
-    roomBytes: wire.roomBytes ?? 0,
-    guests: wire.guests ?? 0,
-    guestBytes: wire.guestBytes ?? 0,
-    versions: replaceControlChars(wire.versions ?? {}),
+    labels: replaceControlChars(wire.labels),
+    processors: wire.processors,
+    load: Number.isFinite(wire.load) ? wire.load : 0,
+    memoryBytes: wire.memoryBytes,
+    roomBytes: wire.roomBytes,
+    guests: wire.guests,
+    guestBytes: wire.guestBytes,
+    versions: replaceControlChars(wire.versions),
     ...(shutdown && { shutdown }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
     ...(differentVms.length > 0 && { differentVms }),
     ...(keptCopies.length > 0 && { keptCopies }),
   };
-}
-
-function validVmNames(names: readonly string[] | null | undefined): string[] {
-  return (names ?? []).filter(isGuestName);
 }
 
 /** Replaces control characters, because another host's text is printed to terminals. */

@@ -219,11 +219,11 @@ export class EraTransition {
     this.#send(peerName, { fetch: peer.download.chunks.length * STATE_CHUNK_BYTES });
   }
 
-  #onChunk(peerName: string, { offset, data }: dwcp.IEraChunk): void {
+  #onChunk(peerName: string, { offset, data }: dwcp.EraChunk): void {
     const peer = this.#peer(peerName);
     if (peer.download === null || !data || data.length > STATE_CHUNK_BYTES) return;
     const { chain, handOver, chunks } = peer.download;
-    if ((offset ?? 0) !== chunks.length * STATE_CHUNK_BYTES) return;
+    if (offset !== chunks.length * STATE_CHUNK_BYTES) return;
     const nextOffset = chunks.push(data) * STATE_CHUNK_BYTES;
     if (nextOffset < handOver.stateBytes) return this.#send(peerName, { fetch: nextOffset });
     peer.download = null;

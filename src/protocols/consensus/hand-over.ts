@@ -2,8 +2,10 @@
  * A hand-over is a signed statement of the final state of an era (a period with one log and one
  * consensus engine). Matching hand-overs from a quorum of voters start the next era.
  */
+
 import { dwcp } from '#wire';
 import type { EngineName, VoterKey } from '../../ports/ownership/types.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import { PBFT_MEMBERS_MIN, pbftQuorumOf } from './quorum.ts';
 
 /**
@@ -58,11 +60,9 @@ export interface Signer {
 }
 
 export function signHandOver(handOver: EraHandOver, signer: Signer): EraCertificate {
-  const { initialVoters, voters, signers } = handOver;
-  const hostLists = { founders: [...initialVoters], voters: [...voters], signers: [...signers] };
   const statement = dwcp.EraHandOver.encode({
     ...handOver,
-    ...hostLists,
+    founders: handOver.initialVoters,
     domain: SIGNATURE_DOMAIN,
   }).finish();
   return { handOver, statement, signatures: [signer.sign(statement)] };
@@ -111,54 +111,38 @@ export function signatureToWire({ voterKey, signature }: HostSignature): dwcp.IE
 }
 
 /** Returns null if the statement is not a hand-over. Does not verify the signatures. */
-export function certificateFromWire(wire: dwcp.IEraCertificate): EraCertificate | null {
-  const statement = wire.statement ?? new Uint8Array();
-  const signatures = (wire.signatures ?? []).map(({ card, signature }) => ({
-    voterKey: voterKeyFromWire(card ?? {}),
-    signature: Uint8Array.from(signature ?? []),
-  }));
-  try {
-    const {
-      domain,
-      era,
-      engine,
-      founders: initialVoters,
-      voters,
-      signers,
-      digest,
-      stateBytes,
-      isForced,
-    } = dwcp.EraHandOver.decode(statement);
-    if (domain !== SIGNATURE_DOMAIN || (engine !== 'raft' && engine !== 'pbft')) return null;
-    const handOver: EraHandOver = {
-      era,
-      engine,
-      initialVoters,
-      voters,
-      signers,
-      digest,
-      stateBytes,
-    };
-    return { handOver: isForced ? { ...handOver, isForced } : handOver, statement, signatures };
-  } catch {
-    return null;
-  }
+export function certificateFromWire({
+  statement,
+  signatures,
+}: dwcp.EraCertificate): EraCertificate | null {
+  const wire = tryDecode(dwcp.EraHandOver, statement);
+  if (wire?.domain !== SIGNATURE_DOMAIN) return null;
+  const { era, engine, founders: initialVoters, voters, signers, digest, stateBytes } = wire;
+  if (engine !== 'raft' && engine !== 'pbft') return null;
+  const handOver = { era, engine, initialVoters, voters, signers, digest, stateBytes } as const;
+  return {
+    handOver: wire.isForced ? { ...handOver, isForced: true } : handOver,
+    statement,
+    signatures: signatures.map(signatureFromWire),
+  };
+}
+
+export function signatureFromWire({ card, signature }: dwcp.EraSignature): HostSignature {
+  return {
+    voterKey: voterKeyFromWire(card ?? new dwcp.PbftCard()),
+    signature: Uint8Array.from(signature),
+  };
 }
 
 export function chainToWire(chain: readonly EraCertificate[]): dwcp.IEraChain {
   return { certificates: chain.map(certificateToWire) };
 }
 
-export function chainFromWire({ certificates }: dwcp.IEraChain): readonly EraCertificate[] {
-  return (certificates ?? []).flatMap((wire) => certificateFromWire(wire) ?? []);
+export function chainFromWire({ certificates }: dwcp.EraChain): readonly EraCertificate[] {
+  return certificates.flatMap((wire) => certificateFromWire(wire) ?? []);
 }
 
-export function voterKeyFromWire(wire: dwcp.IPbftCard): VoterKey {
-  return {
-    group: wire.group ?? '',
-    nodeId: wire.nodeId ?? '',
-    publicKey: wire.publicKey ?? '',
-    certificatePem: wire.certificatePem ?? '',
-    signature: wire.signature ?? '',
-  };
+export function voterKeyFromWire(wire: dwcp.PbftCard): VoterKey {
+  const { group, nodeId, publicKey, certificatePem, signature } = wire;
+  return { group, nodeId, publicKey, certificatePem, signature };
 }

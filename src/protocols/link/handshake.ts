@@ -41,8 +41,8 @@ export interface HandshakeOptions {
 
 export type HandshakeInput =
   | { readonly type: 'start' }
-  | { readonly type: 'hello'; readonly hello: dwcp.ILinkHello }
-  | { readonly type: 'refused'; readonly refusal: dwcp.ILinkRefused };
+  | { readonly type: 'hello'; readonly hello: dwcp.LinkHello }
+  | { readonly type: 'refused'; readonly refusal: dwcp.LinkRefused };
 
 export type HandshakeEffect =
   | { readonly type: 'send'; readonly envelope: dwcp.IEnvelope }
@@ -96,50 +96,50 @@ export class LinkHandshake {
       versionMin: PROTOCOL_VERSION_MIN,
       node: nodeId,
       incarnation,
-      requiredFeatures: [...requiredFeatures],
+      requiredFeatures,
       optionalFeatures: features.filter((feature) => !requiredFeatures.includes(feature)),
       bulkHost: bulkListenAddress.host,
       bulkPort: bulkListenAddress.port,
       keyRandom,
-      introduction: this.#options.introduction ?? null,
+      introduction: this.#options.introduction,
     };
   }
 
-  #onHello(hello: dwcp.ILinkHello): readonly HandshakeEffect[] {
+  #onHello(hello: dwcp.LinkHello): readonly HandshakeEffect[] {
     const error = this.#isFinished
       ? duplicateHelloError(this.#options.peer)
       : this.#validateHello(hello);
     this.#isFinished = true;
     if (error !== null) return refusalEffects(error);
-    const peerIncarnation = Uint8Array.from(hello.incarnation ?? []);
+    const peerIncarnation = Uint8Array.from(hello.incarnation);
     const lastIncarnation = this.#options.lastPeerIncarnation;
     const known = new Set(this.#options.features);
     return [
       {
         type: 'established',
         agreement: {
-          version: Math.min(PROTOCOL_VERSION_MAX, hello.versionMax ?? 0),
+          version: Math.min(PROTOCOL_VERSION_MAX, hello.versionMax),
           features: featuresOf(hello).filter((feature) => known.has(feature)),
           peerIncarnation,
           peerRestarted:
             lastIncarnation !== null && !equalBytesConstantTime(lastIncarnation, peerIncarnation),
-          peerBulkAddress: { host: hello.bulkHost ?? '', port: hello.bulkPort ?? 0 },
+          peerBulkAddress: { host: hello.bulkHost, port: hello.bulkPort },
           encryption: this.#negotiateEncryption(hello),
         },
       },
     ];
   }
 
-  #negotiateEncryption(hello: dwcp.ILinkHello): EncryptionParameters | null {
+  #negotiateEncryption(hello: dwcp.LinkHello): EncryptionParameters | null {
     const { requiredFeatures, keyRandom } = this.#options;
-    const keyBits = agreedKeyBits(requiredFeatures, hello.requiredFeatures ?? []);
+    const keyBits = agreedKeyBits(requiredFeatures, hello.requiredFeatures);
     if (keyBits === null) return null;
-    return { keyBits, ownRandom: keyRandom, peerRandom: Uint8Array.from(hello.keyRandom ?? []) };
+    return { keyBits, ownRandom: keyRandom, peerRandom: Uint8Array.from(hello.keyRandom) };
   }
 
-  #validateHello(hello: dwcp.ILinkHello): DwcpError | null {
+  #validateHello(hello: dwcp.LinkHello): DwcpError | null {
     const { peer, features, requiredFeatures } = this.#options;
-    const [min, max] = [hello.versionMin ?? 0, hello.versionMax ?? 0];
+    const [min, max] = [hello.versionMin, hello.versionMax];
     if (min > PROTOCOL_VERSION_MAX || max < PROTOCOL_VERSION_MIN) {
       return new DwcpError(
         'ERR_DWCP_VERSION',
@@ -157,9 +157,7 @@ export class LinkHandshake {
         { hint: 'Give the peer a certificate that was issued for its own name.' },
       );
     }
-    const unknownFeature = (hello.requiredFeatures ?? []).find(
-      (feature) => !features.includes(feature),
-    );
+    const unknownFeature = hello.requiredFeatures.find((feature) => !features.includes(feature));
     if (unknownFeature !== undefined) {
       return new DwcpError(
         'ERR_DWCP_FEATURE',
@@ -179,7 +177,7 @@ export class LinkHandshake {
         },
       );
     }
-    if ((hello.incarnation ?? []).length !== 16) {
+    if (hello.incarnation.length !== 16) {
       return new DwcpError(
         'ERR_DWCP_PROTOCOL',
         `${peer} sent an invalid handshake: it lacks the 16-byte id of its agent process`,
@@ -195,12 +193,12 @@ export class LinkHandshake {
         INCOMPATIBLE_HINT,
       );
     }
-    return this.#options.checkIntroduction?.(hello.introduction ?? new Uint8Array()) ?? null;
+    return this.#options.checkIntroduction?.(hello.introduction) ?? null;
   }
 }
 
-function featuresOf(hello: dwcp.ILinkHello): readonly string[] {
-  return [...(hello.requiredFeatures ?? []), ...(hello.optionalFeatures ?? [])];
+function featuresOf(hello: dwcp.LinkHello): readonly string[] {
+  return [...hello.requiredFeatures, ...hello.optionalFeatures];
 }
 
 /** Sends the peer the reason for a refusal, and closes the channel. */
@@ -224,10 +222,10 @@ function duplicateHelloError(peer: string): DwcpError {
  * Converts the peer's refusal of the handshake into an error with the same code. An unknown code,
  * from a newer peer, becomes `ERR_DWCP_PROTOCOL`.
  */
-function refusalError(peer: string, refused: dwcp.ILinkRefused): DwcpError {
+function refusalError(peer: string, refused: dwcp.LinkRefused): DwcpError {
   const known = ['ERR_DWCP_VERSION', 'ERR_DWCP_FEATURE', 'ERR_DWCP_IDENTITY'] as const;
   const code = known.find((name) => name === refused.code) ?? 'ERR_DWCP_PROTOCOL';
-  return new DwcpError(code, `refused by ${peer}: ${refused.message ?? 'no reason given'}`, {
+  return new DwcpError(code, `refused by ${peer}: ${refused.message || 'no reason given'}`, {
     hint: 'That host rejected the connection. Check its log, and the releases and certificates of both hosts.',
   });
 }

@@ -6,8 +6,10 @@
  *   dialler -> listener   StreamJoin   mac = HMAC(secret, 'dwcp join' | challenge | every field)
  *   listener -> dialler   StreamAccept mac = HMAC(secret, 'dwcp accept' | challenge | nonce)
  */
+
 import { dwcp } from '#wire';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import { equalBytesConstantTime } from './handshake.ts';
 
 /** HMAC-SHA-256. It is passed in, because protocol state machines may not import `node:crypto`. */
@@ -47,11 +49,7 @@ export function encodeJoinRequest(
  * The host name in a bulk stream's handshake message, not yet verified. Null if it is malformed.
  */
 export function unverifiedNodeIdOf(message: Uint8Array): string | null {
-  try {
-    return dwcp.StreamJoin.decode(message).node ?? null;
-  } catch {
-    return null;
-  }
+  return tryDecode(dwcp.StreamJoin, message)?.node ?? null;
 }
 
 export function verifyJoinRequest(
@@ -60,7 +58,7 @@ export function verifyJoinRequest(
   challenge: Uint8Array,
   message: Uint8Array,
 ): Outcome<JoinRequest> {
-  const join = tryDecode(() => dwcp.StreamJoin.decode(message));
+  const join = tryDecode(dwcp.StreamJoin, message);
   const refuse = (why: string): Outcome<JoinRequest> =>
     failed(
       new DwcpError(
@@ -73,17 +71,16 @@ export function verifyJoinRequest(
     );
   if (join === null) return refuse('its handshake is malformed');
   const linkId = linkIdOf(key);
-  const node = join.node ?? '';
-  const streamIndex = join.streamIndex ?? 0;
-  const nonce = Uint8Array.from(join.nonce ?? []);
+  const { node, streamIndex } = join;
+  const nonce = Uint8Array.from(join.nonce);
   if (node !== peer) return refuse(`it claims to come from ${node}`);
   if (nonce.length !== NONCE_BYTES) return refuse('its nonce has the wrong length');
-  if (!equalBytesConstantTime(linkId, Uint8Array.from(join.linkId ?? []))) {
+  if (!equalBytesConstantTime(linkId, join.linkId)) {
     return refuse('it belongs to another control channel');
   }
   const request = { node, streamIndex, nonce };
   const mac = key.hmac(key.secret, joinMacInput(challenge, linkId, request));
-  if (!equalBytesConstantTime(mac, Uint8Array.from(join.mac ?? [])))
+  if (!equalBytesConstantTime(mac, join.mac))
     return refuse('its MAC is wrong (the authentication code of its handshake)');
   return succeeded(request);
 }
@@ -103,9 +100,9 @@ export function verifyJoinAccept(
   nonce: Uint8Array,
   message: Uint8Array,
 ): boolean {
-  const accept = tryDecode(() => dwcp.StreamAccept.decode(message));
+  const accept = tryDecode(dwcp.StreamAccept, message);
   const mac = key.hmac(key.secret, concat(encodeAscii('dwcp accept'), challenge, nonce));
-  return accept !== null && equalBytesConstantTime(mac, Uint8Array.from(accept.mac ?? []));
+  return accept !== null && equalBytesConstantTime(mac, accept.mac);
 }
 
 /**
@@ -117,14 +114,6 @@ function joinMacInput(challenge: Uint8Array, linkId: Uint8Array, request: JoinRe
   new DataView(lengthAndIndex.buffer).setUint32(0, node.length);
   new DataView(lengthAndIndex.buffer).setUint32(4, request.streamIndex);
   return concat(encodeAscii('dwcp join'), challenge, lengthAndIndex, node, linkId, request.nonce);
-}
-
-function tryDecode<T>(decode: () => T): T | null {
-  try {
-    return decode();
-  } catch {
-    return null;
-  }
 }
 
 /** Names here are ASCII: node ids and our own labels. */

@@ -1,7 +1,9 @@
 /**
  * Encodes a batch: signed requests in execution order. Votes refer to the digest of these bytes.
  */
+
 import { dwcp } from '#wire';
+import { tryDecode } from '../../util/protobuf.ts';
 import { allOrNull, decodeStatement, signedFromWire } from './statement.ts';
 import type { MemberId, Request, SignedStatement, SigningDomain } from './types.ts';
 
@@ -15,7 +17,7 @@ export interface BatchedRequest {
 export const NULL_BATCH: Uint8Array = new Uint8Array();
 
 export function encodeBatch(requests: readonly SignedStatement[]): Uint8Array {
-  return dwcp.PbftBatch.encode({ requests: [...requests] }).finish();
+  return dwcp.PbftBatch.encode({ requests }).finish();
 }
 
 /** A decode cache, because a batch is decoded when it is proposed and again when it executes. */
@@ -40,12 +42,10 @@ function decodeBatchUncached(
   domain: SigningDomain,
   bytes: Uint8Array,
 ): readonly BatchedRequest[] | null {
-  try {
-    const signed = allOrNull((dwcp.PbftBatch.decode(bytes).requests ?? []).map(signedFromWire));
-    return allOrNull((signed ?? [null]).map((each) => each && decodeRequest(domain, each)));
-  } catch {
-    return null;
-  }
+  const signed = allOrNull(
+    tryDecode(dwcp.PbftBatch, bytes)?.requests.map(signedFromWire) ?? [null],
+  );
+  return signed && allOrNull(signed.map((each) => decodeRequest(domain, each)));
 }
 
 function decodeRequest(domain: SigningDomain, signed: SignedStatement): BatchedRequest | null {

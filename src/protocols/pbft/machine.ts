@@ -41,7 +41,7 @@ export class PbftReplicatedState {
   encode(): Uint8Array {
     const executed = [...this.#lastExecutedByMember]
       .sort(([a], [b]) => a - b)
-      .map(([member, { number, answers }]) => ({ member, number, answers: [...answers] }));
+      .map(([member, { number, answers }]) => ({ member, number, answers }));
     const application = this.#application.encode();
     return dwcp.PbftState.encode({ served: executed, application }).finish();
   }
@@ -50,14 +50,14 @@ export class PbftReplicatedState {
   restore(state: Uint8Array): void {
     const { served: executed, application } = dwcp.PbftState.decode(state);
     this.#lastExecutedByMember = new Map(
-      (executed ?? []).map(({ member, number, answers }) => {
+      executed.map(({ member, number, answers }) => {
         assert(
           isPositiveCounter(member) && isPositiveCounter(number),
           'the digest of the state was checked',
         );
-        return [member, { number, answers: answers ?? [] }];
+        return [member, { number, answers }];
       }),
     );
-    this.#application.restore(application ?? new Uint8Array());
+    this.#application.restore(application);
   }
 }

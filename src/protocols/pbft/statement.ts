@@ -3,8 +3,10 @@
  * encoding. A certificate therefore stores its vote only once, and the bytes that each replica
  * signed are rebuilt from that vote.
  */
+
 import { dwcp } from '#wire';
 import { areBytesEqual } from '../../util/equal-bytes.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 import type {
   Certificate,
   Digest,
@@ -120,25 +122,21 @@ function decodeStatementUncached(domain: SigningDomain, bytes: Uint8Array): Stat
  * the message is malformed.
  */
 export function decodeDomain(bytes: Uint8Array): SigningDomain | null {
-  try {
-    const { group, epoch } = dwcp.PbftStatement.decode(bytes);
-    return typeof group === 'string' && isPositiveCounter(epoch) ? { group, epoch } : null;
-  } catch {
-    return null;
-  }
+  const wire = tryDecode(dwcp.PbftStatement, bytes);
+  return wire && isPositiveCounter(wire.epoch) ? { group: wire.group, epoch: wire.epoch } : null;
 }
 
 function bodyToWire(body: StatementBody): dwcp.IPbftStatement {
   switch (body.type) {
     case 'request':
-      return { request: { number: body.number, operations: [...body.operations] } };
+      return { request: body };
     case 'viewChange': {
       const stable = body.stable && certificateToWire(body.stable);
       const prepared = body.prepared.map(certificateToWire);
       return { viewChange: { view: body.view, stable, prepared } };
     }
     case 'newView':
-      return { newView: { view: body.view, viewChanges: [...body.viewChanges] } };
+      return { newView: body };
     default:
       return { [body.type]: voteToWire(body.vote) };
   }
@@ -149,7 +147,7 @@ function bodyFromWire(wire: dwcp.PbftStatement): StatementBody | null {
   if (request) return requestFromWire(request);
   if (viewChange) return viewChangeFromWire(viewChange);
   if (newView) {
-    const viewChanges = allOrNull((newView.viewChanges ?? []).map(signedFromWire));
+    const viewChanges = allOrNull(newView.viewChanges.map(signedFromWire));
     const { view } = newView;
     if (!isPositiveCounter(view) || viewChanges === null) return null;
     return { type: 'newView', view, viewChanges };
@@ -161,52 +159,48 @@ function bodyFromWire(wire: dwcp.PbftStatement): StatementBody | null {
   return null;
 }
 
-function requestFromWire({ number, operations }: dwcp.IPbftRequest): Request | null {
-  return isPositiveCounter(number)
-    ? { type: 'request', number, operations: operations ?? [] }
-    : null;
+function requestFromWire({ number, operations }: dwcp.PbftRequest): Request | null {
+  return isPositiveCounter(number) ? { type: 'request', number, operations } : null;
 }
 
-function viewChangeFromWire(wire: dwcp.IPbftViewChange): ViewChange | null {
+function viewChangeFromWire(wire: dwcp.PbftViewChange): ViewChange | null {
   const { view } = wire;
   const stable = wire.stable ? certificateFromWire(wire.stable) : null;
-  const prepared = allOrNull((wire.prepared ?? []).map(certificateFromWire));
+  const prepared = allOrNull(wire.prepared.map(certificateFromWire));
   if (!isPositiveCounter(view) || prepared === null || (stable === null) !== !wire.stable)
     return null;
   return { type: 'viewChange', view, stable, prepared };
 }
 
 export function certificateToWire({ vote, signatures }: Certificate): dwcp.IPbftCertificate {
-  return { vote: voteToWire(vote), signatures: [...signatures] };
+  return { vote: voteToWire(vote), signatures };
 }
 
-export function certificateFromWire(
-  wire: dwcp.IPbftCertificate | null | undefined,
-): Certificate | null {
-  const vote = voteFromWire(wire?.vote);
+export function certificateFromWire(wire: dwcp.PbftCertificate | null): Certificate | null {
+  if (wire === null) return null;
+  const vote = voteFromWire(wire.vote);
   const signatures = allOrNull(
-    (wire?.signatures ?? []).map(({ member, signature }) => {
-      const isWellFormed = isPositiveCounter(member) && signature?.length === SIGNATURE_BYTES;
+    wire.signatures.map(({ member, signature }) => {
+      const isWellFormed = isPositiveCounter(member) && signature.length === SIGNATURE_BYTES;
       return isWellFormed ? { member, signature } : null;
     }),
   );
   return vote === null || signatures === null ? null : { vote, signatures };
 }
 
-export function signedFromWire(wire: dwcp.IPbftSigned | null | undefined): SignedStatement | null {
-  const { statement, signature } = wire ?? {};
-  if (!statement || signature?.length !== SIGNATURE_BYTES) return null;
-  return { statement, signature };
+export function signedFromWire(wire: dwcp.PbftSigned | null): SignedStatement | null {
+  if (wire?.signature.length !== SIGNATURE_BYTES) return null;
+  return { statement: wire.statement, signature: wire.signature };
 }
 
 export function voteToWire({ view, sequence, digest }: Vote): dwcp.IPbftVote {
   return { view: view || null, sequence, digest };
 }
 
-export function voteFromWire(wire: dwcp.IPbftVote | null | undefined): Vote | null {
-  const { view, sequence, digest } = wire ?? {};
-  if (!isPositiveCounter(sequence) || typeof digest !== 'string' || !DIGEST_PATTERN.test(digest))
-    return null;
+export function voteFromWire(wire: dwcp.PbftVote | null): Vote | null {
+  if (wire === null) return null;
+  const { view, sequence, digest } = wire;
+  if (!isPositiveCounter(sequence) || !DIGEST_PATTERN.test(digest)) return null;
   if (!view) return { view: 0, sequence, digest };
   return isPositiveCounter(view) ? { view, sequence, digest } : null;
 }

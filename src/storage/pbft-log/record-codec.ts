@@ -8,6 +8,7 @@ import {
   voteToWire,
 } from '../../protocols/pbft/statement.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
+import { tryDecode } from '../../util/protobuf.ts';
 
 export function encodeRecord(record: PbftRecord): Uint8Array {
   return dwcp.PbftRecord.encode(toWire(record)).finish();
@@ -17,15 +18,12 @@ function toWire(record: PbftRecord): dwcp.IPbftRecord {
   switch (record.type) {
     case 'stable': {
       const { certificate, state } = record;
-      const proof = certificate === null ? {} : { certificate: certificateToWire(certificate) };
-      return { stable: { ...proof, state } };
+      return { stable: { certificate: certificate && certificateToWire(certificate), state } };
     }
     case 'batch':
       return { batch: record.bytes };
-    case 'accepted': {
-      const signature = record.signature === null ? {} : { signature: record.signature };
-      return { accepted: { vote: voteToWire(record.vote), ...signature } };
-    }
+    case 'accepted':
+      return { accepted: { vote: voteToWire(record.vote), signature: record.signature } };
     case 'prepared':
       return { prepared: certificateToWire(record.certificate) };
     case 'closed':
@@ -37,11 +35,8 @@ function toWire(record: PbftRecord): dwcp.IPbftRecord {
 
 /** Returns null for bytes that are not a valid record. */
 export function decodeRecord(bytes: Uint8Array): PbftRecord | null {
-  try {
-    return fromWire(dwcp.PbftRecord.decode(bytes));
-  } catch {
-    return null;
-  }
+  const wire = tryDecode(dwcp.PbftRecord, bytes);
+  return wire && fromWire(wire);
 }
 
 function fromWire(wire: dwcp.PbftRecord): PbftRecord | null {
@@ -49,12 +44,12 @@ function fromWire(wire: dwcp.PbftRecord): PbftRecord | null {
   if (stable) {
     const certificate = certificateFromWire(stable.certificate);
     if (certificate === null && stable.certificate) return null;
-    return { type: 'stable', certificate, state: stable.state ?? new Uint8Array() };
+    return { type: 'stable', certificate, state: stable.state };
   }
   if (batch) return { type: 'batch', bytes: batch };
   if (accepted) {
     const vote = voteFromWire(accepted.vote);
-    const signature = accepted.signature?.length ? accepted.signature : null;
+    const signature = accepted.signature.length ? accepted.signature : null;
     return vote === null ? null : { type: 'accepted', vote, signature };
   }
   if (prepared) {

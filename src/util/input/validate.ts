@@ -22,10 +22,7 @@ export function validateInput<T>(
 ): T {
   const result = schema.safeParse(value, PARSE_OPTIONS);
   if (result.success) return result.data;
-  const { issues } = result.error;
-  // A misspelt key explains why another one is missing.
-  const issue = issues.find(({ code }) => code === 'unrecognized_keys') ?? issues[0];
-  assert(issue !== undefined, 'a failed parse has an issue');
+  const issue = mainIssueOf(result.error);
   const name = (typeof issue.path[0] === 'string' ? issue.path : [what, ...issue.path]).join('.');
   if (issue.code === 'unrecognized_keys') {
     throw new DwcpError(code, `unknown key ${formatValue(issue.keys[0])} in ${name}`, {
@@ -35,6 +32,13 @@ export function validateInput<T>(
   throw new DwcpError(code, describeIssue(name, issue, value), {
     hint: `It must be ${issue.message}.`,
   });
+}
+
+/** The first issue, unless a misspelt key may explain why another one is missing. */
+export function mainIssueOf({ issues }: z.ZodError): z.core.$ZodIssue {
+  const issue = issues.find(({ code }) => code === 'unrecognized_keys') ?? issues[0];
+  assert(issue !== undefined, 'a failed parse has an issue');
+  return issue;
 }
 
 /** Names the part of `input` that the issue is about, as it was written. */

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { dwcp } from '#wire';
 import { MigrationEffectRunner } from '../../../src/actors/migration/shell.ts';
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
+import { asReceived } from '../../../src/util/protobuf.ts';
 import { Group } from '../../sim/agent-group.ts';
 
 const FOUR = [...'abcd'];
@@ -19,7 +21,9 @@ test('under PBFT, a source accepts "VM resumed" only with the destination\'s sig
     log: () => {},
   };
   const isAccepted = (attestation: Uint8Array | null = null): boolean => {
-    const envelope = { resumed: { migrationId: 'm2', word: attestation } };
+    const envelope = asReceived(dwcp.Envelope, {
+      resumed: { migrationId: 'm2', word: attestation },
+    });
     return (
       new MigrationEffectRunner('m2', null, dependencies).inputForLinkEvent({
         type: 'envelope',

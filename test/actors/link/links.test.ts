@@ -36,11 +36,12 @@ onWorld(
     const { step } = LinkHandshake.prototype;
     function hearingOldRelease(this: LinkHandshake, input: HandshakeInput) {
       if (input.type !== 'hello' || input.hello.node !== 'a') return step.call(this, input);
-      const optionalFeatures =
-        input.hello.optionalFeatures?.filter((each) => each !== 'compressed-bytes') ?? [];
+      const optionalFeatures = input.hello.optionalFeatures.filter(
+        (each) => each !== 'compressed-bytes',
+      );
       return step.call(this, {
         type: 'hello',
-        hello: { ...input.hello, versionMax: 1, optionalFeatures },
+        hello: Object.assign(input.hello, { versionMax: 1, optionalFeatures }),
       });
     }
     const mocked = mock.method(LinkHandshake.prototype, 'step', hearingOldRelease);

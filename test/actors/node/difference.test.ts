@@ -1,9 +1,12 @@
 /** A difference that is found after the switchover, until an operator has decided on both hosts. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { dwcp } from '#wire';
 import { sessionPath } from '../../../src/actors/migration/wire.ts';
 import type { NodeMessage } from '../../../src/actors/node/node.ts';
 import type { DifferenceDecision } from '../../../src/api.ts';
+import { asReceived } from '../../../src/util/protobuf.ts';
 import { until } from '../../util/until.ts';
 import {
   ask,
@@ -77,7 +80,11 @@ test('a source whose agent dies before the comparison ends still keeps its copy'
   migrate(a, { to: 'b' }).catch(() => {});
   await until(() => marks(b)[0] === 'arrived', 'b finds the difference');
   const verifyResult = { migrationId: 'm1', comparedPages: 100, differentPages: 1 };
-  a.actor.tell({ type: 'envelope', peer: 'b', envelope: { to: sessionPath('m1'), verifyResult } });
+  a.actor.tell({
+    type: 'envelope',
+    peer: 'b',
+    envelope: asReceived(dwcp.Envelope, { to: sessionPath('m1'), verifyResult }),
+  });
   await until(() => marks(a)[0] === 'kept', 'a marks its copy');
   const restarted = await restart('a', a);
   await assert.rejects(ask(restarted, claimBy('operator')), /a keeps a frozen copy/);

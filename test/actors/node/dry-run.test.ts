@@ -1,10 +1,13 @@
 /** Reasons to refuse a migration that neither the source nor the destination QEMU would report. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { dwcp } from '#wire';
 import { encodeMessage } from '../../../src/actors/migration/wire.ts';
 import { type DryRunMessage, DryRuns } from '../../../src/actors/node/migrations/dry-run.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../../src/util/errors.ts';
+import { asReceived } from '../../../src/util/protobuf.ts';
 
 /** Checks a migration from a to b that the guest and the destination accept. Returns the error code, or `ok`. */
 function check(logged: object, view = new NodeView()): string {
@@ -42,7 +45,7 @@ function check(logged: object, view = new NodeView()): string {
   const command = { guestName: 'vm', options: { to: 'b' }, linkBytesPerSec: 0, done };
   runs.receive({ type: 'dryRun', id: 'd1', step: 'begin', ...command }, context as never);
   const accepted = encodeMessage('d1', { type: 'prepareReply', outcome: succeeded({}) });
-  runs.onReply('b', 'd1', accepted, context as never);
+  runs.onReply('b', 'd1', asReceived(dwcp.Envelope, accepted), context as never);
   return result;
 }
 

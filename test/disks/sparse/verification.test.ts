@@ -1,6 +1,8 @@
 /** How the two state machines verify a disk of 16 TiB whose readers answer only for some data at a time. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { dwcp } from '#wire';
 import { decodeDigests, encodeDigests } from '../../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
@@ -38,7 +40,10 @@ function verify(sizeBytes: number, source: readonly number[], destination: reado
     },
   });
   while (world.advance(0));
-  for (const block of blocks) assert.deepEqual(decodeDigests(encodeDigests(block)), block);
+  for (const block of blocks) {
+    const frame = new Uint8Array(dwcp.DigestBlock.encode(encodeDigests(block)).finish());
+    assert.deepEqual(decodeDigests(dwcp.DigestBlock.decode(frame)), block);
+  }
   const { comparedPages, differentPages, complete } = world.verification ?? assert.fail();
   assert.deepEqual([comparedPages, complete], [MEMORY_PAGES + sizeBytes / 4096, true]);
   return { blocks: blocks.slice(1), differentPages, notes: notes.join('\n') };

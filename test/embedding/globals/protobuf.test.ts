@@ -29,7 +29,10 @@ test('the protobufjs settings of dwcp and of the embedding program do not affect
     assert.equal(Buffer.from(bytes).toString('hex'), `20${varint}5200`);
     const unknownField = Buffer.of(0x48, 1);
     const message = dwcp.RaftMessage.decode(Buffer.concat([bytes, unknownField]));
-    assert.deepEqual([message.term, message.from, message.$unknowns], [decoded, 0, undefined]);
+    assert.deepEqual(
+      [message.term, message.from, Reflect.get(message, '$unknowns')],
+      [decoded, 0, undefined],
+    );
   }
 });
 

@@ -24,6 +24,7 @@ import {
   verifyJoinRequest,
 } from '../../../src/protocols/link/stream-join.ts';
 import { hkdfSha256 } from '../../../src/system/hkdf.ts';
+import { asReceived } from '../../../src/util/protobuf.ts';
 
 const base: HandshakeOptions = {
   nodeId: 'a',
@@ -50,7 +51,7 @@ function judge(
 ): HandshakeEffect {
   const effects = new LinkHandshake({ ...base, ...options }).step({
     type: 'hello',
-    hello: { ...hello, ...change },
+    hello: asReceived(dwcp.LinkHello, { ...hello, ...change }),
   });
   return effects[effects.length - 1] as HandshakeEffect;
 }
@@ -66,7 +67,7 @@ test("two hosts of the same version complete the handshake and learn each other'
   const [sent] = a.step({ type: 'start' });
   assert.ok(sent?.type === 'send' && sent.envelope.linkHello);
   const wire = dwcp.Envelope.decode(dwcp.Envelope.encode(sent.envelope).finish());
-  const [effect] = b.step({ type: 'hello', hello: wire.linkHello ?? {} });
+  const [effect] = b.step({ type: 'hello', hello: wire.linkHello ?? assert.fail() });
   assert.ok(effect?.type === 'established');
   assert.deepEqual(effect.agreement, {
     version: 2,
@@ -99,7 +100,7 @@ test('an agent and a relay of 0.3.0 agree on protocol version 1', () => {
 
 test('a peer before 0.3.0 is refused, and both hosts learn which one to upgrade, and to what', () => {
   const optionalFeatures = ['modes', 'sealed-bulk', 'sealed-bulk-256', 'tcp-direct', 'embedder'];
-  const old = { ...hello, versionMax: 1, optionalFeatures };
+  const old = asReceived(dwcp.LinkHello, { ...hello, versionMax: 1, optionalFeatures });
   const [sent, refused] = new LinkHandshake(base).step({ type: 'hello', hello: old });
   const wayOut = /b runs a release of dwcp before 0\.3\.0.*upgrade b to 0\.3\.0 first/;
   assert.ok(sent?.type === 'send' && refused?.type === 'refused');
@@ -134,8 +135,8 @@ test('a hello with the wrong host name, a second hello and a too-short incarnati
   assert.match(refusalOf(judge({ node: 'c' })), /ERR_DWCP_IDENTITY/);
   assert.match(refusalOf(judge({ incarnation: new Uint8Array(3) })), /ERR_DWCP_PROTOCOL/);
   const handshake = new LinkHandshake(base);
-  handshake.step({ type: 'hello', hello });
-  const again = handshake.step({ type: 'hello', hello });
+  handshake.step({ type: 'hello', hello: asReceived(dwcp.LinkHello, hello) });
+  const again = handshake.step({ type: 'hello', hello: asReceived(dwcp.LinkHello, hello) });
   assert.match(refusalOf(again[again.length - 1] as HandshakeEffect), /second handshake/);
 });
 

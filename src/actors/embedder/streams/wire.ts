@@ -1,8 +1,10 @@
 /** Stream messages to and from their wire form. A peer's invalid message decodes to null. */
+
 import { dwcp } from '#wire';
 import { STREAM_FAILURE_FOR_0_3_0 } from '../../../protocols/compat/announcements.ts';
-import { type Failure, failure } from '../../../protocols/streams/failures.ts';
+import { failure } from '../../../protocols/streams/failures.ts';
 import type { StreamMessage } from '../../../protocols/streams/types.ts';
+import { tryDecode } from '../../../util/protobuf.ts';
 import { isValidHeaderJson } from './header.ts';
 import { streamName } from './name.ts';
 
@@ -20,34 +22,26 @@ function wirePayloadOf(message: StreamMessage): object {
 }
 
 export function decodeStreamMessage(bytes: Uint8Array): StreamMessage | null {
-  let wire: dwcp.StreamMessage;
-  try {
-    wire = dwcp.StreamMessage.decode(bytes);
-  } catch {
-    return null;
-  }
+  const wire = tryDecode(dwcp.StreamMessage, bytes);
+  if (wire === null) return null;
   const { id, opening, writing, ended, aborted, reading, succeeded, failed } = wire;
   if (!Number.isSafeInteger(id)) return null;
   if (opening) return decodeOpening(id, opening);
   if (ended) {
-    const sizeBytes = ended.sizeBytes ?? 0;
+    const { sizeBytes } = ended;
     return Number.isSafeInteger(sizeBytes) ? { id, type: 'ended', sizeBytes } : null;
   }
-  if (aborted) return { id, type: 'aborted', failure: failureOf(aborted) };
-  if (failed) return { id, type: 'failed', failure: failureOf(failed) };
+  if (aborted) return { id, type: 'aborted', failure: failure(aborted.code, aborted.reason) };
+  if (failed) return { id, type: 'failed', failure: failure(failed.code, failed.reason) };
   if (writing) return { id, type: 'writing' };
   if (reading) return { id, type: 'reading' };
   return succeeded ? { id, type: 'succeeded' } : null;
 }
 
-function decodeOpening(id: number, opening: dwcp.IStreamOpening): StreamMessage | null {
+function decodeOpening(id: number, opening: dwcp.StreamOpening): StreamMessage | null {
   const name = streamName.safeParse((opening.header ?? opening).name).data ?? null;
   if (name === null) return null;
   if (!opening.header) return { id, type: 'opening', name };
-  const header = opening.header.json ?? '';
+  const header = opening.header.json;
   return isValidHeaderJson(header) ? { id, type: 'opening', name, header } : null;
-}
-
-function failureOf({ code, reason }: dwcp.IStreamFailure): Failure {
-  return failure(code ?? '', reason ?? '');
 }

@@ -98,7 +98,7 @@ export class DryRuns {
     context.effect(() => this.#dependencies.links.send(run.options.to, envelope));
   }
 
-  onReply(peer: string, id: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
+  onReply(peer: string, id: string, envelope: dwcp.Envelope, context: NodeContext): void {
     const run = this.#runs.get(id);
     if (run?.options.to !== peer || run.sourceCheck === null) return;
     const reply = decodeMessage(id, envelope);

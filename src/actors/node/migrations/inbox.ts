@@ -6,12 +6,11 @@
 import type { dwcp } from '#wire';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
 import { admissionRefusedError } from '../../../protocols/migration/errors.ts';
-import type { MigrationMessage, MigrationParameters } from '../../../protocols/migration/types.ts';
-import { assert } from '../../../util/assert.ts';
-import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
+import type { MigrationMessage } from '../../../protocols/migration/types.ts';
+import { DwcpError, failed, type Outcome, outcomeOf, succeeded } from '../../../util/errors.ts';
 import { guestDescriptionOf } from '../../migration/parameters.ts';
 import { attachWarningsToReply, encodeMessage, migrationIdOf } from '../../migration/wire.ts';
-import { decodeMessage } from '../../migration/wire-decode.ts';
+import { decodeParameters } from '../../migration/wire-decode.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
 import type { NodeContext } from '../messages.ts';
@@ -46,7 +45,7 @@ export class MigrationInbox {
     this.#dependencies = dependencies;
   }
 
-  route(peer: string, envelope: dwcp.IEnvelope, context: NodeContext): void {
+  route(peer: string, envelope: dwcp.Envelope, context: NodeContext): void {
     const migrationId = migrationIdOf(envelope);
     if (migrationId === null) return;
     const { sessions } = this.#dependencies;
@@ -91,8 +90,8 @@ export class MigrationInbox {
     context.effect(() => this.#dependencies.links.send(peer, envelope));
   }
 
-  #check(peer: string, id: string, request: dwcp.IPrepareRequest, context: NodeContext): void {
-    const parameters = tryDecodeParameters(id, request);
+  #check(peer: string, id: string, request: dwcp.PrepareRequest, context: NodeContext): void {
+    const parameters = outcomeOf(() => decodeParameters(id, request));
     if (!parameters.ok) return this.#refuse(peer, id, parameters.error, context);
     const { guestName, guestKind } = parameters.value;
     const refusal =
@@ -136,7 +135,7 @@ export class MigrationInbox {
   #answerResumedQuery(
     peer: string,
     migrationId: string,
-    query: dwcp.IResumedQuery,
+    query: dwcp.ResumedQuery,
     context: NodeContext,
   ): void {
     const { id, ownership, view } = this.#options;
@@ -145,7 +144,7 @@ export class MigrationInbox {
     });
     if (vm === undefined || view.unresponsivePidByVm.has(vm.vm)) return;
     const guest = this.#dependencies.guests.get(vm.vm)?.guest;
-    if (query.postcopy === true && guest?.hasAllMemory !== undefined) {
+    if (query.postcopy && guest?.hasAllMemory !== undefined) {
       // This agent may have restarted since, so only the VM's process knows whether pages are missing.
       const answer = (all: Outcome<boolean>): void =>
         this.#sendNow(peer, migrationId, { type: 'resumed', isWhole: all.ok && all.value });
@@ -168,10 +167,10 @@ export class MigrationInbox {
   #prepare(
     peer: string,
     migrationId: string,
-    request: dwcp.IPrepareRequest,
+    request: dwcp.PrepareRequest,
     context: NodeContext,
   ): void {
-    const decoded = tryDecodeParameters(migrationId, request);
+    const decoded = outcomeOf(() => decodeParameters(migrationId, request));
     if (!decoded.ok) return this.#refuse(peer, migrationId, decoded.error, context);
     const parameters = decoded.value;
     const { admission, sessions } = this.#dependencies;
@@ -195,14 +194,4 @@ export class MigrationInbox {
       envelope.resumed.word = this.#options.ownership.runAttestations?.sign(migrationId) ?? null;
     this.#dependencies.links.send(peer, envelope);
   }
-}
-
-function tryDecodeParameters(
-  id: string,
-  prepareRequest: dwcp.IPrepareRequest,
-): Outcome<MigrationParameters> {
-  const decoded = decodeMessage(id, { prepareRequest });
-  if (!decoded.ok) return decoded;
-  assert(decoded.value?.type === 'prepareRequest', 'a request decodes as a request');
-  return succeeded(decoded.value.parameters);
 }

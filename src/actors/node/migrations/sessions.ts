@@ -189,7 +189,7 @@ export class SessionTable {
     }
   }
 
-  tell(migrationId: string, envelope: dwcp.IEnvelope): void {
+  tell(migrationId: string, envelope: dwcp.Envelope): void {
     const event: SessionLinkEvent = { type: 'envelope', envelope };
     this.#sessions.get(migrationId)?.ref.tell({ type: 'linkEvent', event });
   }

@@ -99,11 +99,11 @@ export class ReplicaFeed {
     this.#lastCommittedIndex = index;
   }
 
-  onFollowRequest(peer: string, request: dwcp.IRaftFollow, nowUs: number): void {
+  onFollowRequest(peer: string, request: dwcp.RaftFollow, nowUs: number): void {
     this.#forgetSilentFollowers(nowUs);
     const before = this.#followers.get(peer);
     if (before === undefined && this.#followers.size >= FOLLOWERS_MAX) return;
-    const appliedIndex = request.appliedIndex ?? 0;
+    const { appliedIndex } = request;
     // No progress since the follower's last request, so assume that the sent entries were lost.
     const hasMadeNoProgress = before === undefined || before.appliedIndex === appliedIndex;
     const sentIndex = hasMadeNoProgress ? appliedIndex : Math.max(before.sentIndex, appliedIndex);
@@ -158,7 +158,7 @@ export class ReplicaFeed {
     return hasSent;
   }
 
-  #sendSnapshotChunk(peer: string, request: dwcp.IRaftFollow): void {
+  #sendSnapshotChunk(peer: string, request: dwcp.RaftFollow): void {
     const isContinuation =
       this.#encodedSnapshot !== null && request.stateIndex === this.#encodedSnapshot.index;
     if (
@@ -174,7 +174,7 @@ export class ReplicaFeed {
       this.#encodedSnapshot = null;
       return this.#send(peer, {});
     }
-    const offset = isContinuation ? Math.min(request.stateBytes ?? 0, data.length) : 0;
+    const offset = isContinuation ? Math.min(request.stateBytes, data.length) : 0;
     const state = {
       index,
       sizeBytes: data.length,

@@ -150,7 +150,7 @@ class Follower {
     this.#proposals.close(replicaReplacedError());
   }
 
-  #onEnvelope(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
+  #onEnvelope(peer: string, envelope: dwcp.Envelope, context: FollowerContext): void {
     const { raftFollowed, raftRejections } = envelope;
     if (raftRejections) return this.#proposals.markAllForResend();
     if (!raftFollowed) return this.#serveDownstreamFollower(peer, envelope, context);
@@ -247,7 +247,7 @@ class Follower {
   // ---- serving other followers ------------------------------------------------------------------
 
   /** Serves the log only to hosts that joined later, so followers can never form a cycle. */
-  #serveDownstreamFollower(peer: string, envelope: dwcp.IEnvelope, context: FollowerContext): void {
+  #serveDownstreamFollower(peer: string, envelope: dwcp.Envelope, context: FollowerContext): void {
     const {
       self,
       application: { hosts },

@@ -2,11 +2,14 @@
  * Encodes and decodes the messages that distribute large byte arrays between hosts. Names and
  * hashes in them become file paths, so they are validated.
  */
+
 import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';
 import { isValidChunkList } from '../../../transports/state/chunk-file.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
-import { isSafeCounter, isValidHostName, tryDecode } from '../../membership/wire.ts';
+import { isNodeId } from '../../../util/input/name.ts';
+import { tryDecode } from '../../../util/protobuf.ts';
+import { isSafeCounter } from '../../membership/wire.ts';
 
 const ACCEPTED_PEER_ERROR_CODES: readonly ErrorCode[] = [
   'ERR_DWCP_LIMIT',
@@ -28,43 +31,31 @@ export function decodeState(body: Uint8Array): StateMessage | null {
   if (!isSafeCounter(transferId)) return null;
   if (sent) return { type: 'sent', transferId };
   const { origin, name, hash } = want ?? {};
-  return isValidHostName(origin) && isValidHostName(name) && hash?.length === 64
+  return isNodeId(origin) && isNodeId(name) && hash?.length === 64
     ? { type: 'want', origin, name, hash, transferId }
     : null;
 }
 
-function offerFromWire(offer: dwcp.IStateOffer): StateMessage | null {
-  const { name, supplier } = offer;
-  const run = offer.run ?? 0;
-  const chunks: unknown = offer.chunks?.map(({ hash, sizeBytes, storedBytes }) => ({
+function offerFromWire(offer: dwcp.StateOffer): StateMessage | null {
+  const { name, supplier, run } = offer;
+  const chunks: unknown = offer.chunks.map(({ hash, sizeBytes, storedBytes }) => ({
     hash,
     sizeBytes,
     storedBytes,
   }));
-  if (
-    !isValidHostName(name) ||
-    !isValidHostName(supplier) ||
-    !isSafeCounter(run) ||
-    !isValidChunkList(chunks)
-  )
+  if (!isNodeId(name) || !isNodeId(supplier) || !isSafeCounter(run) || !isValidChunkList(chunks))
     return null;
   return { type: 'offer', name, run, chunks, supplier };
 }
 
-function reportFromWire(report: dwcp.IStateReport): StateMessage {
-  return {
-    type: 'report',
-    name: report.name ?? '',
-    run: report.run ?? 0,
-    heldBytes: report.heldBytes ?? 0,
-    fetchedBytes: report.fetchedBytes ?? 0,
-    isDone: report.isDone ?? false,
-    error: report.error ? errorFromWire(report.error) : null,
-  };
+function reportFromWire(report: dwcp.StateReport): StateMessage {
+  const { name, run, heldBytes, fetchedBytes, isDone } = report;
+  const error = report.error && errorFromWire(report.error);
+  return { type: 'report', name, run, heldBytes, fetchedBytes, isDone, error };
 }
 
-function errorFromWire({ code, message }: dwcp.IStateFailure): DwcpError {
-  const reason = (message ?? '').slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
+function errorFromWire({ code, message }: dwcp.StateFailure): DwcpError {
+  const reason = message.slice(0, REASON_LENGTH_MAX).replace(/\p{Cc}/gu, '?');
   return new DwcpError(
     ACCEPTED_PEER_ERROR_CODES.find((knownCode) => knownCode === code) ?? 'ERR_DWCP_STORAGE',
     reason,
