@@ -24,7 +24,8 @@ export function destroySource(state: SourceState): void {
     state.failure = arrivalInDoubtError(state);
   }
   state.cancelTimer('verify');
-  state.enterPhase('releasing', 'another host owns the VM, removing the source copy');
+  const action = state.differentPages > 0 ? 'keeping' : 'removing';
+  state.enterPhase('releasing', `another host owns the VM, ${action} the source copy`);
   destroySourceWhenIdle(state);
 }
 
