@@ -31,7 +31,7 @@ export interface CatchingTest {
   /** A part of the test's name. */
   readonly name: string;
   /** Text that the failure must print, so that a failure for another reason does not count. */
-  readonly says: string | null;
+  readonly says: string;
 }
 
 /** The source of a bug that nobody reported: it was made up to test the tests. */
@@ -77,7 +77,7 @@ function readBug(id: string): Bug {
     source: optional('source') ?? MISTAKE,
     scenario: file === null ? required('scenario') : optional('scenario'),
     checkers: optional('checkers')?.split(', ') ?? [],
-    test: file === null ? null : { file, name: required('name'), says: optional('says') },
+    test: file === null ? null : { file, name: required('name'), says: required('says') },
     files: patch.match(/(?<=^\+\+\+ b\/)\S+/gm) ?? [],
   };
 }

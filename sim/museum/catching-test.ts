@@ -28,7 +28,7 @@ export function runCatchingTest(copy: Copy, test: CatchingTest): Promise<TestVer
 function judge({ name, says }: CatchingTest, output: string): TestVerdict {
   const lines = output.split('\n');
   const failure = lines.find((line) => line.includes('✖') && line.includes(name));
-  const complaint = says === null ? failure : lines.find((line) => line.includes(says));
+  const complaint = lines.find((line) => line.includes(says));
   return failure !== undefined && complaint !== undefined
     ? { isCaught: true, output: complaint.trim() }
     : { isCaught: false, output: output.slice(-SHOWN_CHARACTERS) };

@@ -102,7 +102,8 @@ test("device state that arrives before a page's last version is held until that 
       const last = changed(FED, change);
       await send(FED);
       endAt(2);
-      await Promise.race([once(signals, 'waits'), once(signals, 'passes')]);
+      const steps = ['waits', 'passes'].map((step) => once(signals, step).then(() => step));
+      assert.equal(await Promise.race(steps), 'waits', 'the device state overtook a page');
       await send(last);
       assert.deepEqual(await loaded(), [last, digestOf(last)]);
     }),
