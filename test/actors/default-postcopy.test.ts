@@ -1,4 +1,5 @@
 /** Migrations from a host that allows post-copy by default. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
@@ -10,6 +11,7 @@ import type { DiskDescription, Guest } from '../../src/ports/hypervisor.ts';
 import type { StorageHandover } from '../../src/ports/storage-handover.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
 const HOST = { allowPostcopy: true, resumeGraceMs: 0 };
 const COPIED_DISK = { name: 'vda', format: 'raw', sizeBytes: PAGE_BYTES, usedBytes: 0 };
@@ -32,7 +34,7 @@ function guestWith(disks: readonly DiskDescription[], cache: 'none' | 'unsafe'):
 /** The data path and whether post-copy is allowed, or else why the migration is refused. */
 function planOf(guest: Guest, options: MigrateOptions = { to: 'b' }): string {
   let plan = 'no answer';
-  describeForMigration(guest, options, HOST, (described) => {
+  runStepsWithoutClock(describeForMigration(guest, options, HOST), (described) => {
     assert.ok(described.ok);
     const name = { migrationId: 'm1', transferId: 1, epoch: 1 };
     const built = buildMigrationParameters(name, described.value, options, HOST);

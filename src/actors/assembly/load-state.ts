@@ -1,6 +1,8 @@
 /** Loads what a node has stored: its VMs and migrations, its peers and its cluster's log. */
 
-import { type Completion, succeeded } from '../../util/errors.ts';
+import type { PeerAddress } from '../../api.ts';
+import { succeeded } from '../../util/errors.ts';
+import { call, type Steps } from '../../util/steps.ts';
 import { mayHaveUnrecordedStops, upgradeDataDirectory } from '../compat/data-directory.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
 import { type OpenedGroup, openGroup } from '../era/open.ts';
@@ -17,50 +19,34 @@ export interface LoadedNodeState {
   readonly peers: PeerAddressBook;
 }
 
-export function loadNodeState(
+export function* loadNodeState(
   options: SpawnNodeOptions,
   dependencies: SpawnNodeDependencies,
-  done: Completion<LoadedNodeState>,
-): void {
-  const { storage } = dependencies;
+): Steps<LoadedNodeState> {
+  const { storage, hypervisors } = dependencies;
   const voters = configuredInitialVoters(options);
   const { id } = options;
   const { bootId } = dependencies.vms;
   const endReports = bootId === undefined ? null : new VmEndReports(id, bootId, storage);
-  recoverLocalState(dependencies, endReports, options.dataDir, (recovered) => {
-    if (!recovered.ok) return done(recovered);
-    readLearnedPeers(storage, (storedPeers) => {
-      if (!storedPeers.ok) return done(storedPeers);
-      const peers = new PeerAddressBook({
-        self: id,
-        configured: options.peers,
-        learnedPeers:
-          storedPeers.value.length > 0 ? storedPeers.value : (options.formerPeers ?? []),
-        meshHostsMax: options.meshHostsMax,
-        storage,
-        linkOptionsFor: (peer) => peerOptionsFor(options, peer),
-      });
-      const opened: Completion<OpenedGroup> = (group) => {
-        if (!group.ok) return done(group);
-        const { bootCount, cluster } = group.value.boot;
-        if (mayHaveUnrecordedStops(bootCount, cluster.history))
-          endReports?.markAllEndsUnexplained();
-        done(succeeded({ recovery: recovered.value, group: group.value, peers, endReports }));
-      };
-      openGroup({ ...dependencies, host: id }, voters, options.group?.consensus ?? 'raft', opened);
-    });
+  yield* call((done) => upgradeDataDirectory(storage, options.dataDir, done));
+  if (endReports !== null) yield* call((done) => endReports.read(() => done(succeeded(null))));
+  const recovery = yield* call<RecoveredNodeState>((done) =>
+    recover(storage, hypervisors, done, endReports ?? undefined),
+  );
+  const storedPeers = yield* call<readonly PeerAddress[]>((done) =>
+    readLearnedPeers(storage, done),
+  );
+  const peers = new PeerAddressBook({
+    self: id,
+    configured: options.peers,
+    learnedPeers: storedPeers.length > 0 ? storedPeers : (options.formerPeers ?? []),
+    meshHostsMax: options.meshHostsMax,
+    storage,
+    linkOptionsFor: (peer) => peerOptionsFor(options, peer),
   });
-}
-
-function recoverLocalState(
-  { storage, hypervisors }: SpawnNodeDependencies,
-  endReports: VmEndReports | null,
-  dataDir: string,
-  done: Completion<RecoveredNodeState>,
-): void {
-  upgradeDataDirectory(storage, dataDir, (upgraded) => {
-    if (!upgraded.ok) return done(upgraded);
-    if (endReports === null) recover(storage, hypervisors, done);
-    else endReports.read(() => recover(storage, hypervisors, done, endReports));
-  });
+  const engine = options.group?.consensus ?? 'raft';
+  const group = yield* openGroup({ ...dependencies, host: id }, voters, engine);
+  const { bootCount, cluster } = group.boot;
+  if (mayHaveUnrecordedStops(bootCount, cluster.history)) endReports?.markAllEndsUnexplained();
+  return { recovery, group, peers, endReports };
 }

@@ -17,6 +17,7 @@ import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
+import { runStepsWithoutClock } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
 import type { OpenedGroup } from '../era/open.ts';
@@ -126,7 +127,7 @@ export function spawnNode(
   dependencies: SpawnNodeDependencies,
   done: Completion<SpawnedNode>,
 ): void {
-  loadNodeState(options, dependencies, (loaded) => {
+  runStepsWithoutClock(loadNodeState(options, dependencies), (loaded) => {
     if (!loaded.ok) return done(loaded);
     spawnActors(host, options, dependencies, loaded.value, done);
   });

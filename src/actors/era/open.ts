@@ -6,7 +6,8 @@
 import type { EngineName } from '../../ports/ownership/types.ts';
 import type { EraConfiguration } from '../../protocols/consensus/hand-over.ts';
 import { initialVoterNumbers } from '../../protocols/ownership/hosts.ts';
-import { type Completion, failed, succeeded } from '../../util/errors.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
+import { call, type Steps } from '../../util/steps.ts';
 import { createInitialMachine, type EraStart } from '../consensus/applied-log.ts';
 import type { Engine, OpenedEngine } from '../consensus/engine.ts';
 import {
@@ -48,48 +49,38 @@ export interface OpenedGroup {
  * are ignored once the cluster has changed eras. A host that is not among `voters` joins the
  * cluster instead of bootstrapping it.
  */
-export function openGroup(
+export function* openGroup(
   dependencies: EraDependencies,
   voters: readonly string[],
   engine: EngineName,
-  done: Completion<OpenedGroup>,
-): void {
-  readEra(dependencies.storage, (record) => {
-    if (!record.ok) return done(record);
-    const handOver = record.value.chain.at(-1)?.handOver;
-    const refusal = handOver === undefined && engine === 'pbft' ? tooFewVotersError(voters) : null;
-    if (refusal !== null) return done(failed(refusal));
-    const isInitialVoter = handOver === undefined && voters.includes(dependencies.host);
-    recordAgentBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, (boot) => {
-      if (!boot.ok) return done(boot);
-      const { initialVoters, replicaIdentity } = boot.value;
-      const eraConfiguration = handOver ?? {
-        era: 1,
-        engine,
-        initialVoters: initialVoters ?? [],
-        voters: initialVoters ?? voters,
-      };
-      // A host that joined under the name of a removed initial voter must not take over that
-      // voter's replica number.
-      const mayReuseVoterName = eraConfiguration.era === 1 && !boot.value.isInitialVoter;
-      const namesakeReplicaNumber = mayReuseVoterName
-        ? initialVoterNumbers(eraConfiguration.initialVoters).get(dependencies.host)
-        : undefined;
-      const eraRecord = {
-        ...record.value,
-        namesake: namesakeReplicaNumber ?? record.value.namesake,
-      };
-      openEra(
-        dependencies,
-        eraRecord,
-        eraConfiguration,
-        (replicaIdentity?.era ?? 1) === eraConfiguration.era ? replicaIdentity : null,
-        (era) => {
-          done(era.ok ? succeeded({ boot: boot.value, era: era.value }) : era);
-        },
-      );
-    });
-  });
+): Steps<OpenedGroup> {
+  const record = yield* call<EraRecord>((done) => readEra(dependencies.storage, done));
+  const handOver = record.chain.at(-1)?.handOver;
+  const refusal = handOver === undefined && engine === 'pbft' ? tooFewVotersError(voters) : null;
+  if (refusal !== null) throw refusal;
+  const isInitialVoter = handOver === undefined && voters.includes(dependencies.host);
+  const boot = yield* call<OpenedGroup['boot']>((done) =>
+    recordAgentBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, done),
+  );
+  const { initialVoters, replicaIdentity } = boot;
+  const eraConfiguration = handOver ?? {
+    era: 1,
+    engine,
+    initialVoters: initialVoters ?? [],
+    voters: initialVoters ?? voters,
+  };
+  // A host that joined under the name of a removed initial voter must not take over that
+  // voter's replica number.
+  const mayReuseVoterName = eraConfiguration.era === 1 && !boot.isInitialVoter;
+  const namesakeReplicaNumber = mayReuseVoterName
+    ? initialVoterNumbers(eraConfiguration.initialVoters).get(dependencies.host)
+    : undefined;
+  const eraRecord = { ...record, namesake: namesakeReplicaNumber ?? record.namesake };
+  const identity = (replicaIdentity?.era ?? 1) === eraConfiguration.era ? replicaIdentity : null;
+  const era = yield* call<OpenedEra>((done) =>
+    openEra(dependencies, eraRecord, eraConfiguration, identity, done),
+  );
+  return { boot, era };
 }
 
 export function openEra(

@@ -10,8 +10,9 @@ import {
   type MigrationParameters,
   RESUME_GRACE_MS_MAX,
 } from '../../protocols/migration/types.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
+import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 
 export interface MigrationHostSettings {
@@ -30,44 +31,37 @@ export interface DescriptionForMigration extends GuestDescription {
 }
 
 /** Gets the VM's current description for a migration with these options. */
-export function describeForMigration(
+export function* describeForMigration(
   guest: Guest,
   options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect'>,
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
-  done: Completion<DescriptionForMigration>,
-): void {
-  if (guest.describe === undefined) return done(succeeded(guest.description));
-  const describe = (mayPostcopy: boolean, onDescribed: Completion<GuestDescription>): void => {
-    const requestOptions = { ...options, mayPostcopy };
-    if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, onDescribed);
-    else guest.describe?.(requestOptions, onDescribed);
-  };
+): Steps<DescriptionForMigration> {
+  if (guest.describe === undefined) return guest.description;
+  const describe = (mayPostcopy: boolean): Steps<GuestDescription> =>
+    call((done) => {
+      const requestOptions = { ...options, mayPostcopy };
+      if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, done);
+      else guest.describe?.(requestOptions, done);
+    });
   const mayPostcopy =
     options.verify !== 'strict' &&
     ABILITIES_BY_GUEST_KIND[guest.description.kind].postcopy &&
     (options.allowPostcopy ?? host.allowPostcopy ?? false);
-  if (!mayPostcopy || options.allowPostcopy === true) return describe(mayPostcopy, done);
+  const description = yield* describe(mayPostcopy);
+  if (!mayPostcopy || options.allowPostcopy === true) return description;
   // Only a description tells which disks are copied, and by then it has chosen the data path.
-  describe(true, (described) => {
-    if (!described.ok) return done(described);
-    checkDisksAllowPostcopy(guest, described.value, (isAllowed) => {
-      if (isAllowed) return done(described);
-      describe(false, (again) =>
-        done(again.ok ? succeeded({ ...again.value, skipsDefaultPostcopy: true }) : again),
-      );
-    });
-  });
+  if (yield* disksAllowPostcopy(guest, description)) return description;
+  return { ...(yield* describe(false)), skipsDefaultPostcopy: true };
 }
 
 /** Storage that cannot be handed over at all is refused later, by the preflight check. */
-function checkDisksAllowPostcopy(
+function* disksAllowPostcopy(
   { handover }: Guest,
   { disks = [], launch }: GuestDescription,
-  onChecked: (isAllowed: boolean) => void,
-): void {
-  if (disks.length > 0 || handover === undefined) return onChecked(disks.length === 0);
+): Steps<boolean> {
+  if (disks.length > 0 || handover === undefined) return disks.length === 0;
   const parameters = { launchJson: JSON.stringify(launch), allowPostcopy: true };
-  handover.check(parameters, ({ ok }) => onChecked(ok));
+  return (yield* tryCall((done) => handover.check(parameters, done))).ok;
 }
 
 export function buildMigrationParameters(

@@ -3,6 +3,7 @@
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { runStepsWithoutClock } from '../../util/steps.ts';
 import { newDigestKey } from '../ids.ts';
 import {
   buildMigrationParameters,
@@ -57,7 +58,7 @@ export class OperatorCommands {
     });
     context.effect(() =>
       admission.ifRulesAllow(command, onDescribed, (done) =>
-        describeForMigration(guest, request, host, done),
+        runStepsWithoutClock(describeForMigration(guest, request, host), done),
       ),
     );
   }

@@ -3,11 +3,11 @@
 import type { Disk, DiskFile } from '../../ports/disk.ts';
 import type { OpenedPbftLog, PbftLog } from '../../protocols/pbft/log-storage.ts';
 import type { PbftRecord } from '../../protocols/pbft/types.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
+import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { openEraDisk } from '../era-disk.ts';
 import { createDurably } from '../raft-log/durable-file.ts';
-import { runInSequence, type Step } from '../raft-log/steps.ts';
 import { decodeWrites, encodeWrite } from './frames.ts';
 import { decodeRecord, encodeRecord } from './record-codec.ts';
 
@@ -21,48 +21,31 @@ export function openPbftLogOfEra(disk: Disk, era: number, done: Completion<Opene
 }
 
 export function openPbftLog(disk: Disk, done: Completion<OpenedPbftLog>): void {
-  disk.list(PBFT_LOG_DIRECTORY, (listing) => {
-    if (!listing.ok) return done(listing);
-    const files = listing.value.filter(({ name }) => LOG_FILE_PATTERN.test(name));
-    const newestFile = files.at(-1);
-    if (newestFile === undefined) {
-      const log = new FilePbftLog(disk, 0, 0);
-      return log.write([], true, (writeOutcome) =>
-        done(writeOutcome.ok ? succeeded({ log, records: [] }) : writeOutcome),
-      );
-    }
-    disk.readAt(newestFile.name, 0, newestFile.size, (read) => {
-      const outcome = read.ok ? toOpenedLog(disk, newestFile, read.value) : read;
-      if (!outcome.ok) return done(outcome);
-      // Older files remain if a crash came after a checkpoint was written but before its
-      // predecessor was removed.
-      const removeOlderFiles = files.slice(0, -1).map(
-        ({ name }): Step =>
-          (next) =>
-            disk.remove(name, next),
-      );
-      // Truncate a torn write, or new records would be appended after the torn bytes.
-      const truncateTornTail: Step = (next) =>
-        disk.truncate(newestFile.name, outcome.value.intactEndOffset, next);
-      runInSequence([...removeOlderFiles, truncateTornTail], (cleanupOutcome) =>
-        done(cleanupOutcome.ok ? outcome : cleanupOutcome),
-      );
-    });
-  });
+  runStepsWithoutClock(openNewestFile(disk), done);
 }
 
-function toOpenedLog(
-  disk: Disk,
-  { name }: DiskFile,
-  bytes: Uint8Array,
-): Outcome<OpenedPbftLog & { readonly intactEndOffset: number }> {
+function* openNewestFile(disk: Disk): Steps<OpenedPbftLog> {
+  const listing = yield* call<readonly DiskFile[]>((done) => disk.list(PBFT_LOG_DIRECTORY, done));
+  const files = listing.filter(({ name }) => LOG_FILE_PATTERN.test(name));
+  const newestFile = files.pop();
+  if (newestFile === undefined) {
+    const log = new FilePbftLog(disk, 0, 0);
+    yield* call((done) => log.write([], true, done));
+    return { log, records: [] };
+  }
+  const { name, size } = newestFile;
+  const bytes = yield* call<Uint8Array>((done) => disk.readAt(name, 0, size, done));
   const { records: decodedRecords, endOffset, isDamaged } = decodeWrites(bytes);
   const records = decodedRecords.map(decodeRecord).filter((record) => record !== null);
-  if (isDamaged || endOffset === 0 || records.length < decodedRecords.length) {
-    return failed(damagedLogError(name, endOffset));
-  }
+  if (isDamaged || endOffset === 0 || records.length < decodedRecords.length)
+    throw damagedLogError(name, endOffset);
+  // Older files remain if a crash came after a checkpoint was written but before its
+  // predecessor was removed.
+  yield* callEach(files, (older, done) => disk.remove(older.name, done));
+  // Truncate a torn write, or new records would be appended after the torn bytes.
+  yield* call((done) => disk.truncate(name, endOffset, done));
   const log = new FilePbftLog(disk, Number(LOG_FILE_PATTERN.exec(name)?.[1]), endOffset);
-  return succeeded({ log, records, intactEndOffset: endOffset });
+  return { log, records };
 }
 
 function damagedLogError(name: string, offset: number): DwcpError {
@@ -120,7 +103,7 @@ class FilePbftLog implements PbftLog {
       for (const each of waiting) each.done(outcome);
       this.#flushPendingWrites();
     };
-    if (this.#nextFlushReplacesLog) this.#begin(records, done);
+    if (this.#nextFlushReplacesLog) runStepsWithoutClock(this.#begin(records), done);
     else this.#append(records, done);
   }
 
@@ -136,18 +119,15 @@ class FilePbftLog implements PbftLog {
     this.#endOffset += bytes.length;
   }
 
-  #begin(records: readonly Uint8Array[], done: Completion<void>): void {
+  *#begin(records: readonly Uint8Array[]): Steps<void> {
     this.#nextFlushReplacesLog = false;
     const previousFileNumber = this.#fileNumber;
     this.#fileNumber += 1;
     const bytes = encodeWrite(0, records);
     this.#endOffset = bytes.length;
-    const work: Step[] = [
-      (next) => createDurably(this.#disk, logFileName(this.#fileNumber), bytes, next),
-    ];
+    yield* createDurably(this.#disk, logFileName(this.#fileNumber), bytes);
     if (previousFileNumber > 0)
-      work.push((next) => this.#disk.remove(logFileName(previousFileNumber), next));
-    runInSequence(work, done);
+      yield* call((done) => this.#disk.remove(logFileName(previousFileNumber), done));
   }
 }
 

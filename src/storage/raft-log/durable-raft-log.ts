@@ -13,16 +13,16 @@ import { entryBytes } from '../../protocols/raft/entry-size.ts';
 import { isAtOrBeyond, type LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLog, RaftLogIdentity, RaftWrite } from '../../protocols/raft/log-storage.ts';
 import type { PersistSnapshotChunk } from '../../protocols/raft/types.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
+import { call, runStepsWithoutClock, type Steps, tryCall } from '../../util/steps.ts';
 import type { LogRecord } from './formats/record-format.ts';
 import type { LogSummary } from './formats/segment-header.ts';
-import { withFileAndOffset } from './log-error.ts';
-import { PARTIAL_SNAPSHOT_FILE, segmentFile, VOTE_FILE } from './names.ts';
+import { locateErrors } from './log-error.ts';
+import { PARTIAL_SNAPSHOT_FILE, segmentFile, snapshotFileName, VOTE_FILE } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
 import type { RecoveredLog, SegmentSpan } from './recovery.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import type { SnapshotFiles } from './snapshot-files.ts';
-import { runInSequence, type Step } from './steps.ts';
 import { encodeVoteFile, type StoredVote } from './vote-file.ts';
 
 type QueuedOperation = LogOperation & { readonly done: Completion<void> };
@@ -72,33 +72,22 @@ export class DurableRaftLog implements RaftLog {
    * page cache, if a killed process never synced them or a failed sync marked them clean. If the
    * newest segment ends in damage, it is left as it is and a new segment is started.
    */
-  persistRecoveredState(
-    { lastBatch, isTailDamaged, partialSnapshot }: RecoveredLog,
-    done: Completion<void>,
-  ): void {
-    const { term, vote } = this.#vote;
-    const work: Step[] = [...this.#voteSteps({ term, vote })];
-    if (lastBatch !== null) {
-      const { offset, bytes } = lastBatch;
-      work.push((next) => this.#segmentWriter.rewriteAndSync(offset, bytes, next));
-    }
+  *persistRecoveredState({ lastBatch, isTailDamaged, partialSnapshot }: RecoveredLog): Steps<void> {
+    yield* this.#storeVote(this.#vote);
+    if (lastBatch !== null)
+      yield* this.#segmentWriter.writeAndSync(lastBatch.offset, lastBatch.bytes);
     if (partialSnapshot !== null)
-      work.push((next) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, next));
-    work.push((next) => this.#disk.syncDir(next));
-    if (isTailDamaged) work.push((next) => this.#beginSegment(next));
-    runInSequence(work, done);
+      yield* call((done) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, done));
+    yield* call((done) => this.#disk.syncDir(done));
+    if (isTailDamaged) yield* this.#beginSegment();
   }
 
-  #beginSegment(done: Completion<void>): void {
+  *#beginSegment(): Steps<void> {
     const { sequence } = this.#segmentWriter;
     this.#olderSegments.push({ sequence, lastIndex: this.#newestSegmentLastIndex });
     this.#newestSegmentLastIndex = this.#summary.last.index;
-    const createSegment: Step = (next) => this.#segmentWriter.begin(this.#summary, next);
-    const { term, vote } = this.#vote;
-    runInSequence(
-      [createSegment, (next) => runInSequence(this.#voteSteps({ term, vote }), next)],
-      done,
-    );
+    yield* this.#segmentWriter.begin(this.#summary);
+    yield* this.#storeVote(this.#vote);
   }
 
   write(write: RaftWrite, done: Completion<void>): void {
@@ -107,7 +96,8 @@ export class DurableRaftLog implements RaftLog {
   }
 
   saveSnapshot(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void {
-    this.#snapshotFiles.save(snapshot, data, (outcome) => {
+    const saving = this.#snapshotFiles.save(snapshot, data);
+    runStepsWithoutClock(locateErrors(snapshotFileName(snapshot), 0, saving), (outcome) => {
       if (!outcome.ok) return done(outcome);
       this.#enqueue({ kind: 'saved', snapshot, done });
     });
@@ -145,19 +135,8 @@ export class DurableRaftLog implements RaftLog {
       this.#isBusy = false;
       return;
     }
-    const terminalError = this.#terminalError;
-    // If the log has failed or is closed, write nothing. Do an empty read instead, so that the
-    // error is still delivered asynchronously.
-    const work = terminalError === null ? this.#stepsOf(round, head) : [this.#deferViaEmptyRead];
-    runInSequence(work, (outcome) =>
-      this.#finish(round, terminalError === null ? outcome : failed(terminalError)),
-    );
+    runStepsWithoutClock(this.#writeRound(round, head), (outcome) => this.#finish(round, outcome));
   }
-
-  readonly #deferViaEmptyRead: Step = (next) =>
-    this.#disk.readAt(VOTE_FILE, 0, 0, (outcome) =>
-      next(outcome.ok ? succeeded(undefined) : outcome),
-    );
 
   #finish(round: readonly QueuedOperation[], outcome: Outcome<void>): void {
     if (!outcome.ok) this.#terminalError ??= outcome.error;
@@ -188,26 +167,26 @@ export class DurableRaftLog implements RaftLog {
     return this.#queue.splice(0, count);
   }
 
-  #stepsOf(round: readonly QueuedOperation[], head: QueuedOperation): readonly Step[] {
-    if (head.kind === 'close') return [this.#deferViaEmptyRead];
-    if (head.kind === 'chunk') {
+  *#writeRound(round: readonly QueuedOperation[], head: QueuedOperation): Steps<void> {
+    const files = this.#snapshotFiles;
+    if (this.#terminalError !== null || head.kind === 'close') {
+      // Nothing is written any more. The empty read keeps the answer asynchronous.
+      const read = yield* tryCall((done) => this.#disk.readAt(VOTE_FILE, 0, 0, done));
+      if (this.#terminalError !== null) throw this.#terminalError;
+      if (!read.ok) throw read.error;
+    } else if (head.kind === 'chunk') {
       const chunks = round.flatMap((each) => (each.kind === 'chunk' ? [each.chunk] : []));
-      return [(next) => this.#snapshotFiles.receive(chunks, next)];
-    }
-    if (head.kind === 'write' && head.write.type === 'discardSnapshot') {
+      yield* locateErrors(PARTIAL_SNAPSHOT_FILE, head.chunk.offset, files.receive(chunks));
+    } else if (head.kind === 'write' && head.write.type === 'discardSnapshot') {
       const { snapshot, received } = head.write;
-      return [
-        (next) =>
-          received
-            ? this.#snapshotFiles.discardPartialSnapshot(snapshot, next)
-            : this.#snapshotFiles.discard(snapshot, next),
-      ];
+      if (received) yield* call((done) => files.discardPartialSnapshot(snapshot, done));
+      else yield* call((done) => files.discard(snapshot, done));
+    } else {
+      yield* this.#writeBatch(round);
     }
-    return this.#batchSteps(round);
   }
 
-  #batchSteps(round: readonly QueuedOperation[]): readonly Step[] {
-    const work: Step[] = [];
+  *#writeBatch(round: readonly QueuedOperation[]): Steps<void> {
     const records: LogRecord[] = [];
     let hardState: HardState | null = null;
     let { last, commit, snapshot, compacted } = this.#summary;
@@ -227,7 +206,7 @@ export class DurableRaftLog implements RaftLog {
         commit = hardState.commit;
         if (write.snapshot !== null) {
           const installedSnapshot = write.snapshot;
-          work.push((next) => this.#snapshotFiles.install(installedSnapshot, next));
+          yield* this.#snapshotFiles.install(installedSnapshot);
           records.push({ type: 'snapshot', snapshot: installedSnapshot, replacesLog: true });
           snapshot = installedSnapshot;
           compacted = null;
@@ -242,63 +221,53 @@ export class DurableRaftLog implements RaftLog {
     const hasVoteChanged = term !== this.#vote.term || vote !== this.#vote.vote;
     // Write the vote file if the term or vote changed. Also write it if there is nothing else to
     // write, so that the callers' callbacks are never called synchronously.
-    if (hasVoteChanged || records.length === 0) work.push(...this.#voteSteps({ term, vote }));
-    if (records.length === 0) return work;
-    if (this.#segmentWriter.isFull) work.push((next) => this.#beginSegment(next));
+    if (hasVoteChanged || records.length === 0) yield* this.#storeVote({ term, vote });
+    if (records.length === 0) return;
+    if (this.#segmentWriter.isFull) yield* this.#beginSegment();
     const { lastLostPosition } = this.#summary;
-    const nextSummary: LogSummary = {
+    this.#summary = {
       last: { index: last.index, term: last.term },
       commit,
       snapshot,
       compacted,
       lastLostPosition: positionIfStillLost(lastLostPosition, last),
     };
-    work.push((next) => {
-      for (const record of records) {
-        if (record.type !== 'entry') continue;
-        this.#newestSegmentLastIndex = Math.max(this.#newestSegmentLastIndex, record.entry.index);
-      }
-      this.#summary = nextSummary;
-      this.#segmentWriter.append(records, nextSummary, next);
-    });
-    if (dropThroughIndex > 0)
-      work.push((next) => this.#dropCompactedSegments(dropThroughIndex, next));
-    return work;
+    for (const record of records) {
+      if (record.type !== 'entry') continue;
+      this.#newestSegmentLastIndex = Math.max(this.#newestSegmentLastIndex, record.entry.index);
+    }
+    yield* this.#segmentWriter.append(records, this.#summary);
+    if (dropThroughIndex > 0) yield* this.#dropCompactedSegments(dropThroughIndex);
   }
 
   /**
-   * Returns the steps that store the term and vote. The file's two copies are written in one call,
-   * but lie in separate disk blocks, so that damage to one spares the other.
+   * The file's two copies are written in one call, but lie in separate disk blocks, so that damage
+   * to one spares the other.
    */
-  #voteSteps({ term, vote }: Pick<HardState, 'term' | 'vote'>): readonly Step[] {
+  *#storeVote({ term, vote }: Pick<HardState, 'term' | 'vote'>): Steps<void> {
     const { damaged, sequence } = this.#vote;
     const newestSegment = this.#segmentWriter.sequence;
-    const stored = { sequence: sequence + 1, term, vote, newestSegment, damaged };
-    this.#vote = stored;
-    const bytes = encodeVoteFile(this.#identity, stored);
-    const withErrorLocation = (next: Completion<void>): Completion<void> => {
-      return (outcome) =>
-        next(outcome.ok ? outcome : failed(withFileAndOffset(VOTE_FILE, 0, outcome.error)));
-    };
-    return [
-      (next) => this.#disk.writeAt(VOTE_FILE, 0, bytes, withErrorLocation(next)),
-      (next) => this.#disk.fdatasync(VOTE_FILE, withErrorLocation(next)),
-    ];
+    this.#vote = { sequence: sequence + 1, term, vote, newestSegment, damaged };
+    const bytes = encodeVoteFile(this.#identity, this.#vote);
+    yield* locateErrors(VOTE_FILE, 0, overwriteVoteFile(this.#disk, bytes));
   }
 
   /**
    * Removes the segment files whose entries have all been compacted. The oldest goes first, so that
    * a crash leaves no gap in the log.
    */
-  #dropCompactedSegments(throughIndex: number, done: Completion<void>): void {
-    const work: Step[] = [];
+  *#dropCompactedSegments(throughIndex: number): Steps<void> {
     while ((this.#olderSegments[0]?.lastIndex ?? Number.POSITIVE_INFINITY) <= throughIndex) {
       const dropped = this.#olderSegments.shift();
       if (dropped === undefined) break;
-      work.push((next) => this.#disk.remove(segmentFile(dropped.sequence), next));
+      yield* call((done) => this.#disk.remove(segmentFile(dropped.sequence), done));
     }
-    runInSequence(work, done);
   }
+}
+
+function* overwriteVoteFile(disk: Disk, bytes: Uint8Array): Steps<void> {
+  yield* call((done) => disk.writeAt(VOTE_FILE, 0, bytes, done));
+  yield* call((done) => disk.fdatasync(VOTE_FILE, done));
 }
 
 function positionIfStillLost(lost: LogPosition | null, last: LogPosition): LogPosition | null {

@@ -4,7 +4,8 @@ import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OpenedRaftLog, RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { Restored } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, succeeded } from '../../util/errors.ts';
+import type { Completion } from '../../util/errors.ts';
+import { runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { createDurably } from './durable-file.ts';
 import { DurableRaftLog } from './durable-raft-log.ts';
 import { VOTE_FILE } from './names.ts';
@@ -12,7 +13,6 @@ import { defaultRaftLogOptions, type RaftLogOptions } from './options.ts';
 import { type RecoveredLog, recoverLog } from './recovery.ts';
 import { SegmentWriter } from './segment-writer.ts';
 import { SnapshotFiles } from './snapshot-files.ts';
-import { runInSequence } from './steps.ts';
 import { encodeVoteFile, type StoredVote } from './vote-file.ts';
 
 /** Opens the replica's log. If there is none, creates one that starts from `initialState`. */
@@ -26,29 +26,27 @@ export function openRaftLog(
 ): void {
   const effectiveOptions = { ...defaultRaftLogOptions, ...options };
   assert(/^[A-Za-z0-9._-]{1,64}$/.test(identity.group), 'a group has a short, plain name');
-  recoverLog(disk, identity, digest, (outcome) => {
-    if (!outcome.ok) return done(outcome);
-    const recovered = outcome.value;
-    if (recovered === null)
-      return createLog(disk, identity, initialState, digest, effectiveOptions, done);
-    const log = createDurableLog(disk, identity, digest, effectiveOptions, recovered);
-    const opened = { log, restored: restoredStateOf(recovered) };
-    log.persistRecoveredState(recovered, (ready) => done(ready.ok ? succeeded(opened) : ready));
-  });
+  function* open(): Steps<OpenedRaftLog> {
+    const found = yield* recoverLog(disk, identity, digest);
+    const recovered = found ?? (yield* createLog(disk, identity, initialState, effectiveOptions));
+    const files = new SnapshotFiles(disk, identity, digest, recovered.partialSnapshot);
+    const log = new DurableRaftLog(disk, identity, effectiveOptions, files, recovered);
+    if (found !== null) yield* log.persistRecoveredState(found);
+    return { log, restored: restoredStateOf(recovered) };
+  }
+  runStepsWithoutClock(open(), done);
 }
 
 /**
  * Creates a new log. The file with the term and vote is written before the first segment, because
  * recovery would take a segment without that file to mean that the vote was lost.
  */
-function createLog(
+function* createLog(
   disk: Disk,
   identity: RaftLogIdentity,
   initialState: Restored,
-  digest: SnapshotHasher,
   options: RaftLogOptions,
-  done: Completion<OpenedRaftLog>,
-): void {
+): Steps<RecoveredLog> {
   const { term, vote, commit } = initialState.hardState;
   assert(initialState.entries.length === 0 && term === 0, 'a new log starts empty');
   const stored: StoredVote = { sequence: 1, term, vote, newestSegment: 0, damaged: false };
@@ -57,38 +55,18 @@ function createLog(
   const summary = { last, commit, snapshot, compacted: null, lastLostPosition: null };
   const emptySegmentEnd = { sequence: 0, offset: 0, fileBytes: 0, nextBatchSequence: 1 };
   const writer = new SegmentWriter(disk, identity, options, emptySegmentEnd);
-  runInSequence(
-    [
-      (next) => createDurably(disk, VOTE_FILE, encodeVoteFile(identity, stored), next),
-      (next) => writer.begin(summary, next),
-    ],
-    (outcome) => {
-      if (!outcome.ok) return done(outcome);
-      const recovered: RecoveredLog = {
-        vote: stored,
-        summary,
-        entries: [],
-        end: writer.end,
-        lastBatch: null,
-        segments: [{ sequence: writer.sequence, lastIndex: snapshot.index }],
-        isTailDamaged: false,
-        partialSnapshot: null,
-      };
-      const log = createDurableLog(disk, identity, digest, options, recovered);
-      done(succeeded({ log, restored: restoredStateOf(recovered) }));
-    },
-  );
-}
-
-function createDurableLog(
-  disk: Disk,
-  identity: RaftLogIdentity,
-  digest: SnapshotHasher,
-  options: RaftLogOptions,
-  recovered: RecoveredLog,
-): DurableRaftLog {
-  const files = new SnapshotFiles(disk, identity, digest, recovered.partialSnapshot);
-  return new DurableRaftLog(disk, identity, options, files, recovered);
+  yield* createDurably(disk, VOTE_FILE, encodeVoteFile(identity, stored));
+  yield* writer.begin(summary);
+  return {
+    vote: stored,
+    summary,
+    entries: [],
+    end: writer.end,
+    lastBatch: null,
+    segments: [{ sequence: writer.sequence, lastIndex: snapshot.index }],
+    isTailDamaged: false,
+    partialSnapshot: null,
+  };
 }
 
 function restoredStateOf({ vote, summary, entries, partialSnapshot }: RecoveredLog): Restored {

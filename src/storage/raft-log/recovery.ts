@@ -9,8 +9,8 @@ import { hashParts } from '../../protocols/consensus/hashing.ts';
 import type { Entry, Snapshot } from '../../protocols/raft/data.ts';
 import { isAtOrBeyond, type LogPosition } from '../../protocols/raft/log.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
-import { type Completion, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { outcomeOf, succeeded } from '../../util/errors.ts';
+import { call, callEach, type Steps } from '../../util/steps.ts';
 import {
   type LogSummary,
   readSegmentHeader,
@@ -63,38 +63,34 @@ interface LoadedSegment {
 /** How many bytes to read for a snapshot's header: enough for any cluster configuration. */
 const SNAPSHOT_HEADER_BYTES_MAX = 256 * 1024;
 
-/** Reads and checks the log's files. Completes with null if there is no log yet. */
-export function recoverLog(
+/** Reads and checks the log's files. Returns null if there is no log yet. */
+export function* recoverLog(
   disk: Disk,
   identity: RaftLogIdentity,
   digest: SnapshotHasher,
-  done: Completion<RecoveredLog | null>,
-): void {
-  disk.list(RAFT_LOG_DIRECTORY, (listing) => {
-    if (!listing.ok) return done(listing);
-    const files = listing.value;
-    disk.readAt(VOTE_FILE, 0, VOTE_FILE_BYTES, (state) => {
-      if (!state.ok) return done(state);
-      const found = outcomeOf(() => findSegmentsAndVote(files, state.value, identity));
-      if (!found.ok) return done(found);
-      if (found.value === null) return done(succeeded(null));
-      const { vote, segmentNumbers } = found.value;
-      readSegments(disk, identity, files, segmentNumbers, (read) => {
-        if (!read.ok) return done(read);
-        const replayed = outcomeOf(() => replaySegments(read.value, vote));
-        if (!replayed.ok) return done(replayed);
-        const { summary } = replayed.value;
-        checkSnapshot(disk, identity, digest, summary.snapshot, (checked) => {
-          if (!checked.ok) return done(checked);
-          readPartialSnapshot(disk, identity, summary.snapshot, (partial) => {
-            if (!partial.ok) return done(partial);
-            const recovered = { ...replayed.value, partialSnapshot: partial.value };
-            removeUnreferencedFiles(disk, files, recovered, done);
-          });
-        });
-      });
-    });
-  });
+): Steps<RecoveredLog | null> {
+  const files = yield* call<readonly DiskFile[]>((done) => disk.list(RAFT_LOG_DIRECTORY, done));
+  const voteBytes = yield* readStart(disk, VOTE_FILE, VOTE_FILE_BYTES);
+  const found = findSegmentsAndVote(files, voteBytes, identity);
+  if (found === null) return null;
+  const sizes = new Map(files.map(({ name, size }) => [name, size]));
+  const segments: LoadedSegment[] = [];
+  for (const sequence of found.segmentNumbers) {
+    const file = segmentFile(sequence);
+    const bytes = yield* readStart(disk, file, sizes.get(file) ?? 0);
+    segments.push(parseSegment(file, bytes, sequence, identity));
+  }
+  const replayed = replaySegments(segments, found.vote);
+  const { snapshot } = replayed.summary;
+  yield* checkSnapshot(disk, identity, digest, snapshot);
+  const partialSnapshot = yield* readPartialSnapshot(disk, identity, snapshot);
+  const recovered = { ...replayed, partialSnapshot };
+  yield* callEach(unreferencedFiles(files, recovered), (name, done) => disk.remove(name, done));
+  return recovered;
+}
+
+function readStart(disk: Disk, file: string, lengthBytes: number): Steps<Uint8Array> {
+  return call((done) => disk.readAt(file, 0, lengthBytes, done));
 }
 
 /**
@@ -129,28 +125,6 @@ function findSegmentsAndVote(
   while (first > 0 && allSegmentNumbers[first - 1] === (allSegmentNumbers[first] ?? 0) - 1)
     first -= 1;
   return { vote, segmentNumbers: allSegmentNumbers.slice(first) };
-}
-
-function readSegments(
-  disk: Disk,
-  identity: RaftLogIdentity,
-  files: readonly DiskFile[],
-  segmentNumbers: readonly number[],
-  done: Completion<readonly LoadedSegment[]>,
-): void {
-  const sizes = new Map(files.map(({ name, size }) => [name, size]));
-  function* readAll(): Steps<readonly LoadedSegment[]> {
-    const loadedSegments: LoadedSegment[] = [];
-    for (const sequence of segmentNumbers) {
-      const file = segmentFile(sequence);
-      const bytes = yield* call<Uint8Array>((next) =>
-        disk.readAt(file, 0, sizes.get(file) ?? 0, next),
-      );
-      loadedSegments.push(parseSegment(file, bytes, sequence, identity));
-    }
-    return loadedSegments;
-  }
-  runStepsWithoutClock(readAll(), done);
 }
 
 function parseSegment(
@@ -265,72 +239,53 @@ function lastLostPositionOf(
   return lost === null || isAtOrBeyond(last, lost) ? null : lost;
 }
 
-function checkSnapshot(
+function* checkSnapshot(
   disk: Disk,
   identity: RaftLogIdentity,
   digest: SnapshotHasher,
   snapshot: Snapshot,
-  done: Completion<void>,
-): void {
-  if (snapshot.index === 0) return done(succeeded(undefined));
-  const name = outcomeOf(() => snapshotFileName(snapshot));
-  if (!name.ok) return done(name);
-  const file = name.value;
-  const length = snapshot.sizeBytes + SNAPSHOT_HEADER_BYTES_MAX;
-  disk.readAt(file, 0, length, (outcome) => {
-    if (!outcome.ok) return done(outcome);
-    const bytes = outcome.value;
-    if (bytes.length === 0) {
-      const what = 'this saved copy of the cluster state is missing or empty';
-      return done(failed(corruptLogError(file, 0, what)));
-    }
-    const header = outcomeOf(() => readSnapshotHeader(bytes, identity, file));
-    if (!header.ok) return done(header);
-    const { dataOffset, snapshot: stored } = header.value;
-    const data = bytes.subarray(dataOffset, dataOffset + snapshot.sizeBytes);
-    const isSameSnapshot = stored.index === snapshot.index && stored.digest === snapshot.digest;
-    hashParts(digest, [data], (sum) => {
-      const isIntact =
-        isSameSnapshot && data.length === snapshot.sizeBytes && sum === snapshot.digest;
-      const what = 'this saved copy of the cluster state does not match the checksum in its name';
-      done(isIntact ? succeeded(undefined) : failed(corruptLogError(file, dataOffset, what)));
-    });
-  });
+): Steps<void> {
+  if (snapshot.index === 0) return;
+  const file = snapshotFileName(snapshot);
+  const bytes = yield* readStart(disk, file, snapshot.sizeBytes + SNAPSHOT_HEADER_BYTES_MAX);
+  if (bytes.length === 0)
+    throw corruptLogError(file, 0, 'this saved copy of the cluster state is missing or empty');
+  const { dataOffset, snapshot: stored } = readSnapshotHeader(bytes, identity, file);
+  const data = bytes.subarray(dataOffset, dataOffset + snapshot.sizeBytes);
+  const isSameSnapshot = stored.index === snapshot.index && stored.digest === snapshot.digest;
+  const sum = yield* call<string>((done) =>
+    hashParts(digest, [data], (hash) => done(succeeded(hash))),
+  );
+  if (isSameSnapshot && data.length === snapshot.sizeBytes && sum === snapshot.digest) return;
+  const what = 'this saved copy of the cluster state does not match the checksum in its name';
+  throw corruptLogError(file, dataOffset, what);
 }
 
 /** Reads the state of a partly received snapshot. Null if it is absent, damaged or outdated. */
-function readPartialSnapshot(
+function* readPartialSnapshot(
   disk: Disk,
   identity: RaftLogIdentity,
   current: Snapshot,
-  done: Completion<PartialSnapshotFile | null>,
-): void {
-  disk.readAt(PARTIAL_SNAPSHOT_FILE, 0, SNAPSHOT_HEADER_BYTES_MAX, (outcome) => {
-    if (!outcome.ok) return done(outcome);
-    const read = outcomeOf(() =>
-      readSnapshotHeader(outcome.value, identity, PARTIAL_SNAPSHOT_FILE),
-    );
-    if (!read.ok) return done(succeeded(null));
-    const layout = read.value;
-    const { index, sizeBytes } = layout.snapshot;
-    const receivedBytes = Math.min(readReceivedByteCount(outcome.value, layout), sizeBytes);
-    const isWorthResuming = receivedBytes > 0 && index > current.index;
-    done(succeeded(isWorthResuming ? { layout, receivedBytes } : null));
-  });
+): Steps<PartialSnapshotFile | null> {
+  const bytes = yield* readStart(disk, PARTIAL_SNAPSHOT_FILE, SNAPSHOT_HEADER_BYTES_MAX);
+  const read = outcomeOf(() => readSnapshotHeader(bytes, identity, PARTIAL_SNAPSHOT_FILE));
+  if (!read.ok) return null;
+  const layout = read.value;
+  const { index, sizeBytes } = layout.snapshot;
+  const receivedBytes = Math.min(readReceivedByteCount(bytes, layout), sizeBytes);
+  const isWorthResuming = receivedBytes > 0 && index > current.index;
+  return isWorthResuming ? { layout, receivedBytes } : null;
 }
 
-/** Removes unreferenced files, which a crash left before a rename or during a removal. */
-function removeUnreferencedFiles(
-  disk: Disk,
+/** The files that a crash left before a rename or during a removal. */
+function unreferencedFiles(
   files: readonly DiskFile[],
-  recovered: RecoveredLog,
-  done: Completion<RecoveredLog>,
-): void {
-  const { summary, segments, partialSnapshot } = recovered;
+  { summary, segments, partialSnapshot }: RecoveredLog,
+): readonly string[] {
   const oldest = segments[0]?.sequence ?? 0;
   const currentSnapshotFile =
     summary.snapshot.index === 0 ? null : snapshotFileName(summary.snapshot);
-  const unreferencedFiles = files
+  return files
     .map(({ name }) => name)
     .filter((name) => {
       if (name.endsWith(TEMPORARY_SUFFIX)) return true;
@@ -339,8 +294,4 @@ function removeUnreferencedFiles(
       const sequence = segmentNumberOf(name);
       return sequence !== null && sequence < oldest;
     });
-  runStepsWithoutClock(
-    callEach(unreferencedFiles, (name, next) => disk.remove(name, next)),
-    (outcome) => done(outcome.ok ? succeeded(recovered) : outcome),
-  );
 }

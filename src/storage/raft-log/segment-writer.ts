@@ -6,7 +6,8 @@
 import type { Disk } from '../../ports/disk.ts';
 import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, failed, type Outcome } from '../../util/errors.ts';
+import type { Completion, Outcome } from '../../util/errors.ts';
+import { type Steps, tryCall } from '../../util/steps.ts';
 import { ByteWriter } from './byte-writer.ts';
 import { createDurably } from './durable-file.ts';
 import { roundUpToSector, SECTOR_BYTES, writeBatch } from './formats/batch-format.ts';
@@ -15,7 +16,6 @@ import { type LogSummary, writeSegmentHeader } from './formats/segment-header.ts
 import { withFileAndOffset } from './log-error.ts';
 import { segmentFile } from './names.ts';
 import type { RaftLogOptions } from './options.ts';
-import { runInSequence, type Step } from './steps.ts';
 
 export interface SegmentWritePosition {
   readonly sequence: number;
@@ -66,7 +66,7 @@ export class SegmentWriter {
   }
 
   /** Creates the next segment durably, before any batch is written there. */
-  begin(summary: LogSummary, done: Completion<void>): void {
+  *begin(summary: LogSummary): Steps<void> {
     const { sequence, offset, nextBatchSequence } = this.#writePosition;
     const next = sequence + 1;
     const header = { ...summary, sequence: next, previousSegmentBytes: offset, nextBatchSequence };
@@ -77,15 +77,14 @@ export class SegmentWriter {
     file.set(writeSegmentHeader(this.#identity, { ...header, fileBytes }));
     const name = segmentFile(next);
     this.#writePosition = { sequence: next, offset: length, fileBytes, nextBatchSequence };
-    createDurably(this.#disk, name, file, done);
+    yield* createDurably(this.#disk, name, file);
   }
 
   /** Appends and syncs one batch. `last` is the end of the log after the batch. */
-  append(
+  *append(
     records: readonly LogRecord[],
     { last, commit }: Pick<LogSummary, 'last' | 'commit'>,
-    done: Completion<void>,
-  ): void {
+  ): Steps<void> {
     const { sequence, offset, nextBatchSequence } = this.#writePosition;
     this.#buffer.reset();
     const { end, fileBytes } = writeBatch(
@@ -97,7 +96,6 @@ export class SegmentWriter {
       (batchEnd) => this.#fileBytesForBatchEnd(batchEnd),
     );
     const bytes = this.#buffer.written;
-    const write: Step = (next) => this.#writeAndSync(offset, bytes, next);
     const previousFileBytes = this.#writePosition.fileBytes;
     this.#writePosition = {
       sequence,
@@ -105,18 +103,18 @@ export class SegmentWriter {
       fileBytes,
       nextBatchSequence: nextBatchSequence + 1,
     };
-    if (fileBytes === previousFileBytes) return write(done);
-    const isLargeBatch = bytes.length * ZERO_FILL_BATCHES_MIN >= fileBytes - end;
-    const growFile: Step = (next) =>
-      isLargeBatch
-        ? this.#growSparsely(fileBytes, next)
-        : this.#writeZeros(previousFileBytes, fileBytes, next);
-    runInSequence([growFile, write], done);
+    if (fileBytes !== previousFileBytes) {
+      const isLargeBatch = bytes.length * ZERO_FILL_BATCHES_MIN >= fileBytes - end;
+      if (isLargeBatch) yield* this.#growSparsely(fileBytes);
+      else yield* this.#writeZeros(previousFileBytes, fileBytes);
+    }
+    yield* this.writeAndSync(offset, bytes);
   }
 
-  /** Rewrites and syncs bytes that the file already holds. */
-  rewriteAndSync(offset: number, bytes: Uint8Array, done: Completion<void>): void {
-    this.#writeAndSync(offset, bytes, done);
+  /** Does not move the write position. */
+  writeAndSync(offset: number, bytes: Uint8Array): Steps<void> {
+    const name = segmentFile(this.sequence);
+    return this.#changeAndSync(offset, (done) => this.#disk.writeAt(name, offset, bytes, done));
   }
 
   /**
@@ -135,31 +133,25 @@ export class SegmentWriter {
    * Grows the file sparsely. Used for large batches, where writing zeros first would double the
    * disk's work.
    */
-  #growSparsely(to: number, done: Completion<void>): void {
+  #growSparsely(to: number): Steps<void> {
     const name = segmentFile(this.sequence);
-    this.#changeAndSync(to, (next) => this.#disk.truncate(name, to, next), done);
+    return this.#changeAndSync(to, (done) => this.#disk.truncate(name, to, done));
   }
 
-  #writeZeros(from: number, to: number, done: Completion<void>): void {
+  #writeZeros(from: number, to: number): Steps<void> {
     assert(to - from <= this.#zeros.length, 'only a short batch is followed by zeros');
-    this.#writeAndSync(from, this.#zeros.subarray(0, to - from), done);
-  }
-
-  #writeAndSync(offset: number, bytes: Uint8Array, done: Completion<void>): void {
-    const name = segmentFile(this.sequence);
-    this.#changeAndSync(offset, (next) => this.#disk.writeAt(name, offset, bytes, next), done);
+    return this.writeAndSync(from, this.#zeros.subarray(0, to - from));
   }
 
   /** Queues the change and the sync together. The disk performs them in order. */
-  #changeAndSync(offset: number, change: Step, done: Completion<void>): void {
+  *#changeAndSync(offset: number, change: (done: Completion<void>) => void): Steps<void> {
     const name = segmentFile(this.sequence);
-    let changeOutcome: Outcome<void> | null = null;
+    let changeOutcome = null as Outcome<void> | null;
     change((outcome) => {
       changeOutcome = outcome;
     });
-    this.#disk.fdatasync(name, (syncOutcome) => {
-      const outcome = changeOutcome?.ok === false ? changeOutcome : syncOutcome;
-      done(outcome.ok ? outcome : failed(withFileAndOffset(name, offset, outcome.error)));
-    });
+    const syncOutcome = yield* tryCall((done) => this.#disk.fdatasync(name, done));
+    const outcome = changeOutcome?.ok === false ? changeOutcome : syncOutcome;
+    if (!outcome.ok) throw withFileAndOffset(name, offset, outcome.error);
   }
 }

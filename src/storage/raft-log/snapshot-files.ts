@@ -7,15 +7,15 @@ import type { RaftLogIdentity } from '../../protocols/raft/log-storage.ts';
 import type { PersistSnapshotChunk } from '../../protocols/raft/types.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, failed, succeeded } from '../../util/errors.ts';
-import { createDurably } from './durable-file.ts';
+import { call, type Steps } from '../../util/steps.ts';
+import { createDurably, renameDurably } from './durable-file.ts';
 import {
   encodeReceivedByteCount,
   type SnapshotLayout,
   writeSnapshotHeader,
 } from './formats/snapshot-format.ts';
-import { corruptLogError, withFileAndOffset } from './log-error.ts';
+import { corruptLogError, locateErrors, withFileAndOffset } from './log-error.ts';
 import { PARTIAL_SNAPSHOT_FILE, snapshotFileName, TEMPORARY_SUFFIX } from './names.ts';
-import { runInSequence, type Step } from './steps.ts';
 
 /**
  * A large snapshot is written and synced in pieces, so that it does not block the log's writes for
@@ -54,38 +54,27 @@ export class SnapshotFiles {
   }
 
   /** Saves this replica's own snapshot. The file gets its name once it is complete and synced. */
-  save(snapshot: Snapshot, data: Uint8Array, done: Completion<void>): void {
+  *save(snapshot: Snapshot, data: Uint8Array): Steps<void> {
     assert(data.length === snapshot.sizeBytes, 'a snapshot has the size that its name says');
-    const name = snapshotFileName(snapshot);
-    const temporary = `${name}${TEMPORARY_SUFFIX}`;
+    const temporary = `${snapshotFileName(snapshot)}${TEMPORARY_SUFFIX}`;
     const disk = this.#disk;
     const { bytes, layout } = writeSnapshotHeader(this.#identity, snapshot);
-    const work: Step[] = [
-      (next) => disk.remove(temporary, next),
-      (next) => disk.writeAt(temporary, 0, bytes, next),
-    ];
+    yield* call((done) => disk.remove(temporary, done));
+    yield* call((done) => disk.writeAt(temporary, 0, bytes, done));
     for (let at = 0; at < data.length; at += BYTES_PER_SYNC) {
       const piece = data.subarray(at, at + BYTES_PER_SYNC);
-      work.push((next) => disk.writeAt(temporary, layout.dataOffset + at, piece, next));
-      work.push((next) => disk.fdatasync(temporary, next));
+      yield* call((done) => disk.writeAt(temporary, layout.dataOffset + at, piece, done));
+      yield* call((done) => disk.fdatasync(temporary, done));
     }
-    work.push((next) => disk.fdatasync(temporary, next));
-    work.push((next) => disk.rename(temporary, name, next));
-    work.push((next) => disk.syncDir(next));
-    runInSequence(work, (outcome) =>
-      done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
-    );
+    yield* call((done) => disk.fdatasync(temporary, done));
+    yield* renameDurably(disk, temporary, snapshotFileName(snapshot));
   }
 
   /** Writes consecutive chunks of one snapshot, with one sync for all of them. */
-  receive(chunks: readonly PersistSnapshotChunk[], done: Completion<void>): void {
-    const work: Step[] = [];
-    let isNewFile = false;
+  *receive(chunks: readonly PersistSnapshotChunk[]): Steps<void> {
+    const disk = this.#disk;
     for (const { snapshot, offset, data } of chunks) {
-      if (offset === 0) {
-        work.push(...this.#begin(snapshot));
-        isNewFile = true;
-      }
+      if (offset === 0) yield* this.#begin(snapshot);
       const partial = this.#partialSnapshot;
       assert(
         partial !== null && isSameSnapshot(partial.layout.snapshot, snapshot),
@@ -94,53 +83,34 @@ export class SnapshotFiles {
       assert(partial.writtenBytes === offset, 'chunks of a snapshot come in order');
       partial.writtenBytes += data.length;
       const { dataOffset } = partial.layout;
-      work.push((next) =>
-        this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, dataOffset + offset, data, next),
-      );
+      yield* call((done) => disk.writeAt(PARTIAL_SNAPSHOT_FILE, dataOffset + offset, data, done));
     }
     const partial = this.#partialSnapshot;
     assert(partial !== null, 'a begun snapshot');
     const { layout, syncedBytes, writtenBytes } = partial;
     const received = encodeReceivedByteCount(layout, syncedBytes);
-    work.push(
-      (next) =>
-        this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, layout.receivedByteCountOffset, received, next),
-      (next) => this.#disk.fdatasync(PARTIAL_SNAPSHOT_FILE, next),
+    yield* call((done) =>
+      disk.writeAt(PARTIAL_SNAPSHOT_FILE, layout.receivedByteCountOffset, received, done),
     );
-    if (isNewFile) work.push((next) => this.#disk.syncDir(next));
-    runInSequence(work, (outcome) => {
-      if (!outcome.ok)
-        return done(failed(withFileAndOffset(PARTIAL_SNAPSHOT_FILE, syncedBytes, outcome.error)));
-      partial.syncedBytes = writtenBytes;
-      done(outcome);
-    });
+    yield* call((done) => disk.fdatasync(PARTIAL_SNAPSHOT_FILE, done));
+    if (chunks.some(({ offset }) => offset === 0)) yield* call((done) => disk.syncDir(done));
+    partial.syncedBytes = writtenBytes;
   }
 
   /**
    * Gives a fully received snapshot its final file name. An empty snapshot has no partial file to
    * rename, and is created directly.
    */
-  install(snapshot: Snapshot, done: Completion<void>): void {
+  install(snapshot: Snapshot): Steps<void> {
     const name = snapshotFileName(snapshot);
     const partial = this.#partialSnapshot;
     this.#partialSnapshot = null;
     if (partial === null || !isSameSnapshot(partial.layout.snapshot, snapshot)) {
       assert(snapshot.sizeBytes === 0, 'a snapshot is installed after it was received');
-      return createDurably(
-        this.#disk,
-        name,
-        writeSnapshotHeader(this.#identity, snapshot).bytes,
-        done,
-      );
+      return createDurably(this.#disk, name, writeSnapshotHeader(this.#identity, snapshot).bytes);
     }
     assert(partial.syncedBytes === snapshot.sizeBytes, 'a snapshot is installed when it is whole');
-    runInSequence(
-      [
-        (next) => this.#disk.rename(PARTIAL_SNAPSHOT_FILE, name, next),
-        (next) => this.#disk.syncDir(next),
-      ],
-      (outcome) => done(outcome.ok ? outcome : failed(withFileAndOffset(name, 0, outcome.error))),
-    );
+    return locateErrors(name, 0, renameDurably(this.#disk, PARTIAL_SNAPSHOT_FILE, name));
   }
 
   discardPartialSnapshot(snapshot: Snapshot, done: Completion<void>): void {
@@ -192,13 +162,11 @@ export class SnapshotFiles {
   }
 
   /** Starts a new partial file, so that bytes of an earlier attempt cannot be taken as received. */
-  #begin(snapshot: Snapshot): readonly Step[] {
+  *#begin(snapshot: Snapshot): Steps<void> {
     const { bytes, layout } = writeSnapshotHeader(this.#identity, snapshot);
     this.#partialSnapshot = { layout, writtenBytes: 0, syncedBytes: 0 };
-    return [
-      (next) => this.#disk.remove(PARTIAL_SNAPSHOT_FILE, next),
-      (next) => this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, 0, bytes, next),
-    ];
+    yield* call((done) => this.#disk.remove(PARTIAL_SNAPSHOT_FILE, done));
+    yield* call((done) => this.#disk.writeAt(PARTIAL_SNAPSHOT_FILE, 0, bytes, done));
   }
 }
 

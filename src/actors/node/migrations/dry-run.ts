@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import type { dwcp } from '#wire';
 import type { MigrateOptions } from '../../../api.ts';
-import type { Guest } from '../../../ports/hypervisor.ts';
+import type { Guest, WorkloadReport } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
@@ -18,9 +18,9 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
+import { call, runStepsWithoutClock, type Steps, tryCall } from '../../../util/steps.ts';
 import {
   buildMigrationParameters,
-  type DescriptionForMigration,
   describeForMigration,
   firstRoundBytesOf,
 } from '../../migration/parameters.ts';
@@ -154,7 +154,7 @@ export class DryRuns {
     });
     context.effect(() =>
       this.#dependencies.admission.ifRulesAllow(run, onSourceChecked, (checked) =>
-        checkSourceVm(run, this.#nodeOptions, checked),
+        runStepsWithoutClock(checkSourceVm(run, this.#nodeOptions), checked),
       ),
     );
   }
@@ -244,38 +244,26 @@ function slowDirtyScanWarnings(
   ];
 }
 
-function checkSourceVm(
+function* checkSourceVm(
   { id, guest, options }: DryRun,
   host: NodeActorOptions,
-  done: Completion<SourceCheckResult>,
-): void {
-  const preflightDescribedGuest: Completion<DescriptionForMigration> = (described) => {
-    if (!described.ok) return done(described);
-    const parameters = buildMigrationParameters(
-      { migrationId: id, transferId: 0, epoch: 0 },
-      described.value,
-      options,
-      host,
-    );
-    if (!parameters.ok) return done(parameters);
-    preflightGuestAndStorage(guest, parameters.value, (checked) => {
-      if (!checked.ok) return done(checked);
-      dirtyRateOf(guest, (dirtyBytesPerSec) =>
-        done(succeeded({ parameters: parameters.value, dirtyBytesPerSec })),
-      );
-    });
-  };
-  const request = {
-    ...options,
-    mayGoDirect: () => host.view.flags.isOn('direct-memory'),
-  };
-  describeForMigration(guest, request, host, preflightDescribedGuest);
+): Steps<SourceCheckResult> {
+  const request = { ...options, mayGoDirect: () => host.view.flags.isOn('direct-memory') };
+  const description = yield* describeForMigration(guest, request, host);
+  const name = { migrationId: id, transferId: 0, epoch: 0 };
+  const parameters = buildMigrationParameters(name, description, options, host);
+  if (!parameters.ok) throw parameters.error;
+  yield* call((done) => preflightGuestAndStorage(guest, parameters.value, done));
+  return { parameters: parameters.value, dirtyBytesPerSec: yield* dirtyRateOf(guest) };
 }
 
-function dirtyRateOf(guest: Guest, onRate: (bytesPerSec: number | null) => void): void {
-  if (guest.dirtyRate !== undefined)
-    return guest.dirtyRate((rate) => onRate(rate.ok ? rate.value : null));
-  guest.workload((report) => onRate(report.ok ? (report.value?.dirtyBytesPerSec ?? null) : null));
+function* dirtyRateOf(guest: Guest): Steps<number | null> {
+  if (guest.dirtyRate !== undefined) {
+    const rate = yield* tryCall<number>((done) => guest.dirtyRate?.(done));
+    return rate.ok ? rate.value : null;
+  }
+  const report = yield* tryCall<WorkloadReport | null>((done) => guest.workload(done));
+  return report.ok ? (report.value?.dirtyBytesPerSec ?? null) : null;
 }
 
 function dryRunTimeoutError({ guestName, options, sourceCheck }: DryRun): DwcpError {
