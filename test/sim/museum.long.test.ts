@@ -98,7 +98,7 @@ test('--skip-test-only omits planted bugs that only a test can find, and --shard
 test('a bug that names a test is caught when that test fails in the patched copy', () => {
   const run = dwcp('museum', '--only', 'last-disks-removed', '--json');
   assert.equal(run.status, 0, run.stdout + run.stderr);
-  assert.match(run.documents[0]?.['testVerdict']?.['output'] ?? '', /^✖ a host cannot be removed/);
+  assert.match(run.documents[0]?.['testVerdict']?.['output'] ?? '', /expected: 'hostInUse'/);
 });
 
 test('a test that stays green, or fails with other words, does not catch a bug', async (t) => {
