@@ -14,7 +14,7 @@ test("a request to change a queued migration's bandwidth limit returns only afte
     links: new Map(),
     publish: () => {},
   };
-  const sessions = { findByMigrationId: () => undefined };
+  const sessions = { findByMigrationId: () => undefined, isBeingVerified: () => false };
   const queue = new MigrationQueue({ options: { id: 'a', storage, view }, sessions } as never);
   const context = { effect: (run: () => void) => run() } as never;
   const request = { guestName: 'vm', migrationId: 'm1', transferId: 1, options: { to: 'b' } };
