@@ -4,13 +4,13 @@ import { z } from 'zod';
 import { DwcpError } from '../util/errors.ts';
 import { isGuestName } from '../util/input/name.ts';
 
-export const text: z.ZodString = z.string().max(4_000);
+export const text = z.string().max(4_000);
 
-export const name: z.ZodString = text.min(1);
+export const name = text.min(1);
 
-export const vmNameSchema: z.ZodString = name.refine(isGuestName);
+export const vmNameSchema = name.refine(isGuestName);
 
-export const amount: z.ZodNumber = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
+export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 
 /**
  * Validates `input` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid

@@ -1,28 +1,31 @@
 /** Validates the VM options that arrive through the admin service, before anything is started. */
+
 import { z } from 'zod';
 import type { GuestHandle, QemuBinary } from '../api.ts';
 import type { memoryGuest } from '../hypervisors/memory/memory-guest.ts';
 import type { qemuGuest } from '../hypervisors/qemu/driver/qemu-guest.ts';
 import { DwcpError } from '../util/errors.ts';
+import { validateInput } from '../util/input/validate.ts';
 
 const OPTIONS_BYTES_MAX = 64 * 1024;
+const WHAT = 'the options of the VM';
 
 const memoryOptionsSchema = z.strictObject({
   memoryBytes: z
-    .number()
-    .int()
+    .int('a multiple of 4096 from 1MiB')
     .min(2 ** 20)
     .multipleOf(4096),
-  dirtyBytesPerSec: z.number().int().nonnegative().default(0),
-  workingSetBytes: z.number().int().nonnegative().default(0),
+  dirtyBytesPerSec: z.int().nonnegative().default(0),
+  workingSetBytes: z.int().nonnegative().default(0),
   zeroShare: z.number().min(0).max(1).default(0.25),
 });
 
-const sharedDisksSchema = z.array(z.string()).max(256).default([]);
-const qemuOptionsSchema = z.union([
-  z.strictObject({ args: z.array(z.string()).max(512), sharedDisks: sharedDisksSchema }),
-  z.strictObject({ qmpPath: z.string().startsWith('/'), sharedDisks: sharedDisksSchema }),
-]);
+const sharedDisks = z.array(z.string()).max(256).default([]);
+const newQemuSchema = z.strictObject({ args: z.array(z.string()).max(512), sharedDisks });
+const runningQemuSchema = z.strictObject({
+  qmpPath: z.string('an absolute path').startsWith('/'),
+  sharedDisks,
+});
 
 export interface GuestFactories {
   readonly library: {
@@ -40,37 +43,20 @@ export function makeGuest(
 ): GuestHandle {
   const options = parseOptions(optionsJson);
   switch (kind) {
-    case 'memory': {
-      const knownOptionsText = 'memoryBytes, dirtyBytesPerSec, workingSetBytes and zeroShare';
-      return library.memoryGuest({
-        ...validate(memoryOptionsSchema, options, knownOptionsText),
-        name,
-      });
-    }
+    case 'memory':
+      return library.memoryGuest({ ...validateInput(memoryOptionsSchema, WHAT, options), name });
     case 'qemu': {
-      const knownOptionsText = 'either args or qmpPath (an absolute path), and sharedDisks';
-      return library.qemuGuest({
-        qemu,
-        ...validate(qemuOptionsSchema, options, knownOptionsText),
-        name,
-      });
+      const accepted =
+        'qmpPath' in options
+          ? validateInput(runningQemuSchema, WHAT, options)
+          : validateInput(newQemuSchema, WHAT, options);
+      return library.qemuGuest({ qemu, ...accepted, name });
     }
     default:
       throw new DwcpError('ERR_DWCP_USAGE', `VM "${name}" has the unknown kind "${kind}"`, {
         hint: 'Use the kind qemu (a QEMU VM) or memory (a test process that stands in for a VM).',
       });
   }
-}
-
-function validate<T>(schema: z.ZodType<T>, options: object, knownOptionsText: string): T {
-  const result = schema.safeParse(options);
-  if (result.success) return result.data;
-  const issue = result.error.issues[0];
-  throw new DwcpError(
-    'ERR_DWCP_USAGE',
-    `invalid VM option ${issue?.path.join('.')}: ${issue?.message}`,
-    { hint: `The options are ${knownOptionsText}.` },
-  );
 }
 
 function parseOptions(json: string): object {

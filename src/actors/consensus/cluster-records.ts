@@ -1,4 +1,5 @@
 /** Stored records that identify this host's data directory and the cluster that it belongs to. */
+import { z } from 'zod';
 import type { Storage } from '../../ports/storage.ts';
 import type { EraAndIndex } from '../../protocols/consensus/digests.ts';
 import type { ClusterIntroduction } from '../../protocols/ownership/introduction.ts';
@@ -13,11 +14,13 @@ export interface StoredClusterState {
   readonly divergedAt: EraAndIndex | null;
 }
 
-/** One past start of the agent, as stored on disk. `life` is its boot count. */
-interface StoredAgentStart {
-  readonly life: number;
-  readonly nonce: string;
-}
+const directorySchema = z.object({
+  id: z.string().optional(),
+  /** The past starts of the agent. `life` is the boot count. */
+  history: z.array(z.object({ life: z.int(), nonce: z.string() })).default([]),
+});
+
+const divergedAtSchema = z.object({ era: z.int(), index: z.int() });
 
 const DATA_DIRECTORY_RECORD_KEY = 'owner/directory';
 const CLUSTER_INTRODUCTION_KEY = 'owner/cluster';
@@ -37,17 +40,12 @@ export function readStoredClusterState(
   records: OwnerRecordReader,
   newDirectoryId: () => string,
 ): StoredClusterState {
-  const { id = newDirectoryId(), history = [] } = records.fields(DATA_DIRECTORY_RECORD_KEY) ?? {};
-  if (typeof id !== 'string' || !isStartHistory(history))
-    throw corruptRecordError(DATA_DIRECTORY_RECORD_KEY);
+  const { id = newDirectoryId(), history = [] } =
+    records.json(DATA_DIRECTORY_RECORD_KEY, directorySchema) ?? {};
   const bytes = records.bytes(CLUSTER_INTRODUCTION_KEY);
   const introduction = bytes === null ? { identity: null, starts: [] } : decodeIntroduction(bytes);
   if (introduction === null) throw corruptRecordError(CLUSTER_INTRODUCTION_KEY);
-  const point = records.fields(DIVERGED_AT_KEY);
-  const divergedAt = point && { era: Number(point['era']), index: Number(point['index']) };
-  if (divergedAt !== null && !Number.isSafeInteger(divergedAt.era + divergedAt.index)) {
-    throw corruptRecordError(DIVERGED_AT_KEY);
-  }
+  const divergedAt = records.json(DIVERGED_AT_KEY, divergedAtSchema);
   const starts = history.map(({ life, nonce }) => ({ bootCount: life, nonce }));
   return { introduction: { ...introduction, directoryId: id }, history: starts, divergedAt };
 }
@@ -69,9 +67,7 @@ export function storeDirectoryRecord(
   { introduction, history }: StoredClusterState,
   done: Completion<void>,
 ): void {
-  const stored = history.map(
-    ({ bootCount, nonce }): StoredAgentStart => ({ life: bootCount, nonce }),
-  );
+  const stored = history.map(({ bootCount, nonce }) => ({ life: bootCount, nonce }));
   storage.put(
     DATA_DIRECTORY_RECORD_KEY,
     encodeJsonRecord({ id: introduction.directoryId, history: stored }),
@@ -113,10 +109,4 @@ export class OwnIntroductionStore {
       if (this.#queuedIntroduction !== null) this.store(this.#queuedIntroduction);
     });
   }
-}
-
-function isStartHistory(value: unknown): value is readonly StoredAgentStart[] {
-  const isStart = (each: Partial<StoredAgentStart> | null): boolean =>
-    Number.isSafeInteger(each?.life) && typeof each?.nonce === 'string';
-  return Array.isArray(value) && value.every(isStart);
 }

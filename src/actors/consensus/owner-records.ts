@@ -3,6 +3,7 @@
  * later and has a replica, and the boot count of its data directory.
  */
 
+import { z } from 'zod';
 import type { Random } from '../../ports/random.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { FORMATS } from '../../protocols/ownership/formats.ts';
@@ -12,8 +13,15 @@ import {
   NONCE_BYTES,
 } from '../../protocols/ownership/start-nonce.ts';
 import { FORMER_CLUSTER_KEY } from '../../storage/forget-cluster.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import {
+  type Completion,
+  type DwcpError,
+  failed,
+  outcomeOf,
+  succeeded,
+} from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
+import type { Parsed } from '../../util/input/json.ts';
 import { RejoinNeededError } from './cluster-errors.ts';
 import {
   readStoredClusterState,
@@ -64,19 +72,21 @@ export interface EraLogPosition {
   readonly index: number;
 }
 
-export interface StoredReplicaIdentity {
+const replicaIdentitySchema = z.object({
   /**
    * The era in which this replica number is valid. An era is a period with one consensus engine and
    * one log. Absent means the first era.
    */
-  readonly era?: number;
-  readonly number: number;
+  era: z.int().exactOptional(),
+  number: z.int(),
   /**
    * The other hosts' replica numbers when this host became a voter. The replica uses them to
    * address its peers until it has received the log.
    */
-  readonly hosts: readonly { readonly host: string; readonly number: number }[];
-}
+  hosts: z.array(z.object({ host: z.string(), number: z.int() })),
+});
+
+export type StoredReplicaIdentity = Parsed<typeof replicaIdentitySchema>;
 
 const INITIAL_VOTERS_KEY = 'owner/founders';
 const JOINED_KEY = 'owner/joined';
@@ -92,6 +102,11 @@ const BOOT_KEY = 'owner/life';
 const FORMAT_BY_MARKER: ReadonlyMap<unknown, number> = new Map(
   FORMATS.map(({ number }) => [`data format ${number}`, number]),
 );
+
+/** A record that says something by its presence. */
+const markerSchema = z.looseObject({});
+const votersSchema = z.array(z.string()).nullable().default(null);
+const bootSchema = z.object({ life: z.int().min(0).default(0) });
 
 export interface OwnerRecordsOptions {
   readonly storage: Storage;
@@ -111,7 +126,9 @@ export function recordAgentBoot(
   const { storage, random, host, voters } = options;
   storage.list('owner/', (listing) => {
     if (!listing.ok) return done(listing);
-    const storedState = parseOwnerState(new OwnerRecordReader(listing.value), options);
+    const storedState = outcomeOf(() =>
+      parseOwnerState(new OwnerRecordReader(listing.value), options),
+    );
     if (!storedState.ok) return done(storedState);
     const { bootCount, isDismissed, ...membership } = storedState.value;
     if (isDismissed) return done(failed(hostRemovedError(host)));
@@ -164,7 +181,7 @@ export function storeDataFormat(storage: Storage, format: number, done: Completi
     if (!listing.ok) return done(listing);
     // The record cannot be corrupt: it was parsed at startup, or we have written it since.
     const { voters, ...rest } =
-      new OwnerRecordReader(listing.value).fields(INITIAL_VOTERS_KEY) ?? {};
+      new OwnerRecordReader(listing.value).json(INITIAL_VOTERS_KEY, markerSchema) ?? {};
     if ((FORMAT_BY_MARKER.get(voters) ?? 0) >= format) return done(succeeded(undefined));
     const recordWithFormatMarker = { founders: voters, ...rest, voters: `data format ${format}` };
     storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord(recordWithFormatMarker), done);
@@ -211,54 +228,34 @@ interface StoredOwnerState extends StoredMembership {
 function parseOwnerState(
   records: OwnerRecordReader,
   { host, random }: OwnerRecordsOptions,
-): Outcome<StoredOwnerState> {
-  try {
-    const { voters, founders, isHeard } = records.fields(INITIAL_VOTERS_KEY) ?? {};
-    const initialVoters = (FORMAT_BY_MARKER.has(voters) ? founders : voters) ?? null;
-    const bootCount = records.fields(BOOT_KEY)?.['life'] ?? 0;
-    const replicaIdentity = records.fields(REPLICA_IDENTITY_KEY);
-    if (initialVoters !== null && !isStringArray(initialVoters))
-      throw corruptRecordError(INITIAL_VOTERS_KEY);
-    if (!Number.isSafeInteger(bootCount) || Number(bootCount) < 0)
-      throw corruptRecordError(BOOT_KEY);
-    if (replicaIdentity !== null && !isStoredReplicaIdentity(replicaIdentity))
-      throw corruptRecordError(REPLICA_IDENTITY_KEY);
-    const joined = records.fields(JOINED_KEY);
-    const hasJoined = joined !== null;
-    const { era, index } = joined ?? {};
-    const isInitialVoter = initialVoters?.includes(host) === true && !hasJoined && isHeard !== true;
-    const isRejoining = records.fields(REJOIN_KEY) !== null;
-    const formerClusterRecord = isRejoining ? records.bytes(FORMER_CLUSTER_KEY) : null;
-    return succeeded({
-      initialVoters,
-      bootCount: Number(bootCount),
-      replicaIdentity,
-      isInitialVoter,
-      isJoined: isInitialVoter || hasJoined,
-      joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
-      isRejoining,
-      ...(formerClusterRecord && {
-        formerIdentity: decodeIntroduction(formerClusterRecord)?.identity ?? null,
-      }),
-      isExcluded: records.fields(EXCLUDED_KEY) !== null,
-      isDismissed: records.fields(HOST_DISMISSED_KEY) !== null,
-      cluster: readStoredClusterState(records, () => toHex(random.bytes(DIRECTORY_ID_BYTES))),
-    });
-  } catch (error) {
-    if (error instanceof DwcpError) return failed(error);
-    throw error;
-  }
-}
-
-function isStoredReplicaIdentity(fields: object): fields is StoredReplicaIdentity {
-  const { number, hosts } = fields as Partial<StoredReplicaIdentity>;
-  const isNumberedHost = (each: StoredReplicaIdentity['hosts'][number]): boolean =>
-    typeof each?.host === 'string' && Number.isSafeInteger(each.number);
-  return Number.isSafeInteger(number) && Array.isArray(hosts) && hosts.every(isNumberedHost);
-}
-
-function isStringArray(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.every((name) => typeof name === 'string');
+): StoredOwnerState {
+  const isStored = (key: string): boolean => records.json(key, markerSchema) !== null;
+  const { voters, founders, isHeard } = records.json(INITIAL_VOTERS_KEY, markerSchema) ?? {};
+  const initialVoters = votersSchema.safeParse(
+    FORMAT_BY_MARKER.has(voters) ? founders : voters,
+  ).data;
+  if (initialVoters === undefined) throw corruptRecordError(INITIAL_VOTERS_KEY);
+  const joined = records.json(JOINED_KEY, markerSchema);
+  const hasJoined = joined !== null;
+  const { era, index } = joined ?? {};
+  const isInitialVoter = initialVoters?.includes(host) === true && !hasJoined && isHeard !== true;
+  const isRejoining = isStored(REJOIN_KEY);
+  const formerClusterRecord = isRejoining ? records.bytes(FORMER_CLUSTER_KEY) : null;
+  return {
+    initialVoters,
+    bootCount: records.json(BOOT_KEY, bootSchema)?.life ?? 0,
+    replicaIdentity: records.json(REPLICA_IDENTITY_KEY, replicaIdentitySchema),
+    isInitialVoter,
+    isJoined: isInitialVoter || hasJoined,
+    joinedAt: typeof era === 'number' && typeof index === 'number' ? { era, index } : null,
+    isRejoining,
+    ...(formerClusterRecord && {
+      formerIdentity: decodeIntroduction(formerClusterRecord)?.identity ?? null,
+    }),
+    isExcluded: isStored(EXCLUDED_KEY),
+    isDismissed: isStored(HOST_DISMISSED_KEY),
+    cluster: readStoredClusterState(records, () => toHex(random.bytes(DIRECTORY_ID_BYTES))),
+  };
 }
 
 export function hostRemovedError(host: string): DwcpError {

@@ -2,8 +2,12 @@
  * Reads the records that a host stores about itself in the `owner/` folder of its data directory.
  * Most of them are JSON objects.
  */
+
+import type { z } from 'zod';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { PARSE_OPTIONS } from '../../util/input/validate.ts';
 
 export class OwnerRecordReader {
   readonly #records: readonly StoredRecord[];
@@ -16,21 +20,13 @@ export class OwnerRecordReader {
     return this.#records.find((record) => record.key === key)?.value ?? null;
   }
 
-  /**
-   * Parses the record `key` as a JSON object. Returns null if there is no such record, and throws
-   * `ERR_DWCP_CORRUPT` if it is not a JSON object.
-   */
-  fields(key: string): Readonly<Record<string, unknown>> | null {
+  /** Returns null if there is no such record. Throws `ERR_DWCP_CORRUPT` if it does not fit the schema. */
+  json<T>(key: string, schema: z.ZodType<T>): T | null {
     const bytes = this.bytes(key);
     if (bytes === null) return null;
-    let fields: unknown;
-    try {
-      fields = JSON.parse(new TextDecoder().decode(bytes));
-    } catch {
-      throw corruptRecordError(key);
-    }
-    if (typeof fields !== 'object' || fields === null) throw corruptRecordError(key);
-    return fields as Readonly<Record<string, unknown>>;
+    const parsed = schema.safeParse(readJson(bytes), PARSE_OPTIONS);
+    if (!parsed.success) throw corruptRecordError(key);
+    return parsed.data;
   }
 }
 

@@ -3,11 +3,14 @@
  * addresses in the log. Learned addresses are persisted, because a follower must reach a voter
  * before it can receive the log.
  */
+
+import { z } from 'zod';
 import type { PeerAddress } from '../../api.ts';
 import type { GroupHost } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
 import { address as addressForm } from '../../util/input/schemas.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { PeerOptions } from '../link/options.ts';
@@ -19,6 +22,8 @@ const LEARNED_PEERS_KEY = 'peers/met';
  * that one host forwards the replicated log to.
  */
 const FULL_MESH_HOSTS_MAX = 32;
+
+const storedPeerSchema = z.looseObject({ id: z.string(), host: z.string(), port: z.int() });
 
 interface LearnedPeer extends PeerAddress {
   /** The peer was a voter or a learner when this host last received the log. */
@@ -261,17 +266,10 @@ export function readLearnedPeers(storage: Storage, done: Completion<readonly Pee
 }
 
 function parseStoredPeers(bytes: Uint8Array): readonly PeerAddress[] {
-  try {
-    const list: unknown = JSON.parse(new TextDecoder().decode(bytes));
-    return Array.isArray(list) ? list.filter(isPeer) : [];
-  } catch {
-    return [];
-  }
-}
-
-function isPeer(value: unknown): value is PeerAddress {
-  const { id, host, port } = (value ?? {}) as Partial<PeerAddress>;
-  return typeof id === 'string' && typeof host === 'string' && Number.isInteger(port);
+  const list = readJson(bytes);
+  return Array.isArray(list)
+    ? list.flatMap((peer) => storedPeerSchema.safeParse(peer).data ?? [])
+    : [];
 }
 
 /** Whether `host` is a wildcard listen address, which peers cannot dial. */

@@ -4,7 +4,7 @@
  */
 import { fieldsOf } from '../../protocols/vmm/answers.ts';
 
-type Fields = Readonly<Record<string, unknown>>;
+export type Fields = Readonly<Record<string, unknown>>;
 
 export function upgradeFreezeRecord(stored: Fields): Fields {
   return { hasWritableDisks: mayHaveUndescribedDisks(stored), ...stored };

@@ -1,8 +1,8 @@
 /** Encodes the durable records of migrations as JSON, and validates every field when decoding. */
 
+import { z } from 'zod';
 import type { MigrateOptions } from '../../api.ts';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
-import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DIFFERENCE_MARKS } from '../../protocols/migration/difference.ts';
 import type {
@@ -10,13 +10,15 @@ import type {
   FreezeRecord,
   GuestRecord,
   IncomingMigrationRecord,
-  MigrationParameters,
   MigrationRecord,
   OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
+import { mainIssueOf, PARSE_OPTIONS } from '../../util/input/validate.ts';
 import { pickKnownMigrateOptions, validateMigrateOptions } from '../options/accept.ts';
 import {
+  type Fields,
   upgradeFreezeRecord,
   upgradeLaunchJson,
   upgradeOutgoingRecord,
@@ -24,17 +26,65 @@ import {
 import { encodeParameters } from './wire.ts';
 import { decodeParameters } from './wire-decode.ts';
 
-/** A queued migration. */
-export interface QueuedMigrationRecord {
-  readonly guestName: string;
-  readonly migrationId: string;
-  readonly transferId: number;
-  readonly options: MigrateOptions;
+const count = z.int().min(0);
+
+/** Loose, because some kinds of VM store extra data to find their process again. */
+const reference = z.looseObject({
+  kind: z.enum(GUEST_KINDS),
+  name: z.string(),
+  pid: count,
+  startTicks: count,
+  socketPath: z.string(),
+});
+
+/** A migration's parameters, which are then validated as if a peer had sent them. */
+const terms = z.looseObject({ migrationId: z.string() });
+const incomingSchema = z.object({ from: z.string(), terms, reference });
+const outgoingSchema = z.object({
+  to: z.string(),
+  terms,
+  reference,
+  asked: z.custom<MigrateOptions>(),
+});
+
+const switchoverSchema = z.object({
+  migrationId: z.string(),
+  guestName: z.string(),
+  epoch: count,
+  reference,
+  postcopy: z.boolean().default(false),
+});
+
+const freezeSchema = switchoverSchema.extend({
+  to: z.string(),
+  isOutdated: z.boolean().optional(),
+  hasWritableDisks: z.boolean(),
+});
+
+const arrivalSchema = switchoverSchema.extend({
+  from: z.string(),
+  isHeld: z.boolean().optional(),
+  bootId: z.string().nullish(),
+});
+
+const guestSchema = z.object({
+  epoch: count,
+  reference,
+  difference: z.enum(DIFFERENCE_MARKS).optional().catch(undefined),
+});
+
+const queuedSchema = z.object({
+  guestName: z.string(),
+  migrationId: z.string(),
+  transferId: count,
+  options: z.custom<MigrateOptions>(),
   /** The position in the queue; earlier requests have smaller numbers. */
-  readonly place: number;
+  place: count,
   /** The number of the next attempt, from 1. */
-  readonly attempt: number;
-}
+  attempt: count,
+});
+
+export type QueuedMigrationRecord = Readonly<z.output<typeof queuedSchema>>;
 
 export function encodeRecordValue(record: MigrationRecord): Uint8Array {
   return new TextEncoder().encode(JSON.stringify(toStoredValue(record)));
@@ -49,59 +99,30 @@ function toStoredValue(record: MigrationRecord): object {
 }
 
 export function decodeIncoming(record: StoredRecord): IncomingMigrationRecord {
-  const fields = parseRecordFields(record);
-  const from = text(record, fields, 'from');
-  return {
-    from,
-    parameters: decodeStoredParameters(record, fields),
-    reference: readGuestReference(record, fields),
-  };
+  const { from, terms, reference } = parse(incomingSchema, record);
+  return { from, parameters: decodeParameters(terms.migrationId, terms), reference };
 }
 
 export function decodeOutgoing(record: StoredRecord): OutgoingMigrationRecord {
-  const fields = upgradeOutgoingRecord(parseRecordFields(record));
-  const parameters = decodeStoredParameters(record, fields);
+  const { to, terms, reference, asked } = parse(outgoingSchema, record, upgradeOutgoingRecord);
+  const parameters = decodeParameters(terms.migrationId, terms);
+  const launchJson = upgradeLaunchJson(parameters.launchJson, { reference });
   return {
-    to: text(record, fields, 'to'),
-    parameters: { ...parameters, launchJson: upgradeLaunchJson(parameters.launchJson, fields) },
-    reference: readGuestReference(record, fields),
-    asked: validateMigrateOptions(fields['asked'] as MigrateOptions),
+    to,
+    parameters: { ...parameters, launchJson },
+    reference,
+    asked: validateMigrateOptions(asked),
   };
-}
-
-/** Decodes a record's migration parameters, and validates them as if a peer had sent them. */
-function decodeStoredParameters(record: StoredRecord, fields: Fields): MigrationParameters {
-  const value = fields['terms'];
-  if (typeof value !== 'object' || value === null) throw corruptRecordError(record, 'terms');
-  return decodeParameters(text(record, value as Fields, 'migrationId'), value);
 }
 
 export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {
-  const fields = upgradeFreezeRecord(parseRecordFields(record));
-  return {
-    migrationId: text(record, fields, 'migrationId'),
-    guestName: text(record, fields, 'guestName'),
-    to: text(record, fields, 'to'),
-    epoch: readCountField(record, fields, 'epoch'),
-    reference: readGuestReference(record, fields),
-    postcopy: fields['postcopy'] === true,
-    ...(fields['isOutdated'] === true ? { isOutdated: true } : {}),
-    hasWritableDisks: fields['hasWritableDisks'] !== false,
-  };
+  const { isOutdated, ...freeze } = parse(freezeSchema, record, upgradeFreezeRecord);
+  return { ...freeze, ...(isOutdated && { isOutdated }) };
 }
 
 export function decodeArrival(record: StoredRecord): ArrivalRecord {
-  const fields = parseRecordFields(record);
-  return {
-    migrationId: text(record, fields, 'migrationId'),
-    guestName: text(record, fields, 'guestName'),
-    from: text(record, fields, 'from'),
-    epoch: readCountField(record, fields, 'epoch'),
-    reference: readGuestReference(record, fields),
-    postcopy: fields['postcopy'] === true,
-    ...(fields['isHeld'] === true ? { isHeld: true } : {}),
-    ...(typeof fields['bootId'] === 'string' && { bootId: fields['bootId'] }),
-  };
+  const { isHeld, bootId, ...arrival } = parse(arrivalSchema, record);
+  return { ...arrival, ...(isHeld && { isHeld }), ...(typeof bootId === 'string' && { bootId }) };
 }
 
 export function queuedMigrationKey(migrationId: string): string {
@@ -115,67 +136,23 @@ export function encodeQueuedMigration(record: QueuedMigrationRecord): Uint8Array
 }
 
 export function decodeQueuedMigration(record: StoredRecord): QueuedMigrationRecord {
-  const fields = parseRecordFields(record);
-  return {
-    guestName: text(record, fields, 'guestName'),
-    migrationId: text(record, fields, 'migrationId'),
-    transferId: readCountField(record, fields, 'transferId'),
-    options: validateMigrateOptions(fields['options'] as MigrateOptions),
-    place: readCountField(record, fields, 'place'),
-    attempt: readCountField(record, fields, 'attempt'),
-  };
+  const queued = parse(queuedSchema, record);
+  return { ...queued, options: validateMigrateOptions(queued.options) };
 }
 
 export function decodeGuestRecord(record: StoredRecord): GuestRecord {
-  const fields = parseRecordFields(record);
-  const difference = DIFFERENCE_MARKS.find((mark) => mark === fields['difference']);
-  return {
-    epoch: readCountField(record, fields, 'epoch'),
-    reference: readGuestReference(record, fields),
-    ...(difference && { difference }),
-  };
+  const { difference, ...guest } = parse(guestSchema, record);
+  return { ...guest, ...(difference && { difference }) };
 }
 
-type Fields = Readonly<Record<string, unknown>>;
-
-function parseRecordFields(record: StoredRecord): Fields {
-  try {
-    const value: unknown = JSON.parse(new TextDecoder().decode(record.value));
-    if (typeof value === 'object' && value !== null) return value as Fields;
-  } catch {
-    // Invalid JSON is reported by the `throw` below. The file's checksum was valid, so another
-    // program must have written this record.
-  }
-  throw corruptRecordError(record, 'JSON');
-}
-
-function readGuestReference(record: StoredRecord, fields: Fields): GuestReference {
-  const value = fields['reference'];
-  if (typeof value !== 'object' || value === null) throw corruptRecordError(record, 'reference');
-  const referenceFields = value as Fields;
-  const kind = GUEST_KINDS.find((each) => each === referenceFields['kind']);
-  if (kind === undefined) throw corruptRecordError(record, 'kind');
-  return {
-    // Keep unknown fields, because some kinds of VM store extra data to find their process again.
-    ...referenceFields,
-    kind,
-    name: text(record, referenceFields, 'name'),
-    pid: readCountField(record, referenceFields, 'pid'),
-    startTicks: readCountField(record, referenceFields, 'startTicks'),
-    socketPath: text(record, referenceFields, 'socketPath'),
-  };
-}
-
-function text(record: StoredRecord, fields: Fields, name: string): string {
-  const value = fields[name];
-  if (typeof value !== 'string') throw corruptRecordError(record, name);
-  return value;
-}
-
-function readCountField(record: StoredRecord, fields: Fields, name: string): number {
-  const value = fields[name];
-  if (!Number.isSafeInteger(value) || Number(value) < 0) throw corruptRecordError(record, name);
-  return Number(value);
+function parse<T>(
+  schema: z.ZodType<T>,
+  record: StoredRecord,
+  upgrade = (fields: Fields) => fields,
+): T {
+  const parsed = schema.safeParse(upgrade(Object(readJson(record.value))), PARSE_OPTIONS);
+  if (parsed.success) return parsed.data;
+  throw corruptRecordError(record, mainIssueOf(parsed.error).path.join('.'));
 }
 
 function corruptRecordError(record: StoredRecord, name: string): DwcpError {

@@ -2,10 +2,13 @@
  * Stores the link mode that an operator set for each peer, and tracks the modes that the links
  * report.
  */
+
+import { z } from 'zod';
 import type { LinkMode } from '../../api.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
 import type { LinkTable } from './links.ts';
 import type { LinkModeMessage, NodeCommand, NodeContext } from './messages.ts';
@@ -94,12 +97,8 @@ export class LinkModeTable {
   }
 }
 
+const storedPolicySchema = z.object({ policy: z.enum(['auto', ...LINK_MODES]) });
+
 function parsePolicy(value: Uint8Array): LinkModePolicy | null {
-  try {
-    const { policy } = JSON.parse(new TextDecoder().decode(value)) as { readonly policy: unknown };
-    if (policy === 'auto') return policy;
-    return LINK_MODES.find((mode) => mode === policy) ?? null;
-  } catch {
-    return null;
-  }
+  return storedPolicySchema.safeParse(readJson(value)).data?.policy ?? null;
 }

@@ -1,6 +1,7 @@
 /**
  * Stores proof of a faulty host as a JSON document that anyone with the CA certificate can verify.
  */
+
 import { z } from 'zod';
 import { checkVoterKey } from '../../identity/voter-key.ts';
 import type { VoterKey } from '../../ports/ownership/types.ts';
@@ -12,6 +13,7 @@ import type { SignedStatement, SigningDomain, StatementBody } from '../../protoc
 import { isSignedBy } from '../../system/ed25519.ts';
 import { sha256Hex } from '../../system/sha256.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
+import type { Parsed } from '../../util/input/json.ts';
 import { genesisDigest } from './bootstrap.ts';
 import { publicKeysOf } from './keyring.ts';
 import type { Evidence, Genesis } from './options.ts';
@@ -19,18 +21,7 @@ import type { Evidence, Genesis } from './options.ts';
 const EVIDENCE_FORMAT = 'dwcp-evidence-1';
 export const EVIDENCE_DIRECTORY = 'evidence/';
 
-export interface EvidenceDocument {
-  readonly format: typeof EVIDENCE_FORMAT;
-  readonly accused: string;
-  readonly offence: string;
-  readonly genesis: Genesis;
-  /** Statements and signatures are base64. `says` is a summary for people, and is not verified. */
-  readonly proof: readonly {
-    readonly says: string;
-    readonly statement: string;
-    readonly signature: string;
-  }[];
-}
+export type EvidenceDocument = Parsed<typeof evidenceSchema>;
 
 const voterKeySchema: z.ZodType<VoterKey> = z.strictObject({
   group: z.string(),
@@ -40,7 +31,7 @@ const voterKeySchema: z.ZodType<VoterKey> = z.strictObject({
   signature: z.string(),
 });
 
-const evidenceSchema: z.ZodType<EvidenceDocument> = z.strictObject({
+const evidenceSchema = z.strictObject({
   format: z.literal(EVIDENCE_FORMAT),
   accused: z.string(),
   offence: z.string(),
@@ -51,6 +42,7 @@ const evidenceSchema: z.ZodType<EvidenceDocument> = z.strictObject({
     checkpointEvery: z.number().int().positive(),
     window: z.number().int().positive(),
   }),
+  /** Statements and signatures are base64. `says` is a summary for people, and is not verified. */
   proof: z
     .array(z.strictObject({ says: z.string(), statement: z.base64(), signature: z.base64() }))
     .min(1)

@@ -65,7 +65,7 @@ export class PlanRecords {
   /** Decodes the plans from the records that `read` returned, and skips damaged records. */
   restore(records: readonly StoredRecord[]): readonly Plan[] {
     const plans = records.flatMap(({ value }) => {
-      return planSchema.safeParse(readJson(new TextDecoder().decode(value))).data ?? [];
+      return planSchema.safeParse(readJson(value)).data ?? [];
     });
     for (const plan of plans) this.#savedPlanById.set(plan.id, plan);
     return plans;

@@ -148,7 +148,7 @@ class Recoverer {
   }
 
   #onMessage(host: string, body: Uint8Array, context: Context): void {
-    const message = inquiryMessageSchema.safeParse(readJson(new TextDecoder().decode(body))).data;
+    const message = inquiryMessageSchema.safeParse(readJson(body)).data;
     if (message === undefined) return;
     const { id, survivor } = message;
     if (survivor === undefined)

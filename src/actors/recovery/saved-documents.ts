@@ -1,24 +1,22 @@
 /** The embedder's documents in a backup: how they are saved, checked and written back. */
+
 import { z } from 'zod';
 import type { DwcpNode } from '../../api/node.ts';
 import { COLLECTION_LIMITS, type DocumentVersion } from '../../ports/ownership/collections.ts';
 import { utf8Length } from '../../protocols/ownership/bytes.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../util/errors.ts';
+import type { Parsed } from '../../util/input/json.ts';
 import { collectionName, documentName } from '../embedder/documents/arguments.ts';
 import { encodeValue } from '../embedder/documents/values.ts';
 
-export interface SavedDocument {
-  readonly collection: string;
-  readonly name: string;
-  /** The value stays text, because indenting a deep one could make it a hundred times larger. */
-  readonly json: string;
-}
+export type SavedDocument = Parsed<typeof documentSchema>;
 
 const asIs = (value: unknown): unknown => value;
 
 const documentSchema = z.object({
   collection: collectionName,
   name: documentName,
+  /** The value stays text, because indenting a deep one could make it a hundred times larger. */
   json: z.string(),
 });
 

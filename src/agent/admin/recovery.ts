@@ -9,22 +9,16 @@ import { lockDataDirectory } from '../../storage/data-directory-lock.ts';
 import { forgetCluster } from '../../storage/forget-cluster.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
 import { DwcpError } from '../../util/errors.ts';
-import { readJson } from '../../util/input/json.ts';
+import { type Parsed, readJson } from '../../util/input/json.ts';
 import { toPromise } from '../../util/promised.ts';
 
-export type RecoveryRequest =
-  | { readonly type: 'recover'; readonly isDryRun: boolean }
-  | { readonly type: 'backup' }
-  | { readonly type: 'restore'; readonly text: string }
-  | { readonly type: 'confirm'; readonly vms: readonly string[] | null }
-  | { readonly type: 'addWitness'; readonly host: string }
-  | { readonly type: 'rejoin' };
+export type RecoveryRequest = Parsed<typeof recoveryRequestSchema>;
 
 export type RecoveryAnswer<T extends RecoveryRequest['type']> = T extends keyof ClusterRecovery
   ? Awaited<ReturnType<ClusterRecovery[T]>>
   : null;
 
-const recoveryRequestSchema: z.ZodType<RecoveryRequest> = z.discriminatedUnion('type', [
+const recoveryRequestSchema = z.discriminatedUnion('type', [
   z.object({ type: z.literal('recover'), isDryRun: z.boolean() }),
   z.object({ type: z.literal('backup') }),
   z.object({ type: z.literal('restore'), text: z.string() }),

@@ -2,42 +2,30 @@
  * The control socket of a built-in test VM's process. Each command is one line, and is answered in
  * order by one line of JSON.
  */
+
 import { connect, type Socket } from 'node:net';
 import { z } from 'zod';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import type { Parsed } from '../../util/input/json.ts';
 
 const REPLY_TIMEOUT_MS = 5_000;
 const CONNECT_TIMEOUT_MS = 30_000;
 const CONNECT_RETRY_INTERVAL_MS = 5;
 const LINE_BYTES_MAX = 4096;
 
-export interface GuestProcessInfo {
-  readonly pid: number;
-  readonly sizeBytes: number;
-  /** Where the process has its memory mapped, in decimal: it may exceed 2^53. */
-  readonly address: string;
-  readonly memoryFd: number;
-  /** Whether the workload runs; false while the guest is paused. */
-  readonly isRunning: boolean;
-}
+export type GuestProcessInfo = Parsed<typeof guestProcessSchema>;
 
-export const guestProcessSchema: z.ZodType<GuestProcessInfo> = z.object({
+export const guestProcessSchema = z.object({
   pid: z.number().int().positive(),
   sizeBytes: z.number().int().positive(),
+  /** Where the process has its memory mapped, in decimal: it may exceed 2^53. */
   address: z.string().regex(/^[0-9]+$/),
   memoryFd: z.number().int().nonnegative(),
+  /** Whether the workload runs; false while the guest is paused. */
   isRunning: z.boolean(),
 });
 
-export interface GuestWorkloadReport {
-  readonly operations: number;
-  readonly longestGapUs: number;
-  readonly invariantHeld: boolean;
-  readonly dirtyBytesPerSec: number;
-  readonly askedDirtyBytesPerSec: number;
-}
-
-export const workloadReportSchema: z.ZodType<GuestWorkloadReport> = z.object({
+export const workloadReportSchema = z.object({
   operations: z.number().int().nonnegative(),
   longestGapUs: z.number().int().nonnegative(),
   invariantHeld: z.boolean(),

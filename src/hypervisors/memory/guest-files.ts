@@ -6,35 +6,30 @@
 import { existsSync, unlinkSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { z } from 'zod';
+import type { Parsed } from '../../util/input/json.ts';
 import { listRecordFiles, readRecordFile, valueIfPresent } from '../host/record-file.ts';
 import { REAL_RECORD_FILES } from '../host/records.ts';
 import { shortenViaSymlink } from '../host/short-path.ts';
 import { identifyProcess } from '../process/control.ts';
 import { allPids, commandLine } from '../process/find.ts';
-import { type GuestProcessInfo, guestProcessSchema } from './control.ts';
+import { guestProcessSchema } from './control.ts';
 
-export interface GuestPidFile {
-  readonly name: string;
-  readonly pid: number;
-  readonly startTicks: number;
-  /** What the guest process reported about itself. Null until its first reply. */
-  readonly process: GuestProcessInfo | null;
-  /**
-   * True once an agent has managed this guest as a VM. The clean-up of orphaned processes then
-   * never kills it.
-   */
-  readonly isProtected?: boolean | undefined;
-}
+export type GuestPidFile = Parsed<typeof schema>;
 
 export interface GuestPidFileWithSocket extends GuestPidFile {
   readonly socketPath: string;
 }
 
-const schema: z.ZodType<GuestPidFile> = z.object({
+const schema = z.object({
   name: z.string(),
   pid: z.number().int().positive(),
   startTicks: z.number().int().nonnegative(),
+  /** What the guest process reported about itself. Null until its first reply. */
   process: guestProcessSchema.nullable(),
+  /**
+   * True once an agent has managed this guest as a VM. The clean-up of orphaned processes then
+   * never kills it.
+   */
   isProtected: z.boolean().optional(),
 });
 

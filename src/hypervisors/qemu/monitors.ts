@@ -6,6 +6,7 @@
 
 import { join } from 'node:path';
 import { z } from 'zod';
+import type { Parsed } from '../../util/input/json.ts';
 import { expandShortSymlink } from '../host/short-path.ts';
 import { storage } from '../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
@@ -15,21 +16,21 @@ import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
 
-export interface Monitor {
+export type Monitor = Parsed<typeof monitorSchema>;
+
+const monitorSchema = z.object({
   /**
    * The socket path. It may start with `@RUN@`, a placeholder for the VM's run directory on each
    * host.
    */
-  readonly path: string;
+  path: z.string().max(4096),
   /** True for a QMP monitor, false for a human monitor (HMP). */
-  readonly isControl: boolean;
-}
+  isControl: z.boolean(),
+});
 
 const MONITOR_OPTIONS = ['qmp', 'qmp-pretty', 'monitor'];
 const MONITORS_MAX = 16;
-export const monitorsSchema: z.ZodType<readonly Monitor[]> = z
-  .array(z.object({ path: z.string().max(4096), isControl: z.boolean() }))
-  .max(MONITORS_MAX);
+export const monitorsSchema = z.array(monitorSchema).max(MONITORS_MAX);
 
 /** The unix-socket monitors of a command line, except the agent's socket `agentSocketPath`. */
 export function readMonitors(

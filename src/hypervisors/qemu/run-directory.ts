@@ -11,6 +11,8 @@ import type { RunDirectory } from '../../ports/qemu/launch.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
+import type { Parsed } from '../../util/input/json.ts';
+import { PARSE_OPTIONS } from '../../util/input/validate.ts';
 import { attempt } from '../../util/steps.ts';
 import {
   listRecordFiles,
@@ -19,34 +21,24 @@ import {
   valueIfPresent,
 } from '../host/record-file.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../host/records.ts';
-import { JITLESS_PARSE_OPTIONS } from '../vmm/parse-options.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
-import { type Monitor, monitorsSchema } from './monitors.ts';
+import { monitorsSchema } from './monitors.ts';
 import { settingsSchema } from './settings-schema.ts';
 
 /** What a restarted agent must know about a VM, and could not ask a frozen QEMU. */
-export interface QemuRecord {
-  readonly qmpPath: string;
-  readonly memoryBytes: number;
-  readonly machine: Readonly<Record<string, string>>;
-  readonly args: readonly string[];
-  readonly sharedDisks: readonly string[];
-  /** The QEMU monitors that are meant for operators. */
-  readonly monitors: readonly Monitor[];
-  /** False if migrations may have changed QEMU's settings without saving them. See `upgrade`. */
-  readonly restoresSettings: boolean;
-  /** The pid file that the agent writes for a VM that has arrived. */
-  readonly pidFile?: string | undefined;
-}
+export type QemuRecord = Parsed<typeof recordSchema>;
 
-const recordSchema: z.ZodType<QemuRecord> = z.object({
+const recordSchema = z.object({
   qmpPath: z.string(),
   memoryBytes: z.number().int().positive(),
   machine: z.record(z.string(), z.string()),
   args: z.array(z.string()),
   sharedDisks: z.array(z.string()),
+  /** The QEMU monitors that are meant for operators. */
   monitors: monitorsSchema.default([]),
+  /** False if migrations may have changed QEMU's settings without saving them. See `upgrade`. */
   restoresSettings: z.boolean().default(false),
+  /** The pid file that the agent writes for a VM that has arrived. */
   pidFile: z.string().optional(),
 });
 
@@ -149,7 +141,7 @@ export class RunDirectoryRecords {
 
   savedMigrationSettings(): SavedMigrationSettings | null {
     const read = this.#read(SAVED_SETTINGS_FILE, (text) =>
-      settingsSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS),
+      settingsSchema.parse(JSON.parse(text), PARSE_OPTIONS),
     );
     return read.type === 'unreadable' ? 'unknown' : valueIfPresent(read);
   }
@@ -228,7 +220,7 @@ export class QemuRunDirectories {
 }
 
 function parseRecord(text: string): QemuRecord {
-  return recordSchema.parse(JSON.parse(text), JITLESS_PARSE_OPTIONS);
+  return recordSchema.parse(JSON.parse(text), PARSE_OPTIONS);
 }
 
 function missingRecordError({ name, pid }: GuestReference, directory: string): DwcpError {

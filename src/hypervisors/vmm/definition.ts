@@ -2,51 +2,58 @@
  * A VM's current configuration, as QEMU reports it. The command line is not enough: disks are plugged, discs ejected
  * and snapshots taken at run time. The destination QEMU is built from this definition and then checked against it.
  */
+
 import { z } from 'zod';
 import { describeImage } from '../../protocols/vmm/disks/image-names.ts';
-import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
+import type { Parsed } from '../../util/input/json.ts';
+import { PARSE_OPTIONS } from '../../util/input/validate.ts';
 
-export interface LiveVmDefinition {
-  /** The machine type by its versioned name, such as `pc-q35-10.0`. */
-  readonly machine: string;
-  readonly cpuModel: string;
-  readonly cpuCount: number;
-  /** Base memory, excluding memory modules. */
-  readonly memoryBytes: number;
-  readonly devices: readonly DeviceDefinition[];
-  readonly drives: readonly DriveDefinition[];
-}
-
-export interface DeviceDefinition {
+const deviceSchema = z.object({
   /** The path in QEMU's object tree. The last segment is the device's id, if the device has an id. */
-  readonly path: string;
-  readonly type: string;
-}
+  path: z.string(),
+  type: z.string(),
+});
 
-export interface DriveDefinition {
-  /** QEMU's name for the drive or, if it has none, the path of the device that uses it. */
-  readonly name: string;
-  /** The path of the device that uses the drive. Null for an unattached drive. */
-  readonly device: string | null;
-  readonly isRemovable: boolean;
-  /** Null when nothing is inserted. */
-  readonly medium: MediumDefinition | null;
-}
-
-export interface MediumDefinition {
+const mediumSchema = z.object({
   /** An absolute path, or an address such as `nbd://...` or `json:{...}`. */
-  readonly file: string;
-  readonly format: string;
-  readonly isReadOnly: boolean;
+  file: z.string(),
+  format: z.string(),
+  isReadOnly: z.boolean(),
   /** The virtual size, which the guest sees. */
-  readonly sizeBytes: number;
+  sizeBytes: z.number(),
   /** The backing chain, nearest first. */
-  readonly backingFiles: readonly string[];
+  backingFiles: z.array(z.string()),
   /** The name of the top block node. Names that QEMU generates begin with `#`. */
-  readonly nodeName: string;
+  nodeName: z.string(),
   /** I/O bypasses the host's page cache (`cache.direct`). */
-  readonly isDirect: boolean;
-}
+  isDirect: z.boolean(),
+});
+
+const driveSchema = z.object({
+  /** QEMU's name for the drive or, if it has none, the path of the device that uses it. */
+  name: z.string(),
+  /** The path of the device that uses the drive. Null for an unattached drive. */
+  device: z.string().nullable(),
+  isRemovable: z.boolean(),
+  /** Null when nothing is inserted. */
+  medium: mediumSchema.nullable(),
+});
+
+export const definitionSchema = z.object({
+  /** The machine type by its versioned name, such as `pc-q35-10.0`. */
+  machine: z.string(),
+  cpuModel: z.string(),
+  cpuCount: z.number(),
+  /** Base memory, excluding memory modules. */
+  memoryBytes: z.number(),
+  devices: z.array(deviceSchema),
+  drives: z.array(driveSchema),
+});
+
+export type LiveVmDefinition = Parsed<typeof definitionSchema>;
+export type DeviceDefinition = Parsed<typeof deviceSchema>;
+export type DriveDefinition = Parsed<typeof driveSchema>;
+export type MediumDefinition = Parsed<typeof mediumSchema>;
 
 /** The first difference between the source's VM and the destination's, as a phrase for an error. Null when equal. */
 export function differenceBetween(
@@ -98,35 +105,9 @@ export function deviceIdOf(path: string): string {
   return /^\/machine\/peripheral\/([^/]+)/.exec(path)?.[1] ?? path;
 }
 
-export const definitionSchema: z.ZodType<LiveVmDefinition> = z.object({
-  machine: z.string(),
-  cpuModel: z.string(),
-  cpuCount: z.number(),
-  memoryBytes: z.number(),
-  devices: z.array(z.object({ path: z.string(), type: z.string() })),
-  drives: z.array(
-    z.object({
-      name: z.string(),
-      device: z.string().nullable(),
-      isRemovable: z.boolean(),
-      medium: z
-        .object({
-          file: z.string(),
-          format: z.string(),
-          isReadOnly: z.boolean(),
-          sizeBytes: z.number(),
-          backingFiles: z.array(z.string()),
-          nodeName: z.string(),
-          isDirect: z.boolean(),
-        })
-        .nullable(),
-    }),
-  ),
-});
-
 /** Validates a definition from a peer. Null when the value is malformed. */
 export function asDefinition(value: unknown): LiveVmDefinition | null {
-  const checked = definitionSchema.safeParse(value, JITLESS_PARSE_OPTIONS);
+  const checked = definitionSchema.safeParse(value, PARSE_OPTIONS);
   return checked.success ? checked.data : null;
 }
 

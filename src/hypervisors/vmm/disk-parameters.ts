@@ -3,6 +3,7 @@
  * lists in the VM's launch description, and the destination answers where it will store each copied
  * disk.
  */
+
 import { z } from 'zod';
 import { DISK_SECRET_BYTES } from '../../native.ts';
 import type {
@@ -24,7 +25,7 @@ import {
   COPIED_FORMATS,
   DISK_BYTES_MAX,
 } from '../../protocols/vmm/disks/copied-disks.ts';
-import { JITLESS_PARSE_OPTIONS } from './parse-options.ts';
+import { PARSE_OPTIONS } from '../../util/input/validate.ts';
 
 export const NO_DISKS: DiskParameters = { copied: [], shared: [] };
 
@@ -76,10 +77,7 @@ export function readDiskParameters({
   launch,
   disks = [],
 }: Partial<Pick<GuestDescription, 'launch' | 'disks'>>): DiskParameters {
-  const { data } = diskParametersSchema.safeParse(
-    launch?.['disks'] ?? NO_DISKS,
-    JITLESS_PARSE_OPTIONS,
-  );
+  const { data } = diskParametersSchema.safeParse(launch?.['disks'] ?? NO_DISKS, PARSE_OPTIONS);
   const comparisonKeyOf = (all: readonly DiskDescription[]): string =>
     JSON.stringify(all.map(pickDiskDescription));
   if (data !== undefined && comparisonKeyOf(data.copied) === comparisonKeyOf(disks)) return data;

@@ -1,11 +1,12 @@
 /** The online CA's protocol: one line of JSON each way, over TLS on a host's control port. */
+
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import { z } from 'zod';
 import { DwcpError } from '../../util/errors.ts';
 import { type Address, formatAddress } from '../../util/input/address.ts';
-import { readJson } from '../../util/input/json.ts';
+import { type Parsed, readJson } from '../../util/input/json.ts';
 import { nodeIdOf } from '../node-id.ts';
 import type { TokenRedemption } from './grants.ts';
 import { authorityPinOf } from './token.ts';
@@ -23,14 +24,7 @@ export type Request =
   /** Tells a host that the CRL has changed. */
   | { readonly type: 'notify' };
 
-export interface CaAnswer {
-  readonly refusal?: { readonly message: string; readonly hint: string } | undefined;
-  readonly crlPem?: string | undefined;
-  readonly certificatePem?: string | undefined;
-  /** The CA's host, as far as the answering host knows. */
-  readonly issuer?: string | undefined;
-  readonly electionMs?: number | undefined;
-}
+export type CaAnswer = Parsed<typeof caAnswerSchema>;
 
 export const caRequestSchema: z.ZodType<Request> = z.discriminatedUnion('type', [
   z.object({
@@ -43,10 +37,11 @@ export const caRequestSchema: z.ZodType<Request> = z.discriminatedUnion('type', 
   z.object({ type: z.literal('notify') }),
 ]);
 
-const caAnswerSchema: z.ZodType<CaAnswer> = z.object({
+const caAnswerSchema = z.object({
   refusal: z.object({ message: z.string(), hint: z.string() }).optional(),
   crlPem: z.string().optional(),
   certificatePem: z.string().optional(),
+  /** The CA's host, as far as the answering host knows. */
   issuer: z.string().optional(),
   electionMs: z.number().optional(),
 });

@@ -2,6 +2,7 @@
  * A WAN on this machine: two network namespaces, `a` and `b`, joined by the link emulator in `link/`. The WAN ends with
  * this process, even after a crash, and kills every process left in its namespaces.
  */
+
 import { type ChildProcessByStdio, spawn } from 'node:child_process';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -9,6 +10,7 @@ import type { Readable, Writable } from 'node:stream';
 import { z } from 'zod';
 import { checkout } from '../../util/checkout.ts';
 import { DwcpError } from '../../util/errors.ts';
+import type { Parsed } from '../../util/input/json.ts';
 import { withCleanUp } from '../interruption.ts';
 import { PROFILES, type WanProfile, type WanShape } from './profiles.ts';
 
@@ -39,29 +41,7 @@ export interface Wan {
 }
 
 /** The counters of one direction since the link started. */
-export interface WanDirectionStats {
-  readonly packets: number;
-  readonly bytes: number;
-  readonly deliveredPackets: number;
-  readonly deliveredBytes: number;
-  /** Random losses, and the number of runs of consecutive losses. */
-  readonly lostPackets: number;
-  readonly lostRuns: number;
-  readonly queueDrops: number;
-  readonly cutDrops: number;
-  /**
-   * These three counters should stay 0: they count drops by the emulator or a kernel that the shape did not ask for.
-   */
-  readonly overruns: number;
-  readonly refused: number;
-  readonly deviceDrops: number;
-  readonly largestPacketBytes: number;
-  readonly queueBytes: number;
-  readonly queueBytesMax: number;
-  /** The delivery delay beyond the due time, over all delivered packets. */
-  readonly lateUsSum: number;
-  readonly lateUsMax: number;
-}
+export type WanDirectionStats = Parsed<typeof directionStatsSchema>;
 
 export interface WanStats {
   readonly ab: WanDirectionStats;
@@ -72,21 +52,26 @@ export interface WanStats {
 
 const countSchema = z.number().int().nonnegative();
 
-const directionStatsSchema: z.ZodType<WanDirectionStats> = z.object({
+const directionStatsSchema = z.object({
   packets: countSchema,
   bytes: countSchema,
   deliveredPackets: countSchema,
   deliveredBytes: countSchema,
+  /** Random losses, and the number of runs of consecutive losses. */
   lostPackets: countSchema,
   lostRuns: countSchema,
   queueDrops: countSchema,
   cutDrops: countSchema,
+  /**
+   * These three counters should stay 0: they count drops by the emulator or a kernel that the shape did not ask for.
+   */
   overruns: countSchema,
   refused: countSchema,
   deviceDrops: countSchema,
   largestPacketBytes: countSchema,
   queueBytes: countSchema,
   queueBytesMax: countSchema,
+  /** The delivery delay beyond the due time, over all delivered packets. */
   lateUsSum: countSchema,
   lateUsMax: countSchema,
 });

@@ -3,8 +3,10 @@
  * whole pages so that the native transfer code can map it. Hashing, LZ4 and disk I/O run on libuv's
  * thread pool.
  */
+
 import { webcrypto } from 'node:crypto';
 import { type FileHandle, open } from 'node:fs/promises';
+import { z } from 'zod';
 import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
@@ -20,20 +22,16 @@ export function paddedBytes({ storedBytes }: StateChunk): number {
   return Math.ceil(storedBytes / PAGE_BYTES) * PAGE_BYTES;
 }
 
-/** Validates a chunk list from a peer or the disk, because each hash becomes a file name. */
-export function isValidChunkList(value: unknown): value is readonly StateChunk[] {
-  return Array.isArray(value) && value.length <= SHARED_STATE_LIMITS.chunks && value.every(isChunk);
-}
+const chunkSchema = z
+  .object({
+    hash: z.string().regex(/^[0-9a-f]{64}$/),
+    sizeBytes: z.number().max(SHARED_STATE_LIMITS.chunkBytes),
+    storedBytes: z.number().positive(),
+  })
+  .refine(({ storedBytes, sizeBytes }) => storedBytes <= sizeBytes);
 
-function isChunk(value: Partial<StateChunk> | null): boolean {
-  const { hash = '', sizeBytes = 0, storedBytes = 0 } = value ?? {};
-  return (
-    /^[0-9a-f]{64}$/.test(hash) &&
-    storedBytes > 0 &&
-    storedBytes <= sizeBytes &&
-    sizeBytes <= SHARED_STATE_LIMITS.chunkBytes
-  );
-}
+/** A chunk list from a peer or the disk is validated, because each hash becomes a file name. */
+export const chunkListSchema = z.array(chunkSchema).max(SHARED_STATE_LIMITS.chunks);
 
 /**
  * Prepares a chunk for storage: compresses it if a sample compresses well, and hashes the result.

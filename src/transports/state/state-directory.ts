@@ -3,12 +3,14 @@
  * manifest that lists the chunks of the last complete version. Readers see a new version only when
  * its manifest is renamed into place.
  */
+
 import { readdir, readFile, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { SHARED_STATE_LIMITS, type StateChunk } from '../../ports/group/shared-state.ts';
 import { DwcpError } from '../../util/errors.ts';
+import { readJson } from '../../util/input/json.ts';
 import {
-  isValidChunkList,
+  chunkListSchema,
   packChunk,
   paddedBytes,
   readVerifiedChunk,
@@ -36,13 +38,9 @@ export class BulkStateDirectory {
       fallbackOnEnoent(null),
     );
     if (text === null) return null;
-    try {
-      const chunks: unknown = JSON.parse(text);
-      if (isValidChunkList(chunks)) return chunks;
-    } catch {
-      // Invalid JSON is reported as damage below.
-    }
-    throw this.#damagedStateError(MANIFEST_FILE);
+    const chunks = chunkListSchema.safeParse(readJson(text)).data;
+    if (chunks === undefined) throw this.#damagedStateError(MANIFEST_FILE);
+    return chunks;
   }
 
   /** Removes the leftovers of earlier attempts, and resolves with the hashes of the chunks already stored. */

@@ -6,7 +6,8 @@ import { describeInvalid, formatValue } from './invalid.ts';
 
 /**
  * Makes each issue's message complete "It must be ...", unless its schema has a message of its own.
- * zod would otherwise also generate code for each object, which takes milliseconds.
+ * Without `jitless`, zod generates code on an object's first use, which takes milliseconds that a
+ * few uses never repay.
  */
 export const PARSE_OPTIONS = { error: describeAllowed, jitless: true } as const;
 

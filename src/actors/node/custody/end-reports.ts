@@ -32,7 +32,7 @@ export class VmEndReports {
   read(done: () => void): void {
     this.#storage.list(END_REPORT_KEY_PREFIX, (listing) => {
       for (const { key, value } of listing.ok ? listing.value : []) {
-        const stored: Partial<RunEnd> = Object(readJson(new TextDecoder().decode(value)));
+        const stored: Partial<RunEnd> = Object(readJson(value));
         // Up to data format 3, only the boot id told whether an agent had seen the VM end.
         const { epoch, bootId = null, ending = bootId === null ? 'hostDown' : 'shutDown' } = stored;
         if (typeof epoch !== 'number' || !isRunEndingKind(ending)) continue;

@@ -5,6 +5,8 @@
  * copy. During a start, a `VmStartRecord` is at times stored in its place, and after a release the
  * `ReleasedProcess`.
  */
+
+import { z } from 'zod';
 import type { Ownership } from '../../../ports/group/ownership.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { Storage, StoredRecord } from '../../../ports/storage.ts';
@@ -15,16 +17,23 @@ import {
   type VmStartRecord,
 } from '../../../protocols/ownership/custody.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { readJson } from '../../../util/input/json.ts';
+import { type Parsed, readJson } from '../../../util/input/json.ts';
 
 const OFF_RECORD_KEY_PREFIX = 'off/';
 
 /** A process that runs on outside dwcp, and the ownership epoch under which its VM is registered. */
-export interface ReleasedProcess {
-  readonly pid: number;
-  readonly startTicks: number;
-  readonly epoch: number;
-}
+const releasedSchema = z.object({ pid: z.int(), startTicks: z.int(), epoch: z.int() });
+
+export type ReleasedProcess = Parsed<typeof releasedSchema>;
+
+const startSchema = z.object({ stage: z.enum(['registering', 'launching']), epoch: z.number() });
+
+const offRecordSchema = z.object({
+  epoch: z.number(),
+  isEnded: z.boolean().catch(false),
+  start: startSchema.nullable().catch(null),
+  released: releasedSchema.nullable().catch(null),
+});
 
 /**
  * With `start` or `released`, the epoch is 0, which no VM has. So no version of dwcp takes it as
@@ -168,24 +177,14 @@ export function storeOffRecord(
 export function decodeOffRecords(records: readonly StoredRecord[]): Map<string, StoredOffRecord> {
   const offRecords = new Map<string, StoredOffRecord>();
   for (const { key, value } of records) {
-    const fields = readJson(new TextDecoder().decode(value)) as
-      | Partial<StoredOffRecord>
-      | null
-      | undefined;
-    if (typeof fields?.epoch !== 'number') continue;
-    const { stage, epoch } = fields.start ?? {};
-    const isStart = (stage === 'registering' || stage === 'launching') && typeof epoch === 'number';
+    const stored = offRecordSchema.safeParse(readJson(value)).data;
+    if (stored === undefined) continue;
+    const { start, released, ...record } = stored;
     offRecords.set(key.slice(OFF_RECORD_KEY_PREFIX.length), {
-      epoch: fields.epoch,
-      isEnded: fields.isEnded === true,
-      ...(isStart && { start: { stage, epoch } }),
-      ...(isReleasedProcess(fields.released) && { released: fields.released }),
+      ...record,
+      ...(start && { start }),
+      ...(released && { released }),
     });
   }
   return offRecords;
-}
-
-function isReleasedProcess(value: unknown): value is ReleasedProcess {
-  const { pid, startTicks, epoch }: Partial<ReleasedProcess> = Object(value);
-  return [pid, startTicks, epoch].every(Number.isSafeInteger);
 }

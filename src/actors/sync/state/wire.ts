@@ -5,7 +5,7 @@
 
 import { dwcp } from '#wire';
 import type { StateMessage } from '../../../protocols/sync/state/types.ts';
-import { isValidChunkList } from '../../../transports/state/chunk-file.ts';
+import { chunkListSchema } from '../../../transports/state/chunk-file.ts';
 import { DwcpError, type ErrorCode } from '../../../util/errors.ts';
 import { isNodeId } from '../../../util/input/name.ts';
 import { tryDecode } from '../../../util/protobuf.ts';
@@ -38,13 +38,8 @@ export function decodeState(body: Uint8Array): StateMessage | null {
 
 function offerFromWire(offer: dwcp.StateOffer): StateMessage | null {
   const { name, supplier, run } = offer;
-  const chunks: unknown = offer.chunks.map(({ hash, sizeBytes, storedBytes }) => ({
-    hash,
-    sizeBytes,
-    storedBytes,
-  }));
-  if (!isNodeId(name) || !isNodeId(supplier) || !isSafeCounter(run) || !isValidChunkList(chunks))
-    return null;
+  const chunks = chunkListSchema.safeParse(offer.chunks).data;
+  if (!isNodeId(name) || !isNodeId(supplier) || !isSafeCounter(run) || !chunks) return null;
   return { type: 'offer', name, run, chunks, supplier };
 }
 

@@ -2,24 +2,12 @@
  * The CPU that a guest sees. The model name is not enough: QEMU drops features that the host lacks
  * with only a warning, and `host` and `max` differ from host to host.
  */
+
 import { z } from 'zod';
+import type { Parsed } from '../../../util/input/json.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
-export interface GuestCpu {
-  /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */
-  readonly model: string;
-  /** The CPU's type name as QEMU's `-global` option takes it, such as `host-x86_64-cpu`. */
-  readonly type: string;
-  /** QEMU's names of the features that the guest has, sorted. */
-  readonly features: readonly string[];
-  /** Vendor, family, model, stepping, brand and CPUID levels, under QEMU's property names. */
-  readonly identity: Readonly<Record<string, string | number>>;
-  /**
-   * The physical address width, if the guest inherits it from its host. Null if the arguments set
-   * the width.
-   */
-  readonly hostAddressBits: number | null;
-}
+export type GuestCpu = Parsed<typeof guestCpuSchema>;
 
 /** A CPU model's properties, as `query-cpu-model-expansion` gives them. */
 export type CpuProperties = Readonly<Record<string, unknown>>;
@@ -41,11 +29,19 @@ const TOPOLOGY_FEATURES: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
 const FEATURES_MAX = 2048;
 
 const cpuNameSchema = z.string().regex(/^\w[\w.-]{0,63}$/);
-export const guestCpuSchema: z.ZodType<GuestCpu> = z.object({
+export const guestCpuSchema = z.object({
+  /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */
   model: cpuNameSchema,
+  /** The CPU's type name as QEMU's `-global` option takes it, such as `host-x86_64-cpu`. */
   type: z.string(),
+  /** QEMU's names of the features that the guest has, sorted. */
   features: z.array(cpuNameSchema).max(FEATURES_MAX),
+  /** Vendor, family, model, stepping, brand and CPUID levels, under QEMU's property names. */
   identity: z.record(z.string(), z.union([z.string().regex(/^[^\0]{0,64}$/), z.number()])),
+  /**
+   * The physical address width, if the guest inherits it from its host. Null if the arguments set
+   * the width.
+   */
   hostAddressBits: z.number().int().min(32).max(64).nullable(),
 });
 

@@ -5,18 +5,15 @@ import { dirname, join, relative, resolve } from 'node:path';
 import { z } from 'zod';
 import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import type { Parsed } from '../../../util/input/json.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { storage } from '../../storage/storage.ts';
 import type { Account } from '../../vmm/host/account.ts';
 
-export interface Permissions {
-  readonly uid: number;
-  readonly gid: number;
-  readonly mode: number;
-}
+export type Permissions = SourcePermissions[string];
 
 /** The permissions that a VM's files, and the directories above them, have at the source. */
-export type SourcePermissions = Readonly<Record<string, Permissions>>;
+export type SourcePermissions = Parsed<typeof permissionsSchema>;
 
 export interface FileOwnershipPolicy {
   readonly permissions: SourcePermissions;
@@ -24,7 +21,7 @@ export interface FileOwnershipPolicy {
   readonly account: Account | null;
 }
 
-export const permissionsSchema: z.ZodType<SourcePermissions> = z.record(
+export const permissionsSchema = z.record(
   z.string(),
   z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
 );

@@ -1,14 +1,15 @@
 /** The launch settings of a destination QEMU, validated because they come from a peer. */
+
 import { z } from 'zod';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { PARSE_OPTIONS } from '../../../util/input/validate.ts';
 import { readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
 import {
   definitionSchema,
   differenceBetween,
   type LiveVmDefinition,
 } from '../../vmm/definition.ts';
-import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 import { type RamBlockSizes, ramBlocksSchema } from '../checks/ram-blocks.ts';
 import { type Confinement, confinementSchema } from '../confinement/confinement.ts';
 import { type GuestCpu, guestCpuSchema } from '../cpu/guest-cpu.ts';
@@ -60,7 +61,7 @@ const launchSchema = z.object({
 export function readDestinationParameters(
   launch: Readonly<Record<string, unknown>>,
 ): DestinationParameters {
-  const checked = launchSchema.safeParse(launch, JITLESS_PARSE_OPTIONS);
+  const checked = launchSchema.safeParse(launch, PARSE_OPTIONS);
   if (!checked.success) {
     const part = String(checked.error.issues[0]?.path[0]);
     throw protocolViolation(`the source's description of the VM has no valid "${part}"`);

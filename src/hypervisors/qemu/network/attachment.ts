@@ -2,61 +2,18 @@
 
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
-import type { VlanRange } from '../../vmm/host/iproute.ts';
-import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
+import type { Parsed } from '../../../util/input/json.ts';
+import { PARSE_OPTIONS } from '../../../util/input/validate.ts';
 
 /** Where a setting is null, the host that creates the tap keeps its own default. */
-export interface TapAttachment {
-  /** The id of QEMU's network backend. */
-  readonly id: string;
-  /** The interface's name. */
-  readonly name: string | null;
-  /** The tap outlives QEMU, as one from `ip tuntap add` does. */
-  readonly isPersistent: boolean;
-  readonly queues: number | null;
-  readonly isUp: boolean;
-  readonly mtu: number | null;
-  /** The interface's own MAC address. Only a macvtap shares it with the VM's NIC. */
-  readonly address: string | null;
-  readonly txQueueLength: number | null;
-  readonly flags: readonly LinkFlag[];
-  readonly alias: string | null;
-  readonly bridge: BridgePort | null;
-  readonly macvtap: Macvtap | null;
-  readonly extras: readonly UnsupportedTapState[];
-}
+export type TapAttachment = Parsed<typeof attachmentSchema>;
 
-export interface BridgePort {
-  readonly name: string;
-  /** The bridge is up, so the destination's must be too. */
-  readonly isUp: boolean;
-  /** The bridge's own MTU. */
-  readonly mtu: number | null;
-  /** The VLAN protocol that the bridge filters by, `off`, or null if either will do. */
-  readonly filtering: string | null;
-  /** Keyed by `BRIDGE_PORT_FLAGS` and `NUMERIC_PORT_SETTINGS`. */
-  readonly settings: Readonly<Record<string, boolean | number>>;
-  readonly vlans: readonly VlanRange[] | null;
-  readonly staticEntries: readonly StaticFdbEntry[];
-}
+export type BridgePort = Parsed<typeof bridgePortSchema>;
 
-/** An entry of the bridge's forwarding database. A locked port passes no frame without one. */
-export interface StaticFdbEntry {
-  readonly mac: string;
-  readonly vlan: number | null;
-  readonly isSticky: boolean;
-}
-
-export interface Macvtap {
-  readonly parent: string;
-  readonly mode: string;
-}
+export type Macvtap = NonNullable<TapAttachment['macvtap']>;
 
 /** State on a tap that dwcp sees and cannot recreate, such as a route or an Open vSwitch port. */
-export interface UnsupportedTapState {
-  readonly kind: string;
-  readonly value: string;
-}
+export type UnsupportedTapState = TapAttachment['extras'][number];
 
 export type LinkFlag = 'PROMISC' | 'ALLMULTI' | 'NOARP';
 export const LINK_FLAGS: readonly LinkFlag[] = ['PROMISC', 'ALLMULTI', 'NOARP'];
@@ -110,11 +67,15 @@ const vlanIdSchema = z.int().min(1).max(4094);
 const isPortSetting = ([key, value]: readonly [string, boolean | number]): boolean =>
   (typeof value === 'boolean' ? BRIDGE_PORT_FLAGS : NUMERIC_PORT_SETTINGS).includes(key);
 
-const bridgePortSchema: z.ZodType<BridgePort> = z.object({
+const bridgePortSchema = z.object({
   name: interfaceNameSchema,
+  /** The bridge is up, so the destination's must be too. */
   isUp: z.boolean(),
+  /** The bridge's own MTU. */
   mtu: mtuSchema,
+  /** The VLAN protocol that the bridge filters by, `off`, or null if either will do. */
   filtering: text.nullable(),
+  /** Keyed by `BRIDGE_PORT_FLAGS` and `NUMERIC_PORT_SETTINGS`. */
   settings: z
     .record(z.string(), z.union([z.boolean(), z.int().min(0)]))
     .refine((settings) => Object.entries(settings).every(isPortSetting)),
@@ -131,18 +92,23 @@ const bridgePortSchema: z.ZodType<BridgePort> = z.object({
     )
     .max(4094)
     .nullable(),
+  /** Entries of the bridge's forwarding database. A locked port passes no frame without one. */
   staticEntries: z
     .array(z.object({ mac: macSchema, vlan: vlanIdSchema.nullable(), isSticky: z.boolean() }))
     .max(8192),
 });
 
-export const attachmentSchema: z.ZodType<TapAttachment> = z.object({
+export const attachmentSchema = z.object({
+  /** The id of QEMU's network backend. */
   id: text,
+  /** The interface's name. */
   name: interfaceNameSchema.nullable(),
+  /** The tap outlives QEMU, as one from `ip tuntap add` does. */
   isPersistent: z.boolean(),
   queues: z.int().min(1).max(QUEUES_MAX).nullable(),
   isUp: z.boolean(),
   mtu: mtuSchema,
+  /** The interface's own MAC address. Only a macvtap shares it with the VM's NIC. */
   address: macSchema.nullable(),
   txQueueLength: z.int().min(0).max(1_000_000).nullable(),
   flags: z.array(z.enum(LINK_FLAGS)).max(LINK_FLAGS.length),
@@ -159,7 +125,7 @@ export function parseAttachments(
   const checked = z
     .array(attachmentSchema)
     .max(TAPS_MAX)
-    .safeParse(launch['attachments'], JITLESS_PARSE_OPTIONS);
+    .safeParse(launch['attachments'], PARSE_OPTIONS);
   if (checked.success) return checked.data;
   const where = checked.error.issues[0]?.path.join('.');
   const what = `the destination does not accept the description of the VM's taps, at ${where}`;

@@ -7,23 +7,20 @@ import { randomBytes } from 'node:crypto';
 import { rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { z } from 'zod';
+import type { Parsed } from '../../../util/input/json.ts';
 import { attempt } from '../../../util/steps.ts';
 import { listRecordFiles, readRecordFile } from '../../host/record-file.ts';
 import { REAL_RECORD_FILES } from '../../host/records.ts';
 import { isAlive, type ProcessIdentity } from '../../process/control.ts';
 import { type Command, runProgram } from '../../vmm/host/iproute.ts';
 
-export interface PendingCommandList {
-  /** Null while QEMU starts. */
-  readonly process: ProcessIdentity | null;
-  readonly onArrival: readonly Command[];
-  readonly onEnd: readonly Command[];
-}
+export type PendingCommandList = Parsed<typeof schema>;
 
 const commandListSchema = z.array(
   z.object({ argv: z.array(z.string()), env: z.record(z.string(), z.string()).optional() }),
 );
-const schema: z.ZodType<PendingCommandList> = z.object({
+const schema = z.object({
+  /** Null while QEMU starts. */
   process: z.object({ pid: z.number(), startTicks: z.number() }).nullable(),
   onArrival: commandListSchema,
   onEnd: commandListSchema,

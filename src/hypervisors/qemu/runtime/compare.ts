@@ -1,10 +1,11 @@
 /** Brings a source's run-time settings to the destination QEMU, and names those that differ. */
+
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
+import { PARSE_OPTIONS } from '../../../util/input/validate.ts';
 import { readDevices } from '../../vmm/inventory.ts';
-import { JITLESS_PARSE_OPTIONS } from '../../vmm/parse-options.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
@@ -29,7 +30,7 @@ export type SourceSettings = readonly {
 
 /** Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
 export function asSourceSettings(value: unknown): SourceSettings {
-  const checked = schema.safeParse(value, JITLESS_PARSE_OPTIONS);
+  const checked = schema.safeParse(value, PARSE_OPTIONS);
   if (checked.success) return checked.data;
   throw new DwcpError('ERR_DWCP_PROTOCOL', "the source sent the VM's settings in an unknown form", {
     hint: 'Check that both hosts run compatible releases of dwcp.',

@@ -2,28 +2,29 @@
  * The allow list of a host that was set up before `dwcp init` and `dwcp join` wrote
  * `qemu.allow.paths`. It is made once, at the upgrade, so that each VM keeps the files that it had.
  */
+
 import { join } from 'node:path';
 import { z } from 'zod';
+import type { Parsed } from '../../../util/input/json.ts';
 import { readRecordFile } from '../../host/record-file.ts';
 import { REAL_RECORD_FILES } from '../../host/records.ts';
 
-export interface InheritedVmPaths {
-  readonly vm: string;
-  readonly paths: readonly string[];
-  /** The log has only a part of a running VM's paths. Its first migration to this host adds the rest. */
-  readonly isComplete: boolean;
-}
+export type InheritedVmPaths = Parsed<typeof vmPathsSchema>;
 
-export interface InheritedPaths {
-  /** What every VM may name. */
-  readonly paths: readonly string[];
-  readonly vms: readonly InheritedVmPaths[];
-}
+export type InheritedPaths = Parsed<typeof inheritedPathsSchema>;
 
 const pathsSchema = z.array(z.string());
-const inheritedPathsSchema: z.ZodType<InheritedPaths> = z.object({
+const vmPathsSchema = z.object({
+  vm: z.string(),
   paths: pathsSchema,
-  vms: z.array(z.object({ vm: z.string(), paths: pathsSchema, isComplete: z.boolean() })),
+  /** The log has only a part of a running VM's paths. Its first migration to this host adds the rest. */
+  isComplete: z.boolean(),
+});
+
+const inheritedPathsSchema = z.object({
+  /** What every VM may name. */
+  paths: pathsSchema,
+  vms: z.array(vmPathsSchema),
 });
 
 export function inheritedPathsFileOf(dataDir: string): string {

@@ -3,9 +3,10 @@
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
+import type { Parsed } from '../../../util/input/json.ts';
 import { type RecordRead, readRecordFile, valueIfPresent } from '../../host/record-file.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host/records.ts';
-import { kill, type ProcessIdentity } from '../../process/control.ts';
+import { kill } from '../../process/control.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { isHang, pathExists, storage } from '../../storage/storage.ts';
 import { tpmSocketOf } from './arguments.ts';
@@ -14,30 +15,28 @@ import {
   ENCRYPTION_KEY_OPTIONS,
   realSocketPath,
   type Swtpm,
-  type SwtpmSettings,
   swtpmsListeningAt,
 } from './find-swtpm.ts';
 import { TPM_VERSIONS, TpmState } from './state.ts';
 
-export interface TpmRecord extends SwtpmSettings {
-  readonly process: ProcessIdentity;
-  /** Present if dwcp started the swtpm for this run directory. */
-  readonly own?: AgentStartedSwtpm | undefined;
-}
+export type TpmRecord = Parsed<typeof schema>;
 
-export interface AgentStartedSwtpm {
+export type AgentStartedSwtpm = Parsed<typeof ownSwtpmSchema>;
+
+const ownSwtpmSchema = z.object({
   /** The source of the migration uses the same state directory. */
-  readonly isShared: boolean;
-  readonly hasMadeDirectory: boolean;
-}
+  isShared: z.boolean(),
+  hasMadeDirectory: z.boolean(),
+});
 
-const schema: z.ZodType<TpmRecord> = z.object({
+const schema = z.object({
   process: z.object({ pid: z.number(), startTicks: z.number() }),
   version: z.enum(TPM_VERSIONS),
   statePath: z.string().nullable(),
   keys: z.array(z.enum(ENCRYPTION_KEY_OPTIONS)).readonly(),
   handsOverLock: z.boolean(),
-  own: z.object({ isShared: z.boolean(), hasMadeDirectory: z.boolean() }).optional(),
+  /** Present if dwcp started the swtpm for this run directory. */
+  own: ownSwtpmSchema.optional(),
 });
 
 const TPM_RECORD_FILE = 'tpm.json';

@@ -1,23 +1,17 @@
 /** The user and groups that a QEMU runs as, and their names on this host. */
+
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { z } from 'zod';
 import { DwcpError } from '../../../util/errors.ts';
+import type { Parsed } from '../../../util/input/json.ts';
 import { readTextIfPresent } from '../../process/find.ts';
 
 /** A user or a group. `name` is null for a number that the host's database lacks. */
-export interface NamedId {
-  readonly id: number;
-  readonly name: string | null;
-}
+export type NamedId = Parsed<typeof namedIdSchema>;
 
-export interface Account {
-  readonly user: NamedId;
-  readonly group: NamedId;
-  /** The supplementary groups. */
-  readonly groups: readonly NamedId[];
-}
+export type Account = Parsed<typeof accountSchema>;
 
 export interface AccountIds {
   readonly uid: number;
@@ -46,9 +40,10 @@ const namedIdSchema = z.object({
     .regex(/^[^\p{C}:]{1,256}$/u)
     .nullable(),
 });
-export const accountSchema: z.ZodType<Account> = z.object({
+export const accountSchema = z.object({
   user: namedIdSchema,
   group: namedIdSchema,
+  /** The supplementary groups. */
   groups: z.array(namedIdSchema).max(1024),
 });
 

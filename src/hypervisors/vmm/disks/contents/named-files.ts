@@ -5,18 +5,18 @@
 
 import { uptime } from 'node:os';
 import { z } from 'zod';
-import type { FileFingerprint } from '../../../../ports/file-content.ts';
 import type { DiskParameters } from '../../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../../util/errors.ts';
+import type { Parsed } from '../../../../util/input/json.ts';
+import { PARSE_OPTIONS } from '../../../../util/input/validate.ts';
 import { readStartTicks } from '../../../process/control.ts';
 import { imageStatusOf, isNetworkFileSystem, mountIdOf } from '../../../storage/image-files.ts';
 import { storage } from '../../../storage/storage.ts';
 import { OptionSettings, readCommandLine } from '../../command-line.ts';
 import { type DriveDefinition, deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
-import { JITLESS_PARSE_OPTIONS } from '../../parse-options.ts';
 import { fileFingerprintSchema, readFileFingerprint } from './content.ts';
 import { type FdPathByLostFile, imageChainOf, isFirmware, LOST_FILES_KEY } from './lost-files.ts';
 
@@ -26,17 +26,7 @@ import { type FdPathByLostFile, imageChainOf, isFirmware, LOST_FILES_KEY } from 
  */
 const FILE_USES = ['backing', 'medium', 'boot', 'firmware', 'copied'] as const;
 
-export interface NamedFile {
-  readonly file: string;
-  readonly use: (typeof FILE_USES)[number];
-  /** The disk's name, or the QEMU option that names the file. */
-  readonly user: string;
-  readonly content: FileFingerprint;
-  /** The operator says that all hosts share the file, so equal samples are enough. */
-  readonly isDeclared: boolean;
-  /** Where the source can still read a file that was removed or replaced under QEMU. */
-  readonly openAs: string | null;
-}
+export type NamedFile = Parsed<typeof namedFileSchema>;
 
 export interface NamedFileListingInputs {
   readonly drives: readonly DriveDefinition[];
@@ -57,23 +47,23 @@ const BOOT_FILES_LOADED_AFTER_MS = 500;
 const BOOT_FILE_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
 
 const path = z.string().startsWith('/').max(4096);
-const schema: z.ZodType<readonly NamedFile[]> = z
-  .array(
-    z.object({
-      file: path,
-      use: z.enum(FILE_USES),
-      user: z.string().max(256),
-      content: fileFingerprintSchema,
-      isDeclared: z.boolean(),
-      openAs: path.nullable(),
-    }),
-  )
-  .max(NAMED_FILES_MAX);
+const namedFileSchema = z.object({
+  file: path,
+  use: z.enum(FILE_USES),
+  /** The disk's name, or the QEMU option that names the file. */
+  user: z.string().max(256),
+  content: fileFingerprintSchema,
+  /** The operator says that all hosts share the file, so equal samples are enough. */
+  isDeclared: z.boolean(),
+  /** Where the source can still read a file that was removed or replaced under QEMU. */
+  openAs: path.nullable(),
+});
+const schema = z.array(namedFileSchema).max(NAMED_FILES_MAX);
 
 export function parseNamedReadOnlyFiles(
   launch: Readonly<Record<string, unknown>>,
 ): readonly NamedFile[] {
-  const { data } = schema.safeParse(launch[NAMED_FILES_KEY], JITLESS_PARSE_OPTIONS);
+  const { data } = schema.safeParse(launch[NAMED_FILES_KEY], PARSE_OPTIONS);
   if (data !== undefined) return data;
   const what = `the source sent an invalid list of the VM's read-only files, or more than ${NAMED_FILES_MAX}`;
   throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
