@@ -9,15 +9,39 @@ export async function backUp(file: string, options: ConnectionOptions): Promise<
   const { text, vms, documents, isCurrent } = await withAgent(options, (client) =>
     client.recovery({ type: 'backup' }),
   );
-  storeBackup(file, text, isCurrent);
+  const otherClustersFile = storeBackup(file, text, isCurrent);
   const staleWarning = isCurrent ? '' : '; there is no quorum, so it may lack the latest changes';
   const savedText = `saved ${formatVmAndDocumentCounts(vms, documents)} in ${file}${staleWarning}`;
-  printResult(options, { file, vms, documents, isCurrent }, savedText);
+  const keptText =
+    otherClustersFile &&
+    `the earlier one is of another cluster, and was kept as ${otherClustersFile}`;
+  printResult(
+    options,
+    { file, vms, documents, isCurrent, otherClustersFile },
+    [savedText, keptText].filter(Boolean).join('\n'),
+  );
 }
 
-/** A backup that was taken without a quorum replaces no other, because that one may be newer. */
-export function storeBackup(file: string, text: string, isCurrent: boolean): void {
-  if (isCurrent || !existsSync(file) || statSync(file).size === 0) return replaceFile(file, text);
+/**
+ * Loses no backup that may know more: a newer one, or that of a cluster which is yet to be restored.
+ * Returns the name under which it has kept the latter.
+ */
+export function storeBackup(file: string, text: string, isCurrent: boolean): string | undefined {
+  const earlier = existsSync(file) && statSync(file).size > 0 ? readText(file) : null;
+  if (earlier !== null && !isCurrent) refuseToReplace(file, text);
+  const cluster = clusterOf(earlier ?? '');
+  const keptFile = cluster && cluster !== clusterOf(text) ? `${file}.${cluster}` : undefined;
+  if (keptFile && earlier) replaceFile(keptFile, earlier);
+  replaceFile(file, text);
+  return keptFile;
+}
+
+/** The cluster's id precedes all VMs and documents. */
+function clusterOf(backup: string): string | undefined {
+  return /"cluster":\s*"([0-9a-f]*)"/.exec(backup)?.[1];
+}
+
+function refuseToReplace(file: string, text: string): never {
   const otherFile = `${file}.no-quorum`;
   replaceFile(otherFile, text);
   const what = `${file} was not replaced: there is no quorum, so this host may lack changes that it has`;
