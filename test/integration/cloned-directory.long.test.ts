@@ -8,6 +8,7 @@ import { after, before, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { forgetDirectoryOrigin } from '../../src/actors/assembly/directory-origin.ts';
 import type { DemoCluster } from '../../src/lab/cluster.ts';
+import { dwcp } from '../recovery/command-line.ts';
 import { clientOf, ready, startCluster } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
 
@@ -18,6 +19,20 @@ before(async () => {
   cluster = await startCluster();
 });
 after(() => cluster.stop());
+
+test('a data directory that was moved on purpose is used once an operator confirms it', async () => {
+  const directory = cluster.dataDirs[1] ?? '';
+  await cluster.crash('b');
+  renameSync(directory, `${directory}-old`);
+  cpSync(`${directory}-old`, directory, { recursive: true, preserveTimestamps: true });
+  await assert.rejects(cluster.restart('b'), /is a copy/);
+  const confirm = () => dwcp(cluster, 'b', 'host', 'confirm-data', '--is-current');
+  assert.match(await confirm(), /^0 b now uses /);
+  await cluster.restart('b');
+  await ready(cluster);
+  await clientOf(cluster, 'b').startGuest('memory', 'on-b', { memoryBytes: 4 * 2 ** 20 });
+  assert.match(await confirm(), /^[1-9]/, 'not beside a running agent');
+});
 
 test('an agent started on an old copy of its data directory exits, and the rest of the cluster keeps working', async () => {
   const directory = cluster.dataDirs[2] ?? '';
