@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 import { countsOn, GUEST, qemu } from '../integration/qemu/counter.ts';
+import { encodeBackup } from '../recovery/backup-text.ts';
 import { until } from '../util/until.ts';
 import { Group, type Host } from './group.ts';
 import { previousRelease } from './release.ts';
@@ -64,6 +65,8 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   const writer = await group.embed('host-c', old);
   const revision = await writer.documents('notes', NUMBERS).put('x', 7, PATIENT);
   const { identity } = writer.group().cluster;
+  const newBackup = encodeBackup({ cluster: identity ?? '', takenAtMs: 0, vms: [] });
+  await assert.rejects(writer.recovery.restore(newBackup), /another release of dwcp wrote it/);
   await writer.stop();
   await group.start('host-c', old);
   await group.gathered();

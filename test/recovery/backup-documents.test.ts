@@ -19,10 +19,9 @@ function many(length: number, json: string): unknown[] {
   return Array.from({ length }, (_, at) => ({ ...ONE, name: `${at}`, json }));
 }
 
-it('a backup is written in format 2 if it contains documents, and otherwise in format 1 for older releases', () => {
-  assert.equal(JSON.parse(encodeBackup(EMPTY)).format, 'dwcp backup 1');
-  assert.equal(JSON.parse(fileOf([ONE])).format, 'dwcp backup 2');
-  assert.deepEqual(decodeBackup(fileOf([ONE])), { ...EMPTY, documents: [ONE] });
+it('documents are read from a backup of this release and of 0.3.0', () => {
+  for (const text of [fileOf([ONE]), fileOf([ONE]).replace('dwcp backup 3', 'dwcp backup 2')])
+    assert.deepEqual(decodeBackup(text), { ...EMPTY, documents: [ONE] });
 });
 
 it('a backup with documents that no cluster could store is rejected', () => {

@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { it } from 'node:test';
-import { portableDefinition } from '../../src/actors/recovery/backup-file.ts';
+import { portableDefinition } from '../../src/actors/recovery/saved-vm.ts';
 import { readText } from '../../src/cli/files.ts';
 import { NO_RULES } from '../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';

@@ -15,6 +15,7 @@ import {
 import { fileFingerprintSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
 import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
 import { VM_DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import type { BackingFileFingerprint, StoredSpec, VmSpec } from '../../ports/vms.ts';
 import { vmFactsFromXml } from '../../protocols/libvirt/definition.ts';
@@ -43,6 +44,24 @@ export interface Definition {
   readonly unconfirmed?: UnconfirmedReason | undefined;
   /** The backing files that the disks had. Absent if there were none, or none were recorded. */
   readonly templates?: readonly BackingFileFingerprint[] | undefined;
+  readonly savedHistory?: SavedHistory | undefined;
+}
+
+/** What a restored VM's history said in the cluster that was backed up. */
+export interface SavedHistory {
+  readonly hasTpmState?: boolean | undefined;
+  /** The images that a snapshot may have covered since. */
+  readonly images?: readonly string[] | undefined;
+  /** Why the definition's disks were out of date. */
+  readonly refusal?: string | undefined;
+}
+
+/** It counts until the VM has run in this cluster. */
+export function savedHistoryOf(
+  definition: Definition | null,
+  history: VmHistory | null,
+): SavedHistory | undefined {
+  return history?.ranEpoch ? undefined : definition?.savedHistory;
 }
 
 const SPEC_JSON_CHARS_MAX = 16_000;
@@ -102,11 +121,23 @@ export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
       .array(z.object({ file: name, content: fileFingerprintSchema }))
       .max(TEMPLATES_MAX)
       .optional(),
+    savedHistory: z
+      .object({
+        hasTpmState: z.boolean().optional(),
+        images: z.array(z.string()).optional(),
+        refusal: z.string().optional(),
+      })
+      .optional(),
   }),
   // Under PBFT several voters must submit the same VM definition. This function decides whether
   // another voter's definition matches ours. It may differ in two ways: its local disks are on that
   // voter's host, and it may be based on an older revision of the VM's disk history.
-  isEquivalentDraft: (ownDefinition, { spec, images, disks, autostart, unconfirmed }, voter) =>
+  isEquivalentDraft: (
+    ownDefinition,
+    { spec, images, disks, autostart, unconfirmed, savedHistory },
+    voter,
+  ) =>
+    JSON.stringify(savedHistory) === JSON.stringify(ownDefinition.savedHistory) &&
     unconfirmed === ownDefinition.unconfirmed &&
     (autostart ?? false) === (ownDefinition.autostart ?? false) &&
     JSON.stringify(spec) === JSON.stringify(ownDefinition.spec) &&

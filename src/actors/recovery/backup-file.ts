@@ -1,33 +1,21 @@
 /**
- * The backup file: JSON with every VM's definition and placement rules, and the embedder's
- * documents. A definition names the disks that were current at the time, because another cluster
- * has no history to find them by.
+ * The backup file: JSON with every VM's definition, placement rules and volumes, and the
+ * embedder's documents.
  */
 import { z } from 'zod';
 import type { Clock } from '../../ports/clock.ts';
-import type { VmRules } from '../../ports/placement.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
-import { homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
-import { DwcpError, outcomeOf, succeeded } from '../../util/errors.ts';
+import { DwcpError, succeeded } from '../../util/errors.ts';
 import { mapInterruptibly, runInSlices } from '../../util/slices.ts';
 import { call, type Steps } from '../../util/steps.ts';
-import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
+import { DEFINITION_DOCUMENT_KIND } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import { vmNameSchema } from '../schemas.ts';
-import {
-  type DiskLocationFacts,
-  hostWithCurrentDisks,
-  specWithCurrentImages,
-} from '../vms/boot-spec.ts';
+import { VOLUME_DOCUMENT_KIND } from '../volumes/registry.ts';
 import { parseJsonParts, stringifyInParts } from './json-parts.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
-
-export interface SavedVm {
-  readonly vm: string;
-  readonly definition: Definition | null;
-  readonly rules: VmRules | null;
-}
+import { type SavedVm, withAssumedRun } from './saved-vm.ts';
 
 export interface BackupContent {
   readonly cluster: string;
@@ -37,9 +25,9 @@ export interface BackupContent {
   readonly documents?: readonly SavedDocument[] | undefined;
 }
 
-const BACKUP_FORMAT = 'dwcp backup 1';
-/** A reader that knows only the first format refuses this one, instead of dropping its documents. */
-const FORMAT_WITH_DOCUMENTS = 'dwcp backup 2';
+/** 0.3.0 refuses this format, instead of dropping what guards a start. */
+const BACKUP_FORMAT = 'dwcp backup 3';
+const EARLIER_FORMATS = ['dwcp backup 1', 'dwcp backup 2'];
 
 /** The file, its content and the list of VMs. Each VM is below these levels of the JSON. */
 const JSON_SPLIT_DEPTH = 3;
@@ -48,6 +36,7 @@ const vmSchema: z.ZodType<SavedVm> = z.object({
   vm: vmNameSchema,
   definition: DEFINITION_DOCUMENT_KIND.schema.nullable(),
   rules: RULES_DOCUMENT_KIND.schema.nullable(),
+  volumes: VOLUME_DOCUMENT_KIND.schema.optional(),
 });
 const backupContentSchema = z.object({
   cluster: z.string().max(64),
@@ -68,8 +57,7 @@ export function* encodeBackup(
   content: BackupContent,
   tools: BackupCodecDependencies,
 ): Steps<readonly string[]> {
-  const format = content.documents === undefined ? BACKUP_FORMAT : FORMAT_WITH_DOCUMENTS;
-  const file = { format, sha256: yield* checksum(content, tools), content };
+  const file = { format: BACKUP_FORMAT, sha256: yield* checksum(content, tools), content };
   const parts = mapInterruptibly(stringifyInParts(file, JSON_SPLIT_DEPTH, '  '), (part) => part);
   return [...(yield* runInSlices(tools.clock, parts)), '\n'];
 }
@@ -83,7 +71,8 @@ export function* decodeBackup(
   const parseWork = parseJsonParts([first.replace(/^\uFEFF/, ''), ...rest], JSON_SPLIT_DEPTH);
   const file = backupFileSchema.safeParse(yield* runInSlices(tools.clock, parseWork)).data;
   if (file === undefined) throw unusableBackupError('it is truncated, or is no backup of dwcp');
-  if (file.format !== BACKUP_FORMAT && file.format !== FORMAT_WITH_DOCUMENTS) {
+  const isEarlierFormat = EARLIER_FORMATS.includes(file.format);
+  if (file.format !== BACKUP_FORMAT && !isEarlierFormat) {
     throw unusableBackupError('another release of dwcp wrote it');
   }
   if (!(yield* matchesChecksum(file.content ?? null, file.sha256, tools))) {
@@ -92,9 +81,12 @@ export function* decodeBackup(
     );
   }
   const saved = validate(backupContentSchema, file.content, []);
-  const vms = mapInterruptibly(saved.vms.entries(), ([at, vm]) =>
-    validate(vmSchema, vm, ['vms', at]),
-  );
+  const vms = mapInterruptibly(saved.vms.entries(), ([at, entry]) => {
+    const vm = validate(vmSchema, entry, ['vms', at]);
+    return isEarlierFormat
+      ? { ...vm, definition: vm.definition && withAssumedRun(vm.definition) }
+      : vm;
+  });
   return { ...saved, vms: yield* runInSlices(tools.clock, vms) };
 }
 
@@ -104,27 +96,6 @@ function validate<T>(schema: z.ZodType<T>, value: unknown, path: readonly Proper
   throw unusableBackupError(
     `${[...path, ...(read.error.issues[0]?.path ?? [])].join('.')} is invalid`,
   );
-}
-
-/** The definition, freed from this cluster's epochs and revisions. */
-export function portableDefinition(
-  vm: string,
-  definition: Definition,
-  facts: DiskLocationFacts,
-): Definition {
-  const { spec, disks: _, unconfirmed: __, ...rest } = definition;
-  const history = facts.machine.histories.get(vm);
-  if (spec.kind === 'libvirt') {
-    const host = homeHostOf(spec, history) ?? spec.host;
-    return { ...rest, spec: { ...spec, host, epoch: 0, currentAt: undefined } };
-  }
-  const host = hostWithCurrentDisks(vm, definition, facts);
-  const current = outcomeOf(() => specWithCurrentImages(vm, definition, host ?? facts.self, facts));
-  // The log cannot name the current files. The operator must check them before confirming anyway.
-  if (!current.ok) return { ...rest, spec };
-  // A host's own records of images that left later have a higher epoch, and so stop the start.
-  const epoch = Math.max(history?.lastEpoch ?? 0, definition.images?.epoch ?? 0);
-  return { ...rest, spec: current.value, images: host === null ? null : { host, epoch } };
 }
 
 function* checksum(content: unknown, { digest, clock }: BackupCodecDependencies): Steps<string> {

@@ -15,14 +15,15 @@ import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
+import { VOLUME_DOCUMENT_KIND } from '../volumes/registry.ts';
 import {
   type BackupCodecDependencies,
   type BackupContent,
   decodeBackup,
   encodeBackup,
-  portableDefinition,
 } from './backup-file.ts';
 import { createDocument, keyOf, type SavedDocument, savedDocuments } from './saved-documents.ts';
+import { portableDefinition, portableVolumes } from './saved-vm.ts';
 
 export interface BackupDependencies
   extends ShelfDependencies,
@@ -81,18 +82,21 @@ export class Backups {
       if (!saved.ok) return done(saved);
       const { machine } = this.#dependencies.applied;
       const rules = new Shelf(this.#dependencies, RULES_DOCUMENT_KIND);
+      const volumes = new Shelf(this.#dependencies, VOLUME_DOCUMENT_KIND);
       const report = { restored: [] as string[], kept: [] as string[] };
       const writes: DeferredWrite[] = [];
-      for (const { vm, definition, rules: vmRules } of saved.value.vms) {
+      for (const { vm, definition, rules: vmRules, volumes: vmVolumes } of saved.value.vms) {
         const existsAlready =
           this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
         if (existsAlready || definition !== null)
           report[existsAlready ? 'kept' : 'restored'].push(vm);
         if (existsAlready) continue;
-        // The rules go first, because a repeated restore skips a VM that has its definition.
+        // The definition goes last, because a repeated restore skips a VM that has it.
         if (vmRules !== null && rules.document(vm) === undefined)
           writes.push((next) => rules.put(vm, vmRules, next, 'restore'));
         if (definition === null) continue;
+        if (vmVolumes !== undefined && volumes.document(vm) === undefined)
+          writes.push((next) => volumes.put(vm, vmVolumes, next, 'restore'));
         const unconfirmedDefinition = { ...definition, unconfirmed: 'restored' } as const;
         writes.push((next) => this.#putIfAbsent(vm, unconfirmedDefinition, next));
       }
@@ -190,17 +194,22 @@ export class Backups {
     const machine = isCurrent ? applied.machine : applied.stateAtLogEnd();
     if (!isCurrent && applied.end().lastIndex === 0) throw noLogCopyError(self);
     const dependencies = { ...this.#dependencies, applied: { machine } };
-    const [definitions, rules] = [
+    const [definitions, rules, volumes] = [
       new Shelf(dependencies, DEFINITION_DOCUMENT_KIND),
       new Shelf(dependencies, RULES_DOCUMENT_KIND),
+      new Shelf(dependencies, VOLUME_DOCUMENT_KIND),
     ];
     const names = [...new Set([...definitions.names(), ...rules.names()])].sort();
     // The log may advance between two VMs, but a definition and its history are of one moment.
     const reading = mapInterruptibly(names, (vm) => {
       const definition = definitions.get(vm);
-      const saved =
-        definition && portableDefinition(vm, definition, { self, machine, lastImageEpoch });
-      return { vm, definition: saved, rules: rules.get(vm) };
+      if (definition === null) return { vm, definition, rules: rules.get(vm) };
+      return {
+        vm,
+        definition: portableDefinition(vm, definition, { self, machine, lastImageEpoch }),
+        rules: rules.get(vm),
+        volumes: portableVolumes(definition, volumes.get(vm)),
+      };
     });
     const vms = (yield* runInSlices(clock, reading)).filter(
       (each) => each.definition ?? each.rules,

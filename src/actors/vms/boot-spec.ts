@@ -12,12 +12,17 @@ import {
 import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
 import { unconfirmedStartError } from '../../protocols/recovery/unconfirmed.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
-import { onlyBootableHost, refusalToBoot } from '../../protocols/vms/domains/boot.ts';
+import {
+  onlyBootableHost,
+  outdatedDomainFilesError,
+  refusalToBoot,
+} from '../../protocols/vms/domains/boot.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import {
   checkLocalDisksCurrent,
   type Definition,
+  savedHistoryOf,
   validateVmSpec,
   writableImagesOf,
 } from '../definitions/definition.ts';
@@ -106,21 +111,31 @@ export function resolveBootSpec(
 ): StoredSpec {
   const unconfirmed = unconfirmedStartError(vm, facts.machine);
   if (unconfirmed !== null) throw unconfirmed;
+  const history = facts.machine.histories.get(vm);
+  refuseIfOutdatedAtBackup(vm, definition, history);
   if (definition.spec.kind === 'libvirt') {
     const specWithProvenSharedDisks =
       facts.volumes?.withProvenSharedDisks(vm, definition.spec) ?? definition.spec;
-    const refusal = refusalToBoot(
-      vm,
-      specWithProvenSharedDisks,
-      host,
-      facts.machine.histories.get(vm),
-    );
+    const refusal = refusalToBoot(vm, specWithProvenSharedDisks, host, history);
     if (refusal !== null) throw refusal;
     return definition.spec;
   }
   const spec = specWithCurrentImages(vm, definition, host, facts);
-  if (spec.kind === 'memory' || !isTpmNew(spec, facts.machine.histories.get(vm))) return spec;
+  if (spec.kind === 'memory' || !declaresTpm(spec) || hasRunWithTpm(definition, history))
+    return spec;
   return { ...spec, mayCreateTpm: true };
+}
+
+function refuseIfOutdatedAtBackup(
+  vm: string,
+  definition: Definition,
+  history: VmHistory | null,
+): void {
+  const refusal = savedHistoryOf(definition, history)?.refusal;
+  if (refusal === undefined) return;
+  const error =
+    definition.spec.kind === 'libvirt' ? outdatedDomainFilesError : disksNotCurrentError;
+  throw error(vm, `when the backup was taken, ${refusal}`);
 }
 
 /** The spec with the paths of the current images. Throws unless `host` has them. */
@@ -171,6 +186,8 @@ export function maybeSnapshottedImages(
   history: VmHistory | null,
 ): readonly string[] {
   if (spec.kind !== 'qemu' || definition === null) return [];
+  const savedImages = savedHistoryOf(definition, history)?.images;
+  if (savedImages) return writableImagesOf(spec.args).filter((top) => savedImages.includes(top));
   if (history === null || areDisksDeclaredCurrent(definition, history)) return [];
   return writableImagesOf(spec.args).filter((top) =>
     history.images.some(({ file }) => file === top),
@@ -188,13 +205,17 @@ function areDisksDeclaredCurrent({ disks }: Definition, history: VmHistory): boo
   return disks?.areCurrent === true && disks.revision >= history.revision;
 }
 
-/** Whether the VM has a declared TPM directory with which it has never run. */
-function isTpmNew(spec: QemuSpec, history: VmHistory | null): boolean {
+/** Whether the directory of the VM's TPM is among its declared disks. */
+function declaresTpm(spec: QemuSpec): boolean {
   const directory = tpmDirectoryOf(spec.args);
   if (directory === null) return false;
   const declared = [...spec.sharedDisks, ...spec.localDisks];
-  if (!declared.includes(directory) && !declared.includes(`${directory}/`)) return false;
-  return !history?.images.some(({ drive }) => drive === TPM_DRIVE);
+  return declared.includes(directory) || declared.includes(`${directory}/`);
+}
+
+export function hasRunWithTpm(definition: Definition, history: VmHistory | null): boolean {
+  if (savedHistoryOf(definition, history)?.hasTpmState) return true;
+  return history?.images.some(({ drive }) => drive === TPM_DRIVE) ?? false;
 }
 
 function disksOf(

@@ -34,7 +34,11 @@ import { tellCommand } from '../ask.ts';
 import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
-import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
+import {
+  DEFINITION_DOCUMENT_KIND,
+  type Definition,
+  savedHistoryOf,
+} from '../definitions/definition.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import { randomHex } from '../ids.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
@@ -401,9 +405,16 @@ export class VmSubsystem implements StartChecks {
     const put = (templates: readonly BackingFileFingerprint[]): void => {
       // Repeating a definition, as a script may, confirms nothing.
       const unconfirmedReason = this.#definitions.get(vm)?.unconfirmed;
-      const isNowConfirmed =
-        unconfirmedReason === 'recovered' && spec?.kind === 'qemu' && spec.disksAreCurrent;
+      const saved = savedHistoryOf(
+        this.#definitions.get(vm),
+        this.knowledge.log().histories.get(vm),
+      );
+      const areDisksCurrent = spec?.kind === 'qemu' && spec.disksAreCurrent;
+      const isNowConfirmed = unconfirmedReason === 'recovered' && areDisksCurrent;
       const optionalFields = {
+        ...(saved && {
+          savedHistory: areDisksCurrent ? { hasTpmState: saved.hasTpmState } : saved,
+        }),
         ...(templates.length > 0 && { templates }),
         ...(autostart && { autostart }),
         ...(unconfirmedReason && !isNowConfirmed && { unconfirmed: unconfirmedReason }),

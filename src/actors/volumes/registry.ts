@@ -54,7 +54,7 @@ const backingFileSummarySchema = z.object({
   top: z.string().optional(),
   summary: z.string().optional(),
 });
-const VOLUME_DOCUMENT_KIND: DocumentKind<VolumeRecord> = {
+export const VOLUME_DOCUMENT_KIND: DocumentKind<VolumeRecord> = {
   prefix: 'volumes/',
   purpose: 'upkeep',
   schema: z.object({

@@ -322,11 +322,13 @@ export class HostDomains {
     const accepted = outcomeOf(() => validateDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
     const { definitions } = this.#dependencies;
-    const { unconfirmed } = definitions.get(vm) ?? {};
+    const { unconfirmed, savedHistory } = definitions.get(vm) ?? {};
     const definition = {
       spec: accepted.value,
       images: null,
       unconfirmed,
+      // An operator's word on the disks overrules the backup.
+      ...(spec.currentAt === undefined && { savedHistory }),
       ...(autostart && { autostart }),
     };
     const isKnown = this.domainKnowledge.get(vm) !== null;
