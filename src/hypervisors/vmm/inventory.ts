@@ -1,5 +1,6 @@
 /** Queries for the current configuration of a running QEMU. */
 import { resolve } from 'node:path';
+import { parseBackingChain } from '../../protocols/vmm/disks/backing-chain.ts';
 import {
   type DeviceDefinition,
   type DriveDefinition,
@@ -7,12 +8,6 @@ import {
   unwrapSizeLimitedPath,
 } from './definition.ts';
 import type { QmpClient } from './qmp.ts';
-
-interface BlockImage {
-  readonly filename: string;
-  readonly 'virtual-size': number;
-  readonly 'backing-image'?: BlockImage;
-}
 
 interface BlockInfo {
   readonly device: string;
@@ -23,7 +18,7 @@ interface BlockInfo {
     readonly drv: string;
     readonly ro: boolean;
     readonly 'node-name'?: string;
-    readonly image: BlockImage;
+    readonly image: unknown;
     readonly cache?: { readonly direct: boolean };
   };
 }
@@ -94,15 +89,16 @@ function driveOf(block: BlockInfo, workingDirectory: string): DriveDefinition {
   const device = qomPathOf(block.qdev ?? null);
   const commonFields = { name: block.device || (device ?? ''), device, isRemovable: removable };
   if (inserted === undefined) return { ...commonFields, medium: null };
-  const { file, drv, ro, image } = inserted;
+  const { file, drv, ro } = inserted;
+  const [top, ...backing] = parseBackingChain(inserted.image);
   return {
     ...commonFields,
     medium: {
       file: resolveImagePath(unwrapSizeLimitedPath(file), workingDirectory),
       format: drv,
       isReadOnly: ro,
-      sizeBytes: image['virtual-size'],
-      backingFiles: backingChainOf(image).map((name) => resolveImagePath(name, workingDirectory)),
+      sizeBytes: top?.sizeBytes ?? 0,
+      backingFiles: backing.map((image) => resolveImagePath(image.file, workingDirectory)),
       nodeName: inserted['node-name'] ?? '',
       isDirect: inserted.cache?.direct ?? false,
     },
@@ -112,10 +108,6 @@ function driveOf(block: BlockInfo, workingDirectory: string): DriveDefinition {
 /** QEMU reports some devices by id instead of by path. */
 function qomPathOf(device: string | null): string | null {
   return device === null || device.startsWith('/') ? device : `/machine/peripheral/${device}`;
-}
-
-function backingChainOf({ 'backing-image': next }: BlockImage): readonly string[] {
-  return next === undefined ? [] : [next.filename, ...backingChainOf(next)];
 }
 
 /** Resolves `file` against `workingDirectory`. An address such as `nbd://...` stays unchanged. */

@@ -3,7 +3,8 @@
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { ImagePathContext } from '../../ports/vmm/disk-images.ts';
 import { readJson } from '../../util/input/json.ts';
-import { type Fields, fieldsOf, listOf } from './answers.ts';
+import { fieldsOf, listOf } from './answers.ts';
+import { type NodeImage, parseBackingChain, withoutFilters } from './disks/backing-chain.ts';
 import { FILTER_DRIVERS, filePathOfImageName } from './disks/image-names.ts';
 
 /** Matches the temporary overlay of `snapshot=on`, whose writes are meant to be lost. */
@@ -34,7 +35,7 @@ function parseWritableDiskImages(
 ): readonly OpenImage[] {
   return listOf(answer).flatMap((block) => {
     const inserted = fieldsOf(block['inserted']);
-    const [top, ...backing] = chainWithoutFilters(inserted['image']);
+    const [top, ...backing] = withoutFilters(parseBackingChain(inserted['image']));
     if (top === undefined || inserted['ro'] !== false) return [];
     const { name, isPlain } = parseImageName(top);
     if (TEMPORARY_OVERLAY_PATTERN.test(name)) return [];
@@ -42,39 +43,28 @@ function parseWritableDiskImages(
     return {
       drive: String(block['device'] || block['qdev']),
       file,
-      format: isPlain ? String(top['format']) : '',
+      format: isPlain ? top.format : '',
       backingFiles: backing.map((image) => pathContext.resolve(parseImageName(image).name)),
       isShared: pathContext.sharedFiles.has(file),
     };
   });
 }
 
-/** QEMU lists a filter as if it were an image, with the real image as its backing file. */
-function chainWithoutFilters(top: unknown): readonly Fields[] {
-  const chain = followLinkedList(top, 'backing-image');
-  return chain.filter(
-    (image, at) => !FILTER_DRIVERS.has(image['format']) || at === chain.length - 1,
-  );
-}
-
 /** QEMU names an image by its options in JSON when a file name cannot express them. */
-function parseImageName(image: Fields): { readonly name: string; readonly isPlain: boolean } {
-  const name = String(image['filename']);
+function parseImageName({ file: name, format }: NodeImage): {
+  readonly name: string;
+  readonly isPlain: boolean;
+} {
   if (!name.startsWith('json:'))
     return { name: filePathOfImageName(name), isPlain: filePathOfImageName(name) === name };
-  let isPlain = !FILTER_DRIVERS.has(image['format']);
-  for (const node of followLinkedList(readJson(name.slice(5)), 'file')) {
+  let isPlain = !FILTER_DRIVERS.has(format);
+  for (
+    let node = fieldsOf(readJson(name.slice(5)));
+    Object.keys(node).length > 0;
+    node = fieldsOf(node['file'])
+  ) {
     isPlain &&= Object.keys(node).every((key) => PLAIN_IMAGE_OPTIONS.has(key));
     if (typeof node['filename'] === 'string') return { name: node['filename'], isPlain };
   }
   return { name: filePathOfImageName(name), isPlain: false };
-}
-
-/** Follows a linked list: `first`, then `first[key]`, and so on. */
-function followLinkedList(first: unknown, key: string): readonly Fields[] {
-  const all: Fields[] = [];
-  for (let each = first; typeof each === 'object' && each !== null; each = fieldsOf(each)[key]) {
-    all.push(fieldsOf(each));
-  }
-  return all;
 }

@@ -4,7 +4,7 @@
  */
 import { DwcpError } from '../../../util/errors.ts';
 import { fieldsOf, listOf } from '../../vmm/answers.ts';
-import { parseBackingChain } from '../../vmm/disks/block-nodes.ts';
+import { parseBackingChain } from '../../vmm/disks/backing-chain.ts';
 import { filePathOfImageName } from '../../vmm/disks/image-names.ts';
 import type { DomainDisk } from './domain-disks.ts';
 

@@ -8,8 +8,9 @@ import type { CopiedDisk, ImageLayer, SharedDisk } from '../../../ports/vmm/disk
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
 import { DISKS_MAX } from '../../migration/page-space.ts';
+import type { NodeImage } from './backing-chain.ts';
 import { homeBitmapEpochOf } from './bitmaps.ts';
-import { type BlockNode, type NodeImage, nodeRemovedError } from './block-nodes.ts';
+import { type BlockNode, nodeRemovedError } from './block-nodes.ts';
 import { BACKING_FILES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './copied-disks.ts';
 import { formatDriverNodesOf } from './image-names.ts';
 

@@ -3,7 +3,8 @@
  * on the copy.
  */
 import type { ImageLayer } from '../../../ports/vmm/disk-parameters.ts';
-import type { BlockNode, NodeImage } from './block-nodes.ts';
+import { type NodeImage, withoutFilters } from './backing-chain.ts';
+import type { BlockNode } from './block-nodes.ts';
 import {
   FILE_DRIVERS,
   FILTER_DRIVERS,
@@ -72,7 +73,7 @@ function layersForReopening(
   chain: readonly NodeImage[],
   { resolve, fdPathByLostFile }: SourcePathResolver,
 ): Pick<Medium, 'layers' | 'copyObstacle'> {
-  const images = chain.filter(({ format }) => !FILTER_DRIVERS.has(format));
+  const images = withoutFilters(chain);
   const paths = images.map((image) => resolve(filePathOfImageName(image.file)));
   const hasExplicitBacking = images.some(
     (image) => 'backing' in (formatDriverNodesOf(image.file)[0] ?? {}),
