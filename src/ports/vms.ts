@@ -179,7 +179,7 @@ export interface VmHostServices {
   ) => void;
   /** Fails if the VM would get no TPM, or a blank or outdated one. Absent if VMs have none. */
   readonly checkTpm?: (vm: string, spec: StoredSpec, done: Completion<void>) => void;
-  /** Names an overlay of `disk`, beside it or the `declared` disks, that has newer writes. Absent if VMs get no snapshots. */
+  /** Names an overlay of `disk`, near the `declared` disks or in an image directory, that has newer writes. Absent if VMs get no snapshots. */
   readonly findNewerOverlay?: (
     disk: string,
     declared: readonly string[],

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, mkdtempSync, rmSync, symlinkSync, utimesSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { basename, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { refuseUnknownOverlays } from '../../src/hypervisors/libvirt/real/overlays.ts';
 import { findNewerOverlay } from '../../src/hypervisors/vmm/disks/images/overlays.ts';
 
 const DISK_WRITTEN_AT = 100;
+const NOWHERE = { declared: [], imageDirectories: [] };
 
 /** A header, an L1 table of one entry at byte 48, and the backing file's name at byte 56. */
 function overlay(backing: string, { hasData = true, writtenAt = DISK_WRITTEN_AT + 1 } = {}) {
@@ -52,25 +53,31 @@ for (const [name, files, expected] of [
     mkdirSync(join(directory, 'links'));
     symlinkSync('../disk', join(directory, 'links/disk'));
     for (const path of ['disk', 'links/disk']) {
-      const found = await findNewerOverlay(join(directory, path));
+      const found = await findNewerOverlay(join(directory, path), NOWHERE);
       assert.equal(found && basename(found), expected, path);
     }
   });
 }
 
-test("a qcow2 overlay newer than a VM's disk is detected and refused in any directory that the VM definition names", async (t) => {
+test("a newer overlay is found below a VM's disk, its declared paths and the host's image directories", async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'dwcp-overlays-'));
   t.after(() => rmSync(root, { recursive: true }));
-  const [disk, snapshots] = [join(root, 'disk'), join(root, 'snapshots')];
-  const top = join(snapshots, 'top');
-  mkdirSync(snapshots);
+  const [disk, backups] = [join(root, 'vm/disk'), join(root, 'backups')];
+  mkdirSync(dirname(disk));
   writeFileSync(disk, '');
   utimesSync(disk, DISK_WRITTEN_AT, DISK_WRITTEN_AT);
-  writeFileSync(top, overlay(disk).bytes);
-  for (const declared of [snapshots, top, join(snapshots, 'next')]) {
-    assert.equal(await findNewerOverlay(disk, [declared]), top);
-    await assert.rejects(refuseUnknownOverlays('vm', [disk], [], [declared]), /top is a snapshot/);
+  for (const [file, found] of [
+    ['vm/snapshots/monday/top', {}],
+    ['backups/top', { declared: [join(backups, 'next')] }],
+    ['backups/vm/top', { declared: [backups] }],
+    ['backups/vm/top', { imageDirectories: ['/', join(root, 'absent'), backups] }],
+  ] as const) {
+    const [top, places] = [join(root, file), { ...NOWHERE, ...found }];
+    mkdirSync(dirname(top), { recursive: true });
+    writeFileSync(top, overlay(disk).bytes);
+    assert.equal(await findNewerOverlay(disk, places), top);
+    await assert.rejects(refuseUnknownOverlays('vm', [disk], places), /top is a snapshot/);
+    utimesSync(top, DISK_WRITTEN_AT - 1, DISK_WRITTEN_AT - 1);
+    await refuseUnknownOverlays('vm', [disk], places);
   }
-  utimesSync(top, DISK_WRITTEN_AT - 1, DISK_WRITTEN_AT - 1);
-  await refuseUnknownOverlays('vm', [disk], [], [snapshots]);
 });

@@ -204,8 +204,12 @@ test('a disk is refused if an unknown qcow2 overlay in its directory uses it as 
   for (const file of [disk, other]) writeFileSync(file, 'data');
   const header = Buffer.from('514649fb00000003000000000000001400000006', 'hex');
   writeFileSync(join(directory, 'vm.snap'), Buffer.concat([header, Buffer.from('vm.img')]));
-  await refuseUnknownOverlays('vm', [other]);
-  await assert.rejects(refuseUnknownOverlays('vm', [disk]), /vm\.snap is a snapshot on top of/);
+  const places = { declared: [], imageDirectories: [] };
+  await refuseUnknownOverlays('vm', [other], places);
+  await assert.rejects(
+    refuseUnknownOverlays('vm', [disk], places),
+    /vm\.snap is a snapshot on top of/,
+  );
 });
 
 test('adopting a QEMU that libvirt started is refused, with the command that adopts its domain instead', () => {

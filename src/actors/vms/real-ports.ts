@@ -18,6 +18,7 @@ import {
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { checkTpmBoot } from '../../hypervisors/qemu/tpm/boot.ts';
+import { imageDirectoriesOf } from '../../hypervisors/vmm/disks/images/overlay-search.ts';
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';
@@ -58,6 +59,10 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
     findNewerOverlay: (disk, declared, done) =>
       completeFromPromise(() => findNewerOverlay(disk, declared), done),
     findMissingState: (paths, done) => completeFromPromise(() => findMissingState(paths), done),
+      completeFromPromise(
+        () => findNewerOverlay(disk, { declared, imageDirectories: imageDirectoriesOf(options) }),
+        done,
+      ),
     checkHostNeeds: (vm, spec, templates, done) =>
       completeFromPromise(async () => {
         if (spec.kind !== 'qemu') return;

@@ -98,7 +98,7 @@ test("no check of a VM's files takes hung storage for an absent file", async (t)
     () => fileIdentityOf(disk),
     () => TpmState.current(disk, ['2.0']),
     () => requireMounts('db', ['-serial', `file:${disk}`], new UsedMounts(healthy)),
-    () => findNewerOverlay(disk),
+    () => findNewerOverlay(disk, { declared: [], imageDirectories: [] }),
     () => findUnmetHostNeeds([{ kind: 'file', path: disk, use: 'disc' }]),
     () => toPromise((done) => realVolumeHost().find(disk, done)),
   ];

@@ -8,6 +8,7 @@ import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { readOrNull } from '../../storage/failed-reads.ts';
 import { pathExists } from '../../storage/storage.ts';
+import { imageDirectoriesOf } from '../../vmm/disks/images/overlay-search.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
@@ -22,7 +23,7 @@ export function hasLibvirt(settings: LibvirtSettings | undefined): boolean {
 }
 
 export function realLocalLibvirt(
-  { dataDir, libvirt, logger }: RealHostOptions,
+  { dataDir, qemu, libvirt, logger }: RealHostOptions,
   driver: Omit<
     LocalLibvirtDependencies,
     | 'isPresent'
@@ -55,8 +56,8 @@ export function realLocalLibvirt(
         await refuseUnknownOverlays(
           name,
           writableFilesOfSpec(spec),
+          { declared: spec.sharedDisks, imageDirectories: imageDirectoriesOf({ qemu, libvirt }) },
           spec.unusedOverlays,
-          spec.sharedDisks,
         );
       }, done),
   });

@@ -8,12 +8,8 @@ import type { DomainOverlay } from '../../../ports/domains.ts';
 import { outdatedDomainFilesError } from '../../../protocols/vms/domains/boot.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
-import {
-  type BackingFileByOverlay,
-  diskDirectoriesOf,
-  findNewerOverlayAmong,
-  listOverlays,
-} from '../../vmm/disks/images/overlays.ts';
+import { type BackingFileByOverlay, listOverlays } from '../../vmm/disks/images/overlay-search.ts';
+import { findNewerOverlay, type OverlayPlaces } from '../../vmm/disks/images/overlays.ts';
 import type { OverlaySearch } from '../local-libvirt.ts';
 
 /** QEMU flushes a disk once more after libvirt has created the overlay. */
@@ -27,24 +23,27 @@ const CACHEABLE_DIRECTORY_AGE_MIN_MS = 3_000;
 export async function refuseUnknownOverlays(
   vm: string,
   disks: readonly string[],
+  places: OverlayPlaces,
   unusedOverlays: readonly DomainOverlay[] = [],
-  declared: readonly string[] = [],
 ): Promise<void> {
-  const directories = await diskDirectoriesOf(declared);
   for (const disk of disks) {
     const refuse = (file: string): never => {
       const what = `${file} is a snapshot on top of ${disk}, and may have the last writes of "${vm}"`;
       throw outdatedDomainFilesError(vm, what);
     };
-    for (const { file, modifiedMs } of await findOverlaysOf(disk, listOverlays)) {
+    const beside = await findOverlaysOf(disk, listOverlays);
+    for (const { file, modifiedMs } of beside) {
       // A backup tool may use one name every night, so the name alone proves nothing.
       if (unusedOverlays.some((known) => known.file === file && known.modifiedMs === modifiedMs))
         continue;
       refuse(file);
     }
     // `unusedOverlays` covers only the disk's own directory, so elsewhere only later writes count.
-    const others = directories.filter((directory) => directory !== dirname(resolve(disk)));
-    const overlayElsewhere = await findNewerOverlayAmong(others, disk);
+    const overlayElsewhere = await findNewerOverlay(
+      disk,
+      places,
+      beside.map(({ file }) => file),
+    );
     if (overlayElsewhere !== null) refuse(overlayElsewhere);
   }
 }
