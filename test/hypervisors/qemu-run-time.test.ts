@@ -316,6 +316,23 @@ test('an open image that a snapshot could put on top of a disk refuses a migrati
   await describe(source);
 });
 
+test('an overlay on the command line refuses a migration, and a disk that a mirror has replaced does not', async () => {
+  const node = (name: string): string => {
+    const file = join(directory, name);
+    execFileSync('qemu-img', ['create', '-q', '-f', 'qcow2', file, '1M']);
+    return `-blockdev driver=qcow2,node-name=${name},file.driver=file,file.filename=${file}`;
+  };
+  const source = await start(
+    `-nodefaults ${node('disk')} ${node('dis')} -device virtio-blk,drive=disk`,
+  );
+  await assert.rejects(describe(source), /dis open for no device/);
+  const { qmp } = source;
+  await qmp.ask('blockdev-mirror', { 'job-id': 'j', device: 'disk', target: 'dis', sync: 'full' });
+  await until(() => qmp.ask('job-complete', { id: 'j' }).catch(() => null), 'the mirror is ready');
+  await until(async () => (await qmp.ask<unknown[]>('query-jobs')).length === 0, 'the mirror ends');
+  await describe(source);
+});
+
 test('500 concurrent QMP queries are all answered, and a later stop command overtakes them', async () => {
   const { qmp } = await launch(MACHINE.split(' '));
   const asked = Array.from({ length: 500 }, () => qmp.ask<{ running: boolean }>('query-status'));

@@ -130,6 +130,7 @@ export class LibvirtMachine {
       isFrozen: () => qemu?.isAlive === true && qemu.isFrozen,
       hasPendingSigterm: () =>
         daemon.domains.some((each) => each.qemu === qemu && each.isAskedToEnd),
+      openFiles: () => qemu?.block.images.map(({ path }) => path) ?? [],
       freeze: (done) => port().freeze(done),
       thaw: () => qemu?.thaw(),
       kill: (done) => {

@@ -31,13 +31,14 @@ import {
 } from '../../protocols/libvirt/source.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../protocols/vmm/answers.ts';
+import { lateFileError } from '../../protocols/vmm/disks/late-snapshots.ts';
 import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { readMemoryBlocks } from '../../protocols/vmm/memory-blocks.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { streamProgress } from '../../protocols/vmm/source/stream-progress.ts';
 import { DIRECT_DOWNTIME_LIMIT_MS } from '../../protocols/vmm/source/unshared-ram.ts';
 import { assert } from '../../util/assert.ts';
-import { type Completion, DwcpError, type Outcome } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt, call, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { deduplicateWithOfferedDisks } from '../vmm/disks/references.ts';
@@ -205,7 +206,13 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 
   freezeForSwitchover(done: Completion<void>): void {
-    this.#request({ type: 'freezeForSwitchover' }, done);
+    const { id, process } = this.#vm.domain;
+    // Read before QEMU is asked about its disks, so that no snapshot falls between the two.
+    const knownFiles = new Set(process.openFiles());
+    this.#request<void>({ type: 'freezeForSwitchover' }, (outcome) => {
+      const error = outcome.ok ? lateFileError(id.name, knownFiles, process.openFiles()) : null;
+      done(error === null ? outcome : failed(error));
+    });
   }
 
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {

@@ -43,6 +43,11 @@ export function descriptorLinks(pid: number): readonly string[] {
   );
 }
 
+/** The names of the files and devices that a process has open. It touches none of them. */
+export function openFileNamesOf(pid: number): readonly string[] {
+  return descriptorLinks(pid).filter((link) => /^\/(?!proc\/|sys\/)/.test(link));
+}
+
 export interface ListeningSocket {
   readonly name: string;
   /** The socket's link target in `/proc/PID/fd`. */

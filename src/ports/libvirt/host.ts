@@ -85,6 +85,8 @@ export interface HostProcess {
   isFrozen(): boolean;
   /** A SIGTERM waits for the frozen process. */
   hasPendingSigterm(): boolean;
+  /** Known also while the process is frozen. */
+  openFiles(): readonly string[];
   /** SIGSTOP. Completes when every thread is stopped. */
   freeze(done: Completion<void>): void;
   thaw(): void;

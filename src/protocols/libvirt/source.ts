@@ -25,7 +25,7 @@ import {
 import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../vmm/source/throttle.ts';
 import type { MigrationInfo } from '../vmm/status.ts';
 import type { DomainDisk } from './disks/domain-disks.ts';
-import { isWritableFile, unknownOverlayError } from './disks/unknown-overlays.ts';
+import { unknownOverlayError } from './disks/unknown-overlays.ts';
 import { DomainPrecopyRounds } from './rounds.ts';
 
 /** How often libvirtd is asked whether QEMU has paused the VM. That does not disturb QEMU. */
@@ -42,6 +42,7 @@ type Phase =
   | 'limiting'
   | 'performing'
   | 'performed'
+  | 'listingNodes'
   | 'checkingDisks'
   | 'freezing'
   | 'confirming'
@@ -56,7 +57,8 @@ const TRANSITIONS: Transitions<Phase> = {
   recordingRunning: ['limiting', ...TERMINAL_PHASES],
   limiting: ['performing', ...TERMINAL_PHASES],
   performing: ['performed', ...TERMINAL_PHASES],
-  performed: ['checkingDisks', 'freezing', ...TERMINAL_PHASES],
+  performed: ['listingNodes', 'freezing', ...TERMINAL_PHASES],
+  listingNodes: ['checkingDisks', ...TERMINAL_PHASES],
   checkingDisks: ['freezing', ...TERMINAL_PHASES],
   freezing: ['confirming', ...TERMINAL_PHASES],
   confirming: ['frozen', ...TERMINAL_PHASES],
@@ -98,6 +100,7 @@ export class DomainSource {
   #pendingRequest: PendingRequest | null = null;
   #wasRunning = false;
   #isPausedByMigration = false;
+  #blockNodes: unknown = null;
   #failure: DwcpError | null = null;
 
   constructor(vm: string, maxDowntimeMs: number, disks: readonly DomainDisk[]) {
@@ -145,7 +148,9 @@ export class DomainSource {
     if (this.#failure !== null) return [requestFailed(request, this.#failure)];
     this.#pendingRequest = request;
     if (request === 'freezeForSwitchover')
-      return this.#disks.some(isWritableFile) ? this.#checkDisks() : this.#freeze();
+      return this.#disks.every(({ isReadOnly }) => isReadOnly)
+        ? this.#freeze()
+        : this.#checkDisks();
     this.#rounds.begin(nowUs);
     if (this.#phases.is('ready'))
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
@@ -159,7 +164,10 @@ export class DomainSource {
 
   /** libvirt's job blocks its own snapshots, but not one that is taken on QEMU's monitor. */
   #checkDisks(): Effects {
-    return this.#enter('checkingDisks', execute('checkingDisks', 'query-block'));
+    return this.#enter(
+      'listingNodes',
+      execute('listingNodes', 'query-named-block-nodes', { flat: true }),
+    );
   }
 
   #freeze(): Effects {
@@ -249,8 +257,11 @@ export class DomainSource {
           ...this.#enter('performed', { type: 'performed' }),
           ...this.#report(nowUs),
         ];
+      case 'listingNodes':
+        this.#blockNodes = answer;
+        return this.#enter('checkingDisks', execute('checkingDisks', 'query-block'));
       case 'checkingDisks': {
-        const error = unknownOverlayError(this.#disks, answer);
+        const error = unknownOverlayError(this.#disks, this.#blockNodes, answer);
         return error === null ? this.#freeze() : this.#fail(error);
       }
       case 'freezing':

@@ -79,19 +79,27 @@ test("a domain counts as frozen only if the migration job's connection then repo
   }
 });
 
-test('a domain is not frozen for switchover if QEMU writes to an overlay that its XML lacks', () => {
+test('a domain is not frozen for switchover if QEMU writes to an overlay that its XML lacks, or holds one ready', () => {
   const base = { filename: '/base' };
-  const over = (filename: string) => [{ inserted: { image: { filename, 'backing-image': base } } }];
+  const over = (filename: string, below = base) => [
+    { inserted: { image: { filename, 'backing-image': below } } },
+  ];
   const file = { driver: 'raw', file: { driver: 'file', ...base } };
-  for (const [blocks, effect] of [
-    [[{}, { inserted: { image: base } }], 'freeze'],
-    [over(`json:${JSON.stringify({ driver: 'copy-on-read', file })}`), 'freeze'],
-    [over('/overlay'), 'freezeForSwitchover false'],
-    [DOWN, 'freezeForSwitchover false'],
+  const plain = [{}, { inserted: { image: base } }];
+  const refused = 'freezeForSwitchover false';
+  const disks = `<disk><source file='/base'/></disk><disk type='network'><source protocol='rbd' name='p/i'/></disk>`;
+  for (const [openImage, blocks, effect] of [
+    ['/base', plain, 'freeze'],
+    ['/base', over(`json:${JSON.stringify({ driver: 'copy-on-read', file })}`), 'freeze'],
+    ['/base', over('/overlay'), refused],
+    ['/overlay', over('/overlay', { filename: 'rbd:p/i' }), refused],
+    ['/bas', plain, refused],
+    ['/base', DOWN, refused],
   ]) {
-    const { next, answer } = performing('stopAndCopy', `<disk><source file='/base'/></disk>`);
+    const { next, answer } = performing('stopAndCopy', disks);
     answer('performing');
     assert.deepEqual(next({ type: 'freezeForSwitchover' }), ['execute']);
+    assert.deepEqual(answer('listingNodes', [{ drv: 'qcow2', file: openImage }]), ['execute']);
     assert.deepEqual(answer('checkingDisks', blocks), [effect]);
   }
 });

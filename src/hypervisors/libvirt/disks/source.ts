@@ -79,8 +79,9 @@ export class DomainDisks extends GuestDisks {
     const declared = declaredSharedFiles(domain, sharedPaths);
     const { requireImagesAnswer } = host.disksOf(pid);
     if (requireImagesAnswer) yield* call(requireImagesAnswer);
+    const nodes = yield* qmpSequenceSteps(monitor, runCommand('query-named-block-nodes'));
     const blocks = yield* qmpSequenceSteps(monitor, runCommand('query-block'));
-    const overlayError = unknownOverlayError(disks, blocks);
+    const overlayError = unknownOverlayError(disks, nodes, blocks);
     if (overlayError !== null) throw overlayError;
     const source = { process: monitor, files: host.files, declaredSharedFiles: new Set(declared) };
     const found = yield* findDisks(
@@ -90,10 +91,7 @@ export class DomainDisks extends GuestDisks {
     const diskParameters = alignDiskFilesWithXml(found, domain, declared);
     refuseLeftBehind(domain, diskParameters);
     if (diskParameters.copied.length > 0)
-      checkNoCheckpointLost(
-        diskParameters,
-        parseBlockNodes(yield* qmpSequenceSteps(monitor, runCommand('query-named-block-nodes'))),
-      );
+      checkNoCheckpointLost(diskParameters, parseBlockNodes(nodes));
     const { contents } = host;
     const files =
       contents &&

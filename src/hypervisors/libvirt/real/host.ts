@@ -13,7 +13,7 @@ import { completeFromPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { REAL_RECORD_FILES } from '../../host/records.ts';
 import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process/control.ts';
-import { readTextOrEmpty } from '../../process/find.ts';
+import { openFileNamesOf, readTextOrEmpty } from '../../process/find.ts';
 import { watchProgress } from '../../process/progress.ts';
 import { ThreadThrottle } from '../../process/thread-throttle.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
@@ -98,6 +98,7 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
       const pending = /^ShdPnd:\s+([0-9a-f]+)$/m.exec(readTextOrEmpty(`/proc/${pid}/status`))?.[1];
       return pending === undefined || (BigInt(`0x${pending}`) & SIGTERM_BIT) !== 0n;
     },
+    openFiles: () => openFileNamesOf(pid),
     freeze: (done) => freeze(id, done),
     thaw: () => thaw(id),
     kill: (done) => kill(id, done),

@@ -22,7 +22,7 @@ import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
 import { valueIfPresent } from '../../host/record-file.ts';
-import { commandLine, descriptorLinks, workingDirectoryOf } from '../../process/find.ts';
+import { commandLine, openFileNamesOf, workingDirectoryOf } from '../../process/find.ts';
 import { isHang } from '../../storage/storage.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
 import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
@@ -225,7 +225,7 @@ export class RealQemuInspector implements QemuInspector {
   }
 
   openFiles(): readonly string[] {
-    return descriptorLinks(this.#pid).filter((link) => /^\/(?!proc\/|sys\/)/.test(link));
+    return openFileNamesOf(this.#pid);
   }
 
   commandLine(): readonly string[] {

@@ -2,8 +2,6 @@
 import { deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
-const OVERLAY_FORMATS = ['qcow2', 'qcow', 'qed', 'vmdk'];
-
 export interface QmpBlockInfo {
   /** Empty for a drive that a device made for a `-blockdev` node. */
   readonly device: string;
@@ -37,20 +35,6 @@ export function queryBlockDevices(qmp: QmpClient): Promise<readonly QmpBlockInfo
 
 export function queryBlockNodes(qmp: QmpClient): Promise<readonly QmpBlockNode[]> {
   return qmp.ask('query-named-block-nodes', { flat: true });
-}
-
-/** The files that QEMU has open, and that `users` do not name. `users` are drives or options. */
-export function unusedImagesOf(nodes: readonly QmpBlockNode[], users: unknown): readonly string[] {
-  const usersJson = JSON.stringify(users);
-  return nodes
-    .filter(({ drv }) => drv === 'file' || drv === 'host_device')
-    .map(({ file }) => file)
-    .filter((file) => !usersJson.includes(JSON.stringify(file).slice(1, -1)));
-}
-
-/** Whether `blockdev-snapshot` could put this open image on top of a disk, without opening a file. */
-export function canBecomeOverlay(image: string, nodes: readonly QmpBlockNode[]): boolean {
-  return nodes.some(({ drv, file }) => OVERLAY_FORMATS.includes(drv) && file.includes(image));
 }
 
 export function driveName({ device, qdev = '' }: QmpBlockInfo): string {

@@ -1,10 +1,17 @@
 /** Names what a source QEMU has and no destination can be given: a refusal, or else a warning. */
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
+import { FILE_DRIVERS } from '../../../protocols/vmm/disks/image-names.ts';
+import {
+  spareOverlayError,
+  spareOverlaysOf,
+  unnamedIn,
+} from '../../../protocols/vmm/disks/late-snapshots.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
+import { withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
-import { canBecomeOverlay, queryBlockDevices, queryBlockNodes, unusedImagesOf } from './blocks.ts';
+import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
 import type { RunningVm } from './running-vm.ts';
 
@@ -46,10 +53,12 @@ export async function reportUnmigratedFeatures(
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  for (const file of unusedImagesOf(nodes, [blocks, options])) {
-    if (canBecomeOverlay(file, nodes)) throw spareOverlayError(file);
+  // An image that a device had at the start is a disk that was unplugged or replaced.
+  const [overlay] = spareOverlaysOf(nodes, [blocks, options, withoutUnusedNodes(startupOptions)]);
+  if (overlay !== undefined) throw spareOverlayError(overlay);
+  const files = nodes.flatMap(({ drv, file }) => (FILE_DRIVERS.has(drv) ? file : []));
+  for (const file of unnamedIn([blocks, options], files))
     warnings.warn(`QEMU has the image ${file} open for no device, and the destination does not`);
-  }
   for (const { id, type } of devicesAndObjects.filter((part) => WATCHDOG_TYPES.test(part.type))) {
     warnings.warn(
       `watchdog ${id} (${type}) arrives with the action of the command line: QEMU does not tell whether a monitor has set another`,
@@ -60,14 +69,6 @@ export async function reportUnmigratedFeatures(
   );
   for (const { name, value } of droppedOptions)
     warnings.warn(`the destination QEMU runs without -${name}${value === null ? '' : ` ${value}`}`);
-}
-
-/** QEMU accepts a snapshot until it is frozen, and the destination would write to the backing file. */
-function spareOverlayError(file: string): DwcpError {
-  const what = `QEMU has the image ${file} open for no device, and a snapshot onto it during the switchover would be lost`;
-  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'Wait until that snapshot or backup has been taken, or close the image with blockdev-del.',
-  });
 }
 
 /** Monitors on Unix sockets migrate, and one on stdio has nobody to lose. */

@@ -5,16 +5,10 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
+import { spareOverlaysOf } from '../../../protocols/vmm/disks/late-snapshots.ts';
 import { qomChildrenOf } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import {
-  canBecomeOverlay,
-  driveName,
-  type QmpBlockInfo,
-  queryBlockDevices,
-  queryBlockNodes,
-  unusedImagesOf,
-} from './blocks.ts';
+import { driveName, type QmpBlockInfo, queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { differsFromDefault } from './compare.ts';
 import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
@@ -62,11 +56,10 @@ async function buildWatchedVmConfig(
       name === undefined || isDwcpName(name) ? [] : [`bitmap ${name} of drive ${driveName(block)}`],
     ),
   );
-  const overlays = unusedImagesOf(nodes, blocks).filter((file) => canBecomeOverlay(file, nodes));
   return Object.fromEntries([
     ...settings.filter(differsFromDefault).map(({ name, value }) => [name, value]),
     ...bitmaps.map((name) => [name, true]),
-    ...overlays.map((file) => [`unused image ${file}`, true]),
+    ...spareOverlaysOf(nodes, blocks).map((file) => [`unused image ${file}`, true]),
     ...objects.map(({ id, type }) => [`object ${id}`, type]),
     ...chardevs.map(({ path, type }) => [`chardev ${path.split('/').at(-1)}`, type]),
     ...networks.map(() => [USER_NETWORK_KEY, true]),

@@ -8,9 +8,10 @@ import type { GuestDescription, OutgoingOptions } from '../../../ports/hyperviso
 import type { GuestFiles, QemuInspector, SourceMemory } from '../../../ports/qemu/guest.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
+import { lateFileError } from '../../../protocols/vmm/disks/late-snapshots.ts';
 import type { Machine, ProcessInput, QemuProcessEffect } from '../../../protocols/vmm/machine.ts';
 import type { Request, SourceEffect } from '../../../protocols/vmm/source/requests.ts';
-import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
+import { type Completion, failed } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { PendingRequests } from '../../vmm/pending-requests.ts';
@@ -97,19 +98,13 @@ export class SourceRunner<Tag, Input, Effect extends { readonly type: string }> 
     else this.#runner.send(input);
   }
 
-  /**
-   * Freezes QEMU, and fails if it has opened a file since the last check of the VM. Another monitor can
-   * take a snapshot until QEMU is frozen, and the destination would then write to the backing file.
-   */
+  /** Freezes QEMU, and fails if it has opened a file since the last check of the VM. */
   freezeForSwitchover(done: Completion<void>): void {
     const { inspector, description } = this.#dependencies.vm;
     this.request<void>({ type: 'freezeForSwitchover' }, (outcome) => {
       if (!outcome.ok) return done(outcome);
-      const file = inspector.openFiles().find((each) => !this.#knownFiles.has(each));
-      if (file === undefined) return done(outcome);
-      const what = `"${description.name}" changed during the migration: its QEMU opened ${file}`;
-      const hint = 'Migrate it again, and take no snapshot and change no disc meanwhile.';
-      done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint })));
+      const error = lateFileError(description.name, this.#knownFiles, inspector.openFiles());
+      done(error === null ? outcome : failed(error));
     });
   }
 
