@@ -14,6 +14,7 @@ import {
 } from '../../src/hypervisors/qemu/startup/host-needs.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { withSecretsInFiles } from '../../src/hypervisors/qemu/startup/secret-files.ts';
+import { readDrives } from '../../src/hypervisors/vmm/inventory.ts';
 import { openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 import { testQemu } from '../disks/images.ts';
@@ -61,6 +62,37 @@ test('a started QEMU has no secret on its command line, and none stays in a file
   ]);
   assert.doesNotMatch(commandLine(process.pid).join(' '), /hunter2/);
   assert.doesNotMatch(fs.readdirSync(directory).join(), /secret/);
+});
+
+test('a drive with a key in its name is off the command line, and keeps its name and place', async (t) => {
+  const directory = scratch(t);
+  // These are files, so that no server is needed.
+  fs.mkdirSync(join(directory, 'iscsi:'));
+  const files = [
+    'rbd:vms:key=hunter2',
+    'plain',
+    'iscsi://me%hunter2@san',
+    'rbd:json:key=hunter2',
+  ].map((name) => `${directory}/${name}`);
+  for (const file of files) fs.writeFileSync(file, Buffer.alloc(512));
+  const json = JSON.stringify({ driver: 'raw', file: { driver: 'file', filename: files[3] } });
+  const { process, qmpPath } = await start(directory, [
+    ...['-drive', `file=${files[0]},format=raw,if=virtio,readonly`],
+    ...['-drive', `file=${files[1]},format=raw,if=virtio`, '-hdb', `${files[2]}`],
+    ...['-drive', `id=named,if=none,file=json:${json.replaceAll(',', ',,')}`],
+  ]);
+  assert.doesNotMatch(commandLine(process.pid).join(' '), /hunter2/);
+  const qmp = await openQmp({ path: qmpPath, onEvent: () => {}, onClose: () => {} });
+  t.after(() => qmp.close());
+  const drives = (await readDrives(qmp, '/')).filter(({ medium }) => medium !== null);
+  assert.deepEqual(
+    drives.map(({ name, medium }) => [name, medium?.file, medium?.isReadOnly]),
+    ['virtio0', 'virtio1', 'ide0-hd1', 'named'].map((name, at) => [
+      name,
+      join(files[at] ?? ''),
+      at === 0,
+    ]),
+  );
 });
 
 test('each secret is passed whole, in its place, in a file that only the agent can read', async (t) => {

@@ -113,6 +113,14 @@ export class OptionSettings {
     );
   }
 
+  /** Spells a key without a value as `key=on`. */
+  withFlagsAsValues(): OptionSettings {
+    return new OptionSettings(
+      this.#pairs.map(([key, value = 'on']) => [key, value]),
+      this.#isJson,
+    );
+  }
+
   /** Converts JSON to `key=value` pairs with dotted keys, which `-blockdev` accepts as well. */
   withDottedKeys(): OptionSettings {
     return this.#isJson ? new OptionSettings(this.#pairs.flatMap(flatPairs), false) : this;

@@ -4,6 +4,7 @@
  */
 import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
   OptionSettings,
@@ -11,6 +12,7 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
+import { driveSettings } from '../launch/drive-names.ts';
 
 /**
  * The key that reads the same value from a file, by `OPTION KEY`. Firmware items and OEM strings are
@@ -21,8 +23,12 @@ const FILE_KEY_BY_SETTING: ReadonlyMap<string, string> = new Map([
   ['fw_cfg string', 'file'],
   ['smbios value', 'path'],
 ]);
-/** These have a twin that ends in `-secret`, and names a secret object. */
+/** With `-secret` appended, these keys name a secret object instead. */
 const PASSWORD_SETTING_PATTERN = /^(?:iscsi|spice) password$/;
+/** A Ceph key, or the password of an iSCSI or HTTP server, in an image's name. */
+const SECRET_IN_IMAGE_NAME_PATTERN = /rbd:.*:key=|:\/\/(?:[^/]*[%:][^/]*@|.*password=)/;
+/** What QEMU reads as a value in a configuration file. */
+const CONFIG_VALUE_PATTERN = /^[^"\n]{0,900}$/;
 const IMPLIED_KEY_BY_OPTION: Readonly<Record<string, string>> = {
   object: 'qom-type',
   fw_cfg: 'name',
@@ -40,7 +46,14 @@ export async function withSecretsInFiles<T>(
     secretByFileName.set(name, secret);
     return name;
   };
-  const options = readCommandLine(args).flatMap((option) => withoutSecrets(option, store));
+  const options = readCommandLine(args).flatMap((option) => {
+    const drive = driveSettings(option);
+    if (!drive?.texts().some((text) => SECRET_IN_IMAGE_NAME_PATTERN.test(text)))
+      return withoutSecrets(option, store);
+    // The whole drive goes into a file, so that its image keeps the name that other hosts compare.
+    const config = driveConfigOf(drive).replaceAll(RUN_DIRECTORY_PLACEHOLDER, runDirectory);
+    return { name: 'readconfig', value: `${RUN_DIRECTORY_PLACEHOLDER}/${store(config)}` };
+  });
   if (secretByFileName.size === 0) return launch(args);
   try {
     for (const [name, secret] of secretByFileName)
@@ -49,6 +62,22 @@ export async function withSecretsInFiles<T>(
   } finally {
     for (const name of secretByFileName.keys()) await rm(join(runDirectory, name), { force: true });
   }
+}
+
+function driveConfigOf(drive: OptionSettings): string {
+  const lines = drive
+    .withFlagsAsValues()
+    .entries()
+    .map(([key, text]) => {
+      // QEMU's JSON may have single quotes.
+      const value = /^json:[^']*$/.test(text) ? text.replaceAll('"', "'") : text;
+      if (CONFIG_VALUE_PATTERN.test(value)) return key === 'id' ? '' : `${key} = "${value}"\n`;
+      const what = `cannot keep a drive's key off QEMU's command line: its ${key}= is too long, or has a quote`;
+      throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+        hint: 'Put the key into a secret object, and name that with password-secret=.',
+      });
+    });
+  return `[drive${drive.has('id') ? ` "${drive.get('id')}"` : ''}]\n${lines.join('')}`;
 }
 
 /** `store` returns the name of a file in the run directory that will hold the secret. */
