@@ -129,6 +129,8 @@ export interface DomainHook {
 export interface LocalLibvirt {
   readonly hook: DomainHook;
   isPresent(): boolean;
+  /** The host's own settings ask to save domains at its shutdown. */
+  savesAtShutdown(): boolean;
   /** False only if the domain certainly has no QEMU here. It does not ask libvirtd. */
   mayBeRunning(name: string): boolean;
   list(done: Completion<readonly DomainId[]>): void;

@@ -143,6 +143,8 @@ export interface Guest extends Partial<PostcopySourceGuest> {
   resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
   /** Presses the VM's power button, if it has one. The guest may react slowly or not at all. */
   powerOff?(done: Completion<void>): void;
+  /** Writes the VM's memory to a file from which its next start here continues, and ends the process. */
+  save?(done: Completion<void>): void;
   /** Pauses the VM as its operator would. */
   pause(done: Completion<void>): void;
   /** Resumes a VM that its operator paused. The log must have confirmed this host as owner. */

@@ -4,7 +4,7 @@
 export interface ShutdownSettings {
   /** `migrate` evacuates the host first, and shuts down only the VMs that cannot leave. */
   readonly vms: 'stop' | 'migrate';
-  /** How long the evacuation may take, and then how long each guest may take before it is killed. */
+  /** How long the evacuation may take, and then how long each guest may take before it is saved or killed. */
   readonly timeoutMs: number;
 }
 

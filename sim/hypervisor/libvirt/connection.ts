@@ -120,6 +120,13 @@ export class SimConnection implements LibvirtConnection {
     });
   }
 
+  /** The model has no saved memory, so this fails as it does on a full disk. */
+  managedSave(id: DomainId, done: Completion<void>): void {
+    this.#callOnDomain('managedSave', id, done, (_, reply) =>
+      reply(refusal('no space left on device')),
+    );
+  }
+
   destroy(id: DomainId, done: Completion<void>): void {
     this.#callOnDomain('destroy', id, done, (domain, reply) =>
       domain.qemu === null ? reply(notRunningError()) : domain.terminate(() => reply(DONE)),

@@ -77,6 +77,8 @@ export type NodeCommand =
     }
   /** Lets a paused guest shut down with its host. Send it right after catching up with the log. */
   | { readonly type: 'resumeGuest'; readonly guestName: string }
+  /** Saves a VM's memory for its host's shutdown, which ends its process. */
+  | { readonly type: 'saveGuest'; readonly guestName: string; readonly done: Completion<void> }
   | { readonly type: 'release'; readonly guestName: string; readonly done: Completion<void> }
   | {
       readonly type: 'cancel';

@@ -219,6 +219,8 @@ export class NodeState {
         if (this.#heldMigrations.postponeStopIfHeld(message, context)) return;
         return this.#operatorCommands.stopGuest(command, context);
       }
+      case 'saveGuest':
+        return this.#operatorCommands.saveGuest(message.guestName, message.done, context);
       case 'resumeGuest':
         return this.#operatorCommands.resumeGuest(message.guestName, context);
       case 'guestExited':

@@ -188,6 +188,19 @@ export class OperatorCommands {
     if (session !== undefined) cancelSession(session, sourceGoneError(name));
   }
 
+  /** Memory that arrived different is not saved, because its next start would have forgotten that. */
+  saveGuest(name: string, done: Completion<void>, context: NodeContext): void {
+    const managed = this.#dependencies.guests.get(name);
+    if (managed?.guest.save === undefined) return this.#refuseUnmanaged(name, done, context);
+    const { guest, migrationId, difference } = managed;
+    const refuse = (error: DwcpError): void => context.effect(() => done(failed(error)));
+    if (migrationId !== null) return refuse(vmIsMigratingError(`save "${name}"`, migrationId));
+    if (difference !== null)
+      return refuse(differenceError(name, this.#dependencies.options.id, 'arrived'));
+    managed.isShuttingDownWithHost = true;
+    context.effect(() => guest.save?.(done));
+  }
+
   resumeGuest(name: string, context: NodeContext): void {
     const { id, ownership } = this.#dependencies.options;
     const managed = this.#dependencies.guests.get(name);

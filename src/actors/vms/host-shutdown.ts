@@ -27,12 +27,17 @@ export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> 
   readonly ownership: Ownership;
   /** This host's domains that may have a QEMU, and that `view` does not show yet. */
   readonly unlistedDomains: () => readonly string[];
+  /** Whether libvirt's own settings ask to save domains instead of shutting them down. */
+  readonly savesDomains: () => boolean;
+  /** Brings the log up to date with a domain, so that no other host starts one that has saved memory. */
+  readonly reconcileDomain: (vm: string, done: Completion<void>) => void;
   readonly placement: SpawnedPlacement;
 }
 
 export type ShutdownMessage =
   | ({ readonly type: 'prepare'; readonly done: Completion<ShutdownProgress> } & ShutdownOptions)
   | { readonly type: 'poll' | 'flush' | 'settled' }
+  | { readonly type: 'saveEnded'; readonly vm: string; readonly outcome: Outcome<void> }
   | { readonly type: 'planned'; readonly outcome: Outcome<Plan> };
 
 type Context = ActorContext<ShutdownMessage>;
@@ -61,6 +66,7 @@ class ShutdownActor {
   readonly #dependencies: ShutdownDependencies;
   #core: HostShutdown | null = null;
   #isPowerOff = false;
+  readonly #saveByVm = new Map<string, 'running' | 'saved' | 'failed'>();
   #evacuation: Pick<Plan, 'id'> | 'planning' | null = null;
 
   constructor(dependencies: ShutdownDependencies) {
@@ -71,6 +77,8 @@ class ShutdownActor {
     this.#core ??= new HostShutdown(this.#dependencies.settings, context.nowUs());
     const core = this.#core;
     if (message.type === 'planned') return this.#onPlanned(message.outcome, context);
+    if (message.type === 'saveEnded')
+      return this.#onSaveEnded(message.vm, message.outcome, context);
     if (message.type === 'flush') {
       const onCaughtUp = context.completion<unknown>(() => ({ type: 'settled' }));
       return context.effect(() => this.#catchUpLog(onCaughtUp));
@@ -92,17 +100,19 @@ class ShutdownActor {
     context.setTimer('poll', nowUs + POLL_INTERVAL_US, { type: 'poll' });
     // A kept copy never ends by itself, and has nothing to shut down.
     const guests = [...view.guests.values()].filter(({ name }) => !view.isKeptCopy(name));
-    const managedVms = guests.map(
-      ({ name, state }): LocalVm => ({
-        name,
-        state: state === 'running' || state === 'paused' ? state : 'other',
-      }),
-    );
+    const save = this.#dependencies.savesDomains() ? 'atOnce' : 'insteadOfKill';
+    const managedVms = guests.map(({ name, state, isDomain }): LocalVm => {
+      const stage = this.#saveByVm.get(name);
+      const isStoppable = state === 'running' || state === 'paused';
+      if (!isStoppable || stage === 'running' || stage === 'saved') return { name, state: 'other' };
+      return { name, state, ...(isDomain && stage !== 'failed' && { save }) };
+    });
     const unlistedDomains = this.#dependencies.unlistedDomains();
-    const vmsNotYetManaged = [
+    const otherVms = [
       ...view.unresponsivePidByVm.keys(),
       ...adoption.opening,
       ...unlistedDomains,
+      ...[...this.#saveByVm].flatMap(([vm, stage]) => (stage === 'running' ? vm : [])),
     ].map((name): LocalVm => ({ name, state: 'other' }));
     const migrations = view
       .unfinishedMigrations()
@@ -115,7 +125,7 @@ class ShutdownActor {
       });
     return {
       nowUs,
-      vms: [...managedVms, ...vmsNotYetManaged],
+      vms: [...managedVms, ...otherVms],
       migrations,
       plannedEvacuations: this.#vmsLeftToEvacuate(),
     };
@@ -149,6 +159,8 @@ class ShutdownActor {
         return context.setTimer('flush', context.nowUs() + POLL_INTERVAL_US, { type: 'flush' });
       case 'resume':
         return context.effect(() => this.#resume(effect.vm));
+      case 'save':
+        return this.#save(effect.vm, context);
       case 'pressButton':
       case 'kill': {
         const stop = { guestName: effect.vm, force: effect.type === 'kill', isHostShutdown: true };
@@ -157,6 +169,22 @@ class ShutdownActor {
         );
       }
     }
+  }
+
+  #save(vm: string, context: Context): void {
+    const { node, reconcileDomain } = this.#dependencies;
+    this.#saveByVm.set(vm, 'running');
+    const ended = context.completion<void>((outcome) => ({ type: 'saveEnded', vm, outcome }));
+    const done: Completion<void> = (saved) => reconcileDomain(vm, () => ended(saved));
+    context.effect(() => tellOrFail(node, { type: 'saveGuest', guestName: vm, done }, ended));
+  }
+
+  #onSaveEnded(vm: string, outcome: Outcome<void>, context: Context): void {
+    this.#saveByVm.set(vm, outcome.ok ? 'saved' : 'failed');
+    const what = outcome.ok
+      ? `"${vm}" was saved, and continues at its next start on this host`
+      : `cannot save "${vm}": ${outcome.error.message}`;
+    context.effect(() => this.#dependencies.warn({ vm }, what));
   }
 
   #resume(vm: string): void {

@@ -15,6 +15,7 @@ import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
 import { CheckDiskWriters } from '../../protocols/vms/disk-writers.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
+import { ReconcileDomain } from '../../protocols/vms/domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
 import { Failover } from '../../protocols/vms/failover.ts';
 import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
@@ -140,7 +141,15 @@ export class VmSubsystem implements StartChecks {
     };
     const unlistedDomains = (): readonly string[] =>
       domains.unlistedRunningDomains(dependencies.view.guests);
-    this.shutdown = host.spawn(shutdownActor({ ...dependencies, settings, unlistedDomains }));
+    this.shutdown = host.spawn(
+      shutdownActor({
+        ...dependencies,
+        settings,
+        unlistedDomains,
+        savesDomains: () => ports.domains?.savesAtShutdown() === true,
+        reconcileDomain: (vm, done) => this.run(new ReconcileDomain(vm, knowledge), done),
+      }),
+    );
     const run = this.run.bind(this);
     const arrivalFacts = arrivalFactsOf(knowledge, ports);
     dependencies.view.shouldBootLostArrival = (vm, epoch) =>

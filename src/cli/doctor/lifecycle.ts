@@ -41,15 +41,14 @@ function probeLibvirtGuestsService(host: DoctorHost, name: string): Finding | nu
   const seconds = Number(/^SHUTDOWN_TIMEOUT=(\d+)/m.exec(text)?.[1] ?? 0);
   const timeoutMs = Math.min(3_600_000, Math.max(DEFAULT_SHUTDOWN.timeoutMs, seconds * 1000));
   const ignoredSettings = [
-    ...(text.match(/^(?:ON_SHUTDOWN=suspend|ON_BOOT=start)/gm) ?? []),
+    ...(text.match(/^ON_BOOT=start/gm) ?? []),
     ...(timeoutMs > DEFAULT_SHUTDOWN.timeoutMs ? [`SHUTDOWN_TIMEOUT=${seconds}`] : []),
   ];
   if (ignoredSettings.length === 0) return null;
-  const vms = ignoredSettings.includes('ON_SHUTDOWN=suspend') ? 'migrate' : 'stop';
   return warningFinding(
     name,
     `adopted domains follow dwcp's shutdown settings and autostart, not ${ignoredSettings.join(', ')} in ${LIBVIRT_GUESTS_CONF}`,
-    `echo 'shutdown: { vms: ${vms}, timeoutMs: ${timeoutMs} }' >> ${DEFAULT_CONFIG_FILE} && systemctl restart dwcp`,
+    `echo 'shutdown: { timeoutMs: ${timeoutMs} }' >> ${DEFAULT_CONFIG_FILE} && systemctl restart dwcp`,
   );
 }
 

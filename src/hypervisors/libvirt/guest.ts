@@ -46,6 +46,7 @@ import {
   persistArrivedDomain,
   readState,
   rollBackMigration,
+  saveMemory,
   unpause,
 } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, stashSnapshotMetadata } from './snapshots.ts';
@@ -176,6 +177,10 @@ export class DomainGuest implements Guest {
       (libvirt, onShutdownRequested) => libvirt.shutdown(id, onShutdownRequested),
       done,
     );
+  }
+
+  save(done: Completion<void>): void {
+    this.#runSerialized(this.#save(), done);
   }
 
   pause(done: Completion<void>): void {
@@ -381,6 +386,13 @@ export class DomainGuest implements Guest {
       yield* tryCall((done) => domain.run(this.#finishOrUndoMigration(false), done));
       throw error;
     }
+  }
+
+  *#save(): Steps<void> {
+    const { incoming, outgoing } = this.#domain.record;
+    // QEMU may still be set to leave out the RAM.
+    if ((incoming ?? outgoing) !== undefined) throw this.#migrationNotEndedError();
+    yield* saveMemory(this.#domain);
   }
 
   *#stopManaging(): Steps<void> {

@@ -52,6 +52,7 @@ export interface LocalLibvirtDependencies
   readonly moveSavedMemoryAside: (name: string, done: Completion<void>) => void;
   /** Whether the domain had a QEMU when libvirt's daemon stopped. */
   readonly wasActiveAtDaemonStop: (name: string) => boolean;
+  readonly savesAtShutdown?: () => boolean;
   /** Absent if the host has no real files. */
   readonly overlays?: OverlaySearch;
   readonly attach: (name: string, sharedDisks: readonly string[], done: Completion<Guest>) => void;
@@ -87,6 +88,10 @@ export class HostLibvirt implements LocalLibvirt {
 
   list(done: Completion<readonly DomainId[]>): void {
     this.#run(done, (libvirt) => call<readonly DomainId[]>((next) => libvirt.list(next)));
+  }
+
+  savesAtShutdown(): boolean {
+    return this.#dependencies.savesAtShutdown?.() ?? false;
   }
 
   activeDomains(paths: readonly string[], done: Completion<readonly ActiveDomain[]>): void {

@@ -105,6 +105,16 @@ export function* unpause(domain: Domain): Steps<void> {
   yield* call<void>((done) => domain.ask((libvirt, next) => libvirt.resume(domain.id, next), done));
 }
 
+/** Uses a connection of its own, because the domain's closes when QEMU exits. */
+export function* saveMemory({ host, id }: Domain): Steps<void> {
+  const libvirt = yield* call<LibvirtConnection>((done) => host.daemon.connect(done));
+  try {
+    yield* call<void>((done) => libvirt.managedSave(id, done));
+  } finally {
+    libvirt.close();
+  }
+}
+
 export function readState(domain: Domain): Steps<DomainState> {
   return call((done) => domain.ask((libvirt, next) => libvirt.state(domain.id, next), done));
 }

@@ -110,6 +110,7 @@ export interface LibvirtConnection {
   resume(domain: DomainId, done: Completion<void>): void;
   /** Presses the power button. */
   shutdown(domain: DomainId, done: Completion<void>): void;
+  managedSave(domain: DomainId, done: Completion<void>): void;
   destroy(domain: DomainId, done: Completion<void>): void;
   autostart(domain: DomainId, done: Completion<boolean>): void;
   setAutostart(domain: DomainId, isOn: boolean, done: Completion<void>): void;

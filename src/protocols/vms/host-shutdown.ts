@@ -7,8 +7,10 @@ import { PhaseMachine, type Transitions } from '../phases.ts';
 
 export interface LocalVm {
   readonly name: string;
-  /** `other` while the VM is being started, does not answer, or is frozen for a switchover. */
+  /** `other` while the VM is being started or saved, does not answer, or is frozen for a switchover. */
   readonly state: 'running' | 'paused' | 'other';
+  /** When its memory is saved for its next start. Absent if it cannot be, or an attempt has failed. */
+  readonly save?: 'atOnce' | 'insteadOfKill';
 }
 
 export interface OpenMigration {
@@ -30,7 +32,7 @@ export type ShutdownEffect =
   | { readonly type: 'evacuate' | 'endEvacuation' }
   | { readonly type: 'cancel'; readonly migrationId: string }
   /** `resume` must act only once a quorum has confirmed that this host still owns the VM. */
-  | { readonly type: 'resume' | 'pressButton' | 'kill'; readonly vm: string }
+  | { readonly type: 'resume' | 'pressButton' | 'save' | 'kill'; readonly vm: string }
   | { readonly type: 'log'; readonly vm: string; readonly message: string }
   /** Gives the log a moment to record the stops. Answered by `settled`, with or without a quorum. */
   | { readonly type: 'settle' };
@@ -73,6 +75,8 @@ export class HostShutdown {
   /** Outgoing migrations are cancelled after this. */
   readonly #evacuationDeadlineUs: number;
   #lastEvacuationActivityUs: number;
+  /** A save may outlast the other deadlines. */
+  #saveDeadlineUs = 0;
   #remainingVms: readonly string[] = [];
 
   constructor({ vms, timeoutMs }: ShutdownSettings, nowUs: number) {
@@ -113,7 +117,9 @@ export class HostShutdown {
   #advance({ nowUs, migrations, plannedEvacuations }: ShutdownInput): readonly ShutdownEffect[] {
     const isEmpty = this.#remainingVms.length === 0;
     const isPastDeadline =
-      nowUs >= this.#evacuationDeadlineUs + this.#timeoutUs + this.#stallGraceUs;
+      nowUs >=
+      Math.max(this.#evacuationDeadlineUs + this.#timeoutUs, this.#saveDeadlineUs) +
+        this.#stallGraceUs;
     switch (this.#phases.current) {
       case 'announcing':
         if (isEmpty) return this.#enter('stopping');
@@ -153,7 +159,7 @@ export class HostShutdown {
     );
   }
 
-  #stop({ name: vm, state }: LocalVm, nowUs: number): readonly ShutdownEffect[] {
+  #stop({ name: vm, state, save }: LocalVm, nowUs: number): readonly ShutdownEffect[] {
     const stopping = this.#stopProgressByVm.get(vm) ?? {
       requestedAtUs: nowUs,
       lastSeenRunningAtUs: nowUs,
@@ -161,7 +167,13 @@ export class HostShutdown {
     this.#stopProgressByVm.set(vm, stopping);
     if (state === 'running') stopping.lastSeenRunningAtUs = nowUs;
     const isPastDeadline = nowUs >= stopping.requestedAtUs + this.#timeoutUs;
-    if (!isPastDeadline && nowUs < stopping.lastSeenRunningAtUs + this.#stallGraceUs) {
+    const mayStillShutDown =
+      !isPastDeadline && nowUs < stopping.lastSeenRunningAtUs + this.#stallGraceUs;
+    if (save === 'atOnce' || (save === 'insteadOfKill' && !mayStillShutDown)) {
+      this.#saveDeadlineUs = nowUs + this.#timeoutUs;
+      return [{ type: 'save', vm }];
+    }
+    if (mayStillShutDown) {
       return this.#emitUnlessRateLimited(
         { type: state === 'paused' ? 'resume' : 'pressButton', vm },
         nowUs,

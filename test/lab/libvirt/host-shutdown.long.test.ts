@@ -107,7 +107,7 @@ test('every kind of VM shuts down cleanly before its host, and a host that annou
   });
 });
 
-test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, but shut down if agent and quorum are gone', async () => {
+test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, but stay if agent and quorum are gone', async () => {
   await withLibvirtCluster({ settings: { shutdown: { vms: 'migrate' } } }, async (lab) => {
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await startDefined(a, 'pinned');
@@ -128,7 +128,26 @@ test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, b
     await b.shutDown('poweroff');
     await c.shutDown('poweroff');
     await a.powerOn();
-    await assertLedgers(a, { web: [1, 1], pinned: [2, 2] });
+    await assertLedgers(a, { web: [1, 0], pinned: [2, 2] });
+  });
+});
+
+test('a domain that ignores its power button is saved, does not fail over, and continues after the reboot', async () => {
+  const settings = {
+    shutdown: { timeoutMs: 5_000 },
+    fencing: { command: FENCING_COMMAND, afterMs: 1_000 },
+  };
+  await withLibvirtCluster({ settings }, async (lab) => {
+    const [a, b] = [lab.host('a'), lab.host('b')];
+    await virtInstall(a, 'slow', imageOf('slow'), { shutdownSec: 600 });
+    await a.sh(`dwcp vm adopt --libvirt slow --shared-disk ${SHARED}`);
+    await a.shutDown('poweroff');
+    await statusShows(b, /its saved memory on "a"/);
+    await a.powerOn();
+    await lab.settled();
+    await until(async () => (await a.virsh('list', '--name')) === 'slow', 'it is back', SLOWLY);
+    await keepsWriting(a, imageOf('slow'));
+    await assertLedgers(a, { slow: [1, 0] });
   });
 });
 

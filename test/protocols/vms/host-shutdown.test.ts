@@ -41,6 +41,20 @@ test('all VMs get repeated power button presses in parallel, and a VM that ignor
   assert.deepEqual(core.progress, { isOver: true, remaining: [], killed: ['v'] });
 });
 
+test('a VM that can be saved is killed only once that has failed, and its save gets its own time', () => {
+  const { core, at } = shutdownWith('stop');
+  const v = { name: 'v', state: 'running', save: 'insteadOfKill' } as const;
+  assert.equal(
+    at(0, {}, { vms: [v, { ...v, name: 'w', save: 'atOnce' }] }),
+    'pressButton v, save w',
+  );
+  assert.equal(at(1, { w: 'running' }), 'pressButton w');
+  assert.equal(at(100, {}, { vms: [v] }), 'save v');
+  assert.equal(at(200, { v: 'other' }), '');
+  assert.deepEqual(core.progress.killed, []);
+  assert.equal(at(201, { v: 'running' }), 'kill v');
+});
+
 test('a paused VM is resumed to shut down, and killed if it stays paused', () => {
   const { at } = shutdownWith('stop');
   assert.equal(at(0, { v: 'paused', w: 'paused' }), 'resume v, resume w');

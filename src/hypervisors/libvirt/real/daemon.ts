@@ -54,6 +54,7 @@ const PROCEDURES = {
   version: 157,
   jobInfo: 163,
   abortJob: 164,
+  managedSave: 182,
   start: 196,
   state: 212,
   undefine: 231,
@@ -183,6 +184,7 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
     suspend: (id, done) => ask(done, 'suspend', [domain(id)], ignoreReply),
     resume: (id, done) => ask(done, 'resume', [domain(id)], ignoreReply),
     shutdown: (id, done) => ask(done, 'shutdown', [domain(id)], ignoreReply),
+    managedSave: (id, done) => ask(done, 'managedSave', [domain(id), NO_FLAGS], ignoreReply),
     destroy: (id, done) => ask(done, 'destroy', [domain(id)], ignoreReply),
     autostart: (id, done) => ask(done, 'autostart', [domain(id)], readBoolean),
     setAutostart: (id, isOn, done) =>

@@ -32,6 +32,12 @@ export function isLibvirtInstalled(socket: string): boolean {
   return hasSocket(socket) || existsSync(configuration) || existsSync(`${configuration}.conf`);
 }
 
+/** Whether `libvirt-guests` is set to save domains when the host shuts down. */
+export function savesAtShutdown(socket: string): boolean {
+  const settings = readTextOrEmpty(`${libvirtRootOf(socket)}/etc/default/libvirt-guests`);
+  return [...settings.matchAll(/^ON_SHUTDOWN=["']?(\w*)/gm)].at(-1)?.[1] === 'suspend';
+}
+
 export function daemonPids(socket: string): readonly number[] {
   return LIBVIRT_DAEMON_NAMES.flatMap((daemon) => {
     const pid = Number(readTextOrEmpty(`${libvirtRootOf(socket)}/run/${daemon}.pid`));

@@ -13,7 +13,7 @@ import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { refuseStaleDisks } from '../disks/destination.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
 import type { RealHostOptions } from './host.ts';
-import { hasSocket, libvirtRootOf } from './installation.ts';
+import { hasSocket, libvirtRootOf, savesAtShutdown } from './installation.ts';
 import { moveSavedMemoryAside } from './keep-aside.ts';
 import { RealOverlaySearch, refuseUnknownOverlays } from './overlays.ts';
 import { activeDomains } from './running-domains.ts';
@@ -46,6 +46,7 @@ export function realLocalLibvirt(
     wasActiveAtDaemonStop: (name) =>
       readOrNull(() => statSync(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`)) !== null,
     activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),
+    savesAtShutdown: () => savesAtShutdown(socket),
     overlays: new RealOverlaySearch(),
     checkFilesAllowed: (name, spec, done) =>
       completeFromPromise(async () => {
