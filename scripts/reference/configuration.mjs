@@ -103,7 +103,7 @@ const SECTIONS = {
     'shutdown.vms':
       'What happens to VMs when the host shuts down. With `migrate`, those that cannot migrate are shut down.',
     'shutdown.timeoutMs':
-      'Time limit for the migrations, and then for each guest, which is killed after it.',
+      'Time limit for the migrations, and then for each guest, which is saved or killed after it.',
   },
   Migrations: {
     'migrations.concurrent': 'Incoming plus outgoing migrations at a time. More are queued.',

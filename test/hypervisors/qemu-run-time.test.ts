@@ -23,6 +23,7 @@ import {
   readWatchedVmConfig,
 } from '../../src/hypervisors/qemu/runtime/watch.ts';
 import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
+import { startIgnoreSharedGuard } from '../../src/hypervisors/vmm/direct/ignore-shared-guard.ts';
 import { readDefinition } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
@@ -43,6 +44,7 @@ const NO_LIMITS = { bps: 0, bps_rd: 0, bps_wr: 0, iops: 0, iops_rd: 0, iops_wr: 
 
 interface Vm {
   readonly qmp: Qmp;
+  readonly qmpPath: string;
   readonly pid: number;
   readonly args: readonly string[];
   readonly end: () => Promise<void>;
@@ -63,7 +65,7 @@ async function launch(args: readonly string[]): Promise<Vm> {
     qmp.close();
     await kill(process);
   };
-  const vm = { qmp, pid: process.pid, args, end };
+  const vm = { qmp, qmpPath, pid: process.pid, args, end };
   running.push(vm);
   return vm;
 }
@@ -331,6 +333,19 @@ test('an overlay on the command line refuses a migration, and a disk that a mirr
   await until(() => qmp.ask('job-complete', { id: 'j' }).catch(() => null), 'the mirror is ready');
   await until(async () => (await qmp.ask<unknown[]>('query-jobs')).length === 0, 'the mirror ends');
   await describe(source);
+});
+
+test('a QEMU saves its RAM again once its agent has left a direct switchover', async () => {
+  const { qmp, qmpPath, pid } = await start('-nodefaults -qmp unix:own.qmp,server=on,wait=off');
+  const capabilities = [{ capability: 'x-ignore-shared', state: true }];
+  await qmp.ask('migrate-set-capabilities', { capabilities });
+  const guard = startIgnoreSharedGuard(pid, [qmpPath]);
+  qmp.close();
+  guard.trigger();
+  const own = await openQmp({ path: join(directory, 'own.qmp'), onEvent: () => {}, onClose: () => {} });
+  const isOff = async () =>
+    JSON.stringify(await own.ask('query-migrate-capabilities')).includes('{"state":false,"capability":"x-ignore-shared"}');
+  await until(isOff, 'the capability is off').finally(() => own.close());
 });
 
 test('500 concurrent QMP queries are all answered, and a later stop command overtakes them', async () => {

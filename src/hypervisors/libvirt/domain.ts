@@ -7,7 +7,7 @@ import type {
   HostProcess,
   LibvirtDriverHost,
 } from '../../ports/libvirt/host.ts';
-import type { QmpArguments, Throttle } from '../../ports/vmm/process.ts';
+import type { IgnoreSharedGuard, QmpArguments, Throttle } from '../../ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
 import { type MigrationJob, updateRecord } from './job.ts';
@@ -132,6 +132,10 @@ export class Domain implements DomainQemu {
 
   liftThrottle(): void {
     this.process.liftThrottle();
+  }
+
+  guardIgnoreShared(): IgnoreSharedGuard | undefined {
+    return this.host.guardIgnoreShared?.(this.reference);
   }
 
   kill(done: Completion<void>): void {

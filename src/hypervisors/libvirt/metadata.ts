@@ -27,7 +27,7 @@ export function* metadataLaunchFields(
   }
   if (host.hasMonitorTaint?.(id.name))
     warnings.warn(
-      'the domain was sent commands with "virsh qemu-monitor-command", and arrives as its XML describes it: repeat them at the destination',
+      'the domain arrives as its XML describes it: if you changed it with "virsh qemu-monitor-command", repeat that at the destination',
     );
   const portData = yield* portDataOf(host, id.uuid, warnings);
   return { snapshots: packSnapshots(snapshots), portData, ...warnings.fieldsForLaunchData };

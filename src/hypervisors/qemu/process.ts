@@ -5,6 +5,7 @@
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { HandoverStorageControl } from '../../ports/storage-handover.ts';
 import type {
+  IgnoreSharedGuard,
   PauseCause,
   QemuProcess,
   QmpArguments,
@@ -15,6 +16,7 @@ import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError, toPromise } from '../../util/promised.ts';
 import * as processControl from '../process/control.ts';
 import { ThreadThrottle } from '../process/thread-throttle.ts';
+import { startIgnoreSharedGuard } from '../vmm/direct/ignore-shared-guard.ts';
 import { processStorage } from '../vmm/handover/process-storage.ts';
 import { openQmp, stderrSuffix, stderrTail } from '../vmm/launch.ts';
 import type { Qmp, QmpListener } from '../vmm/qmp.ts';
@@ -149,6 +151,10 @@ export class RealQemuProcess implements QemuProcess {
 
   liftThrottle(): void {
     this.#throttle.lift();
+  }
+
+  guardIgnoreShared(): IgnoreSharedGuard {
+    return startIgnoreSharedGuard(this.reference.pid, [this.reference.socketPath]);
   }
 
   kill(done: Completion<void>): void {

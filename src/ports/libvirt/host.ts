@@ -9,7 +9,7 @@ import type { HandoverStorageControl } from '../storage-handover.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../vmm/carrier.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { FindUnmetNeeds } from '../vmm/needs.ts';
-import type { QemuProcess, Throttle } from '../vmm/process.ts';
+import type { IgnoreSharedGuard, QemuProcess, Throttle } from '../vmm/process.ts';
 import type { OnProgress } from '../vmm/progress.ts';
 import type {
   RamBlock,
@@ -37,7 +37,9 @@ export interface LibvirtDriverHost {
   readonly snapshots: SnapshotStore;
   /** Absent in simulations. */
   readonly switchPorts?: SwitchPorts;
-  /** Whether `virsh qemu-monitor-command` has tainted the running domain. Absent in simulations. */
+  /** See `QemuProcess.guardIgnoreShared`. */
+  readonly guardIgnoreShared?: (domain: DomainReference) => IgnoreSharedGuard;
+  /** Whether QMP commands, ours or virsh's, have tainted the running domain. Absent in simulations. */
   readonly hasMonitorTaint?: (name: string) => boolean;
   readonly streams: DomainStreams;
   readonly ram: DomainRam;

@@ -43,6 +43,14 @@ export interface Throttle {
   readonly percent: number;
 }
 
+/** Turns `x-ignore-shared` off if the agent dies, because a save or a snapshot would lack the RAM. */
+export interface IgnoreSharedGuard {
+  /** The capability is off again, or QEMU is gone. */
+  dismiss(): void;
+  /** The agent leaves the migration unfinished. */
+  trigger(): void;
+}
+
 export interface QemuProcess {
   readonly reference: GuestReference;
   readonly storage: HandoverStorageControl;
@@ -78,6 +86,8 @@ export interface QemuProcess {
    */
   throttle(throttle: Throttle, done: Completion<void>): void;
   liftThrottle(): void;
+  /** Gives none in simulations, where nobody saves a VM. */
+  guardIgnoreShared?(): IgnoreSharedGuard | undefined;
   /** Completes when the process has exited and its run directory is gone. Idempotent. */
   kill(done: Completion<void>): void;
   /**

@@ -15,6 +15,7 @@ import type { DomainQemu } from '../../../ports/libvirt/host.ts';
 import type { DeviceStateCarrier, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { Digests, RamRegion } from '../../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
+import type { IgnoreSharedGuard } from '../../../ports/vmm/process.ts';
 import {
   DirectDomainSource,
   type DirectEffect,
@@ -53,6 +54,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   readonly #pendingRequests = new PendingRequests();
   #deviceStateMigration: OutgoingMigration | null = null;
   #deviceStateCarrier: DeviceStateCarrier | null = null;
+  #guard: IgnoreSharedGuard | undefined;
   #onDisksDrained: (() => void) | null = null;
 
   /** Throws if the RAM cannot be tracked. `open` must follow. */
@@ -96,8 +98,10 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       return this.#deviceStateCarrier;
     };
     openDeviceMigration(openCarrier, (outcome) => {
-      if (outcome.ok) this.#deviceStateMigration = outcome.value;
-      else this.#close();
+      if (outcome.ok) {
+        this.#deviceStateMigration = outcome.value;
+        this.#guard = this.#dependencies.process.guardIgnoreShared?.();
+      } else this.#close();
       done(outcome.ok ? succeeded(this) : outcome);
     });
   }
@@ -146,10 +150,14 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   abort(done: Completion<void>): void {
     this.#close();
-    this.#openedDeviceStateMigration.abort(done);
+    this.#openedDeviceStateMigration.abort((outcome) => {
+      this.#guard?.dismiss();
+      done(outcome);
+    });
   }
 
   destroySource(done: Completion<void>): void {
+    this.#guard?.dismiss();
     this.#runner.send({ type: 'close' });
     this.#pageRounds.closeAndKill(
       (killed) => this.#openedDeviceStateMigration.destroySource(killed),
@@ -163,6 +171,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   detach(): void {
     this.#close();
     this.#openedDeviceStateMigration.detach?.();
+    this.#guard?.trigger();
   }
 
   #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {

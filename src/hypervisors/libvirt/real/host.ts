@@ -16,6 +16,7 @@ import { allThreadsStopped, freeze, isAlive, kill, thaw } from '../../process/co
 import { openFileNamesOf, readTextOrEmpty } from '../../process/find.ts';
 import { watchProgress } from '../../process/progress.ts';
 import { ThreadThrottle } from '../../process/thread-throttle.ts';
+import { startIgnoreSharedGuard } from '../../vmm/direct/ignore-shared-guard.ts';
 import { processStorage } from '../../vmm/handover/process-storage.ts';
 import { DEFAULT_QEMU } from '../../vmm/launch.ts';
 import { realDomainDiskHost } from '../disks/real-host.ts';
@@ -53,6 +54,7 @@ export function realDomainHost(
   } = options;
   const socket = libvirt?.socket ?? DEFAULT_LIBVIRT_SOCKET;
   const runDirectory = dirname(socket);
+  const uri = `qemu:///system${socket === DEFAULT_LIBVIRT_SOCKET ? '' : `?socket=${socket}`}`;
   const daemon = libvirtDaemon(socket);
   const { checkXml, checkXmlAndFiles } = peerXmlChecks(options);
   return {
@@ -62,6 +64,7 @@ export function realDomainHost(
     records: openDomainRecords(REAL_RECORD_FILES, join(dataDir, 'domains')),
     snapshots: openSnapshotStore(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
+    guardIgnoreShared: ({ pid, uuid }) => startIgnoreSharedGuard(pid, [uri, uuid]),
     hasMonitorTaint: (name) => hasMonitorTaint(socket, name),
     streams: realDomainStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),

@@ -10,6 +10,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
+import type { IgnoreSharedGuard } from '../../../ports/vmm/process.ts';
 import type { TrackedRam } from '../../../ports/vmm/ram.ts';
 import {
   type DirectEffect,
@@ -28,6 +29,7 @@ export class DirectOutgoing implements OutgoingMigration {
   readonly #dependencies: SourceDependencies;
   readonly #ram: TrackedRam;
   readonly #rounds: PageRounds;
+  readonly #guard: IgnoreSharedGuard | undefined;
   readonly #deviceStateCarrier: MigrationStreamCarrier;
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
 
@@ -74,6 +76,7 @@ export class DirectOutgoing implements OutgoingMigration {
       mayRunNestedGuest,
     });
     this.#runner = new SourceRunner(dependencies, machine, (effect) => this.#perform(effect));
+    this.#guard = vm.process.guardIgnoreShared?.();
   }
 
   get pageHashKey(): Uint8Array {
@@ -120,18 +123,27 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   abort(done: Completion<void>): void {
-    this.detach();
-    this.#dependencies.vm.reclaim(done);
+    this.#close();
+    this.#dependencies.vm.reclaim((outcome) => {
+      this.#guard?.dismiss();
+      done(outcome);
+    });
   }
 
   destroySource(done: Completion<void>): void {
+    this.#guard?.dismiss();
     this.#rounds.closeAndKill((killed) => {
-      this.detach();
+      this.#close();
       this.#dependencies.vm.kill(killed);
     }, done);
   }
 
   detach(): void {
+    this.#close();
+    this.#guard?.trigger();
+  }
+
+  #close(): void {
     if (this.#runner.isClosed) return;
     this.#runner.close();
     this.#rounds.close();
