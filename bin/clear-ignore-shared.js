@@ -30,7 +30,8 @@ async function askQemu() {
   const socket = connect(address).setTimeout(ANSWER_TIMEOUT_MS, () => process.exit());
   for await (const line of createInterface({ input: socket })) {
     const message = JSON.parse(line);
-    if (message.QMP) socket.write(`{"execute":"qmp_capabilities"}${JSON.stringify({ ...COMMAND, id: 'clear' })}`);
+    if (message.QMP)
+      socket.write(`{"execute":"qmp_capabilities"}${JSON.stringify({ ...COMMAND, id: 'clear' })}`);
     if (message.id !== 'clear') continue;
     socket.destroy();
     return 'return' in message;

@@ -342,9 +342,15 @@ test('a QEMU saves its RAM again once its agent has left a direct switchover', a
   const guard = startIgnoreSharedGuard(pid, [qmpPath]);
   qmp.close();
   guard.trigger();
-  const own = await openQmp({ path: join(directory, 'own.qmp'), onEvent: () => {}, onClose: () => {} });
+  const own = await openQmp({
+    path: join(directory, 'own.qmp'),
+    onEvent: () => {},
+    onClose: () => {},
+  });
   const isOff = async () =>
-    JSON.stringify(await own.ask('query-migrate-capabilities')).includes('{"state":false,"capability":"x-ignore-shared"}');
+    JSON.stringify(await own.ask('query-migrate-capabilities')).includes(
+      '{"state":false,"capability":"x-ignore-shared"}',
+    );
   await until(isOff, 'the capability is off').finally(() => own.close());
 });
 

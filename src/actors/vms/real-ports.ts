@@ -18,7 +18,7 @@ import {
 import { DEFAULT_QEMU, qemuGuest } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { checkBoot } from '../../hypervisors/qemu/startup/boot-check.ts';
 import { checkTpmBoot } from '../../hypervisors/qemu/tpm/boot.ts';
-import { imageDirectoriesOf } from '../../hypervisors/vmm/disks/images/overlay-search.ts';
+import { imageDirectoriesOf } from '../../hypervisors/storage/image-directories.ts';
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';

@@ -9,11 +9,10 @@ import {
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
-import { withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
 import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';
-import type { RunningVm } from './running-vm.ts';
+import { isNamedInOptions, type RunningVm } from './running-vm.ts';
 
 /** QEMU would migrate these, and attach whatever the destination has at the same address. */
 const HOST_PASSTHROUGH_TYPES = /^(?:usb-host|u2f-passthru|virtio-input-host|input-linux)/;
@@ -53,8 +52,12 @@ export async function reportUnmigratedFeatures(
       hint: 'Wait until that backup or copy has ended, or end it with block-export-del.',
     });
   }
-  // An image that a device had at the start is a disk that was unplugged or replaced.
-  const [overlay] = spareOverlaysOf(nodes, [blocks, options, withoutUnusedNodes(startupOptions)]);
+  // A node that a second option names was a disk at the start, and has been unplugged or replaced.
+  const neverUsedNodes = nodes.filter(
+    (node) =>
+      startupOptions.filter((each) => isNamedInOptions(node['node-name'], [each])).length < 2,
+  );
+  const [overlay] = spareOverlaysOf(neverUsedNodes, [blocks, options]);
   if (overlay !== undefined) throw spareOverlayError(overlay);
   const files = nodes.flatMap(({ drv, file }) => (FILE_DRIVERS.has(drv) ? file : []));
   for (const file of unnamedIn([blocks, options], files))

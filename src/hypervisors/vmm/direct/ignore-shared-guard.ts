@@ -4,7 +4,9 @@ import type { Socket } from 'node:net';
 import { fileURLToPath } from 'node:url';
 import type { IgnoreSharedGuard } from '../../../ports/vmm/process.ts';
 
-const PROGRAM = fileURLToPath(new URL('../../../../../bin/clear-ignore-shared.js', import.meta.url));
+const PROGRAM = fileURLToPath(
+  new URL('../../../../../bin/clear-ignore-shared.js', import.meta.url),
+);
 
 /** `monitor` tells that program how to reach QEMU. */
 export function startIgnoreSharedGuard(pid: number, monitor: readonly string[]): IgnoreSharedGuard {

@@ -14,7 +14,10 @@ const OVERLAY_FORMATS: readonly unknown[] = ['qcow2', 'qcow', 'qed', 'vmdk'];
  * `query-named-block-nodes`, and `users` are the drives or options that name the images in use.
  */
 export function spareOverlaysOf(nodes: unknown, users: unknown): readonly string[] {
-  const overlays = listOf(nodes).filter(({ drv }) => OVERLAY_FORMATS.includes(drv));
+  // QEMU names the nodes that it opens below another.
+  const overlays = listOf(nodes).filter(
+    (node) => OVERLAY_FORMATS.includes(node['drv']) && !textOf(node['node-name']).startsWith('#'),
+  );
   return unnamedIn(
     users,
     overlays.map(({ file }) => filePathOfImageName(textOf(file))),

@@ -2,12 +2,7 @@
 
 import { constants } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import type { LibvirtSettings } from '../../../../ports/libvirt/daemon.ts';
-import type { QemuSettings } from '../../../../ports/vmm/host.ts';
-import { allowedDirectoriesFor } from '../../../../protocols/libvirt/allow/check.ts';
-import { HOST_FILES } from '../../../../system/host-files.ts';
 import { nullIfAbsentOrDenied } from '../../../storage/failed-reads.ts';
-import { readPools } from '../../../storage/libvirt-pools.ts';
 import { type OpenFile, storage, withFile } from '../../../storage/storage.ts';
 
 const QCOW2_MAGIC = 0x514649fb;
@@ -20,18 +15,6 @@ const NO_IMAGE_TREE_PATTERN = /^\/(?:$|(?:dev|proc|sys)(?:\/|$))/;
 
 /** qcow2 images that have a backing file, with that file. */
 export type BackingFileByOverlay = ReadonlyMap<string, string>;
-
-/** Where this host keeps images: libvirt's pools, and the paths that its VMs are allowed. */
-export function imageDirectoriesOf({
-  qemu,
-  libvirt,
-}: QemuSettings & { readonly libvirt?: LibvirtSettings | undefined }): readonly string[] {
-  return [
-    ...readPools(HOST_FILES).flatMap(({ path }) => path || []),
-    ...allowedDirectoriesFor('image', libvirt?.allow ?? {}),
-    ...(qemu?.allow?.paths ?? []),
-  ];
-}
 
 export async function listOverlays(directory: string): Promise<BackingFileByOverlay> {
   const images = new Map<string, string>();
