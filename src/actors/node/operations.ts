@@ -1,5 +1,6 @@
 /** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
 
+import { differenceError } from '../../protocols/migration/difference.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';

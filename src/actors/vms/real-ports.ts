@@ -57,12 +57,11 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
         if (spec.kind === 'qemu') await checkTpmBoot(vm, spec.args, spec.mayCreateTpm ?? false);
       }, done),
     findNewerOverlay: (disk, declared, done) =>
-      completeFromPromise(() => findNewerOverlay(disk, declared), done),
-    findMissingState: (paths, done) => completeFromPromise(() => findMissingState(paths), done),
       completeFromPromise(
         () => findNewerOverlay(disk, { declared, imageDirectories: imageDirectoriesOf(options) }),
         done,
       ),
+    findMissingState: (paths, done) => completeFromPromise(() => findMissingState(paths), done),
     checkHostNeeds: (vm, spec, templates, done) =>
       completeFromPromise(async () => {
         if (spec.kind !== 'qemu') return;

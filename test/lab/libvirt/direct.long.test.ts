@@ -77,8 +77,8 @@ test('a domain gets shared RAM, then takes the direct path, and x-ignore-shared 
     const { pid, migrationId } = await stallAtSwitchover();
     await lab.killAgent('b');
     process.kill(pid, 'SIGKILL');
+    await until(async () => !(await leavesRamOut(b)), 'x-ignore-shared is off without an agent');
     await lab.startAgent('b');
-    await until(async () => !(await leavesRamOut(b)), 'the next agent turns x-ignore-shared off');
     // A held migration outlasts its agent, unless it has failed by now.
     await lab
       .client('b')
