@@ -142,7 +142,7 @@ test('a domain that ignores its power button is saved, does not fail over, and c
     await virtInstall(a, 'slow', imageOf('slow'), { shutdownSec: 600 });
     await a.sh(`dwcp vm adopt --libvirt slow --shared-disk ${SHARED}`);
     await a.shutDown('poweroff');
-    await statusShows(b, /its saved memory on "a"/);
+    await statusShows(b, /"slow" cannot fail over/);
     await a.powerOn();
     await lab.settled();
     await until(async () => (await a.virsh('list', '--name')) === 'slow', 'it is back', SLOWLY);
