@@ -75,7 +75,7 @@ export class Failover extends Procedure<Phase, void> {
         return this.fail(
           new DwcpError(
             'ERR_DWCP_LOCAL_DISK',
-            `"${this.vm}" cannot fail over: it has local disks on "${needs.value.diskHost}"`,
+            `"${this.vm}" cannot fail over: it has local disks or saved memory on "${needs.value.diskHost}"`,
             { hint: 'Bring that host back. Only a VM whose disks are all shared can fail over.' },
           ),
         );
