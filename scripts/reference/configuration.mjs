@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { leafPaths, parseAgentConfig } from '../../dist/src/agent/config.js';
 import { agentConfigSchema } from '../../dist/src/agent/config-schema.js';
+import { PARSE_OPTIONS } from '../../dist/src/util/input/validate.js';
 
 const MINIMAL = `id: host-a
 listen: 10.0.0.1:7000
@@ -196,7 +197,7 @@ function defaultOf(key, defaults) {
 /** The schema states the range of a key when it refuses a value. */
 function rangeOf(key) {
   const wrong = key.split('.').reduceRight((value, name) => ({ [name]: value }), -1);
-  const { issues } = agentConfigSchema.safeParse(wrong).error;
+  const { issues } = agentConfigSchema.safeParse(wrong, PARSE_OPTIONS).error;
   const { message = '' } = issues.find(({ path }) => path.join('.') === key) ?? {};
   const range = /from (\d[\w.]*) to (\d[\w.]*)/.exec(message);
   return range === null || /listen|Port/.test(key) ? null : `${range[1]}–${range[2]}`;
