@@ -10,7 +10,7 @@ import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { mapInterruptibly, runInSlices } from '../../util/slices.ts';
-import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { call, runStepsWithoutClock, type Steps, tryCall } from '../../util/steps.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
@@ -78,66 +78,63 @@ export class Backups {
     documents: DwcpNode['documents'] | null,
     done: Completion<RestoreReport>,
   ): void {
-    runStepsWithoutClock(this.#decodeAndCheckBackup(text), (saved) => {
-      if (!saved.ok) return done(saved);
-      const { machine } = this.#dependencies.applied;
-      const rules = new Shelf(this.#dependencies, RULES_DOCUMENT_KIND);
-      const volumes = new Shelf(this.#dependencies, VOLUME_DOCUMENT_KIND);
-      const report = { restored: [] as string[], kept: [] as string[] };
-      const writes: DeferredWrite[] = [];
-      for (const { vm, definition, rules: vmRules, volumes: vmVolumes } of saved.value.vms) {
-        const existsAlready =
-          this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
-        if (existsAlready || definition !== null)
-          report[existsAlready ? 'kept' : 'restored'].push(vm);
-        if (existsAlready) continue;
-        // The definition goes last, because a repeated restore skips a VM that has it.
-        if (vmRules !== null && rules.document(vm) === undefined)
-          writes.push((next) => rules.put(vm, vmRules, next, 'restore'));
-        if (definition === null) continue;
-        if (vmVolumes !== undefined && volumes.document(vm) === undefined)
-          writes.push((next) => volumes.put(vm, vmVolumes, next, 'restore'));
-        const unconfirmedDefinition = { ...definition, unconfirmed: 'restored' } as const;
-        writes.push((next) => this.#putIfAbsent(vm, unconfirmedDefinition, next));
-      }
-      writeInBatches(writes, CONCURRENT_WRITES_MAX, (written) => {
-        const outcome = written.ok ? succeeded(report) : written;
-        const mayContinue = written.ok || NON_FATAL_RESTORE_ERROR_CODES.has(written.error.code);
-        if (saved.value.documents === undefined || !mayContinue) return done(outcome);
-        assert(documents !== null, 'a host that restores documents runs an embedder');
-        this.#restoreDocuments(saved.value.documents, documents, (added) => {
-          if (!added.ok) return done(added);
-          done(outcome.ok ? succeeded({ ...report, documents: added.value }) : outcome);
-        });
-      });
-    });
+    runStepsWithoutClock(this.#restore(text, documents), done);
   }
 
-  confirmVmsAreOff(
-    requestedVms: readonly string[] | null,
-    done: Completion<readonly string[]>,
-  ): void {
+  confirmVmsAreOff(vms: readonly string[] | null, done: Completion<readonly string[]>): void {
+    runStepsWithoutClock(this.#confirm(vms), done);
+  }
+
+  *#restore(
+    text: string | readonly string[],
+    documents: DwcpNode['documents'] | null,
+  ): Steps<RestoreReport> {
+    const saved = yield* this.#decodeAndCheckBackup(text);
+    const { machine } = this.#dependencies.applied;
+    const rules = new Shelf(this.#dependencies, RULES_DOCUMENT_KIND);
+    const volumes = new Shelf(this.#dependencies, VOLUME_DOCUMENT_KIND);
+    const report = { restored: [] as string[], kept: [] as string[] };
+    const writes: DeferredWrite[] = [];
+    for (const { vm, definition, rules: vmRules, volumes: vmVolumes } of saved.vms) {
+      const existsAlready =
+        this.#definitions.document(vm) !== undefined || machine.get(vm) !== null;
+      if (existsAlready || definition !== null)
+        report[existsAlready ? 'kept' : 'restored'].push(vm);
+      if (existsAlready) continue;
+      // The definition goes last, because a repeated restore skips a VM that has it.
+      if (vmRules !== null && rules.document(vm) === undefined)
+        writes.push((next) => rules.put(vm, vmRules, next, 'restore'));
+      if (definition === null) continue;
+      if (vmVolumes !== undefined && volumes.document(vm) === undefined)
+        writes.push((next) => volumes.put(vm, vmVolumes, next, 'restore'));
+      const unconfirmedDefinition = { ...definition, unconfirmed: 'restored' } as const;
+      writes.push((next) => this.#putIfAbsent(vm, unconfirmedDefinition, next));
+    }
+    const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
+    if (error !== null && !NON_FATAL_RESTORE_ERROR_CODES.has(error.code)) throw error;
+    const added = saved.documents && (yield* this.#restoreDocuments(saved.documents, documents));
+    if (error !== null) throw error;
+    return { ...report, ...(added && { documents: added }) };
+  }
+
+  *#confirm(requestedVms: readonly string[] | null): Steps<readonly string[]> {
     const definitions = this.#definitions;
-    runStepsWithoutClock(this.#catchUp(), (caughtUp) => {
-      if (!caughtUp.ok) return done(caughtUp);
-      const unknownVm = requestedVms?.find((vm) => definitions.get(vm) === null);
-      if (unknownVm !== undefined) return done(failed(undefinedVmError(unknownVm)));
-      const vms = (requestedVms ?? [...definitions.all().keys()]).filter(
-        (vm) => definitions.get(vm)?.unconfirmed !== undefined,
-      );
-      const write = (vm: string, next: Completion<void>): void => {
-        const definition = definitions.get(vm);
-        definitions.put(vm, definition && { ...definition, unconfirmed: undefined }, next);
-      };
-      const writes = vms.map(
-        (vm): DeferredWrite =>
-          (next) =>
-            write(vm, next),
-      );
-      writeInBatches(writes, CONCURRENT_WRITES_MAX, (written) =>
-        done(written.ok ? succeeded(vms) : written),
-      );
-    });
+    yield* this.#catchUp();
+    const unknownVm = requestedVms?.find((vm) => definitions.get(vm) === null);
+    if (unknownVm !== undefined) throw undefinedVmError(unknownVm);
+    const vms = (requestedVms ?? [...definitions.all().keys()]).filter(
+      (vm) => definitions.get(vm)?.unconfirmed !== undefined,
+    );
+    const writes = vms.map(
+      (vm): DeferredWrite =>
+        (next) => {
+          const definition = definitions.get(vm);
+          definitions.put(vm, definition && { ...definition, unconfirmed: undefined }, next);
+        },
+    );
+    const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
+    if (error !== null) throw error;
+    return vms;
   }
 
   *#catchUp(): Steps<void> {
@@ -154,11 +151,11 @@ export class Backups {
     return saved;
   }
 
-  #restoreDocuments(
+  *#restoreDocuments(
     saved: readonly SavedDocument[],
-    documents: DwcpNode['documents'],
-    done: Completion<NonNullable<RestoreReport['documents']>>,
-  ): void {
+    documents: DwcpNode['documents'] | null,
+  ): Steps<NonNullable<RestoreReport['documents']>> {
+    assert(documents !== null, 'a host that restores documents runs an embedder');
     const isMissing = (each: SavedDocument): boolean =>
       !this.#dependencies.applied.machine.collections.byKey.has(keyOf(each));
     const created = new Set<SavedDocument>();
@@ -170,17 +167,16 @@ export class Backups {
             next(outcome.ok ? succeeded(undefined) : outcome);
           }),
     );
-    writeInBatches(writes, COLLECTION_LIMITS.writesPerBatch, (written) => {
-      if (!written.ok) {
-        const missing = saved.filter(isMissing).length;
-        if (written.error.code !== 'ERR_DWCP_CONSENT') return done(written);
-        // Other voters may be restoring at the same time, and have completed these writes.
-        if (missing > 0) return done(failed(awaitingVotersError(missing, saved.length)));
-      }
-      const restored = saved.filter((each) => created.has(each)).map(keyOf);
-      const alreadyExistingKeys = saved.filter((each) => !created.has(each)).map(keyOf);
-      done(succeeded({ restored, kept: alreadyExistingKeys }));
-    });
+    const error = yield* writeInBatches(writes, COLLECTION_LIMITS.writesPerBatch);
+    if (error !== null) {
+      if (error.code !== 'ERR_DWCP_CONSENT') throw error;
+      // Other voters may be restoring at the same time, and have completed these writes.
+      const missing = saved.filter(isMissing).length;
+      if (missing > 0) throw awaitingVotersError(missing, saved.length);
+    }
+    const restored = saved.filter((each) => created.has(each)).map(keyOf);
+    const alreadyExistingKeys = saved.filter((each) => !created.has(each)).map(keyOf);
+    return { restored, kept: alreadyExistingKeys };
   }
 
   #putIfAbsent(vm: string, definition: Definition, done: Completion<void>): void {
@@ -242,16 +238,14 @@ export class Backups {
   }
 }
 
-/** Under PBFT every write needs other voters, so all are submitted before that is reported. */
-function writeInBatches(
+/**
+ * Returns the first error, or null. Under PBFT every write needs other voters, so all are submitted
+ * before that is reported.
+ */
+function* writeInBatches(
   writes: readonly DeferredWrite[],
   batchSize: number,
-  done: Completion<void>,
-): void {
-  const batches: (readonly DeferredWrite[])[] = [];
-  for (let at = 0; at < writes.length; at += batchSize) {
-    batches.push(writes.slice(at, at + batchSize));
-  }
+): Steps<DwcpError | null> {
   let consentError: DwcpError | null = null;
   const writeBatch = (batch: readonly DeferredWrite[], next: Completion<void>): void => {
     let pendingCount = batch.length;
@@ -264,10 +258,13 @@ function writeInBatches(
     };
     for (const write of batch) write(written);
   };
-  runStepsWithoutClock(callEach(batches, writeBatch), (batchesOutcome) => {
-    const error = batchesOutcome.ok ? consentError : batchesOutcome.error;
-    done(error === null ? succeeded(undefined) : failed(error));
-  });
+  for (let at = 0; at < writes.length; at += batchSize) {
+    const written = yield* tryCall<void>((done) =>
+      writeBatch(writes.slice(at, at + batchSize), done),
+    );
+    if (!written.ok) return written.error;
+  }
+  return consentError;
 }
 
 function noLogCopyError(host: string): DwcpError {
