@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, beforeEach, test } from 'node:test';
 import { connect, type SecureVersion } from 'node:tls';
+import { MIGRATE_OPTIONS } from '../../src/actors/options/migrate-options.ts';
 import { adminMethods, type UnaryMethodName } from '../../src/agent/admin/methods.ts';
 import {
   type AdminService,
@@ -26,6 +27,7 @@ import { saveAuthority, saveNodeIdentity } from '../../src/identity/files.ts';
 import { signNextCrl } from '../../src/identity/revocation-signing.ts';
 import { bestTrackingBackend } from '../../src/native.ts';
 import { DwcpError, type ErrorCode } from '../../src/util/errors.ts';
+import * as schemas from '../../src/util/input/schemas.ts';
 import { FakeNode } from './fake-node.ts';
 import { RECEIPT, STATUS } from './samples.ts';
 
@@ -103,24 +105,14 @@ test('a migration streams its progress and ends with the receipt', async () => {
 });
 
 test('every migration option reaches the node unchanged, and options with empty values are omitted', async () => {
-  const all: Required<MigrateOptions> = {
-    to: 'b',
-    maxDowntimeMs: 50,
-    maxDowntimeCeilingMs: 900,
-    throttlePercentMax: 60,
-    allowPostcopy: true,
-    maxBandwidth: 2 ** 33,
-    verify: 'strict',
-    profile: 'v1',
-    disks: 'auto',
-    diskChoices: { vda: '/images/vda' },
-    overwriteDisks: true,
-    hold: true,
-    cutoverAt: 2 ** 41,
-    holdIntervalMs: 250,
-    sharedRam: true,
-    ignoreRules: true,
-  };
+  // The large number comes first, so that a field that is too narrow for its option fails.
+  const samples = [true, 2 ** 41, 900, 60, 'strict', 'v1', 'auto', { vda: '/images/vda' }];
+  const all = Object.fromEntries(
+    Object.entries(MIGRATE_OPTIONS).map(([name, { schema }]) => [
+      name,
+      samples.find((sample) => schema(schemas).safeParse(sample).success) ?? assert.fail(name),
+    ]),
+  ) as unknown as MigrateOptions;
   const empty = { to: 'b', maxBandwidth: 0, allowPostcopy: false, diskChoices: {} };
   await asked(operator, async (client) => {
     for (const options of [all, empty]) await client.migrate('vm1', options, () => {});
