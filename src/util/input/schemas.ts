@@ -3,6 +3,7 @@
  * accepts the usual ways to write its value, numeric text included, for environment variables. Its
  * error message completes "It must be ...".
  */
+
 import { z } from 'zod';
 import { parseBytes } from '../units.ts';
 import { isHost, splitHostPort } from './address.ts';
@@ -14,6 +15,7 @@ import {
   NODE_ID_RULE,
   utf8Length,
 } from './name.ts';
+import { PARSE_OPTIONS } from './validate.ts';
 
 interface Range {
   readonly min: number;
@@ -122,7 +124,7 @@ export function described<T>(
   params: { readonly isSecret?: boolean } = {},
 ): z.ZodType<T> {
   return z.transform((input, { issues }) => {
-    const result = schema.safeParse(input, { jitless: true });
+    const result = schema.safeParse(input, PARSE_OPTIONS);
     if (!result.success) issues.push({ code: 'custom', message: allowed, input, params });
     return result.data as T;
   });

@@ -4,12 +4,14 @@ import { assert } from '../assert.ts';
 import { DwcpError, type ErrorCode } from '../errors.ts';
 import { describeInvalid, formatValue } from './invalid.ts';
 
-/**
- * Makes each issue's message complete "It must be ...", unless its schema has a message of its own.
- * Without `jitless`, zod generates code on an object's first use, which takes milliseconds that a
- * few uses never repay.
- */
-export const PARSE_OPTIONS = { error: describeAllowed, jitless: true } as const;
+export const PARSE_OPTIONS = {
+  /** Makes each issue's message complete "It must be ...", unless its schema has one of its own. */
+  error: describeAllowed,
+  /** Generating code on an object's first use takes milliseconds, which a few uses never repay. */
+  jitless: true,
+  /** zod would add this key to its copy of the options, which makes a short parse ten times slower. */
+  async: false,
+} as const;
 
 /**
  * Returns the parsed value. Otherwise throws a `DwcpError` that names the value and what is allowed.
