@@ -5,8 +5,6 @@
 #include <pthread.h>
 
 #include <cerrno>
-#include <chrono>
-#include <condition_variable>
 #include <memory>
 #include <mutex>
 #include <new>
@@ -24,7 +22,6 @@ namespace {
 // Shared by the JavaScript object and the thread, either of which may end first.
 struct Progress {
   std::mutex mutex;
-  std::condition_variable ended;
   std::string place;
   bool has_ended = false;
   int error = 0;
@@ -58,14 +55,11 @@ void Run(const disk::FileRequest& request, Progress* progress) {
   } catch (const std::bad_alloc&) {
     error = ENOMEM;
   }
-  {
-    const std::lock_guard lock(progress->mutex);
-    progress->answer = std::move(answer);
-    progress->error = error;
-    progress->has_ended = true;
-    NotifyListener(progress);
-  }
-  progress->ended.notify_all();
+  const std::lock_guard lock(progress->mutex);
+  progress->answer = std::move(answer);
+  progress->error = error;
+  progress->has_ended = true;
+  NotifyListener(progress);
 }
 
 // Reads the arguments (operation, path, text, numbers, avoided).
@@ -87,11 +81,11 @@ disk::FileRequest RequestFrom(const Napi::CallbackInfo& info) {
 class StorageCall : public Napi::ObjectWrap<StorageCall> {
  public:
   static Napi::Function Define(Napi::Env env) {
-    return DefineClass(
-        env, "StorageCall",
-        {InstanceMethod<&StorageCall::Place>("place"), InstanceMethod<&StorageCall::Wait>("wait"),
-         InstanceMethod<&StorageCall::OnEnd>("onEnd"),
-         InstanceMethod<&StorageCall::TakeResult>("takeResult")});
+    return DefineClass(env, "StorageCall",
+                       {InstanceMethod<&StorageCall::Place>("place"),
+                        InstanceMethod<&StorageCall::HasEnded>("hasEnded"),
+                        InstanceMethod<&StorageCall::OnEnd>("onEnd"),
+                        InstanceMethod<&StorageCall::TakeResult>("takeResult")});
   }
 
   explicit StorageCall(const Napi::CallbackInfo& info) : ObjectWrap(info) {
@@ -108,11 +102,9 @@ class StorageCall : public Napi::ObjectWrap<StorageCall> {
     return Napi::String::New(info.Env(), progress_->place);
   }
 
-  Napi::Value Wait(const Napi::CallbackInfo& info) {
-    const std::chrono::milliseconds limit(info[0].As<Napi::Number>().Int64Value());
-    std::unique_lock lock(progress_->mutex);
-    return Napi::Boolean::New(
-        info.Env(), progress_->ended.wait_for(lock, limit, [&] { return progress_->has_ended; }));
+  Napi::Value HasEnded(const Napi::CallbackInfo& info) {
+    const std::lock_guard lock(progress_->mutex);
+    return Napi::Boolean::New(info.Env(), progress_->has_ended);
   }
 
   void OnEnd(const Napi::CallbackInfo& info) {

@@ -4,7 +4,7 @@ import type { Guest } from '../../src/ports/hypervisor.ts';
 import { checkImagesCurrent } from '../../src/protocols/vmm/disks/records.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { attempt } from '../../src/util/steps.ts';
-import { imageRecordsOf } from '../hypervisor/disk/records.ts';
+import { agentImageRecords, imageRecordsOf } from '../hypervisor/disk/records.ts';
 import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestSpec, HostGuests } from '../hypervisor/host-guests.ts';
 import { memoryGuestIn } from '../hypervisor/memory-hypervisor.ts';
@@ -18,8 +18,9 @@ export function bootGuest(guests: HostGuests, spec: GuestSpec, done: Completion<
     const images = (spec.diskFiles ?? []).flatMap(
       (file) => storageOf(host).find(file)?.chain ?? [],
     );
+    agentImageRecords(host).requireReadable(spec.vm);
     checkImagesCurrent(
-      imageRecordsOf(host).checked(spec.vm),
+      imageRecordsOf(host),
       images.map(({ path }) => path),
     );
     const process = guests.start(spec);

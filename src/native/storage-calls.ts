@@ -4,8 +4,7 @@ import { callNative, untypedAddon } from './addon.ts';
 export interface NativeStorageCall {
   /** The path, without links, that the thread touched last. */
   place(): string;
-  /** Blocks for at most that long, and returns whether the call has ended. */
-  wait(timeoutMs: number): boolean;
+  hasEnded(): boolean;
   /** Takes one listener, which does not keep the process alive. */
   onEnd(listener: () => void): void;
   /** The answer or an errno. Call it once, after the end. */

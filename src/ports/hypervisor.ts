@@ -118,7 +118,7 @@ export interface Guest extends Partial<PostcopySourceGuest> {
   /** Nothing has happened to the VM since the last `state`. Absent for kinds of VM without events. */
   readonly isUnchanged?: boolean;
   /** Records that the disk copies of a committed migration are in use. `unfreeze` tries again. */
-  tryMarkCopiesCurrent?(): void;
+  tryMarkCopiesCurrent?(done: () => void): void;
   /** The writable disk images that the VM has open now. Absent for kinds of VM without disks. */
   images?(done: Completion<readonly OpenImage[]>): void;
   /** The statistics that the guest's workload reports, or null if it reports none. */

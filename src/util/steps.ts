@@ -21,6 +21,15 @@ export function* call<T>(operation: (done: Completion<T>) => void): Steps<T> {
   return outcome.value;
 }
 
+/** Runs other steps, and returns their outcome without throwing. A failed assertion is rethrown. */
+export function* trySteps<T>(steps: Steps<T>): Steps<Outcome<T>> {
+  try {
+    return succeeded(yield* steps);
+  } catch (error) {
+    return failed(toDwcpError(error));
+  }
+}
+
 /** Makes a call at once. The returned steps wait for it, so other calls can run in between. */
 export function startCall<T>(operation: (done: Completion<T>) => void): Steps<T> {
   let earlyOutcome: Outcome<T> | null = null;

@@ -10,14 +10,19 @@ import {
   writeFileSync,
 } from 'node:fs';
 import { dirname } from 'node:path';
+import type { Decision } from '../../src/hypervisors/vmm/disks/decide.ts';
 import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server.ts';
+import { awaitDecision, realImageStore } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import type { ImageStore } from '../../src/ports/vmm/disk-images.ts';
+import type { ImageRecord, ImageStore } from '../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import type { ReservationChange } from '../../src/protocols/vmm/disks/records.ts';
 import type { TargetOverwriteEvidence } from '../../src/protocols/volumes/overwrite.ts';
+import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { toPromise } from '../../src/util/promised.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 import { until } from '../util/until.ts';
 
 export const MIB: number = 2 ** 20;
@@ -118,11 +123,28 @@ export async function contentOf(qmp: Qmp, device: string, scratch: string): Prom
   return content;
 }
 
-/** Also makes the changes that an agent would await. */
-export function applyAtOnce(store: ImageStore, changes: readonly ReservationChange[]): void {
-  for (const change of changes) {
+export async function applyChanges(
+  store: ImageStore,
+  decision: Decision<readonly ReservationChange[]>,
+): Promise<void> {
+  for (const change of await awaitDecision(store, decision)) {
     if (change.type === 'createFile') appendFileSync(change.file, '', { mode: 0o600 });
     else if (change.type === 'resizeFile') truncateSync(change.file, change.sizeBytes);
-    else applyImageChanges(store, [change]);
+    else
+      await toPromise((done) =>
+        runStepsWithoutClock(
+          applyImageChanges(store, () => [change]),
+          done,
+        ),
+      );
   }
+}
+
+export function writeImageRecord(dataDir: string, record: ImageRecord): Promise<void> {
+  return applyChanges(realImageStore(dataDir), () => [{ type: 'writeRecord', record }]);
+}
+
+/** A host's answer to a question about its files. */
+export function answer<T>(done: Completion<T>, value: T): void {
+  setImmediate(() => done(succeeded(value)));
 }

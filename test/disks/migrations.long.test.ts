@@ -15,7 +15,7 @@ import { type Host, Hosts } from '../lifecycles/hosts.ts';
 import { inspectVm, withMonitor } from '../lifecycles/vm.ts';
 import { hasEnded } from '../util/cluster.ts';
 import { until } from '../util/until.ts';
-import { asGuest, contentOf, loopDevice, MIB, makeQcow2 } from './images.ts';
+import { asGuest, contentOf, loopDevice, MIB, makeQcow2, writeImageRecord } from './images.ts';
 
 /** The name becomes part of paths on QEMU's command line. */
 const VM = 'web "1", old';
@@ -162,7 +162,7 @@ test('progress includes disk bytes, a retry reuses a cancelled copy, and a disk 
   // All hosts in this test share one file system, so write a record that stops c from reusing the
   // base image.
   const base = { vm: 'other', disk: 'base', file: path('base.raw'), format: 'raw', sizeBytes: 0 };
-  new ImageRecords(host('c').dataDir).write({
+  await writeImageRecord(host('c').dataDir, {
     ...base,
     state: 'here',
     epoch: 1,

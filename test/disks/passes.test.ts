@@ -1,4 +1,5 @@
 /** The disk of a real QEMU goes over a real link into images of both formats, without agents. */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import {
@@ -13,6 +14,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { awaitDecision } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { createPageSet, createRegion } from '../../src/native.ts';
@@ -185,18 +187,14 @@ test('a disk with an internal snapshot is refused with an error that names the s
   await assert.rejects(find({ disks: 'copy' }), /"vdb" cannot be copied.*"monday"/);
 });
 
-test("a file counts as shared only if it has the source's inode and the lock of the source QEMU", () => {
+test("a file counts as shared only if it has the source's inode and the lock of the source QEMU", async () => {
   const inodeOf = (file: string): string => String(statSync(file, { bigint: true }).ino);
   const replica = join(directory, 'target.raw');
-  verifySharedDisk({ file: source, inode: inodeOf(source) }, vm.host.files);
-  assert.throws(
-    () => verifySharedDisk({ file: source, inode: inodeOf(replica) }, vm.host.files),
-    /does not see/,
-  );
-  assert.throws(
-    () => verifySharedDisk({ file: replica, inode: inodeOf(replica) }, vm.host.files),
-    /does not see/,
-  );
+  const verify = (file: string, inode: string) =>
+    awaitDecision(vm.host, ({ files }) => verifySharedDisk({ file, inode }, files));
+  await verify(source, inodeOf(source));
+  await assert.rejects(verify(source, inodeOf(replica)), /does not see/);
+  await assert.rejects(verify(replica, inodeOf(replica)), /does not see/);
 });
 
 /** As a power cut during a copy does. */

@@ -24,6 +24,8 @@ function recordOf(vm: string, disk: string, over: Partial<ImageRecord> = {}): Im
   return { vm, disk, ...image, state: 'left', epoch: 2, migrationId: 'm', ...over };
 }
 
+const seen = (records: ImageRecords) => records.seenThrough({ identityOf: (file) => file });
+
 class WatchedFiles extends SimRecordFiles {
   calls = 0;
   readonly syncs: { readonly names: readonly string[]; readonly done: Completion<void> }[] = [];
@@ -47,21 +49,17 @@ class WatchedFiles extends SimRecordFiles {
 function departing(earlier: readonly ImageRecord[]) {
   const files = new WatchedFiles();
   const open = (index = new RecordIndex()): ImageRecords =>
-    new ImageRecords('/data', {
-      files,
-      identityOf: (file) => file,
-      isDevice: () => false,
-      indexOf: () => index,
-    });
+    new ImageRecords('/data', { files, indexOf: () => index });
   const before = open();
-  for (const record of earlier) before.write(record);
+  for (const record of earlier) before.write(seen(before).identify(record));
   const records = open();
   records.prepare('db', () => {});
   assert.deepEqual(files.syncs.shift()?.names, ['disks', 'data']);
   files.calls = 0;
   const outcomes: Outcome<void>[] = [];
-  const writing = records.writeAll([recordOf('db', 'a'), recordOf('db', 'b')], (outcome) =>
-    outcomes.push(outcome),
+  const writing = records.writeAll(
+    [recordOf('db', 'a'), recordOf('db', 'b')].map(seen(records).identify),
+    (outcome) => outcomes.push(outcome),
   );
   const sync = (outcome: Outcome<void> = OK): readonly string[] => {
     const { names, done } = files.syncs.shift() ?? assert.fail('a sync is due');
@@ -69,7 +67,7 @@ function departing(earlier: readonly ImageRecord[]) {
     return names;
   };
   const states = (): string[] =>
-    open()
+    seen(open())
       .recordsOfFiles(['/images/db-a'])
       .map(({ vm, state }) => `${vm} ${state}`);
   return { files, writing, outcomes, sync, states };
@@ -117,16 +115,19 @@ test('a second reader of a data directory sees a new record, and no longer sees 
   writeFileSync(file, '');
   const [writer, reader] = [new ImageRecords(directory), new ImageRecords(directory)];
   await toPromise<void>((done) => writer.prepare('db', done));
-  assert.deepEqual(reader.recordsOfFiles([file]), []);
-  await toPromise<void>((done) => writer.writeAll([recordOf('db', 'a', { file })], done));
-  const { path } = reader.recordsOfFiles([file])[0] ?? assert.fail();
+  assert.deepEqual(seen(reader).recordsOfFiles([file]), []);
+  await toPromise<void>((done) =>
+    writer.writeAll([seen(writer).identify(recordOf('db', 'a', { file }))], done),
+  );
+  const { path } = seen(reader).recordsOfFiles([file])[0] ?? assert.fail();
   assert.deepEqual(readdirSync(writer.directoryOf('db')), [basename(path)]);
   const text = readFileSync(path);
   rmSync(path);
-  assert.deepEqual(reader.recordsOfFiles([file]), []);
+  assert.deepEqual(seen(reader).recordsOfFiles([file]), []);
   writeFileSync(path, text);
+  reader.indexRecordsAddedByHand();
   assert.equal(
-    ImageRecords.forStaleImageChecks(directory).recordsOfFiles([file]).length,
+    seen(reader).recordsOfFiles([file]).length,
     1,
     'a check before a start sees it back',
   );

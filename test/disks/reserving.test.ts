@@ -1,27 +1,34 @@
 /** What may happen to the target images of a migration while their records become durable. */
+
 import assert from 'node:assert/strict';
 import fs from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import { awaitDecision } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
 import {
   type PreparationDependencies,
   prepareWithDisks,
 } from '../../src/hypervisors/vmm/disks/prepare-incoming.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
+import type { ImageFileQueries, ImageRecord } from '../../src/ports/vmm/disk-images.ts';
 import { markImagesOutdated } from '../../src/protocols/vmm/disks/records.ts';
 import { systemClock } from '../../src/system/clock.ts';
-import { copiedDisk, MIB } from './images.ts';
+import { answer, applyChanges, copiedDisk, MIB } from './images.ts';
+
+const DEPARTURE = { vm: 'db', migrationId: 'earlier', epoch: 2 };
 
 function destination(context: TestContext) {
   const directory = fs.mkdtempSync(join(tmpdir(), 'dwcp-reserving-'));
   context.after(() => fs.rmSync(directory, { recursive: true }));
   const [file, records] = [join(directory, 'disk.raw'), new ImageRecords(directory)];
-  const [files, reservedTargets] = [{ ...REAL_IMAGE_FILE_OPERATIONS }, new Set()];
+  const [files, reservedTargets] = [
+    { ...REAL_IMAGE_FILE_OPERATIONS, ask: { ...REAL_IMAGE_FILE_OPERATIONS.ask } },
+    new Set(),
+  ];
   /** Resolves with "opened" when the image is about to be written, or else with the refusal. */
   const reserve = (name = 'db', clock = systemClock()) =>
     new Promise<string>((resolve) => {
@@ -42,7 +49,16 @@ function destination(context: TestContext) {
     });
   };
   const states = () => records.all().map(({ state }) => state);
-  return { file, files, records, reservedTargets, reserve, during, states };
+  /** Records that a VM has left this image. */
+  const leave = (image = file, over: Partial<ImageRecord> = {}) =>
+    applyChanges({ files, records }, (view) =>
+      markImagesOutdated([copiedDisk({ file: image })], DEPARTURE, view.files).map(
+        ({ type, record }) => ({ type, record: { ...record, ...over } }),
+      ),
+    );
+  const ask = <T>(query: (queries: ImageFileQueries) => T) =>
+    awaitDecision({ files, records }, (view) => query(view.files));
+  return { file, files, records, reservedTargets, reserve, during, states, leave, ask };
 }
 
 test('a new image is recorded before it is opened, without an fsync on the event loop', async (context) => {
@@ -53,15 +69,6 @@ test('a new image is recorded before it is opened, without an fsync on the event
   assert.equal(await reserve(), 'opened');
   assert.deepEqual(states(), ['arriving']);
   assert.deepEqual([blockingSync.mock.callCount(), nameSync.mock.callCount()], [0, 1]);
-});
-
-test('a new image is created and sized without the short time limit of the event loop', async (context) => {
-  const { file, reserve } = destination(context);
-  const opens = context.mock.method(blockingStorage, 'open').mock;
-  const truncates = context.mock.method(blockingStorage, 'truncate').mock;
-  assert.deepEqual([await reserve(), fs.statSync(file).size], ['opened', 3 * MIB]);
-  const creates = opens.calls.filter((call) => (call.arguments[1] ?? 0) & fs.constants.O_CREAT);
-  assert.deepEqual([creates, truncates.calls], [[], []]);
 });
 
 test('a file that appears while a new image is being created stays', async (context) => {
@@ -99,13 +106,13 @@ for (const [step, what] of [
 }
 
 test('reserving an existing target image fails, and keeps its old record, if another process opens it meanwhile', async (context) => {
-  const { file, files, records, reserve, during, states } = destination(context);
+  const { file, files, reserve, during, states, leave, ask } = destination(context);
   fs.writeFileSync(file, Buffer.alloc(3 * MIB));
-  const departure = { vm: 'db', migrationId: 'earlier', epoch: 2 };
-  for (const { record } of markImagesOutdated([copiedDisk({ file })], departure, files))
-    records.write(record);
-  const busy = { ...files.inspect(file), isBusy: true };
-  during('writeAll', () => context.mock.method(files, 'inspect', () => busy));
+  await leave();
+  const found = (await ask((queries) => queries.inspect(file))) ?? assert.fail();
+  during('writeAll', () => {
+    files.ask.inspect = (_, done) => answer(done, { ...found, isBusy: true });
+  });
   assert.match(await reserve(), /changed while it was being reserved/);
   assert.deepEqual(states(), ['left']);
 });
@@ -122,15 +129,17 @@ test('a migration reuses the empty image and the staged record that a stopped ag
 });
 
 test('a partial image is emptied off the event loop before its space is reserved', async (context) => {
-  const { file, files, records, reserve } = destination(context);
+  const { file, files, records, reserve, leave, ask } = destination(context);
   const partial = join(records.directoryOf('old'), 'disk.raw');
   records.createDirectory('old');
   fs.writeFileSync(partial, Buffer.alloc(4 * MIB, 1));
-  const migration = { vm: 'old', migrationId: 'failed', epoch: 2 };
-  for (const { record } of markImagesOutdated([copiedDisk({ file: partial })], migration, files))
-    records.write({ ...record, state: 'arriving', isAbandoned: true });
-  const full = { ...files.freeSpaceFor(file), freeBytes: 0, sizeBytes: 0 };
-  files.freeSpaceFor = () => full;
+  await leave(partial, { vm: 'old', state: 'arriving', isAbandoned: true });
+  const full = {
+    ...(await ask((queries) => queries.freeSpaceFor(file))),
+    freeBytes: 0,
+    sizeBytes: 0,
+  };
+  files.ask.freeSpaceFor = (_, done) => answer(done, full);
   files.resize = (path, sizeBytes, done) => {
     assert.notEqual(path, partial);
     REAL_IMAGE_FILE_OPERATIONS.resize(path, sizeBytes, done);
@@ -140,11 +149,12 @@ test('a partial image is emptied off the event loop before its space is reserved
 });
 
 test('a migration waits for the space that another is freeing, and is not refused', async (context) => {
-  const { file, files, reserve } = destination(context);
-  const space = files.freeSpaceFor(file);
+  const { file, files, reserve, ask } = destination(context);
+  const space = await ask((queries) => queries.freeSpaceFor(file));
   let polls = 0;
-  files.isFreeingSpaceFor = (path) => path === file && ++polls < 3;
-  files.freeSpaceFor = () => (polls < 3 ? { ...space, freeBytes: 0 } : space);
+  files.ask.isFreeingSpaceFor = (path, done) => answer(done, path === file && ++polls < 3);
+  files.ask.freeSpaceFor = (_, done) =>
+    answer(done, polls < 3 ? { ...space, freeBytes: 0 } : space);
   assert.equal(await reserve(), 'opened');
 });
 
@@ -157,23 +167,20 @@ test('a migration stops waiting for space that is never freed', async (context) 
     nowUs = atUs;
     setImmediate(fire);
   });
-  files.isFreeingSpaceFor = () => nowUs < 3_600_000_000;
+  files.ask.isFreeingSpaceFor = (_, done) => answer(done, nowUs < 3_600_000_000);
   assert.deepEqual([await reserve('db', clock), nowUs], ['opened', 30_000_000]);
 });
 
 /** The VM left an image here, and its disk has grown since. */
-function destinationWithSmallerImage(context: TestContext) {
+async function destinationWithSmallerImage(context: TestContext) {
   const host = destination(context);
-  const { file, files, records } = host;
-  fs.writeFileSync(file, Buffer.alloc(MIB, 1));
-  const departure = { vm: 'db', migrationId: 'earlier', epoch: 2 };
-  for (const { record } of markImagesOutdated([copiedDisk({ file })], departure, files))
-    records.write(record);
+  fs.writeFileSync(host.file, Buffer.alloc(MIB, 1));
+  await host.leave();
   return host;
 }
 
 test('an old image that must be recreated is recorded as incomplete, then emptied off the event loop', async (context) => {
-  const { file, files, reserve, states } = destinationWithSmallerImage(context);
+  const { file, files, reserve, states } = await destinationWithSmallerImage(context);
   let statesAtEmptying: string[] = [];
   files.empty = (path, done) => {
     statesAtEmptying = states();
@@ -184,13 +191,16 @@ test('an old image that must be recreated is recorded as incomplete, then emptie
 });
 
 test('a file that replaces an old image while that is emptied stays', async (context) => {
-  const { file, files, records, reserve } = destinationWithSmallerImage(context);
-  files.empty = (path, done) => {
-    REAL_IMAGE_FILE_OPERATIONS.empty(path, done);
-    fs.rmSync(path);
-    fs.writeFileSync(path, 'precious');
+  const { file, files, records, reserve } = await destinationWithSmallerImage(context);
+  files.empty = (image, done) => {
+    fs.writeFileSync(`${file}.new`, 'precious');
+    fs.renameSync(`${file}.new`, file);
+    REAL_IMAGE_FILE_OPERATIONS.empty(image, done);
   };
   assert.match(await reserve(), /changed while it was being reserved/);
   assert.equal(fs.readFileSync(file, 'utf8'), 'precious');
-  assert.deepEqual(records.recordsOfFiles([file]), []);
+  assert.deepEqual(
+    await awaitDecision({ files, records }, (view) => view.records.recordsOfFiles([file])),
+    [],
+  );
 });

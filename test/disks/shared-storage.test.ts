@@ -8,7 +8,7 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, mock, test } from 'node:test';
-import { blockingStorage } from '../../src/hypervisors/storage/storage.ts';
+import { storage } from '../../src/hypervisors/storage/storage.ts';
 import type { DriveDefinition } from '../../src/hypervisors/vmm/definition.ts';
 import { findDisks } from '../../src/hypervisors/vmm/disks/find-disks.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
@@ -46,7 +46,7 @@ async function findOn(type: number, options: DiskCopyOptions) {
     drives,
     declaredSharedFiles: new Set<string>(),
   };
-  const statfs = mock.method(blockingStorage, 'statfs', (path: string) => ({
+  const statfs = mock.method(storage, 'statfs', async (path: string) => ({
     type: path === file ? type : 0,
   }));
   try {

@@ -9,14 +9,13 @@ import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { type ProcessIdentity, readStartTicks } from '../../src/hypervisors/process/control.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
-import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Guest, GuestDescription } from '../../src/ports/hypervisor.ts';
 import type { ImageRecord } from '../../src/ports/vmm/disk-images.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { kill } from '../hypervisors/kill.ts';
 import { guestProcesses } from '../integration/faults/processes.ts';
-import { MIB, makeQcow2, testQemu } from './images.ts';
+import { MIB, makeQcow2, testQemu, writeImageRecord } from './images.ts';
 
 const MACHINE = ['-M', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
 const code = 'ERR_DWCP_LOCAL_DISK';
@@ -49,9 +48,9 @@ function qemus(): readonly ProcessIdentity[] {
     .map(({ pid }) => ({ pid, startTicks: readStartTicks(pid) ?? 0 }));
 }
 
-function record(state: ImageRecord['state']): void {
+async function record(state: ImageRecord['state']): Promise<void> {
   const disk = { disk: 'vda', file: image, format: 'raw', sizeBytes: MIB, writtenMs: 0 };
-  new ImageRecords(dataDir).write({ ...disk, vm: 'vm1', migrationId: 'm', epoch: 2, state });
+  await writeImageRecord(dataDir, { ...disk, vm: 'vm1', migrationId: 'm', epoch: 2, state });
 }
 
 async function machine(role: 'disk' | 'backing file') {
@@ -70,11 +69,11 @@ for (const role of ['disk', 'backing file'] as const) {
   test(`a manually started QEMU with a stale ${role} is not adopted, and keeps running`, async () => {
     const { args, ...vm } = await machine(role);
     const { qmpPath, process } = await launchQemu(testQemu(), args, dataDir);
-    record('left');
+    await record('left');
     await assert.rejects(open({ ...vm, qmpPath }), LEFT);
-    record('arriving');
+    await record('arriving');
     await assert.rejects(open({ ...vm, qmpPath }), ARRIVING);
-    record('here');
+    await record('here');
     assert.equal((await open({ ...vm, qmpPath })).reference.pid, process.pid);
   });
 
@@ -84,17 +83,17 @@ for (const role of ['disk', 'backing file'] as const) {
     await toPromise<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
     const check = () => toPromise((done) => hypervisor.checkIncoming?.(description, done));
-    record('left');
+    await record('left');
     await assert.rejects(check(), LEFT);
     assert.deepEqual(qemus(), []);
-    record('arriving');
+    await record('arriving');
     await check();
   });
 }
 
 test('starting a VM on a stale backing file is refused, and its QEMU is terminated', async () => {
   const vm = await machine('backing file');
-  record('left');
+  await record('left');
   await assert.rejects(open({ ...vm, qemu: testQemu() }), LEFT);
   assert.deepEqual(qemus(), []);
 });

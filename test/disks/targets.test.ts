@@ -19,8 +19,10 @@ import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { unwrapSizeLimitedPath } from '../../src/hypervisors/vmm/definition.ts';
 import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/disk-parameters.ts';
+import type { Decision } from '../../src/hypervisors/vmm/disks/decide.ts';
 import { REAL_IMAGE_FILE_OPERATIONS as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import { awaitDecision } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
 import type {
   ImageFingerprints,
   ImageStore,
@@ -43,13 +45,14 @@ import {
 } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { parseMigrateFlags } from '../util/migrate-flags.ts';
-import { applyAtOnce, copiedDisk, MIB, unused } from './images.ts';
+import { applyChanges, copiedDisk, MIB, unused } from './images.ts';
 
 const OLD = Buffer.alloc(3 * MIB, 5);
 let directory: string;
 let store: ImageStore;
 const MIGRATION = { vm: 'vm1', migrationId: 'm', epoch: 3 };
-const apply = (changes: readonly ReservationChange[]): void => applyAtOnce(store, changes);
+const apply = async (decision: Decision<readonly ReservationChange[]>): Promise<void> =>
+  applyChanges(store, decision);
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'dwcp-images-'));
@@ -57,10 +60,12 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true, force: true }));
 
-function choose(...disks: readonly Partial<CopiedDisk>[]): TargetImage {
+async function choose(...disks: readonly Partial<CopiedDisk>[]): Promise<TargetImage> {
   const coming = disks.map((disk) => ({ disk: copiedDisk(disk), base: null, hasMedium: false }));
-  const evidence = unused(coming.map((each) => targetFile(each, { ...store, ...MIGRATION })));
-  return chooseTargets(coming, { ...store, ...MIGRATION, evidence })[0] as TargetImage;
+  return awaitDecision(store, (view) => {
+    const evidence = unused(coming.map((each) => targetFile(each, { ...view, ...MIGRATION })));
+    return chooseTargets(coming, { ...view, ...MIGRATION, evidence })[0] as TargetImage;
+  });
 }
 
 function image(name = 'own.raw', content: Buffer = OLD): string {
@@ -69,8 +74,10 @@ function image(name = 'own.raw', content: Buffer = OLD): string {
 }
 
 /** Records that the VM ran here with this image and then migrated away. */
-function left(file: string, epoch = 2, vm = 'vm1'): string {
-  apply(markImagesOutdated([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files));
+async function left(file: string, epoch = 2, vm = 'vm1'): Promise<string> {
+  await apply(({ files }) =>
+    markImagesOutdated([copiedDisk({ file })], { vm, migrationId: 'm', epoch }, files),
+  );
   return file;
 }
 
@@ -78,82 +85,87 @@ const start = (file: string) => () =>
   refuseStaleImagesInArgs(directory, 'vm1', ['-drive', `file=${file}`]);
 
 describe('the target image of a disk copy', () => {
-  it('reuses a copy of a read-only medium only if it is named explicitly and has not been modified', () => {
+  it('reuses a copy of a read-only medium only if it is named explicitly and has not been modified', async () => {
     const disc = { likeness: '', target: join(directory, 'a.iso') };
-    apply(reserveImage(choose(disc), MIGRATION, files));
-    apply(markImagesCurrent('vm1', [disc.target], store));
-    assert.notEqual(choose({ likeness: '' }).file, disc.target);
-    assert.equal(choose(disc).holds, 'unknown');
+    const target = await choose(disc);
+    await apply(({ files }) => reserveImage(target, MIGRATION, files));
+    await apply((view) => markImagesCurrent('vm1', [disc.target], view));
+    assert.notEqual((await choose({ likeness: '' })).file, disc.target);
+    assert.equal((await choose(disc)).holds, 'unknown');
     utimesSync(disc.target, 1, 1);
-    assert.throws(() => choose(disc), /it was modified after the VM left/);
+    await assert.rejects(() => choose(disc), /it was modified after the VM left/);
   });
 
-  it('is created sparse, and is deleted again if no block was received', () => {
-    const target = choose({});
-    apply(reserveImage(target, MIGRATION, files));
+  it('is created sparse, and is deleted again if no block was received', async () => {
+    const target = await choose({});
+    await apply(({ files }) => reserveImage(target, MIGRATION, files));
     const { size, blocks } = statSync(target.file);
     assert.deepEqual([size, blocks, target.holds], [3 * MIB, 0, 'zeros']);
-    assert.throws(start(target.file), /was only partly copied/);
-    apply(undoImageReservation(target, files));
+    await assert.rejects(start(target.file), /was only partly copied/);
+    await apply(({ files }) => undoImageReservation(target, files));
     assert.ok(!existsSync(target.file));
     assert.deepEqual(store.records.of('vm1'), []);
   });
 
-  it("receives only the dirty bitmap's blocks if the VM is returning directly to the host that it last left", () => {
-    const file = left(image());
-    assert.deepEqual([choose({}).file, choose({ recordedEpoch: 2 }).holds], [file, 'departure']);
-    assert.equal(choose({ recordedEpoch: null }).holds, 'unknown');
-    left(file, 1);
-    assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown');
-    assert.equal(choose({ recordedEpoch: 1 }).holds, 'unknown');
+  it("receives only the dirty bitmap's blocks if the VM is returning directly to the host that it last left", async () => {
+    const file = await left(image());
+    assert.deepEqual(
+      [(await choose({})).file, (await choose({ recordedEpoch: 2 })).holds],
+      [file, 'departure'],
+    );
+    assert.equal((await choose({ recordedEpoch: null })).holds, 'unknown');
+    await left(file, 1);
+    assert.equal((await choose({ recordedEpoch: 2 })).holds, 'unknown');
+    assert.equal((await choose({ recordedEpoch: 1 })).holds, 'unknown');
   });
 
-  it('is compared in full if it is an overlay, because its backing file may have changed', () => {
-    left(image());
-    const target = choose({ recordedEpoch: 2 });
+  it('is compared in full if it is an overlay, because its backing file may have changed', async () => {
+    await left(image());
+    const target = await choose({ recordedEpoch: 2 });
     const holds = (...backingFiles: string[]) =>
       diskOfferOf(target, { backingFiles, secret: '' }, false).holds;
     assert.deepEqual([holds(), holds('/base')], ['departure', 'unknown']);
   });
 
-  it('is compared in full after a migration that may have written to it, and only then', () => {
-    left(image());
-    const target = choose({ recordedEpoch: 2 });
-    apply(reserveImage(target, MIGRATION, files));
-    assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its agent died');
-    apply(keepImageForRetry(target, MIGRATION, files));
-    assert.equal(choose({ recordedEpoch: 2 }).holds, 'unknown', 'its move failed');
-    apply(undoImageReservation(target, files));
-    assert.equal(choose({ recordedEpoch: 2 }).holds, 'departure');
+  it('is compared in full after a migration that may have written to it, and only then', async () => {
+    await left(image());
+    const target = await choose({ recordedEpoch: 2 });
+    await apply(({ files }) => reserveImage(target, MIGRATION, files));
+    assert.equal((await choose({ recordedEpoch: 2 })).holds, 'unknown', 'its agent died');
+    await apply(({ files }) => keepImageForRetry(target, MIGRATION, files));
+    assert.equal((await choose({ recordedEpoch: 2 })).holds, 'unknown', 'its move failed');
+    await apply(({ files }) => undoImageReservation(target, files));
+    assert.equal((await choose({ recordedEpoch: 2 })).holds, 'departure');
     assert.ok(readFileSync(target.file).equals(OLD));
   });
 
-  it('is recreated if the disk grew, and created next to the old image if the format changed', () => {
-    const file = left(image());
-    assert.equal(choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 }).holds, 'zeros');
-    apply(reserveImage(choose({ format: 'qcow2' }), MIGRATION, files));
+  it('is recreated if the disk grew, and created next to the old image if the format changed', async () => {
+    const file = await left(image());
+    assert.equal((await choose({ sizeBytes: 4 * MIB, recordedEpoch: 2 })).holds, 'zeros');
+    const target = await choose({ format: 'qcow2' });
+    await apply(({ files }) => reserveImage(target, MIGRATION, files));
     assert.ok(readFileSync(file).equals(OLD));
-    assert.throws(start(file), /migrated away/);
+    await assert.rejects(start(file), /migrated away/);
   });
 
-  it('may be an unrelated existing file only if the operator allows overwriting', () => {
+  it('may be an unrelated existing file only if the operator allows overwriting', async () => {
     const target = image();
-    assert.throws(() => choose({ target }), {
+    await assert.rejects(() => choose({ target }), {
       message: /not an earlier copy of this disk/,
       hint: 'Name another target: --disk vda=PATH.',
     });
-    assert.equal(choose({ target, mayOverwrite: true }).holds, 'unknown');
+    assert.equal((await choose({ target, mayOverwrite: true })).holds, 'unknown');
   });
 
-  it('may not be an image that was modified after the VM left, or that the VM never left', () => {
-    const file = left(image());
+  it('may not be an image that was modified after the VM left, or that the VM never left', async () => {
+    const file = await left(image());
     utimesSync(file, 1, 1);
-    assert.throws(() => choose({}), /it was modified after the VM left/);
-    apply(markImagesCurrent('vm1', [file], store));
-    assert.throws(() => choose({}), /the only copy of some writes/);
+    await assert.rejects(() => choose({}), /it was modified after the VM left/);
+    await apply((view) => markImagesCurrent('vm1', [file], view));
+    await assert.rejects(() => choose({}), /the only copy of some writes/);
   });
 
-  const unfit: readonly (readonly [string, () => string])[] = [
+  const unfit: readonly (readonly [string, () => string | Promise<string>])[] = [
     ['too small', () => image('small', Buffer.alloc(MIB))],
     ['too large', () => image('large', Buffer.alloc(4 * MIB))],
     ['its format is qcow2', () => image('other', Buffer.from('514649fb', 'hex'))],
@@ -162,40 +174,44 @@ describe('the target image of a disk copy', () => {
     ['neither a file nor a block device', () => directory],
   ];
   for (const [why, make] of unfit) {
-    it(`is refused even if overwriting is allowed: ${why}`, () => {
+    it(`is refused even if overwriting is allowed: ${why}`, async () => {
       const refusal = { code: 'ERR_DWCP_LOCAL_DISK', message: new RegExp(why) };
-      assert.throws(() => choose({ target: make(), mayOverwrite: true }), refusal);
+      await assert.rejects(
+        async () => choose({ target: await make(), mayOverwrite: true }),
+        refusal,
+      );
     });
   }
 
-  it('cannot be used for two disks, even through a symbolic link', () => {
+  it('cannot be used for two disks, even through a symbolic link', async () => {
     symlinkSync(directory, join(directory, 'link'));
     const disks = [
       { target: join(directory, 'new') },
       { name: 'vdb', target: join(directory, 'link/new') },
     ];
-    assert.throws(() => choose(...disks), /another image of this VM/);
+    await assert.rejects(() => choose(...disks), /another image of this VM/);
   });
 
-  it("requires enough free space for all of the VM's disks together", () => {
+  it("requires enough free space for all of the VM's disks together", async () => {
     const { bavail, bsize } = statfsSync(directory);
     const disks = [...'abcdefgh'].map((name) => ({ name, usedBytes: (bavail * bsize) / 3 }));
-    assert.throws(() => choose(...disks), { code: 'ERR_DWCP_NO_ROOM' });
+    await assert.rejects(() => choose(...disks), { code: 'ERR_DWCP_NO_ROOM' });
   });
 
-  it('may not use free space that is reserved for another migration', () => {
+  it('may not use free space that is reserved for another migration', async () => {
     const { bavail, bsize } = statfsSync(directory);
     const large = { usedBytes: bavail * bsize * 0.7 };
-    const reserved = [choose({ ...large, name: 'other' })];
+    const reserved = [await choose({ ...large, name: 'other' })];
     const coming = [{ disk: copiedDisk(large), base: null, hasMedium: false }];
-    assert.throws(
-      () =>
+    await assert.rejects(
+      awaitDecision(store, (view) =>
         chooseTargets(coming, {
-          ...store,
+          ...view,
           ...MIGRATION,
           otherMigrationTargets: reserved,
           evidence: unused([]),
         }),
+      ),
       {
         code: 'ERR_DWCP_NO_ROOM',
         message: /other migrations need/,
@@ -207,33 +223,38 @@ describe('the target image of a disk copy', () => {
     const file = image();
     const sample = () => toPromise<ImageFingerprints>((done) => files.sample([file], done));
     const base = { file, format: 'raw', likeness: (await sample()).get(file) ?? '' };
-    const found = async () =>
-      matchLocalFiles(copiedDisk({ bases: [base] }), await sample(), store.records).base;
+    const found = async () => {
+      const samples = await sample();
+      return awaitDecision(
+        store,
+        ({ records }) => matchLocalFiles(copiedDisk({ bases: [base] }), samples, records).base,
+      );
+    };
     assert.equal(await found(), base);
     image('own.raw', Buffer.alloc(3 * MIB, 6));
     assert.equal(await found(), null);
-    left(image());
+    await left(image());
     assert.equal(await found(), null);
   });
 });
 
 describe('a stale image', () => {
-  it('is refused by absolute path, relative path and symbolic link, while other files are accepted', () => {
-    const file = left(image());
+  it('is refused by absolute path, relative path and symbolic link, while other files are accepted', async () => {
+    const file = await left(image());
     symlinkSync(file, join(directory, 'link'));
     for (const name of [file, join(directory, 'link'), relative('.', file)]) {
-      assert.throws(start(name), /migrated away and took its disk .*\(epoch 2\)/);
+      await assert.rejects(start(name), /migrated away and took its disk .*\(epoch 2\)/);
     }
-    assert.doesNotThrow(start(image('own.raw.copy')));
+    await assert.doesNotReject(start(image('own.raw.copy')));
   });
 
-  it('stays stale when its VM migrates back into a different image', () => {
-    const file = left(image());
-    const target = choose({ target: join(directory, 'new.raw') });
-    apply(reserveImage(target, MIGRATION, files));
-    apply(markImagesCurrent('vm1', [target.file], store));
-    assert.doesNotThrow(start(target.file));
-    assert.throws(start(file), /migrated away/);
+  it('stays stale when its VM migrates back into a different image', async () => {
+    const file = await left(image());
+    const target = await choose({ target: join(directory, 'new.raw') });
+    await apply(({ files }) => reserveImage(target, MIGRATION, files));
+    await apply((view) => markImagesCurrent('vm1', [target.file], view));
+    await assert.doesNotReject(start(target.file));
+    await assert.rejects(start(file), /migrated away/);
   });
 });
 

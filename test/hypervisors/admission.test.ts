@@ -6,11 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
-import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
+import { awaitDecision, realImageStore } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
 import { requireHostNeedsMet } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import { checkUnmetNeeds } from '../../src/protocols/vmm/admission.ts';
-import { createTargetIntactCheck } from '../../src/protocols/vmm/disks/intact.ts';
+import { checkTargetIntact, describeOpenedTarget } from '../../src/protocols/vmm/disks/intact.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { call, runSteps, type Steps, sleep } from '../../src/util/steps.ts';
@@ -45,21 +45,24 @@ test('the hint for a missing CD image suggests copying it for a migration, and e
   await assert.rejects(requireHostNeedsMet(needs, 'start'), { hint: /eject it\.$/ });
 });
 
-test('the destination image of a disk copy may grow, but its removal, replacement or truncation is an error', () => {
+test('the destination image of a disk copy may grow, but its removal, replacement or truncation is an error', async () => {
   const replace = (): void => {
     fs.copyFileSync(file, absent);
     fs.renameSync(absent, file);
   };
   for (const damage of [fs.rmSync, fs.truncateSync, replace]) {
     fs.writeFileSync(file, 'data');
-    const check = createTargetIntactCheck(
+    const [target, store] = [
       { file, disk: { name: 'vda' } } as TargetImage,
-      REAL_IMAGE_FILE_OPERATIONS,
-    );
+      realImageStore(absent),
+    ];
+    const opened = await awaitDecision(store, ({ files }) => describeOpenedTarget(target, files));
+    const check = () =>
+      awaitDecision(store, ({ files }) => checkTargetIntact(target, opened, files));
     fs.appendFileSync(file, 'more');
-    check.throwIfDamaged();
+    await check();
     damage(file);
-    assert.throws(check.throwIfDamaged, /copy of disk "vda", was (removed|truncated)/);
+    await assert.rejects(check, /copy of disk "vda", was (removed|truncated)/);
   }
 });
 

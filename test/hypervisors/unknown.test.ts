@@ -28,8 +28,7 @@ import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts'
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { nullIfAbsentOrDenied } from '../../src/hypervisors/storage/failed-reads.ts';
 import { inspectImage, openFdPathsOf } from '../../src/hypervisors/storage/image-files.ts';
-import { blockingStorage, storage } from '../../src/hypervisors/storage/storage.ts';
-import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
+import { storage } from '../../src/hypervisors/storage/storage.ts';
 import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { makeRunDirectory } from '../../src/hypervisors/vmm/run-directory.ts';
@@ -38,6 +37,7 @@ import { isOrphan } from '../../src/protocols/qemu/destination/orphans.ts';
 import { AssertionError } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { toDwcpError, toPromise } from '../../src/util/promised.ts';
+import { writeImageRecord } from '../disks/images.ts';
 import { until } from '../util/until.ts';
 
 const dataDir = mkdtempSync(join(tmpdir(), 'dwcp-unknown-'));
@@ -76,17 +76,17 @@ test('an agent that is out of file descriptors does not report a live process as
   assert.equal(String(execFileSync('sh', [...limited, process.execPath, program])), 'true');
 });
 
-test('an I/O error while reading an image, a domain or a process is thrown, not reported as missing', (t) => {
-  const fail = () => {
+test('an I/O error while reading an image, a domain or a process is thrown, not reported as missing', async (t) => {
+  const fail = (): never => {
     throw Object.assign(new Error(), { code: 'EIO' });
   };
   const [image, socket] = [join(dataDir, 'disk.raw'), join(dataDir, 'libvirt-sock')];
-  assert.deepEqual([inspectImage(image), findQemu(socket, 'db')], [null, null]);
-  t.mock.method(blockingStorage, 'identify', fail);
+  assert.deepEqual([await inspectImage(image), findQemu(socket, 'db')], [null, null]);
+  t.mock.method(storage, 'stat', async () => fail());
   t.mock.method(fs, 'readFileSync', fail);
   syncBuiltinESMExports();
   try {
-    assert.throws(() => inspectImage(image), { errno: 'EIO' });
+    await assert.rejects(() => inspectImage(image), { errno: 'EIO' });
     assert.throws(() => findQemu(socket, 'db'), { errno: 'EIO' });
     assert.throws(() => readStartTicks(process.pid), /cannot tell/);
   } finally {
@@ -151,7 +151,7 @@ async function whileFailing(
   mock.method(fs, `${name}Sync`, failing(fs[`${name}Sync`]));
   const failingCall = failing(storage[name]);
   mock.method(storage, name, async (path: string) => failingCall(path));
-  if (name === 'stat') mock.method(blockingStorage, 'identify', failing(blockingStorage.identify));
+  if (name === 'stat') mock.method(storage, 'identify', async (path: string) => failingCall(path));
   syncBuiltinESMExports();
   try {
     await check();
@@ -198,7 +198,7 @@ test('an outdated disk image is still refused at boot if its storage fails durin
   const file = join(dataDir, 'left.raw');
   writeFileSync(file, '');
   const image = { disk: 'vda', file, format: 'raw', sizeBytes: 0, writtenMs: 0 } as const;
-  new ImageRecords(dataDir).write({
+  await writeImageRecord(dataDir, {
     ...image,
     vm: 'db',
     migrationId: 'm',
@@ -206,8 +206,8 @@ test('an outdated disk image is still refused at boot if its storage fails durin
     state: 'left',
   });
   const check = () => refuseStaleImagesInArgs(dataDir, 'db', ['-drive', `file=${file}`]);
-  assert.throws(check, /out of date/);
-  await whileFailing('stat', 'EIO', () => assert.throws(check, { errno: 'EIO' }));
+  await assert.rejects(check, /out of date/);
+  await whileFailing('stat', 'EIO', () => assert.rejects(check, { errno: 'EIO' }));
 });
 
 test('a running domain with a damaged status file causes an error, and is not reported as stopped', async (t) => {

@@ -31,9 +31,6 @@ const DIRECT_ACCESS = {
     vmm/direct/ram-files vmm/ram-arguments`,
 };
 
-/** These hold up the event loop for a moment when storage hangs. New code awaits `storage` instead. */
-const BLOCKING_ACCESS = 'storage/image-files storage/storage vmm/disks/images/files';
-
 /** `spawn` waits until its child has entered the directory. These name none of a VM's. */
 const WORKING_DIRECTORY_ACCESS = 'system/commit libvirt/real/keeper qemu/tpm/start-swtpm';
 
@@ -42,11 +39,6 @@ const RULES = [
     isUsedBy: usesNodeFs,
     allowed: Object.values(DIRECT_ACCESS).join(' '),
     advice: "use storage.ts for a VM's files, and list any other use of node:fs",
-  },
-  {
-    isUsedBy: ({ code }: SourceFile) => /\bblockingStorage\b/.test(code),
-    allowed: BLOCKING_ACCESS,
-    advice: 'await storage, unless the caller cannot and is listed',
   },
   {
     isUsedBy: ({ code }: SourceFile) => /[{,]\s*cwd\s*[:,}]/.test(code),

@@ -224,7 +224,7 @@ describe('tests', () => {
 });
 
 describe("a VM's storage", () => {
-  it('is reached only through storage.ts, and awaited except in the listed files', () => {
+  it('is reached only through storage.ts, which never blocks the event loop', () => {
     assertClean(fileAccessProblems, product);
     assert.deepEqual(unusedFileAccessRights(product), []);
     assertRefused(fileAccessProblems, 'src/hypervisors/a.ts', [
@@ -232,7 +232,7 @@ describe("a VM's storage", () => {
       "import * as fs from 'node:fs';",
       "import { stat } from 'node:fs/promises';",
       "const fs = await import('node:fs');",
-      'blockingStorage.stat(disk);',
+
       "spawn('qemu', [], { cwd: directory });",
     ]);
     assertAllowed(fileAccessProblems, 'src/hypervisors/a.ts', [

@@ -6,6 +6,7 @@ import type {
   FoundImage,
   ImageFileQueries,
   ImageRecord,
+  RecordedImages,
   TargetImage,
 } from '../../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../../src/ports/vmm/disk-parameters.ts';
@@ -56,7 +57,8 @@ class DurableFiles extends SimRecordFiles {
 class Image {
   readonly texts = new DurableFiles();
   readonly files: ImageFileQueries;
-  readonly records: ImageRecords;
+  readonly records: RecordedImages;
+  readonly #store: ImageRecords;
   readonly migration: Pick<ImageRecord, 'vm' | 'epoch' | 'migrationId'>;
   found: FoundImage = {
     isDevice: false,
@@ -74,6 +76,8 @@ class Image {
       identityOf: (file) => file,
       identityOrRealPathOf: (file) => file,
       isDevice: () => false,
+      fileBytes: () => this.found.fileBytes,
+      isFreeingSpaceFor: () => false,
       writtenMs: () => this.found.writtenMs,
       inodeOf: () => null,
       isOnNetworkStorage: () => false,
@@ -81,21 +85,22 @@ class Image {
       freeSpaceFor: () => ({ fileSystem: 1, directory: '/', freeBytes: GIB, sizeBytes: GIB }),
     };
     const index = new RecordIndex();
-    this.records = new ImageRecords('/data', {
-      ...this.files,
-      files: this.texts,
-      indexOf: () => index,
-    });
+    this.#store = new ImageRecords('/data', { files: this.texts, indexOf: () => index });
+    this.records = this.#store.seenThrough(this.files);
   }
 
   get isStale(): boolean {
-    return refuses(() => checkImagesCurrent(this.records.checked(this.migration.vm), [FILE]));
+    return refuses(() => {
+      this.#store.requireReadable(this.migration.vm);
+      checkImagesCurrent(this.records, [FILE]);
+    });
   }
 
   apply(changes: readonly ReservationChange[]): void {
     for (const change of changes) {
-      if (change.type === 'writeRecord') this.records.write(change.record);
-      if (change.type === 'removeRecord') this.records.remove(change.file);
+      if (change.type === 'writeRecord') this.#store.write(this.records.identify(change.record));
+      if (change.type === 'removeRecord')
+        for (const record of this.records.recordsOfFiles([change.file])) this.#store.remove(record);
     }
   }
 

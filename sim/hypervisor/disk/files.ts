@@ -1,7 +1,9 @@
 /** The `ImageFiles` port on a simulated host. There are no devices and no links, and space never runs out. */
+
 import type { ImageFiles } from '../../../src/ports/vmm/disk-images.ts';
-import { DwcpError, succeeded } from '../../../src/util/errors.ts';
+import { type Completion, DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
+import { attempt } from '../../../src/util/steps.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimImage } from './image.ts';
 import { type HostStorage, SHARED_VOLUME, storageOf } from './storage.ts';
@@ -11,28 +13,40 @@ const ENDLESS = Number.MAX_SAFE_INTEGER;
 export function simImageFiles(guests: HostGuests): ImageFiles {
   const storage = storageOf(guests.host);
   const identityOf = (file: string): string | null => storage.find(file)?.identity ?? null;
+  const answering =
+    <T>(query: (file: string) => T) =>
+    (file: string, done: Completion<T>): void =>
+      guests.answer(done, () => attempt(() => query(file)));
   return {
-    inspect: (file) => {
-      const image = storage.find(file);
-      if (image === null) return null;
-      const sizeBytes = image.pageCount * PAGE_BYTES;
-      return {
-        isDevice: false,
-        isBusy: image.users.size > 0 && !storage.attached.has(file),
-        fileBytes: sizeBytes,
-        usedBytes: sizeBytes,
-        writtenMs: image.version,
-        qcow2: image.format === 'qcow2' ? { sizeBytes, snapshots: 0 } : null,
-      };
+    ask: {
+      inspect: answering((file) => {
+        const image = storage.find(file);
+        if (image === null) return null;
+        const sizeBytes = image.pageCount * PAGE_BYTES;
+        return {
+          isDevice: false,
+          isBusy: image.users.size > 0 && !storage.attached.has(file),
+          fileBytes: sizeBytes,
+          usedBytes: sizeBytes,
+          writtenMs: image.version,
+          qcow2: image.format === 'qcow2' ? { sizeBytes, snapshots: 0 } : null,
+        };
+      }),
+      identityOf: answering(identityOf),
+      identityOrRealPathOf: answering((file) => file),
+      fileBytes: answering((file) => (storage.find(file)?.pageCount ?? 0) * PAGE_BYTES),
+      writtenMs: answering((file) => existing(storage, file).version),
+      inodeOf: answering(identityOf),
+      isOnNetworkStorage: answering((file) => file.startsWith(SHARED_VOLUME)),
+      whyCannotCreate: (file, _isOperatorsPath, done) => answering(() => null)(file, done),
+      freeSpaceFor: answering(() => ({
+        fileSystem: 0,
+        directory: '/',
+        freeBytes: ENDLESS,
+        sizeBytes: ENDLESS,
+      })),
+      isFreeingSpaceFor: answering(() => false),
     },
-    identityOf,
-    identityOrRealPathOf: (file) => file,
-    isDevice: () => false,
-    writtenMs: (file) => existing(storage, file).version,
-    inodeOf: identityOf,
-    isOnNetworkStorage: (file) => file.startsWith(SHARED_VOLUME),
-    whyCannotCreate: () => null,
-    freeSpaceFor: () => ({ fileSystem: 0, directory: '/', freeBytes: ENDLESS, sizeBytes: ENDLESS }),
     sample: (files, done) =>
       guests.answer(done, () => {
         const images = files.flatMap((file) => storage.find(file) ?? []);
@@ -47,12 +61,11 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
       storage.rewrite({ path, format: 'raw', pageCount: sizeBytes / PAGE_BYTES });
       done(succeeded(undefined));
     },
-    empty: (path, done) => {
-      storage.rewrite({ path, format: 'raw', pageCount: 0 });
+    empty: ({ file: path, identity }, done) => {
+      if (identityOf(path) === identity) storage.rewrite({ path, format: 'raw', pageCount: 0 });
       done(succeeded(undefined));
     },
-    isFreeingSpaceFor: () => false,
-    remove: (file) => storage.remove(file),
+    remove: answering((file) => storage.remove(file)),
   };
 }
 

@@ -1,16 +1,19 @@
 /** The shipped image records, on a simulated host. */
+
 import { RecordIndex } from '../../../src/hypervisors/vmm/disks/images/record-index.ts';
 import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
+import type { RecordedImages } from '../../../src/ports/vmm/disk-images.ts';
 import type { SimHost } from '../../world/host.ts';
 import { dataDirOf } from '../record-files.ts';
 import { storageOf } from './storage.ts';
 
 const indexes = new WeakMap<SimHost, { incarnation: number; index: RecordIndex }>();
 
-/** What the files say now. For reading only, because a write would bypass the agent's index. */
-export function imageRecordsOf(host: SimHost): ImageRecords {
+/** What the files say now. */
+export function imageRecordsOf(host: SimHost): RecordedImages {
   const index = new RecordIndex();
-  return withIndex(host, () => index);
+  const identityOf = (file: string): string | null => storageOf(host).find(file)?.identity ?? null;
+  return withIndex(host, () => index).seenThrough({ identityOf });
 }
 
 /** The records as the running agent has them, with an index that ends with it. */
@@ -26,11 +29,5 @@ export function agentImageRecords(host: SimHost): ImageRecords {
 }
 
 function withIndex(host: SimHost, indexOf: () => RecordIndex): ImageRecords {
-  const storage = storageOf(host);
-  return new ImageRecords(dataDirOf(host), {
-    files: storage.records,
-    identityOf: (file) => storage.find(file)?.identity ?? null,
-    isDevice: () => false,
-    indexOf,
-  });
+  return new ImageRecords(dataDirOf(host), { files: storageOf(host).records, indexOf });
 }

@@ -17,7 +17,7 @@ import {
 } from '../../../src/util/errors.ts';
 import { SimAgents } from '../../agents/agents.ts';
 import { bootGuest } from '../../agents/boot-guest.ts';
-import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
+import { agentImageRecords, imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { simVolumeHost } from '../../hypervisor/disk/volumes.ts';
 import { BRIDGE, findUnmetNeeds } from '../../hypervisor/needs.ts';
@@ -192,7 +192,7 @@ export class Site {
       volumes: simVolumeHost(host),
       lastImageEpoch: (vm) => imageRecordsOf(host).of(vm)[0]?.epoch ?? 0,
       imageRecordsOf: (vm) => imageRecordsOf(host).of(vm),
-      forgetImageRecord: (record) => imageRecordsOf(host).forget(record),
+      forgetImageRecord: (record) => agentImageRecords(host).forget(record),
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
     };
   }

@@ -170,7 +170,12 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
  */
 export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): void {
   // First, because after a power loss, unmarked copies suggest that the VM never ran here.
-  guest.tryMarkCopiesCurrent?.();
+  if (guest.tryMarkCopiesCurrent)
+    guest.tryMarkCopiesCurrent(() => resumeUnlessRunning(guest, done));
+  else resumeUnlessRunning(guest, done);
+}
+
+function resumeUnlessRunning(guest: Guest, done: Completion<Guest>): void {
   const finishIfRunningElse = (onNotRunning: () => void): void =>
     guest.state((state) => {
       if (state.ok && state.value === 'running') return done(succeeded(guest));

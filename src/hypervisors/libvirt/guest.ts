@@ -27,7 +27,7 @@ import { withMemoryLayout } from '../../protocols/vmm/memory-blocks.ts';
 import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
-import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
+import { call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { QemuStorageHandover } from '../vmm/handover/handover.ts';
 import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
@@ -128,8 +128,8 @@ export class DomainGuest implements Guest {
     });
   }
 
-  tryMarkCopiesCurrent(): void {
-    attempt(() => this.#disks.recordImagesAsCurrent());
+  tryMarkCopiesCurrent(done: () => void): void {
+    this.#disks.recordImagesAsCurrent(done);
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
@@ -276,7 +276,8 @@ export class DomainGuest implements Guest {
     if (exitError !== null && incoming === undefined) throw exitError;
     // The VM has arrived or resumed whatever becomes of these.
     this.#restoreSnapshotsSoon();
-    if ((incoming ?? outgoing) !== undefined) attempt(() => this.#disks.recordImagesAsCurrent());
+    if ((incoming ?? outgoing) !== undefined)
+      yield* tryCall<void>((done) => this.#disks.recordImagesAsCurrent(done));
     if (outgoing !== undefined) yield* tryCall<void>((done) => this.#disks.removeLeftovers(done));
   }
 

@@ -38,8 +38,6 @@ export interface StorageLimits {
   readonly answerMs: number;
   /** For what takes longer the larger a file is, or the busier its disk. */
   readonly bulkMs: number;
-  /** For a caller that holds up the event loop. */
-  readonly blockingMs: number;
 }
 
 interface Call {
@@ -82,8 +80,7 @@ export class StorageCalls {
     if (this.#closesLater(request)) return { bytes: Buffer.alloc(0), place: request.path };
     const endTurn = await this.#takeTurn(request);
     try {
-      const native = this.#start(request, this.#limits.answerMs);
-      const call = this.#track(request, native, performance.now());
+      const call = this.#track(request, this.#start(request));
       await waitFor(call, this.#limits.answerMs);
       if (isBulk(request)) {
         endTurn();
@@ -95,23 +92,14 @@ export class StorageCalls {
     }
   }
 
-  runBlocking(request: StorageRequest): StorageAnswer {
-    if (this.#closesLater(request)) return { bytes: Buffer.alloc(0), place: request.path };
-    const { blockingMs } = this.#limits;
-    const startMs = performance.now();
-    const native = this.#start(request, blockingMs);
-    if (native.wait(blockingMs)) return takeAnswer(request, native);
-    return this.#abandon(this.#track(request, native, startMs));
-  }
-
-  /** The call keeps out of storage that has not answered another one for `timeoutMs`. */
-  #start(request: StorageRequest, timeoutMs: number): NativeStorageCall {
+  /** The call keeps out of storage that has not answered another one in time. */
+  #start(request: StorageRequest): NativeStorageCall {
     const { operation, path, text = '', numbers = [], file } = request;
     const isClosing = CLOSING_OPERATIONS.includes(operation);
     if (!isClosing && this.#unfinished.size >= THREADS_MAX)
       throw hungStorageError(path, `${THREADS_MAX} calls are waiting for storage`);
     const avoided = [...this.#unfinished]
-      .filter((call) => !isClosing && isOverdue(call, timeoutMs))
+      .filter((call) => !isClosing && isOverdue(call, this.#limits.answerMs))
       .map(({ native }) => storageOf(native.place()));
     try {
       const allNumbers = file ? [file.fd, ...numbers] : numbers;
@@ -128,17 +116,17 @@ export class StorageCalls {
     }
   }
 
-  #track(request: StorageRequest, native: NativeStorageCall, startMs: number): Call {
+  #track(request: StorageRequest, native: NativeStorageCall): Call {
     const ended = new Promise<void>((resolve) => native.onEnd(resolve)).then(() => {
       this.#unfinished.delete(call);
     });
-    const call = { request, native, startMs, ended, isAbandoned: false };
+    const call = { request, native, startMs: performance.now(), ended, isAbandoned: false };
     this.#unfinished.add(call);
     return call;
   }
 
   #answerOf(call: Call): StorageAnswer {
-    return call.native.wait(0) ? takeAnswer(call.request, call.native) : this.#abandon(call);
+    return call.native.hasEnded() ? takeAnswer(call.request, call.native) : this.#abandon(call);
   }
 
   #abandon(call: Call): never {
@@ -159,7 +147,7 @@ export class StorageCalls {
   #closesLater({ operation, file }: StorageRequest): boolean {
     if (operation !== 'close' || file === undefined) return false;
     const users = [...this.#unfinished].filter(
-      ({ request, native }) => request.file === file && !native.wait(0),
+      ({ request, native }) => request.file === file && !native.hasEnded(),
     );
     if (users.length === 0) return false;
     Promise.all([this.#close('disconnect', file), ...users.map(({ ended }) => ended)])
@@ -170,7 +158,7 @@ export class StorageCalls {
 
   async #close(operation: 'close' | 'disconnect', file: OpenFile): Promise<void> {
     const request = { operation, path: file.path, file };
-    await this.#track(request, this.#start(request, 0), performance.now()).ended;
+    await this.#track(request, this.#start(request)).ended;
   }
 
   /** Bounds the threads that a mount takes before its hang is known. Resolves with the turn's end. */
@@ -206,7 +194,7 @@ function isBulk({ operation, numbers: [flags = 0] = [] }: StorageRequest): boole
 
 function isOverdue({ request, native, startMs, isAbandoned }: Call, timeoutMs: number): boolean {
   const isLate = isAbandoned || (!isBulk(request) && performance.now() - startMs >= timeoutMs);
-  return isLate && !native.wait(0);
+  return isLate && !native.hasEnded();
 }
 
 /** Resolves once the call has ended, or after `timeoutMs`. */

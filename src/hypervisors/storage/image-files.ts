@@ -1,16 +1,9 @@
 /** Inspects disk image files and block devices on this host. */
 
 import { constants, readdirSync, readFileSync } from 'node:fs';
-import type { FoundImage } from '../../ports/vmm/disk-images.ts';
+import { DEVICE_IDENTITY_PREFIX, type FoundImage } from '../../ports/vmm/disk-images.ts';
 import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
-import {
-  blockingStorage,
-  type FileStatus,
-  nullUnlessHung,
-  type OpenFile,
-  storage,
-  withFile,
-} from './storage.ts';
+import { type FileStatus, nullUnlessHung, type OpenFile, storage, withFile } from './storage.ts';
 
 const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
 const STAT_BLOCK_BYTES = 512;
@@ -36,36 +29,35 @@ const NETWORK_FILE_SYSTEMS = {
  * Reads a disk image's size, allocated bytes and qcow2 header. Null if the path is neither a file
  * nor a block device.
  */
-export function inspectImage(file: string): FoundImage | null {
-  // A target that counts as missing is created and emptied.
-  if (fileIdentityOrThrow(file) === null) return null;
-  const { blocks, mtimeMs } = blockingStorage.stat(file);
+export async function inspectImage(file: string): Promise<FoundImage | null> {
+  // A target that counts as missing is created and emptied, so an error must not pass for that.
+  const status = await imageStatusOf(file, nullIfAbsentOrDenied);
+  if (status === null) return null;
+  const isDevice = status.isBlockDevice();
   const statFields = {
-    isDevice: isDevice(file),
-    usedBytes: blocks * STAT_BLOCK_BYTES,
-    writtenMs: mtimeMs,
+    isDevice,
+    usedBytes: status.blocks * STAT_BLOCK_BYTES,
+    writtenMs: status.mtimeMs,
   };
-  let image: OpenFile;
   try {
-    image = blockingStorage.open(
+    return await withFile(
       file,
-      constants.O_RDONLY | (statFields.isDevice ? constants.O_EXCL : 0),
+      constants.O_RDONLY | (isDevice ? constants.O_EXCL : 0),
+      async (image) => {
+        const { sizeBytes, isLocked } = await storage.sizeAndLock(image);
+        const qcow2 = await readQcow2Header(image);
+        return { ...statFields, isBusy: isLocked, fileBytes: sizeBytes, qcow2 };
+      },
     );
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EBUSY') throw error;
     return { ...statFields, isBusy: true, fileBytes: 0, qcow2: null };
   }
-  try {
-    const { sizeBytes, isLocked } = blockingStorage.sizeAndLock(image);
-    return { ...statFields, isBusy: isLocked, fileBytes: sizeBytes, qcow2: readQcow2Header(image) };
-  } finally {
-    blockingStorage.close(image);
-  }
 }
 
-function readQcow2Header(image: OpenFile): FoundImage['qcow2'] {
+async function readQcow2Header(image: OpenFile): Promise<FoundImage['qcow2']> {
   const header = Buffer.alloc(QCOW2_HEADER_LAYOUT.headerBytes);
-  header.set(blockingStorage.read(image, 0, header.length));
+  header.set(await storage.read(image, 0, header.length));
   if (header.readUInt32BE(0) !== QCOW2_HEADER_LAYOUT.magic) return null;
   const sizeBytes = Number(header.readBigUInt64BE(QCOW2_HEADER_LAYOUT.sizeAt));
   return { sizeBytes, snapshots: header.readUInt32BE(QCOW2_HEADER_LAYOUT.snapshotsAt) };
@@ -76,35 +68,27 @@ function readQcow2Header(image: OpenFile): FoundImage['qcow2'] {
  * A file's identifier survives a reboot, and differs from that of a later file that reuses the
  * inode.
  */
-export function fileIdentityOf(path: string): string | null {
-  return computeFileIdentity(path, nullUnlessHung);
+export async function fileIdentityOf(
+  path: string,
+  onError: (error: unknown) => null = nullUnlessHung,
+): Promise<string | null> {
+  const status = path.startsWith('/') ? await storage.identify(path).catch(onError) : null;
+  if (status?.isBlockDevice()) return `${DEVICE_IDENTITY_PREFIX}${status.rdev}`;
+  if (!status?.isFile()) return null;
+  const distinction = status.birthtimeNs || (await storage.realpath(path).catch(onError));
+  return distinction === null ? null : `${status.ino} ${distinction}`;
 }
 
-/** Like {@link fileIdentityOf}, but also throws if the storage reports an error. */
-export function fileIdentityOrThrow(path: string): string | null {
-  return computeFileIdentity(path, nullIfAbsentOrDenied);
-}
-
-function computeFileIdentity(path: string, onError: (error: unknown) => null): string | null {
-  if (!path.startsWith('/')) return null;
-  try {
-    const stat = blockingStorage.identify(path);
-    if (stat.isBlockDevice()) return `device ${stat.rdev}`;
-    return stat.isFile()
-      ? `${stat.ino} ${stat.birthtimeNs || blockingStorage.realpath(path)}`
-      : null;
-  } catch (error) {
-    return onError(error);
-  }
-}
-
-export function isDevice(path: string): boolean {
-  return fileIdentityOf(path)?.startsWith('device') ?? false;
+export async function isDevice(path: string): Promise<boolean> {
+  return (await fileIdentityOf(path))?.startsWith(DEVICE_IDENTITY_PREFIX) ?? false;
 }
 
 /** Null unless the path is that of a file or a block device. */
-export async function imageStatusOf(path: string): Promise<FileStatus | null> {
-  const status = path.startsWith('/') ? await storage.stat(path).catch(nullUnlessHung) : null;
+export async function imageStatusOf(
+  path: string,
+  onError: (error: unknown) => null = nullUnlessHung,
+): Promise<FileStatus | null> {
+  const status = path.startsWith('/') ? await storage.stat(path).catch(onError) : null;
   return status?.isFile() || status?.isBlockDevice() ? status : null;
 }
 
@@ -156,8 +140,11 @@ export function mountIdOf(path: string): Promise<string | null> {
 }
 
 /** Gives QEMU's user an image that dwcp created. Any other owner or mode is an operator's choice. */
-export function chownImage(file: string, { uid, gid }: { uid: number; gid: number }): void {
-  const stats = blockingStorage.lstat(file);
+export async function chownImage(
+  file: string,
+  { uid, gid }: { uid: number; gid: number },
+): Promise<void> {
+  const stats = await storage.lstat(file);
   if (stats.isFile() && stats.uid === 0 && (stats.mode & GROUP_AND_OTHER_BITS) === 0)
-    blockingStorage.lchown(file, uid, gid);
+    await storage.lchown(file, uid, gid);
 }

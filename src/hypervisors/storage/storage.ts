@@ -4,7 +4,7 @@
  * and for which `isHang` holds.
  */
 
-import { type OpenFile, type StorageAnswer, StorageCalls, type StorageLimits } from './calls.ts';
+import { type OpenFile, StorageCalls, type StorageLimits } from './calls.ts';
 import { isHang, nullIfAbsentOrDenied } from './failed-reads.ts';
 import * as operations from './operations.ts';
 
@@ -21,31 +21,17 @@ export type Storage = {
   ) => Promise<ResultOf<Operations[Name]>>;
 };
 
-export type BlockingStorage = {
-  [Name in keyof Operations]: (...args: Parameters<Operations[Name]>) => ResultOf<Operations[Name]>;
-};
-
-/** Both forms of the operations. What one finds to hang, the other refuses too. */
-export function openStorage(limits: StorageLimits): {
-  readonly storage: Storage;
-  readonly blockingStorage: BlockingStorage;
-} {
+export function openStorage(limits: StorageLimits): Storage {
   const calls = new StorageCalls(limits);
-  return {
-    storage: withRunner((operation) => run(calls, operation)) as Storage,
-    blockingStorage: withRunner((operation) => runBlocking(calls, operation)) as BlockingStorage,
-  };
+  const all = Object.entries<(...args: never[]) => AnyOperation>(operations);
+  const entries = all.map(([name, begin]) => [
+    name,
+    (...args: never[]) => run(calls, begin(...args)),
+  ]);
+  return Object.fromEntries(entries);
 }
 
-const shared = openStorage({ answerMs: 10_000, bulkMs: 600_000, blockingMs: 2_000 });
-
-export const storage: Storage = shared.storage;
-
-/**
- * For code that cannot await, such as a core's queries. The event loop waits for the call's thread,
- * but for at most two seconds, and not again until that storage has answered.
- */
-export const blockingStorage: BlockingStorage = shared.blockingStorage;
+export const storage: Storage = openStorage({ answerMs: 10_000, bulkMs: 600_000 });
 
 export async function withFile<T>(
   path: string,
@@ -76,13 +62,6 @@ export async function requireStorageAnswers(paths: readonly string[]): Promise<v
 
 type AnyOperation = operations.Operation<unknown>;
 
-function withRunner(runner: (operation: AnyOperation) => unknown): unknown {
-  const all = Object.entries<(...args: never[]) => AnyOperation>(operations);
-  return Object.fromEntries(
-    all.map(([name, begin]) => [name, (...args: never[]) => runner(begin(...args))]),
-  );
-}
-
 async function run(calls: StorageCalls, operation: AnyOperation): Promise<unknown> {
   let step = operation.next();
   while (!step.done) {
@@ -90,21 +69,6 @@ async function run(calls: StorageCalls, operation: AnyOperation): Promise<unknow
       (answer) => operation.next(answer),
       (error) => operation.throw(error),
     );
-  }
-  return step.value;
-}
-
-function runBlocking(calls: StorageCalls, operation: AnyOperation): unknown {
-  let step = operation.next();
-  while (!step.done) {
-    let answer: StorageAnswer;
-    try {
-      answer = calls.runBlocking(step.value);
-    } catch (error) {
-      step = operation.throw(error);
-      continue;
-    }
-    step = operation.next(answer);
   }
   return step.value;
 }

@@ -1,4 +1,4 @@
-/** A host's image files, and its records of which image is current. Calls throw when the file system fails. */
+/** A host's image files, and its records of which image is current. */
 import type { Completion } from '../../util/errors.ts';
 import type { IncomingDisk, TargetImageContent } from './disk-parameters.ts';
 
@@ -24,15 +24,23 @@ export interface FreeSpace {
   readonly sizeBytes: number;
 }
 
-/** Read-only queries about image files. */
+/**
+ * Read-only queries about image files, as a decision sees them: see `decide.ts`. They throw when the
+ * storage fails or hangs.
+ */
 export interface ImageFileQueries {
   /** Returns the facts about an image, or null if the path is neither a file nor a block device. */
   inspect(file: string): FoundImage | null;
-  /** An id that is the same for every path to one file or block device. Null for anything else. */
+  /**
+   * An id that is the same for every path to one file or block device. Null for anything else. A
+   * device's starts with `DEVICE_IDENTITY_PREFIX`.
+   */
   identityOf(file: string): string | null;
   /** An id that is the same for every path to one image, even before the image is created. */
   identityOrRealPathOf(file: string): string;
   isDevice(file: string): boolean;
+  /** The size of a regular file. 0 for anything else. */
+  fileBytes(file: string): number;
   /** The modification time. Throws when the file is gone. */
   writtenMs(file: string): number;
   /** Identifies the inode of a regular file. Null for anything else. */
@@ -44,22 +52,38 @@ export interface ImageFileQueries {
    */
   whyCannotCreate(file: string, isOperatorsPath: boolean): string | null;
   freeSpaceFor(file: string): FreeSpace;
+  /** Whether any file is being emptied on the file system that holds, or would hold, `file`. */
+  isFreeingSpaceFor(file: string): boolean;
+}
+
+export const DEVICE_IDENTITY_PREFIX = 'device ';
+
+/** The same queries, as a host answers them. `isDevice` follows from `identityOf`. */
+export type ImageFileQuestions = {
+  readonly [Name in Exclude<keyof ImageFileQueries, 'isDevice'>]: (
+    ...args: [...Parameters<ImageFileQueries[Name]>, Completion<ReturnType<ImageFileQueries[Name]>>]
+  ) => void;
+};
+
+/** A path, and the file that it named when something was decided about it. */
+export interface IdentifiedFile {
+  readonly file: string;
+  readonly identity: string | null;
 }
 
 /** A hash of samples for each readable file. Files with equal hashes are probably copies of each other. */
 export type ImageFingerprints = ReadonlyMap<string, string>;
 
-export interface ImageFiles extends ImageFileQueries {
+export interface ImageFiles {
+  readonly ask: ImageFileQuestions;
   sample(files: readonly string[], done: Completion<ImageFingerprints>): void;
   /** Creates an empty file unless there is one. Its name is durable after `syncParentDirectory`. */
   create(file: string, done: Completion<void>): void;
   syncParentDirectory(file: string, done: Completion<void>): void;
   resize(file: string, sizeBytes: number, done: Completion<void>): void;
-  /** Truncates a file without blocking the agent. Until `done`, `inspect` reports it as busy. */
-  empty(file: string, done: Completion<void>): void;
-  /** Whether any file is being emptied on the file system that holds, or would hold, `file`. */
-  isFreeingSpaceFor(file: string): boolean;
-  remove(file: string): void;
+  /** Truncates the file, unless the path names another by now. Until `done`, `inspect` reports it as busy. */
+  empty(image: IdentifiedFile, done: Completion<void>): void;
+  remove(file: string, done: Completion<void>): void;
 }
 
 export interface ImageRecord {
@@ -95,36 +119,48 @@ export interface ImageRecord {
 export interface StoredImageRecord extends ImageRecord {
   /** The path of the record file. */
   readonly path: string;
-  /** The image's path-independent id, from `ImageFileQueries.identityOf`. */
+  /** From `ImageFileQueries.identityOf`. Null if the record goes by the path, as a device's does. */
   readonly identity: string | null;
 }
 
-export interface RecordedImages {
+/** A record with all that writing it must know of the storage. */
+export interface IdentifiedImageRecord extends ImageRecord, IdentifiedFile {
+  /** The record files that it replaces. */
+  readonly supersededPaths: readonly string[];
+}
+
+/** What can be read of the records without asking the images' storage. */
+export interface ImageRecordList {
   /** Where this host creates the images of a VM. */
   directoryOf(vm: string): string;
   all(): readonly StoredImageRecord[];
   /** The records of a VM's images, newest first. */
   of(vm: string): readonly StoredImageRecord[];
+}
+
+export interface RecordedImages extends ImageRecordList {
   /**
    * The records of these images, whichever path names them. Without `vm`, the records of all VMs
    * are searched.
    */
   recordsOfFiles(files: readonly string[], vm?: string): readonly StoredImageRecord[];
+  identify(record: ImageRecord): IdentifiedImageRecord;
 }
 
 /** One record per image. A change without a callback is durable on return. */
-export interface ImageRecordStore extends RecordedImages {
+export interface ImageRecordStore extends ImageRecordList {
+  seenThrough(files: Pick<ImageFileQueries, 'identityOf'>): RecordedImages;
   createDirectory(vm: string): void;
   /** Replaces every earlier record of the image. */
-  write(record: ImageRecord): void;
-  remove(file: string): void;
+  write(record: IdentifiedImageRecord): void;
+  remove(record: StoredImageRecord): void;
   /** Does ahead of time what would otherwise block the VM's next `writeAll`. */
   prepare(vm: string, done: Completion<void>): void;
   /**
    * As `write`, but the records become durable together, and the agent does not block.
    * After a failure or `close`, any of them may have been written, and none is later.
    */
-  writeAll(records: readonly ImageRecord[], done: Completion<void>): { close(): void };
+  writeAll(records: readonly IdentifiedImageRecord[], done: Completion<void>): { close(): void };
 }
 
 /** A read-only view of image files and records, for code that makes decisions about them. */
@@ -133,7 +169,7 @@ export interface ReadOnlyImageStore {
   readonly records: RecordedImages;
 }
 
-export interface ImageStore extends ReadOnlyImageStore {
+export interface ImageStore {
   readonly files: ImageFiles;
   readonly records: ImageRecordStore;
 }

@@ -38,8 +38,8 @@ export interface SourceDisks {
   /** Removes the NBD server and dirty bitmaps that an agent left in QEMU by dying mid-migration. */
   removeLeftovers(done: Completion<void>): void;
   /**
-   * Records that the disk images which the VM has open hold its current data. Throws if the record
-   * cannot be written.
+   * Records that the disk images which the VM has open hold its current data. May call
+   * `done` at once.
    */
-  recordImagesAsCurrent(): void;
+  recordImagesAsCurrent(done: Completion<void>): void;
 }

@@ -19,7 +19,7 @@ import { toPromise } from '../../../src/util/promised.ts';
 import { hangMount } from '../../util/hung-mount.ts';
 import { until } from '../../util/until.ts';
 
-const LIMITS = { answerMs: 1_000, bulkMs: 1_000, blockingMs: 1_000 };
+const LIMITS = { answerMs: 1_000, bulkMs: 1_000 };
 
 function hungStorage(t: TestContext) {
   const healthy = fs.mkdtempSync(join(tmpdir(), 'dwcp-hung-'));
@@ -47,7 +47,7 @@ const names = (path: string) => (error: unknown) => isHang(error) && error.messa
 
 test("a hang is a refusal that names the path, and takes neither libuv's pool nor a thread per call", async (t) => {
   const { healthy, hung, heal, disk } = hungStorage(t);
-  const { storage } = openStorage(LIMITS);
+  const storage = openStorage(LIMITS);
   const disks = Array.from({ length: 100 }, (_, at) => `${disk}${at}`);
   const refusals = disks.map((path) => assert.rejects(storage.exists(path), names(path)));
   await writeFile(join(healthy, 'log'), 'entry', { flush: true });
@@ -61,18 +61,18 @@ test("a hang is a refusal that names the path, and takes neither libuv's pool no
 
 test('a hang behind a link blocks the mount that it leads to, and not the one with the link', async (t) => {
   const { healthy, hung, disk } = hungStorage(t);
-  const { storage, blockingStorage } = openStorage(LIMITS);
+  const storage = openStorage(LIMITS);
   fs.symlinkSync('server/disk', join(healthy, 'link'));
-  assert.throws(() => blockingStorage.stat(join(healthy, 'link')), names(`the storage at ${hung}`));
-  assert.throws(() => blockingStorage.statIfPresent(disk), names(disk));
+  await assert.rejects(storage.stat(join(healthy, 'link')), names(`the storage at ${hung}`));
+  await assert.rejects(storage.statIfPresent(disk), names(disk));
   await assert.rejects(storage.remove(`/proc/../${disk}`), isHang);
   await until(() => storageThreadCount() === 1, 'no later call waits for that storage');
-  assert.ok(blockingStorage.lstat(join(healthy, 'link')).isSymbolicLink());
+  assert.ok((await storage.lstat(join(healthy, 'link'))).isSymbolicLink());
 });
 
 test('creating a file may take longer than looking one up', async (t) => {
   const { heal, disk } = hungStorage(t);
-  const { storage } = openStorage({ ...LIMITS, answerMs: 50, bulkMs: 60_000 });
+  const storage = openStorage({ ...LIMITS, answerMs: 50, bulkMs: 60_000 });
   const creation = assert.rejects(storage.createFile(disk, ''), (error) => !isHang(error));
   await assert.rejects(storage.stat(disk), isHang);
   heal();
@@ -83,7 +83,7 @@ test('a process ends by itself while one of its calls hangs', (t) => {
   const { disk } = hungStorage(t);
   const module = new URL('../../../src/hypervisors/storage/storage.js', import.meta.url);
   const program = `const { openStorage } = await import('${module}');
-    await openStorage({ answerMs: 50 }).storage.stat('${disk}').catch(({ code }) => console.log(code));`;
+    await openStorage({ answerMs: 50 }).stat('${disk}').catch(({ code }) => console.log(code));`;
   const args = ['--input-type=module', '--eval', program];
   const output = execFileSync(process.execPath, args, { timeout: 60_000, killSignal: 'SIGKILL' });
   assert.equal(String(output), 'ERR_DWCP_STORAGE\n');

@@ -4,7 +4,7 @@ import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { blockingStorage, storage } from '../../../src/hypervisors/storage/storage.ts';
+import { storage } from '../../../src/hypervisors/storage/storage.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-storage-'));
 after(() => fs.rmSync(root, { recursive: true }));
@@ -26,7 +26,7 @@ test('errors are those of node:fs, and a path ends at no zero byte', async () =>
   const path = join(root, 'absent');
   const message = `ENOENT: no such file or directory, stat '${path}'`;
   await assert.rejects(storage.stat(path), { code: 'ENOENT', path, message });
-  assert.throws(() => blockingStorage.stat(`${root}\0/absent`), { code: 'EINVAL' });
+  await assert.rejects(storage.stat(`${root}\0/absent`), { code: 'EINVAL' });
   await assert.rejects(storage.symlink('target\0more', path), { code: 'EINVAL' });
   assert.equal(await storage.exists(''), false);
 });

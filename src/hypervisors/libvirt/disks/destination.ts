@@ -8,7 +8,6 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
-import type { RecordedImages } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { DiskSpace } from '../../../ports/warnings.ts';
 import { checkDisksBelongToDomain } from '../../../protocols/libvirt/disks/checks.ts';
@@ -19,6 +18,7 @@ import { isDeviceLargerThanDisk } from '../../../protocols/vmm/disks/targets.ts'
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
 import { needsDestinationCheck, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { decide } from '../../vmm/disks/decide.ts';
 import {
   type PreparationDependencies,
   prepareWithDisks,
@@ -81,35 +81,32 @@ export function* dryRunReceiveDisks(
     : null;
 }
 
-/** Throws if the domain names an image that it migrated away from, or that arrived only partly. */
-export function refuseStaleDisks(records: RecordedImages, domain: XmlElement): void {
-  checkImagesCurrent(records, diskFilesOf(domain));
-}
-
 function* checkDiskParameters(
   { host, domain, checkXmlAllowed }: ArrivingDisksDependencies,
   diskParameters: DiskParameters,
 ): Steps<void> {
   checkDisksBelongToDomain(domain, diskParameters);
-  const images = diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
-    const file = target ?? sourceFile;
-    const diskSizeOnDeviceBytes = isDeviceLargerThanDisk(file, { format, sizeBytes }, host.files)
-      ? sizeBytes
-      : null;
-    const isDevice = host.files.isDevice(file);
-    return {
-      sourceFile,
-      file,
-      format,
-      isDevice,
-      limitBytes: diskSizeOnDeviceBytes,
-      backingFiles: [],
-    };
-  });
+  const images = yield* decide(host, ({ files }) =>
+    diskParameters.copied.map(({ file: sourceFile, target, format, sizeBytes }) => {
+      const file = target ?? sourceFile;
+      const diskSizeOnDeviceBytes = isDeviceLargerThanDisk(file, { format, sizeBytes }, files)
+        ? sizeBytes
+        : null;
+      const isDevice = files.isDevice(file);
+      return {
+        sourceFile,
+        file,
+        format,
+        isDevice,
+        limitBytes: diskSizeOnDeviceBytes,
+        backingFiles: [],
+      };
+    }),
+  );
   const rewrittenDomain = withDestinationImages(domain, images);
   if (diskParameters.copied.some(({ target }) => target !== null))
     yield* call<void>((done) => checkXmlAllowed(rewrittenDomain, done));
   // The backing files of a copied disk are used only if they have no record.
   const copied = diskParameters.copied.map(({ file }) => file);
-  checkImagesCurrent(host.records, diskFilesOf(domain, copied));
+  yield* decide(host, ({ records }) => checkImagesCurrent(records, diskFilesOf(domain, copied)));
 }

@@ -1,13 +1,14 @@
 /** The real implementation of `DomainDiskHost`. */
 
-import { statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import type { DomainDiskHost, ReadOnlyFileComparer } from '../../../ports/libvirt/disks.ts';
+import type { DiskWriter } from '../../../ports/vmm/disk-host.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { completeFromPromise } from '../../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
 import { commandLine } from '../../process/find.ts';
 import { chownImage } from '../../storage/image-files.ts';
+import { storage } from '../../storage/storage.ts';
 import { checkTargets } from '../../vmm/disks/check-targets.ts';
 import {
   findLostFiles,
@@ -29,12 +30,18 @@ export function realDomainDiskHost(host: ImageHost): DomainDiskHost {
   return {
     ...disks,
     openWriter: (target, digestKey, done) =>
-      disks.openWriter(target, digestKey, (opened) => {
+      completeFromPromise(async () => {
+        const writer = await toPromise<DiskWriter>((opened) =>
+          disks.openWriter(target, digestKey, opened),
+        );
         // With dynamic_ownership = 0 libvirt does not do this. If it fails, QEMU names the file.
-        if (opened.ok && !target.hasMedium)
-          attempt(() => chownImage(target.file, statSync(QEMU_HOME)));
-        done(opened);
-      }),
+        if (!target.hasMedium)
+          await storage
+            .stat(QEMU_HOME)
+            .then((owner) => chownImage(target.file, owner))
+            .catch(() => {});
+        return writer;
+      }, done),
     reserved,
     disksOf: (pid) => realProcessDisks(pid, qemuPrivateDirectoryOf(pid)),
     contents: REAL_READ_ONLY_FILE_COMPARER,

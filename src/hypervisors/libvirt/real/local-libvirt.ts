@@ -4,13 +4,14 @@ import { statSync } from 'node:fs';
 import type { LocalLibvirt } from '../../../ports/domains.ts';
 import { DEFAULT_LIBVIRT_SOCKET, type LibvirtSettings } from '../../../ports/libvirt/daemon.ts';
 import { writableFilesOfSpec } from '../../../protocols/libvirt/definition.ts';
+import { diskFilesOf } from '../../../protocols/libvirt/disks/domain-disks.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { readOrNull } from '../../storage/failed-reads.ts';
 import { imageDirectoriesOf } from '../../storage/image-directories.ts';
 import { pathExists } from '../../storage/storage.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
-import { refuseStaleDisks } from '../disks/destination.ts';
+import { refuseStaleImages } from '../../vmm/disks/images/this-host.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
 import type { RealHostOptions } from './host.ts';
 import { hasSocket, libvirtRootOf, savesAtShutdown } from './installation.ts';
@@ -50,10 +51,8 @@ export function realLocalLibvirt(
     overlays: new RealOverlaySearch(),
     checkFilesAllowed: (name, spec, done) =>
       completeFromPromise(async () => {
-        refuseStaleDisks(
-          ImageRecords.forStaleImageChecks(dataDir).checked(name),
-          parseXml(spec.xml),
-        );
+        new ImageRecords(dataDir).requireReadable(name);
+        await refuseStaleImages(dataDir, diskFilesOf(parseXml(spec.xml)));
         await refuseUnknownOverlays(
           name,
           writableFilesOfSpec(spec),

@@ -17,7 +17,7 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
-import { ImageRecords } from '../../vmm/disks/images/records.ts';
+import { awaitDecision, realImageStore } from '../../vmm/disks/images/this-host.ts';
 import {
   type Account,
   effectiveIdsOf,
@@ -127,11 +127,13 @@ export async function checkImageOwners(
 export async function chownImagesToVmUser(dataDir: string, vm: string, pid: number): Promise<void> {
   const ids = effectiveIdsOf(pid);
   if (ids === null || ids.uid === 0 || process.geteuid?.() !== 0) return;
-  const records = new ImageRecords(dataDir);
-  const directory = records.directoryOf(vm);
-  for (const { file, state } of records.recordsOfFiles(openFdPathsOf(pid) ?? [], vm)) {
+  const store = realImageStore(dataDir);
+  const directory = store.records.directoryOf(vm);
+  const openFiles = openFdPathsOf(pid) ?? [];
+  const images = await awaitDecision(store, ({ records }) => records.recordsOfFiles(openFiles, vm));
+  for (const { file, state } of images) {
     if (state !== 'here' || !(await storage.lstat(file)).isFile()) continue;
-    chownImage(file, ids);
+    await chownImage(file, ids);
     if (dirname(file) !== directory) continue;
     for (const ancestor of [dataDir, dirname(directory), directory]) await makeSearchable(ancestor);
   }

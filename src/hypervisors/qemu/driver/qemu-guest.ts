@@ -111,7 +111,7 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
         ? parseDefinedTaps(inlinedArgs)
         : { args: inlinedArgs };
       if (isForeign) await checkDefinedVmFilesAllowed({ dataDir, qemu }, name, args);
-      refuseStaleImagesInArgs(dataDir, name, args);
+      await refuseStaleImagesInArgs(dataDir, name, args);
       const ram = new AgentOwnedRam(args, { directUnderKvm });
       const networks = network && new VmNetworks({ dataDir, network, vm: name, attachments });
       const launch = ({ args, descriptors }: ArgsAndDescriptors): Promise<RunningQemu> =>

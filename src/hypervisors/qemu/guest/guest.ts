@@ -29,7 +29,7 @@ import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
-import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
+import { type Completion, DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuStorageHandover } from '../../vmm/handover/handover.ts';
@@ -53,6 +53,7 @@ export class QemuGuest implements Guest {
   readonly #shutdownWatch: ShutdownWatch;
   readonly #runState: RunStateTracker;
   readonly #runner: StateMachineRunner<RunStateTag, RunStateInput, RunStateEffect>;
+  #outgoingCount = 0;
   readonly #rollbackWaiters: Completion<void>[] = [];
   /** Counts what may have changed the VM: QEMU's events, and this agent's own operations. */
   #possibleVmChangeCount = 0;
@@ -131,8 +132,8 @@ export class QemuGuest implements Guest {
     });
   }
 
-  tryMarkCopiesCurrent(): void {
-    attempt(() => this.#dependencies.disks.recordImagesAsCurrent());
+  tryMarkCopiesCurrent(done: () => void): void {
+    this.#dependencies.disks.recordImagesAsCurrent(done);
   }
 
   images(done: Completion<readonly OpenImage[]>): void {
@@ -170,12 +171,20 @@ export class QemuGuest implements Guest {
    */
   recordImagesAsCurrent(done: Completion<void>): void {
     this.settings.end();
-    const recorded = attempt(() =>
-      this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesAsCurrent()),
+    this.#recordEndOfMigration((recorded) =>
+      this.#dependencies.files.placeFilesAndChownImages(() =>
+        this.#adoptTpmState((adopted) => done(recorded.ok ? adopted : recorded)),
+      ),
     );
-    this.#dependencies.files.placeFilesAndChownImages(() =>
-      this.#adoptTpmState((adopted) => done(recorded.ok ? adopted : recorded)),
-    );
+  }
+
+  /** The images come first, because the next agent marks them only if the pause cause is not `own`. */
+  #recordEndOfMigration(done: Completion<void>): void {
+    const outgoingCount = this.#outgoingCount;
+    this.#dependencies.disks.recordImagesAsCurrent((marked) => {
+      const hasNextBegun = outgoingCount !== this.#outgoingCount;
+      done(hasNextBegun ? marked : this.#recordOwnPauseCause(marked));
+    });
   }
 
   /** A failure must not keep the VM paused, and `recordImagesAsCurrent` tries again. */
@@ -350,19 +359,14 @@ export class QemuGuest implements Guest {
     // operator's pause. Resuming it is safe: the replicated log has just accepted this migration,
     // which proves that this host owns the VM.
     if (this.process.pauseCause() !== 'own')
-      yield* this.#rollBackMigration((done) => done(attempt(() => this.#recordOwnPauseCause())));
+      yield* this.#rollBackMigration((done) => done(this.#recordOwnPauseCause()));
+    this.#outgoingCount += 1;
     this.#runner.send({ type: 'beginOutgoing' });
     const vm = {
       ...this.#dependencies,
       reclaim: (done: Completion<void>) =>
         this.#run(
-          this.#rollBackMigration((recorded) =>
-            recorded(
-              attempt(() =>
-                this.#recordOwnPauseCause(() => this.#dependencies.disks.recordImagesAsCurrent()),
-              ),
-            ),
-          ),
+          this.#rollBackMigration((recorded) => this.#recordEndOfMigration(recorded)),
           done,
         ),
       kill: (done: Completion<void>) => this.kill(done),
@@ -391,14 +395,12 @@ export class QemuGuest implements Guest {
     return (readOfferedDataPath(launch) ?? this.memory?.dataPath) === 'direct';
   }
 
-  #recordOwnPauseCause(writeExtraRecord: () => void = () => {}): void {
-    const recorded = attempt(() => {
-      this.process.recordPauseCause('own');
-      writeExtraRecord();
-    });
+  #recordOwnPauseCause(imagesMarked: Outcome<void> = succeeded(undefined)): Outcome<void> {
+    const written = attempt(() => this.process.recordPauseCause('own'));
+    const recorded = written.ok ? imagesMarked : written;
     this.#runner.send({ type: 'settleAttempted', isDone: recorded.ok });
     this.#countPossibleVmChange();
-    if (!recorded.ok) throw recorded.error;
+    return recorded;
   }
 
   #perform(effect: RunStateEffect): void {

@@ -10,10 +10,10 @@ import type { MediumDefinition } from '../../vmm/definition.ts';
  * Returns the options with exactly the `-blockdev` nodes that the VM's devices use now. `media`
  * maps the name of each such node to its current image.
  */
-export function withCurrentBlockNodes(
+export async function withCurrentBlockNodes(
   options: readonly CommandOption[],
   media: ReadonlyMap<string, MediumDefinition>,
-): readonly CommandOption[] {
+): Promise<readonly CommandOption[]> {
   const configured = configuredNodes(options);
   const keptNodes = new Set<string>();
   const addedOptions: CommandOption[] = [];
@@ -22,7 +22,7 @@ export function withCurrentBlockNodes(
     const settingValues = [...chain].flatMap((each) => configured.get(each)?.texts() ?? []);
     const isConfiguredNodeCurrent = configured.has(node) && stillOpensMedium(settingValues, medium);
     if (isConfiguredNodeCurrent) for (const each of chain) keptNodes.add(each);
-    else addedOptions.push({ name: 'blockdev', value: blockdevValueFor(node, medium) });
+    else addedOptions.push({ name: 'blockdev', value: await blockdevValueFor(node, medium) });
   }
   return [...addedOptions, ...keepOnlyNodes(options, keptNodes)];
 }
@@ -85,7 +85,7 @@ export function reachableNodes(
   return nodeNames;
 }
 
-function blockdevValueFor(node: string, medium: MediumDefinition): string {
+async function blockdevValueFor(node: string, medium: MediumDefinition): Promise<string> {
   const { file, format, isReadOnly, isDirect } = medium;
   const nodeOptions = { 'node-name': node, 'read-only': isReadOnly, cache: { direct: isDirect } };
   if (file.startsWith('json:')) {
@@ -105,7 +105,7 @@ function blockdevValueFor(node: string, medium: MediumDefinition): string {
       hint: 'Attach it with -blockdev when the VM starts, or hot-plug it by the absolute path of a file or device.',
     });
   }
-  const driver = isDevice(file) ? 'host_device' : 'file';
+  const driver = (await isDevice(file)) ? 'host_device' : 'file';
   const protocolNode = { driver, filename: file, cache: { direct: isDirect } };
   return JSON.stringify(
     format === driver

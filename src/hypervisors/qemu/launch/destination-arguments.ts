@@ -71,7 +71,7 @@ export async function destinationArguments(inputs: DestinationArgumentInputs): P
     ...sortParentsFirst(hotPluggedDevices).map(deviceOption),
   ];
   const optionsWithUsbPorts = await withUsbPorts(qmp, optionsWithPluggedDevices, vm);
-  const devices = withDevicesOnCurrentNodes(
+  const devices = await withDevicesOnCurrentNodes(
     await withGenerationId(qmp, optionsWithUsbPorts, vm),
     vm,
   );
@@ -146,10 +146,10 @@ function withCurrentNetdevs(
 }
 
 /** Points each device at its current block node, which a snapshot may have changed. */
-function withDevicesOnCurrentNodes(
+async function withDevicesOnCurrentNodes(
   options: readonly CommandOption[],
   vm: LiveVmDefinition,
-): readonly CommandOption[] {
+): Promise<readonly CommandOption[]> {
   const paths = qomPathsByDeviceOption(options, vm);
   const drives = vm.drives.filter(({ name }) => name.startsWith('/'));
   const nodes = new Map<string, MediumDefinition>();

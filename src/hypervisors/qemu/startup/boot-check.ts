@@ -34,7 +34,7 @@ export async function checkBoot(
   const { args, attachments } = parseDefinedTaps(definedArgs);
   await checkDefinedVmFilesAllowed(host, vm, args);
   await requireHostNeedsMet(filesToBoot(args), 'start');
-  refuseStaleImagesInArgs(dataDir, vm, args);
+  await refuseStaleImagesInArgs(dataDir, vm, args);
   const confinement = await resolveConfinement(vm, args);
   await admitAccount(vm, confinement, qemu.allow);
   if (confinement.account !== null) await checkImageOwners(vm, confinement.account, args);

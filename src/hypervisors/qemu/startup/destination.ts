@@ -95,7 +95,7 @@ export class DestinationQemu {
     const managed = await this.#launch();
     const { guest, snapshot } = managed;
     const { pid } = guest.reference;
-    refuseStaleDestinationImages(dataDir, pid);
+    await refuseStaleDestinationImages(dataDir, pid);
     const [actualDefinition, blocks, cpu] = await Promise.all([
       readDefinition(snapshot, workingDirectoryOf(pid)),
       readRamBlocks(snapshot),

@@ -14,8 +14,7 @@ import { storage } from '../../storage/storage.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
 import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
-import { REAL_IMAGE_FILE_OPERATIONS as files } from './images/files.ts';
-import { ImageRecords } from './images/records.ts';
+import { awaitDecision, realImageStore } from './images/this-host.ts';
 import { chooseTargetImages, toTargetStorageError } from './prepare-incoming.ts';
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
@@ -29,10 +28,10 @@ export async function checkTargets(
   const diskParameters = readDiskParameters(
     await requireSameFiles(description, HASH_TIMEOUT_MS.dryRun),
   );
-  const view = { files, records: new ImageRecords(dataDir), volumes: realVolumeHost() };
-  const examineSteps = examineTargets(view, diskParameters.copied, description, keepsSourcePaths);
+  const host = { ...realImageStore(dataDir), volumes: realVolumeHost() };
+  const examineSteps = examineTargets(host, diskParameters.copied, description, keepsSourcePaths);
   const targetFindings = await toPromise<TargetImageFindings>((done) =>
-    runSteps(view.volumes.clock, examineSteps, done),
+    runSteps(host.volumes.clock, examineSteps, done),
   );
   // A dry run has no ownership epoch, so use 0. The epoch only affects which blocks would be sent,
   // not whether a destination image is usable.
@@ -43,14 +42,19 @@ export async function checkTargets(
     keepsSourcePaths,
   };
   try {
-    const targets = chooseTargetImages(diskParameters, targetFindings, view, migration);
+    const targets = await awaitDecision(host, (view) =>
+      chooseTargetImages(diskParameters, targetFindings, view, migration),
+    );
     for (const { file, hasMedium } of targets) {
       await storage.access(
         await storage.nearestExisting(file),
         hasMedium ? constants.R_OK : constants.W_OK,
       );
     }
-    return targets.length === 0 ? null : dataDirectorySpace(targets, { ...view, ...migration });
+    if (targets.length === 0) return null;
+    return await awaitDecision(host, (view) =>
+      dataDirectorySpace(targets, { ...view, ...migration }),
+    );
   } catch (error) {
     throw toTargetStorageError(toDwcpError(error));
   }

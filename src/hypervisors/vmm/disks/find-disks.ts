@@ -2,6 +2,7 @@
  * Determines which of a VM's disks are copied and which are shared: gathers the input of
  * `selectDisks`, and describes the disks that it selects.
  */
+
 import { resolve } from 'node:path';
 import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFiles, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
@@ -22,6 +23,7 @@ import {
 import { call, type Steps } from '../../../util/steps.ts';
 import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../definition.ts';
 import { resolveImagePath } from '../inventory.ts';
+import { decideOnFiles } from './decide.ts';
 
 export interface SourceDrives {
   readonly process: Pick<QemuProcess, 'execute'>;
@@ -59,13 +61,17 @@ export function* findDisks(
     media,
     nodes,
     declaredSharedFiles: new Set([...declaredSharedFiles].map(filePathOfImageName)),
-    files,
   };
-  const { copied, shared } = selectDisks(source, withAbsoluteDiskPaths(options));
+  const { copied, shared } = yield* decideOnFiles(files, (queries) =>
+    selectDisks({ ...source, files: queries }, withAbsoluteDiskPaths(options)),
+  );
   const fingerprints = yield* call<ImageFingerprints>((done) =>
     files.sample(copied.flatMap(filesToFingerprint), done),
   );
-  return { copied: copied.map((disk) => toCopiedDisk(disk, fingerprints, files)), shared };
+  return yield* decideOnFiles(files, (queries) => ({
+    copied: copied.map((disk) => toCopiedDisk(disk, fingerprints, queries)),
+    shared,
+  }));
 }
 
 function withAbsoluteDiskPaths({

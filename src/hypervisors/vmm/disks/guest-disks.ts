@@ -12,18 +12,24 @@ import type { DiskHost, ProcessDisks } from '../../../ports/vmm/disk-host.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
 import { transferOptionsForDisk } from '../../../protocols/vmm/disks/copied-disks.ts';
-import { markImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import {
   removeCopyLeftovers,
   startNbdServer,
   stopNbdServer,
 } from '../../../protocols/vmm/disks/server.ts';
 import type { Completion } from '../../../util/errors.ts';
-import { call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
+import {
+  attempt,
+  call,
+  runSteps,
+  runStepsWithoutClock,
+  type Steps,
+  tryCall,
+} from '../../../util/steps.ts';
 import { readOutgoingDisks } from '../disk-parameters.ts';
 import { runQmpSequence } from '../run-qmp-sequence.ts';
 import { DiskSender } from './disk-sender.ts';
-import { applyImageChanges } from './image-changes.ts';
+import { recordImagesInUse } from './image-changes.ts';
 import { OutgoingWithDisks } from './outgoing.ts';
 
 export interface GuestDisksDependencies {
@@ -43,9 +49,12 @@ export class GuestDisks implements SourceDisks {
     this.#dependencies = dependencies;
   }
 
-  recordImagesAsCurrent(): void {
+  recordImagesAsCurrent(done: Completion<void>): void {
     const { host, processDisks, description } = this.#dependencies;
-    applyImageChanges(host, markImagesCurrent(description.name, processDisks.openFiles(), host));
+    const files = attempt(() => processDisks.openFiles());
+    if (files.ok)
+      runStepsWithoutClock(recordImagesInUse(host, description.name, files.value), done);
+    else done(files);
   }
 
   /**

@@ -13,7 +13,11 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
-import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
+import type {
+  IdentifiedFile,
+  ReadOnlyImageStore,
+  TargetImage,
+} from '../../../ports/vmm/disk-images.ts';
 import type { DiskOffer } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -31,10 +35,7 @@ import {
   type IncomingTask,
   type TakeoverMode,
 } from '../../../protocols/vmm/disks/incoming.ts';
-import {
-  createTargetIntactCheck,
-  type TargetIntactCheck,
-} from '../../../protocols/vmm/disks/intact.ts';
+import { checkTargetIntact, type OpenedTargetFile } from '../../../protocols/vmm/disks/intact.ts';
 import {
   keepImageForRetry,
   type MigrationIdentity,
@@ -44,20 +45,21 @@ import {
   checkAgentSpaceReserve,
   type DiskSpaceContext,
   selectTooLargeImages,
-  usedBytesOf,
 } from '../../../protocols/vmm/disks/space.ts';
 import { assert } from '../../../util/assert.ts';
+import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import {
-  type Completion,
-  type DwcpError,
-  failed,
-  type Outcome,
-  succeeded,
-} from '../../../util/errors.ts';
-import { attempt } from '../../../util/steps.ts';
+  attempt,
+  runSteps,
+  type Steps,
+  startCall,
+  tryCall,
+  trySteps,
+} from '../../../util/steps.ts';
 import { StateMachineRunner } from '../machine-runner.ts';
 import { runQmpSequence } from '../run-qmp-sequence.ts';
-import { forAllDisks, forAllDisksSettled } from './fan-out.ts';
+import { decide } from './decide.ts';
+import { type DiskWork, forAllDisks, forAllDisksSettled } from './fan-out.ts';
 import { addHomeBitmaps } from './home-bitmaps.ts';
 import { applyImageChanges, deletePartialImages, writeRecords } from './image-changes.ts';
 
@@ -67,6 +69,7 @@ import { applyImageChanges, deletePartialImages, writeRecords } from './image-ch
  */
 export interface OpenTargetImage {
   readonly target: TargetImage;
+  readonly opened: OpenedTargetFile;
   readonly writer: DiskWriter;
   readonly offer: DiskOffer;
 }
@@ -101,10 +104,6 @@ export class IncomingWithDisks implements IncomingGuest {
     discarded: [] as Completion<void>[],
   };
   readonly #readySignalReceiver: Closable | null = null;
-  readonly #diskSpaceView: DiskSpaceContext;
-  /** The space that each image took when it was opened. */
-  readonly #initialUsedBytes: readonly number[];
-  readonly #targetIntactChecks: readonly TargetIntactCheck[];
   /** The source has sent everything, so the images could become the only current ones. */
   #mayImagesBeComplete = false;
   #onArrived: Completion<Guest> = () => {};
@@ -122,15 +121,6 @@ export class IncomingWithDisks implements IncomingGuest {
     this.keepsPages = memory.keepsPages ?? false;
     if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
     if (memory.suspend) this.suspend = (done) => this.#suspendMigration(done);
-    this.#diskSpaceView = {
-      files: host.files,
-      records: host.records,
-      vm: dependencies.migration.vm,
-    };
-    this.#initialUsedBytes = disks.map(({ target }) => usedBytesOf([target], host.files));
-    this.#targetIntactChecks = disks.map(({ target }) =>
-      createTargetIntactCheck(target, host.files),
-    );
     this.#regions = pageRegionsOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
@@ -161,16 +151,31 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   recheckAdmission(done: Completion<void>): void {
-    const { memory, clock } = this.#dependencies;
-    const targetCheck = this.#checkTargetsIntact();
-    if (targetCheck.ok && memory.recheckAdmission) memory.recheckAdmission(done);
-    else clock.setTimer(clock.nowUs(), () => done(targetCheck));
+    const { memory } = this.#dependencies;
+    this.#checkTargetsIntact((checked) =>
+      checked.ok && memory.recheckAdmission ? memory.recheckAdmission(done) : done(checked),
+    );
   }
 
-  #checkTargetsIntact(): Outcome<void> {
-    return attempt(() => {
-      for (const check of this.#targetIntactChecks) check.throwIfDamaged();
-    });
+  #checkTargetsIntact(done: Completion<void>): void {
+    this.#checkEachDisk(
+      ({ target, opened }, { files }) => checkTargetIntact(target, opened, files),
+      done,
+    );
+  }
+
+  #checkEachDisk(
+    check: (disk: OpenTargetImage, view: DiskSpaceContext) => void,
+    done: Completion<void>,
+  ): void {
+    const { disks, host, clock, migration } = this.#dependencies;
+    const checkOne: DiskWork<OpenTargetImage> = (disk, checked) =>
+      runSteps(
+        clock,
+        decide(host, (view) => check(disk, { ...view, vm: migration.vm })),
+        checked,
+      );
+    forAllDisks(disks, checkOne, done);
   }
 
   loaded(done: Completion<void>): void {
@@ -252,50 +257,88 @@ export class IncomingWithDisks implements IncomingGuest {
     }
   }
 
-  /**
-   * Keeps the images of a failed migration for a retry, unless they fill their file system. All are
-   * judged at once: they are no longer reserved, so another migration could take one during a wait.
-   */
-  #keepOrDeleteImages(done: Completion<void>): void {
-    const { disks, host, migration } = this.#dependencies;
+  /** Keeps the images of a failed migration for a retry, unless they fill their file system. */
+  *#keepOrDeleteImages(): Steps<void> {
+    const { host, migration } = this.#dependencies;
     const isPartial = !this.#mayImagesBeComplete;
-    // A file that has replaced the image is not dwcp's to record or delete, and on hung storage any may have.
-    const targets = disks
-      .filter((_, at) => {
-        const isSame = attempt(() => this.#targetIntactChecks[at]?.isSameFile());
-        return isSame.ok && isSame.value;
-      })
-      .map(({ target }) => target);
-    const tooLarge = this.#tooLargeImagesOf(targets);
-    const unrecorded: TargetImage[] = [];
-    for (const target of targets.filter((each) => !tooLarge.includes(each))) {
-      const kept = attempt(() =>
-        applyImageChanges(host, keepImageForRetry(target, migration, host.files, isPartial)),
-      );
-      if (!kept.ok) unrecorded.push(target);
-    }
-    // A full disk may refuse the record, without which no later migration can reclaim the image.
-    deletePartialImages(
-      host,
-      [...tooLarge, ...unrecorded.flatMap((each) => this.#tooLargeImagesOf([each]))],
-      done,
+    const { own, tooLarge } = yield* decide(host, (view) => {
+      const own = this.#ownImages(view);
+      return { own, tooLarge: this.#tooLargeImagesOf(own, view) };
+    });
+    const deleting = startCall<void>((done) =>
+      deletePartialImages(
+        host,
+        tooLarge.map(({ opened }) => opened),
+        done,
+      ),
     );
+    for (const image of own.filter((each) => !tooLarge.includes(each))) {
+      const ifStillOwn = (view: ReadOnlyImageStore) =>
+        this.#ownImages(view).filter((each) => each === image);
+      const keeping = applyImageChanges(host, (view) =>
+        ifStillOwn(view).flatMap(({ target }) =>
+          keepImageForRetry(target, migration, view.files, isPartial),
+        ),
+      );
+      if ((yield* trySteps(keeping)).ok) continue;
+      // A full disk may refuse the record, without which no later migration can reclaim the image.
+      const unrecorded = yield* decide(host, (view) =>
+        this.#tooLargeImagesOf(ifStillOwn(view), view),
+      );
+      yield* tryCall<void>((done) =>
+        deletePartialImages(
+          host,
+          unrecorded.map(({ opened }) => opened),
+          done,
+        ),
+      );
+    }
+    yield* deleting;
   }
 
-  #tooLargeImagesOf(targets: readonly TargetImage[]): readonly TargetImage[] {
+  /**
+   * The images are no longer reserved, so another migration may have taken one. A file that has
+   * replaced an image is not dwcp's to record or delete either, and on hung storage any may have.
+   */
+  #ownImages({ files, records }: ReadOnlyImageStore): readonly OpenTargetImage[] {
+    const { disks, migration, reservedTargets } = this.#dependencies;
+    const isOwn = ({ file, identity }: IdentifiedFile): boolean =>
+      files.identityOf(file) === identity &&
+      ![...reservedTargets].some((other) => other.file === file) &&
+      records
+        .recordsOfFiles([file])
+        .every(({ migrationId }) => migrationId === migration.migrationId);
+    return disks.filter(({ opened }) => {
+      const outcome = attempt(() => isOwn(opened));
+      return outcome.ok && outcome.value;
+    });
+  }
+
+  #tooLargeImagesOf(
+    images: readonly OpenTargetImage[],
+    view: ReadOnlyImageStore,
+  ): readonly OpenTargetImage[] {
     if (this.#mayImagesBeComplete) return [];
-    const selection = attempt(() => selectTooLargeImages(targets, this.#diskSpaceView));
-    return selection.ok ? selection.value : [];
+    const targets = images.map(({ target }) => target);
+    const selection = attempt(() =>
+      selectTooLargeImages(targets, { ...view, vm: this.#dependencies.migration.vm }),
+    );
+    return selection.ok ? images.filter(({ target }) => selection.value.includes(target)) : [];
   }
 
   #flush(done: Completion<void>): void {
-    const { disks, clock } = this.#dependencies;
-    const spaceCheck = attempt(() => {
-      for (const [at, { target }] of disks.entries())
-        checkAgentSpaceReserve(target, this.#initialUsedBytes[at] ?? 0, this.#diskSpaceView);
-    });
-    if (spaceCheck.ok) forAllDisks(disks, ({ writer }, onFlushed) => writer.flush(onFlushed), done);
-    else clock.setTimer(clock.nowUs(), () => done(spaceCheck));
+    const checkSpace = (checked: Completion<void>): void =>
+      this.#checkEachDisk(
+        ({ target, opened }, view) => checkAgentSpaceReserve(target, opened.usedBytes, view),
+        checked,
+      );
+    const flushAll = (flushed: Completion<void>): void =>
+      forAllDisks(
+        this.#dependencies.disks,
+        ({ writer }, onFlushed) => writer.flush(onFlushed),
+        flushed,
+      );
+    forAllDisks([checkSpace, flushAll], (work, ended) => work(ended), done);
   }
 
   #run(task: IncomingTask, done: Completion<void>): void {
@@ -313,7 +356,9 @@ export class IncomingWithDisks implements IncomingGuest {
         for (const target of targets) reservedTargets.delete(target);
         return forAllDisksSettled(disks, ({ writer }, closed) => writer.close(closed), done);
       case 'loadMemory':
-        return memory.loaded((loaded) => done(loaded.ok ? this.#checkTargetsIntact() : loaded));
+        return memory.loaded((loaded) =>
+          loaded.ok ? this.#checkTargetsIntact(done) : done(loaded),
+        );
       case 'addHomeBitmaps':
         if (memory.process === undefined) return done(succeeded(undefined));
         return runQmpSequence(memory.process, addHomeBitmaps(targets, migration.epoch), done);
@@ -321,7 +366,7 @@ export class IncomingWithDisks implements IncomingGuest {
         const files = targets.map(({ file }) => file);
         this.#pendingImageRecordWrite = writeRecords(
           host,
-          () => markImagesCurrent(migration.vm, files, host),
+          (view) => markImagesCurrent(migration.vm, files, view),
           done,
         );
         return;
@@ -334,7 +379,7 @@ export class IncomingWithDisks implements IncomingGuest {
       case 'discardMemory':
         return memory.discard(done);
       case 'keepOrDeleteImages':
-        return this.#keepOrDeleteImages(done);
+        return runSteps(this.#dependencies.clock, this.#keepOrDeleteImages(), done);
     }
   }
 }

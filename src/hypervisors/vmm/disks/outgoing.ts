@@ -27,13 +27,13 @@ import {
   type OutgoingInput,
   type OutgoingTag,
 } from '../../../protocols/vmm/disks/outgoing.ts';
-import { markImagesCurrent, markImagesOutdated } from '../../../protocols/vmm/disks/records.ts';
+import { markImagesOutdated } from '../../../protocols/vmm/disks/records.ts';
 import { type Completion, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attempt, runSteps } from '../../../util/steps.ts';
 import { StateMachineRunner } from '../machine-runner.ts';
 import type { DiskSender } from './disk-sender.ts';
 import { forAllDisks } from './fan-out.ts';
-import { applyImageChanges, writeRecords } from './image-changes.ts';
+import { recordImagesInUse, writeRecords } from './image-changes.ts';
 import { recordVacatedDevices } from './target-evidence.ts';
 
 export interface OutgoingWithDisksDependencies {
@@ -141,10 +141,10 @@ export class OutgoingWithDisks implements OutgoingMigration {
   destroySource(done: Completion<void>): void {
     this.#runner.send({ type: 'close' });
     const { memory, senders, host, clock } = this.#dependencies;
-    const devices = senders.map(({ disk }) => disk.file).filter(host.files.isDevice);
+    const images = senders.map(({ disk }) => disk.file);
     // The devices come first, because a hook may deactivate them when QEMU ends.
     this.#closeImages(() =>
-      runSteps(clock, recordVacatedDevices(host, devices), () => memory.destroySource(done)),
+      runSteps(clock, recordVacatedDevices(host, images), () => memory.destroySource(done)),
     );
   }
 
@@ -179,14 +179,16 @@ export class OutgoingWithDisks implements OutgoingMigration {
       case 'recordDeparture':
         this.#pendingImageRecordWrite = writeRecords(
           host,
-          () => markImagesOutdated(disks, migration, host.files),
+          ({ files }) => markImagesOutdated(disks, migration, files),
           answer,
         );
         return;
       case 'revokeDeparture': {
         const files = disks.map(({ file }) => file);
-        return answer(
-          attempt(() => applyImageChanges(host, markImagesCurrent(migration.vm, files, host))),
+        return runSteps(
+          this.#dependencies.clock,
+          recordImagesInUse(host, migration.vm, files),
+          answer,
         );
       }
       case 'cleanUp':

@@ -5,15 +5,15 @@
 
 import type { Clock } from '../../../ports/clock.ts';
 import type { IncomingGuest, IncomingOptions } from '../../../ports/hypervisor.ts';
-import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
+import type { DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
 import type {
   DestinationImage,
   FoundImage,
-  ImageRecord,
   ReadOnlyImageStore,
   TargetImage,
 } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
+import { describeOpenedTarget } from '../../../protocols/vmm/disks/intact.ts';
 import {
   DiskPreparation,
   type PreparationEffect,
@@ -21,6 +21,7 @@ import {
 import {
   type ImageChange,
   type MigrationIdentity,
+  type RecordWrite,
   reserveImage,
   undoImageReservation,
 } from '../../../protocols/vmm/disks/records.ts';
@@ -32,8 +33,8 @@ import {
   matchLocalFiles,
   type TargetContext,
   targetChangedError,
-  targetFile,
   verifySharedDisk,
+  writtenTargetFiles,
 } from '../../../protocols/vmm/disks/targets.ts';
 import {
   type Completion,
@@ -42,7 +43,6 @@ import {
   type Outcome,
   succeeded,
 } from '../../../util/errors.ts';
-
 import {
   attempt,
   call,
@@ -50,9 +50,17 @@ import {
   runSteps,
   type Steps,
   sleep,
+  tryCall,
+  trySteps,
 } from '../../../util/steps.ts';
+import { type Decision, decide } from './decide.ts';
 import { forAllDisksSettled } from './fan-out.ts';
-import { applyImageChanges, deletePartialImages, emptyImage } from './image-changes.ts';
+import {
+  applyImageChanges,
+  deletePartialImages,
+  emptyImage,
+  writeRecords,
+} from './image-changes.ts';
 import { type IncomingRamReceiver, IncomingWithDisks, type OpenTargetImage } from './incoming.ts';
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
@@ -141,7 +149,7 @@ class IncomingPreparation {
   }
 
   #perform(effect: PreparationEffect): void {
-    const { host, clock, reservedTargets } = this.#dependencies;
+    const { clock } = this.#dependencies;
     const next = (outcome: Outcome<unknown>): void => this.step(outcome);
     switch (effect.type) {
       case 'sample':
@@ -149,7 +157,7 @@ class IncomingPreparation {
       case 'claim':
         return runSteps(clock, this.#reserveTargets(), next);
       case 'open':
-        return this.#open(this.#targets[effect.disk] as TargetImage);
+        return runSteps(clock, this.#open(this.#targets[effect.disk] as TargetImage), next);
       case 'launch':
         return this.#launchQemu();
       case 'connect':
@@ -163,10 +171,7 @@ class IncomingPreparation {
       case 'discard':
         return this.#memory === null ? next(succeeded(undefined)) : this.#memory.discard(next);
       case 'unclaim':
-        for (const target of this.#targets) reservedTargets.delete(target);
-        for (const undo of this.#undoByTarget.values())
-          attempt(() => applyImageChanges(host, undo));
-        return next(succeeded(undefined));
+        return runSteps(clock, this.#releaseTargets(), next);
       case 'finish':
         if (!effect.outcome.ok)
           return this.#done(failed(toTargetStorageError(effect.outcome.error)));
@@ -189,55 +194,66 @@ class IncomingPreparation {
    */
   *#awaitFreedSpace(): Steps<void> {
     const { host, clock, parameters, keepsPaths = false } = this.#dependencies;
-    const { files, records } = host;
-    const pathContext = { files, records, vm: this.#migration.vm, keepsSourcePaths: keepsPaths };
-    const paths = parameters.copied
-      .map((disk) => matchLocalFiles(disk, this.#targetFindings.fingerprints, records))
-      .filter(({ hasMedium }) => !hasMedium)
-      .map((incoming) => targetFile(incoming, pathContext));
+    const { fingerprints } = this.#targetFindings;
+    const isFreeing: Decision<boolean> = (view) => {
+      const pathContext = { ...view, vm: this.#migration.vm, keepsSourcePaths: keepsPaths };
+      const paths = writtenTargetFiles(parameters.copied, fingerprints, pathContext);
+      return paths.some((path) => view.files.isFreeingSpaceFor(path));
+    };
     const untilUs = clock.nowUs() + EMPTYING_TIMEOUT_US;
-    while (paths.some((path) => files.isFreeingSpaceFor(path)) && clock.nowUs() < untilUs)
+    while ((yield* decide(host, isFreeing)) && clock.nowUs() < untilUs)
       yield* sleep(clock, EMPTYING_POLL_MS);
   }
 
   *#reserveTargets(): Steps<void> {
-    const { host, parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
+    const { host, reservedTargets } = this.#dependencies;
     yield* this.#awaitFreedSpace();
-    const resumedMigrationId = options.former === undefined ? null : options.migrationId;
-    const arrival = {
-      ...this.#migration,
-      resumedMigrationId,
-      keepsSourcePaths: keepsPaths,
-      otherMigrationTargets: [...reservedTargets],
-    };
-    const targets = chooseTargetImages(parameters, this.#targetFindings, host, arrival);
-    const { files, records } = host;
-    const partialImages = selectImagesToReclaim(targets, { ...arrival, files, records });
+    const { targets, partialImages, chosen } = yield* decide(host, (view) => this.#choose(view));
     this.#targets = targets;
     for (const target of targets) reservedTargets.add(target);
-    const chosen = targets
-      .filter(({ hasMedium }) => !hasMedium)
-      .map((target) => ({ target, found: files.inspect(target.file) }));
     yield* call<void>((done) => deletePartialImages(host, partialImages, done));
-    if (chosen.length > 0) yield* call<void>((done) => records.prepare(arrival.vm, done));
+    if (chosen.length > 0)
+      yield* call<void>((done) => host.records.prepare(this.#migration.vm, done));
     for (const { target, found } of chosen) {
-      checkTargetUntouched(target, found, files);
-      this.#undoByTarget.set(target, undoImageReservation(target, files));
-      for (const change of reserveImage(target, this.#migration, files)) {
-        if (change.type === 'writeRecord') yield* this.#writeTargetRecord(target, change.record);
+      const { undo, changes } = yield* decide(host, ({ files }) => {
+        checkTargetUntouched(target, found, files);
+        return {
+          undo: undoImageReservation(target, files),
+          changes: reserveImage(target, this.#migration, files),
+        };
+      });
+      this.#undoByTarget.set(target, undo);
+      for (const change of changes) {
+        if (change.type === 'writeRecord') yield* this.#writeTargetRecord(target, change);
         else if (change.type === 'createFile') yield* this.#createTarget(target, found);
-        else if (change.type !== 'resizeFile') applyImageChanges(host, [change]);
+        else if (change.type !== 'resizeFile') yield* applyImageChanges(host, () => [change]);
         else if (change.sizeBytes === 0) yield* this.#emptyTarget(target);
-        else yield* call<void>((done) => files.resize(change.file, change.sizeBytes, done));
+        else yield* call<void>((done) => host.files.resize(change.file, change.sizeBytes, done));
       }
     }
   }
 
+  #choose(view: ReadOnlyImageStore) {
+    const { parameters, options, reservedTargets, keepsPaths = false } = this.#dependencies;
+    const arrival = {
+      ...this.#migration,
+      resumedMigrationId: options.former === undefined ? null : options.migrationId,
+      keepsSourcePaths: keepsPaths,
+      otherMigrationTargets: [...reservedTargets],
+    };
+    const targets = chooseTargetImages(parameters, this.#targetFindings, view, arrival);
+    const partialImages = selectImagesToReclaim(targets, { ...arrival, ...view });
+    const chosen = targets
+      .filter(({ hasMedium }) => !hasMedium)
+      .map((target) => ({ target, found: view.files.inspect(target.file) }));
+    return { targets, partialImages, chosen };
+  }
+
   *#createTarget(target: TargetImage, found: FoundImage | null): Steps<void> {
     if (found !== null) return;
-    const { files } = this.#dependencies.host;
-    yield* call<void>((done) => files.create(target.file, done));
-    const created = files.inspect(target.file);
+    const { host } = this.#dependencies;
+    yield* call<void>((done) => host.files.create(target.file, done));
+    const created = yield* decide(host, ({ files }) => files.inspect(target.file));
     if (created?.fileBytes === 0 && !created.isBusy) return;
     // The file is somebody else's now, and must stay.
     this.#undoByTarget.delete(target);
@@ -245,42 +261,56 @@ class IncomingPreparation {
   }
 
   /** Until its record is written, nothing keeps a VM from starting on an image. */
-  *#writeTargetRecord(target: TargetImage, record: ImageRecord): Steps<void> {
-    const { files, records } = this.#dependencies.host;
-    const found = files.inspect(target.file);
+  *#writeTargetRecord(target: TargetImage, write: RecordWrite): Steps<void> {
+    const { host } = this.#dependencies;
+    const { found, undoIfTouched } = yield* decide(host, ({ files }) => ({
+      found: files.inspect(target.file),
+      undoIfTouched: undoImageReservation({ ...target, holds: 'unknown' }, files),
+    }));
     const mayBeNewFile = target.holds === 'zeros' && !found?.isDevice;
-    if (mayBeNewFile) yield* call<void>((done) => files.syncParentDirectory(target.file, done));
-    yield* call<void>((done) => records.writeAll([record], done));
-    const untouchedCheck = attempt(() => checkTargetUntouched(target, found, files));
-    if (untouchedCheck.ok) return;
-    // The file is somebody else's now, and must stay.
-    this.#undoByTarget.set(target, undoImageReservation({ ...target, holds: 'unknown' }, files));
-    throw untouchedCheck.error;
+    if (mayBeNewFile)
+      yield* call<void>((done) => host.files.syncParentDirectory(target.file, done));
+    yield* call<void>((done) => writeRecords(host, () => [write], done));
+    try {
+      yield* decide(host, ({ files }) => checkTargetUntouched(target, found, files));
+    } catch (error) {
+      // The file is somebody else's now, and must stay.
+      this.#undoByTarget.set(target, undoIfTouched);
+      throw error;
+    }
   }
 
   *#emptyTarget(target: TargetImage): Steps<void> {
     const { host } = this.#dependencies;
+    const image = yield* decide(host, ({ files }) => describeOpenedTarget(target, files));
     // A new file need not queue behind the images that are being emptied.
-    if (host.files.inspect(target.file)?.fileBytes === 0) return;
-    if (yield* call<boolean>((done) => emptyImage(host, target.file, done))) return;
+    if (image.fileBytes === 0 || (yield* emptyImage(host, image))) return;
     // The file is somebody else's now, and must stay. The emptied image remains marked incomplete.
     this.#undoByTarget.delete(target);
     throw targetChangedError(target);
   }
 
-  #open(target: TargetImage): void {
+  /** The paths stay reserved until the end, so that no other migration's image is removed. */
+  *#releaseTargets(): Steps<void> {
+    const { host, reservedTargets } = this.#dependencies;
+    for (const undo of this.#undoByTarget.values())
+      yield* trySteps(applyImageChanges(host, () => undo));
+    for (const target of this.#targets) reservedTargets.delete(target);
+  }
+
+  *#open(target: TargetImage): Steps<void> {
     const { host, options } = this.#dependencies;
-    host.openWriter(target, options.digestKey, (opened) => {
-      if (opened.ok) {
-        const writer = opened.value;
-        this.#openTargets.push({
-          target,
-          writer,
-          offer: diskOfferOf(target, writer, options.verify !== 'off'),
-        });
-      }
-      this.step(opened);
-    });
+    const writer = yield* call<DiskWriter>((done) =>
+      host.openWriter(target, options.digestKey, done),
+    );
+    try {
+      const opened = yield* decide(host, ({ files }) => describeOpenedTarget(target, files));
+      const offer = diskOfferOf(target, writer, options.verify !== 'off');
+      this.#openTargets.push({ target, opened, writer, offer });
+    } catch (error) {
+      yield* tryCall<void>((done) => writer.close(done));
+      throw error;
+    }
   }
 
   #launchQemu(): void {
@@ -312,13 +342,14 @@ class IncomingPreparation {
 
   #toPlacedImage({
     target: { disk, file, isOversized },
+    opened,
     writer,
   }: OpenTargetImage): DestinationImage {
     return {
       sourceFile: disk.file,
       file,
       format: disk.format,
-      isDevice: this.#dependencies.host.files.isDevice(file),
+      isDevice: opened.isDevice,
       limitBytes: isOversized ? disk.sizeBytes : null,
       backingFiles: writer.backingFiles,
     };

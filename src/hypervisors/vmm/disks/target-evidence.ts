@@ -1,18 +1,20 @@
 /** Reads what `chooseTargets` must know about the volumes that a migration would write to. */
+
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
 import type { ImageFingerprints, ImageStore } from '../../../ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { FoundVolume, UsedVolume, VolumeInspector } from '../../../ports/volumes.ts';
 import {
   listReusableFileCandidates,
-  matchLocalFiles,
-  targetFile,
+  writtenTargetFiles,
 } from '../../../protocols/vmm/disks/targets.ts';
 import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.ts';
 import type { TargetOverwriteEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { findVolume, readVolumeSamples } from '../volumes/inspect.ts';
 import { parseSourceVolumes } from '../volumes/schemas.ts';
+import { decide } from './decide.ts';
+import { applyImageChanges } from './image-changes.ts';
 
 type Host = ImageStore & { readonly volumes: VolumeInspector };
 
@@ -23,11 +25,12 @@ export interface TargetImageFindings {
 }
 
 export function* examineTargets(
-  { files, records, volumes }: Host,
+  host: Host,
   copied: readonly CopiedDisk[],
   description: GuestDescription,
   keepsSourcePaths: boolean,
 ): Steps<TargetImageFindings> {
+  const { files, volumes } = host;
   const { logged } = description;
   const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
   let otherVmVolumes: readonly UsedVolume[] | undefined;
@@ -38,21 +41,17 @@ export function* examineTargets(
   );
   const evidence = new Map<string, TargetOverwriteEvidence>();
   for (const disk of copied) {
-    const incoming = matchLocalFiles(disk, fingerprints, records);
-    const file = targetFile(incoming, {
-      files,
-      records,
-      vm: description.name,
-      keepsSourcePaths,
-    });
-    const foundVolume = incoming.hasMedium ? null : yield* findVolume(volumes, file);
-    if (foundVolume === null) continue;
+    const [file] = yield* decide(host, (view) =>
+      writtenTargetFiles([disk], fingerprints, { ...view, vm: description.name, keepsSourcePaths }),
+    );
+    const foundVolume = file === undefined ? null : yield* findVolume(volumes, file);
+    if (file === undefined || foundVolume === null) continue;
     otherVmVolumes ??= logged === undefined ? [] : yield* logged.volumesOfOtherVms();
     // A return to a file that dwcp has a record of should not wait for samples.
     const needsThoroughCheck =
       foundVolume.identity.isDevice ||
       disk.mayOverwrite ||
-      records.recordsOfFiles([file]).length === 0;
+      (yield* decide(host, ({ records }) => records.recordsOfFiles([file]).length === 0));
     const conflictingVolume =
       otherVmVolumes.find(
         ({ identity }) =>
@@ -77,15 +76,17 @@ export function* examineTargets(
  * Notes how the devices that a VM has left read now. They have no modification time that would
  * show, when the VM returns, whether somebody else has used them.
  */
-export function* recordVacatedDevices(
-  { records, volumes }: Host,
-  devices: readonly string[],
-): Steps<void> {
+export function* recordVacatedDevices(host: Host, images: readonly string[]): Steps<void> {
+  const { volumes } = host;
+  const devices = yield* decide(host, ({ files }) => images.filter((file) => files.isDevice(file)));
   for (const file of devices) {
     const samples = (yield* readVolumeSamples(volumes, file, 'thorough'))?.summary;
     const { label, writes } = (yield* findVolume(volumes, file)) ?? {};
-    const [record] = records.recordsOfFiles([file]);
-    if (record?.state === 'left') records.write({ ...record, label, samples, writes });
+    yield* applyImageChanges(host, ({ records }) => {
+      const [record] = records.recordsOfFiles([file]);
+      if (record?.state !== 'left') return [];
+      return [{ type: 'writeRecord', record: { ...record, label, samples, writes } }];
+    });
   }
 }
 

@@ -29,9 +29,10 @@ export type RecordWrite = { readonly type: 'writeRecord'; readonly record: Image
 export type ImageChange =
   | RecordWrite
   | { readonly type: 'createDirectory'; readonly vm: string }
-  | { readonly type: 'removeRecord' | 'removeFile'; readonly file: string };
+  | { readonly type: 'removeRecord'; readonly file: string }
+  | { readonly type: 'removeFile'; readonly file: string };
 
-/** A reservation also has changes that must be awaited, because a busy disk delays them. */
+/** A reservation also creates and resizes files. */
 export type ReservationChange =
   | ImageChange
   | { readonly type: 'createFile'; readonly file: string }

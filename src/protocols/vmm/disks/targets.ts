@@ -162,6 +162,18 @@ export function targetFile(
   );
 }
 
+/** The paths to which the disks would be written. A medium that this host has needs none. */
+export function writtenTargetFiles(
+  disks: readonly CopiedDisk[],
+  fingerprints: ImageFingerprints,
+  pathContext: TargetPathContext,
+): readonly string[] {
+  return disks
+    .map((disk) => matchLocalFiles(disk, fingerprints, pathContext.records))
+    .filter(({ hasMedium }) => !hasMedium)
+    .map((incoming) => targetFile(incoming, pathContext));
+}
+
 function chooseTarget(incoming: IncomingDisk, context: TargetContext): TargetImage {
   const { files, records } = context;
   const { disk, hasMedium } = incoming;

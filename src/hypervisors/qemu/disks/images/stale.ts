@@ -2,11 +2,12 @@
  * Refuses to start or adopt a VM with a stale image. An image that a VM migrated away from, or that
  * arrived only partly, lacks writes.
  */
+
 import { resolve } from 'node:path';
-import { checkImagesCurrent } from '../../../../protocols/vmm/disks/records.ts';
 import { openFdPathsOf } from '../../../storage/image-files.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
+import { refuseStaleImages } from '../../../vmm/disks/images/this-host.ts';
 import { refuseHiddenOpenFiles } from '../../checks/open-files.ts';
 import { nodeSettings } from '../../launch/block-nodes.ts';
 import { driveSettings } from '../../launch/drive-names.ts';
@@ -15,16 +16,17 @@ import { driveSettings } from '../../launch/drive-names.ts';
  * Throws if QEMU's arguments name an out-of-date disk image. Call it before QEMU starts, so that
  * such an image is never modified.
  */
-export function refuseStaleImagesInArgs(
+export async function refuseStaleImagesInArgs(
   dataDir: string,
   vm: string,
   args: readonly string[],
-): void {
+): Promise<void> {
   const texts = readCommandLine(args).flatMap((option) => {
     return (nodeSettings(option) ?? driveSettings(option))?.texts() ?? [];
   });
-  checkImagesCurrent(
-    ImageRecords.forStaleImageChecks(dataDir).checked(vm),
+  new ImageRecords(dataDir).requireReadable(vm);
+  await refuseStaleImages(
+    dataDir,
     texts.map((text) => resolve(text)),
   );
 }
@@ -38,9 +40,9 @@ export async function refuseStaleOpenImages(
   vm: string,
   pid: number,
 ): Promise<void> {
-  const records = ImageRecords.forStaleImageChecks(dataDir);
-  if (records.of(vm).some(({ state }) => state !== 'here')) await refuseHiddenOpenFiles(vm, pid);
-  checkImagesCurrent(records, openFdPathsOf(pid) ?? []);
+  if (new ImageRecords(dataDir).of(vm).some(({ state }) => state !== 'here'))
+    await refuseHiddenOpenFiles(vm, pid);
+  await refuseStaleImages(dataDir, openFdPathsOf(pid) ?? []);
 }
 
 /**
@@ -48,6 +50,6 @@ export async function refuseStaleOpenImages(
  * away. Partly copied images are allowed here, because the incoming migration is still filling
  * them.
  */
-export function refuseStaleDestinationImages(dataDir: string, pid: number): void {
-  checkImagesCurrent(ImageRecords.forStaleImageChecks(dataDir), openFdPathsOf(pid) ?? [], ['left']);
+export async function refuseStaleDestinationImages(dataDir: string, pid: number): Promise<void> {
+  await refuseStaleImages(dataDir, openFdPathsOf(pid) ?? [], ['left']);
 }

@@ -7,32 +7,37 @@ import { basename, dirname, join } from 'node:path';
 import type {
   FoundImage,
   FreeSpace,
+  IdentifiedFile,
   ImageFiles,
   ImageFingerprints,
 } from '../../../../ports/vmm/disk-images.ts';
-import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import type { Completion } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
-import { readOrNull } from '../../../storage/failed-reads.ts';
+import { nullIfAbsentOrDenied } from '../../../storage/failed-reads.ts';
 import {
   fileIdentityOf,
   fingerprintOfImage,
+  imageStatusOf,
   inspectImage,
-  isDevice,
   isNetworkFileSystem,
 } from '../../../storage/image-files.ts';
-import { blockingStorage, storage } from '../../../storage/storage.ts';
+import { nullUnlessHung, storage, withFile } from '../../../storage/storage.ts';
 
 export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
-  inspect,
-  identityOf: fileIdentityOf,
-  identityOrRealPathOf,
-  isDevice: (file) => isDevice(filePathOfImageName(file)),
-  writtenMs: (file) => blockingStorage.stat(file).mtimeMs,
-  inodeOf,
-  isOnNetworkStorage: (file) => isNetworkFileSystem(blockingStorage.statfs(file)),
-  whyCannotCreate: unusableImagePathReason,
-  freeSpaceFor,
+  ask: {
+    inspect: answering(inspect),
+    identityOf: answering((file: string) => fileIdentityOf(file)),
+    identityOrRealPathOf: answering(identityOrRealPathOf),
+    fileBytes: answering(
+      async (file: string) => (await imageStatusOf(file, nullIfAbsentOrDenied))?.size ?? 0,
+    ),
+    writtenMs: answering(async (file: string) => (await storage.stat(file)).mtimeMs),
+    inodeOf: answering(inodeOf),
+    isOnNetworkStorage: answering((file: string) => storage.statfs(file).then(isNetworkFileSystem)),
+    whyCannotCreate: answering(unusableImagePathReason),
+    freeSpaceFor: answering(freeSpaceFor),
+    isFreeingSpaceFor: answering(isFreeingSpaceFor),
+  },
   sample: (files, done) => completeFromPromise(() => readImageFingerprints(files), done),
   create: (file, done) =>
     completeFromPromise(
@@ -43,72 +48,91 @@ export const REAL_IMAGE_FILE_OPERATIONS: ImageFiles = {
     completeFromPromise(() => storage.syncPath(dirname(file)), done),
   resize: (file, sizeBytes, done) =>
     completeFromPromise(() => storage.truncate(file, sizeBytes), done),
-  empty,
-  isFreeingSpaceFor,
-  remove: (file) => blockingStorage.remove(file),
+  empty: answering(empty),
+  remove: answering(storage.remove),
 };
 
-/** The files that are being emptied, by identity. Reading one could block until it is empty. */
-const emptyingImages = new Map<string | null, { found: FoundImage; fileSystem: number }>();
+/** Its `identityOf` also fails if the storage reports an error. */
+export const STRICT_IMAGE_FILE_OPERATIONS: ImageFiles = {
+  ...REAL_IMAGE_FILE_OPERATIONS,
+  ask: {
+    ...REAL_IMAGE_FILE_OPERATIONS.ask,
+    identityOf: answering((file: string) => fileIdentityOf(file, nullIfAbsentOrDenied)),
+  },
+};
 
-function inspect(file: string): FoundImage | null {
-  const emptying = emptyingImages.size > 0 ? emptyingImages.get(fileIdentityOf(file)) : null;
-  return emptying?.found ?? inspectImage(file);
+/** The files that are being emptied, by identity, as they were before. Reading one could block until it is empty. */
+const emptyingImages = new Map<
+  string | null,
+  Promise<readonly [FoundImage | null, FreeSpace] | null>
+>();
+
+function answering<Args extends unknown[], T>(
+  work: (...args: Args) => Promise<T>,
+): (...args: [...Args, Completion<T>]) => void {
+  return (...args) =>
+    completeFromPromise(() => work(...(args.slice(0, -1) as Args)), args.at(-1) as Completion<T>);
 }
 
-function isFreeingSpaceFor(file: string): boolean {
-  return [...emptyingImages.values()].some(
-    ({ fileSystem }) => fileSystem === freeSpaceFor(file).fileSystem,
-  );
+async function inspect(file: string): Promise<FoundImage | null> {
+  const emptying =
+    emptyingImages.size > 0 ? await emptyingImages.get(await fileIdentityOf(file)) : null;
+  return emptying?.[0] ? { ...emptying[0], isBusy: true } : inspectImage(file);
 }
 
-function empty(file: string, done: Completion<void>): void {
-  const [identity, found] = [fileIdentityOf(file), inspect(file)];
-  const { fileSystem } = freeSpaceFor(file);
-  // Opened at once, because the path may name another file later.
-  const image = blockingStorage.open(file, constants.O_RDWR);
-  if (identity !== null && found !== null)
-    emptyingImages.set(identity, { found: { ...found, isBusy: true }, fileSystem });
-  completeFromPromise(
-    () => storage.ftruncate(image, 0).finally(() => storage.close(image)),
-    (outcome) => {
-      emptyingImages.delete(identity);
-      done(outcome);
-    },
-  );
+async function isFreeingSpaceFor(file: string): Promise<boolean> {
+  if (emptyingImages.size === 0) return false;
+  const { fileSystem } = await freeSpaceFor(file);
+  const emptying = await Promise.all(emptyingImages.values());
+  return emptying.some((each) => each?.[1].fileSystem === fileSystem);
 }
 
-function identityOrRealPathOf(file: string): string {
-  const directory = dirname(file);
-  return (
-    fileIdentityOf(file) ??
-    join(
-      blockingStorage.exists(directory) ? blockingStorage.realpath(directory) : directory,
-      basename(file),
-    )
-  );
+async function empty({ file, identity }: IdentifiedFile): Promise<void> {
+  const before = Promise.all([inspectImage(file), freeSpaceFor(file)]).catch(() => null);
+  emptyingImages.set(identity, before);
+  try {
+    if ((await before)?.[0] === null) return;
+    await withFile(file, constants.O_RDWR, async (image) => {
+      if ((await fileIdentityOf(`/proc/self/fd/${image.fd}`)) === identity)
+        await storage.ftruncate(image, 0);
+    });
+  } finally {
+    emptyingImages.delete(identity);
+  }
 }
 
-function inodeOf(file: string): string | null {
+async function identityOrRealPathOf(file: string): Promise<string> {
+  const identity = await fileIdentityOf(file);
+  if (identity !== null) return identity;
+  const directory = await storage.realpath(dirname(file)).catch(nullUnlessHung);
+  return join(directory ?? dirname(file), basename(file));
+}
+
+async function inodeOf(file: string): Promise<string | null> {
   if (!file.startsWith('/')) return null;
-  const identity = readOrNull(() => blockingStorage.identify(file));
+  const identity = await storage.identify(file).catch(nullIfAbsentOrDenied);
   return identity?.isFile() ? String(identity.ino) : null;
 }
 
-function unusableImagePathReason(file: string, isOperatorChosenPath: boolean): string | null {
-  if (isOperatorChosenPath && !blockingStorage.statIfPresent(dirname(file))?.isDirectory()) {
+async function unusableImagePathReason(
+  file: string,
+  isOperatorChosenPath: boolean,
+): Promise<string | null> {
+  if (isOperatorChosenPath && !(await storage.statIfPresent(dirname(file)))?.isDirectory()) {
     return 'there is no such directory';
   }
-  if (blockingStorage.lstatIfPresent(file)) return 'it is neither a file nor a block device';
+  if (await storage.lstatIfPresent(file)) return 'it is neither a file nor a block device';
   // Never create a file under /dev: a mistyped volume name would end up in RAM and vanish at the
   // next reboot.
-  return /^\/dev\/(?!shm\/)/.test(identityOrRealPathOf(file)) ? 'there is no such device' : null;
+  return /^\/dev\/(?!shm\/)/.test(await identityOrRealPathOf(file))
+    ? 'there is no such device'
+    : null;
 }
 
-function freeSpaceFor(file: string): FreeSpace {
-  const directory = blockingStorage.nearestExisting(dirname(file));
-  const { bavail, blocks, bsize } = blockingStorage.statfs(directory);
-  const fileSystem = Number(blockingStorage.stat(directory).dev);
+async function freeSpaceFor(file: string): Promise<FreeSpace> {
+  const directory = await storage.nearestExisting(dirname(file));
+  const { bavail, blocks, bsize } = await storage.statfs(directory);
+  const fileSystem = Number((await storage.identify(directory)).dev);
   return { fileSystem, directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
 }
 

@@ -71,7 +71,7 @@ export class Qcow2Server {
   async create(filename: string, disk: CopiedDisk, base: BackingLayer | null): Promise<void> {
     const options = {
       driver: 'qcow2',
-      file: fileNode(filename),
+      file: await fileNode(filename),
       size: disk.sizeBytes,
       ...(disk.clusterBytes === null ? {} : { 'cluster-size': disk.clusterBytes }),
       ...(base === null ? {} : { 'backing-file': base.file, 'backing-fmt': base.format }),
@@ -95,9 +95,9 @@ export class Qcow2Server {
   ): Promise<{ readonly location: ImageLocation; readonly backingFiles: readonly string[] }> {
     const qmp = this.#qmp;
     const path = join(this.#runDirectory, 'nbd');
-    const file = fileNode(filename);
+    const file = await fileNode(filename);
     const access = writable ? { discard: 'unmap' } : { 'read-only': true, 'force-share': true };
-    const below = backing === undefined ? {} : { backing: backingNode(backing) };
+    const below = backing === undefined ? {} : { backing: await backingNode(backing) };
     await qmp.ask('blockdev-add', {
       driver: 'qcow2',
       'node-name': IMAGE_NODE_NAME,
@@ -149,15 +149,15 @@ export class Qcow2Server {
   }
 }
 
-function fileNode(filename: string): object {
-  return { driver: isDevice(filename) ? 'host_device' : 'file', filename };
+async function fileNode(filename: string): Promise<object> {
+  return { driver: (await isDevice(filename)) ? 'host_device' : 'file', filename };
 }
 
-function backingNode([layer, ...below]: readonly ImageLayer[]): object | null {
+async function backingNode([layer, ...below]: readonly ImageLayer[]): Promise<object | null> {
   if (layer === undefined) return null;
-  const node = { driver: layer.format, file: fileNode(layer.file) };
+  const node = { driver: layer.format, file: await fileNode(layer.file) };
   const mayHaveBacking = layer.format === 'qcow2' || below.length > 0;
-  return mayHaveBacking ? { ...node, backing: backingNode(below) } : node;
+  return mayHaveBacking ? { ...node, backing: await backingNode(below) } : node;
 }
 
 async function killHelperAndCleanUp(

@@ -9,11 +9,14 @@ import { dirname, join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { RecordFiles } from '../../../../ports/storage.ts';
 import type { Closable } from '../../../../ports/vmm/disk-host.ts';
-import type {
-  ImageFileQueries,
-  ImageRecord,
-  ImageRecordStore,
-  StoredImageRecord,
+import {
+  DEVICE_IDENTITY_PREFIX,
+  type IdentifiedImageRecord,
+  type ImageFileQueries,
+  type ImageRecord,
+  type ImageRecordStore,
+  type RecordedImages,
+  type StoredImageRecord,
 } from '../../../../ports/vmm/disk-images.ts';
 import { type Completion, succeeded } from '../../../../util/errors.ts';
 import { attempt } from '../../../../util/steps.ts';
@@ -24,7 +27,6 @@ import {
   valueIfPresent,
 } from '../../../host/record-file.ts';
 import { REAL_RECORD_FILES } from '../../../host/records.ts';
-import { fileIdentityOf, fileIdentityOrThrow, isDevice } from '../../../storage/image-files.ts';
 import { type RecordIndex, sharedRecordIndex } from './record-index.ts';
 
 const schema = z.object({
@@ -49,17 +51,14 @@ const RECORD_SUFFIX = '.json';
 /** Follows the path of a record whose new content is not durable yet. */
 export const STAGED_SUFFIX = '.staged';
 
-export interface ImageRecordHost extends Pick<ImageFileQueries, 'identityOf' | 'isDevice'> {
+export interface ImageRecordHost {
   readonly files: RecordFiles;
   indexOf(directory: string): RecordIndex;
-  /** Whether a search also finds records that were put into a known VM's directory by hand. */
-  readonly rescansKnownVmDirectories?: boolean;
 }
 
 const REAL_IMAGE_RECORD_HOST: ImageRecordHost = {
   files: REAL_RECORD_FILES,
-  identityOf: fileIdentityOf,
-  isDevice,
+
   indexOf: sharedRecordIndex,
 };
 
@@ -76,21 +75,17 @@ export class ImageRecords implements ImageRecordStore {
     return this.#host.indexOf(this.#directory);
   }
 
-  /** For the checks before a VM runs: an image that cannot be examined may be a stale one. */
-  static forStaleImageChecks(dataDir: string): ImageRecords {
-    return new ImageRecords(dataDir, {
-      ...REAL_IMAGE_RECORD_HOST,
-      identityOf: fileIdentityOrThrow,
-      rescansKnownVmDirectories: true,
-    });
-  }
-
   /** For an agent that starts, so that no migration has to. Each search retries what fails here. */
   static buildIndex(dataDir: string): void {
     const records = new ImageRecords(dataDir);
     records.#index.indexedVms.clear();
     records.#index.imageByRecordPath.clear();
     attempt(() => records.#indexNewRecords());
+  }
+
+  /** Lets searches also find records that were put into a known VM's directory by hand. */
+  indexRecordsAddedByHand(): void {
+    this.#index.indexedVms.clear();
   }
 
   /** The directory for a VM's image records. A VM's name is always a valid file name. */
@@ -124,9 +119,8 @@ export class ImageRecords implements ImageRecordStore {
   }
 
   /** Throws unless every record of the VM can be read. */
-  checked(vm: string): this {
+  requireReadable(vm: string): void {
     this.of(vm);
-    return this;
   }
 
   #readRecordsOf(vm: string): readonly RecordRead<StoredImageRecord>[] {
@@ -145,7 +139,7 @@ export class ImageRecords implements ImageRecordStore {
     const read = readRecordFile(this.#host.files, path, (text) => {
       const { identity = null, ...record } = schema.parse(JSON.parse(text));
       imageByRecordPath.set(path, { file: record.file, identity });
-      return { ...record, path, identity: identity ?? this.#host.identityOf(record.file) };
+      return { ...record, path, identity: identity };
     });
     if (read.type === 'absent') imageByRecordPath.delete(path);
     if (read.type === 'unreadable') imageByRecordPath.set(path, null);
@@ -155,42 +149,64 @@ export class ImageRecords implements ImageRecordStore {
   #indexNewRecords(): void {
     const { indexedVms, imageByRecordPath } = this.#index;
     for (const vm of listRecordFiles(this.#host.files, this.#directory)) {
-      if (indexedVms.has(vm) && !this.#host.rescansKnownVmDirectories) continue;
+      if (indexedVms.has(vm)) continue;
       for (const path of this.#recordPathsOf(vm))
         if (!imageByRecordPath.has(path)) this.#read(path);
       indexedVms.add(vm);
     }
   }
 
-  recordsOfFiles(files: readonly string[], vm?: string): readonly StoredImageRecord[] {
+  seenThrough({ identityOf }: Pick<ImageFileQueries, 'identityOf'>): RecordedImages {
+    return {
+      directoryOf: (vm) => this.directoryOf(vm),
+      all: () => this.all(),
+      of: (vm) => this.of(vm),
+      recordsOfFiles: (files, vm) => this.#recordsOfFiles(identityOf, files, vm),
+      identify: (record) => {
+        const identity = identityOf(record.file);
+        const supersededPaths = this.#recordsOfFiles(identityOf, [record.file]).map(
+          ({ path }) => path,
+        );
+        // A device number may change with a reboot, so a device is identified by its path.
+        const isDevice = identity?.startsWith(DEVICE_IDENTITY_PREFIX);
+        return { ...record, identity: isDevice ? null : identity, supersededPaths };
+      },
+    };
+  }
+
+  #recordsOfFiles(
+    identityOf: ImageFileQueries['identityOf'],
+    files: readonly string[],
+    vm?: string,
+  ): readonly StoredImageRecord[] {
     if (vm === undefined) this.#indexNewRecords();
     const vmRecords = vm === undefined ? null : this.of(vm);
     if ((vmRecords?.length ?? this.#index.imageByRecordPath.size) === 0) return [];
-    const identities = new Set(files.map(this.#host.identityOf));
-    return (vmRecords ?? this.#findByFileIdentities(identities)).filter(
-      ({ identity }) => identity !== null && identities.has(identity),
-    );
-  }
-
-  #findByFileIdentities(identities: ReadonlySet<string | null>): readonly StoredImageRecord[] {
+    const identityOrNull = (file: string): string | null => {
+      const identity = attempt(() => identityOf(file));
+      return identity.ok ? identity.value : null;
+    };
+    // Name every file before one can throw, so that the storage is asked about all of them at once.
+    for (const file of files) identityOrNull(file);
+    const identities = new Set(files.map((file) => identityOf(file)));
+    identities.delete(null);
     // One VM's damaged record or failing device must not stop the others.
-    const paths = this.#index.find(identities, (file) => {
-      const identityOutcome = attempt(() => this.#host.identityOf(file));
-      return identityOutcome.ok ? identityOutcome.value : null;
-    });
-    return newestFirst(paths.map((path) => this.#read(path)));
+    const records =
+      vmRecords ??
+      newestFirst(this.#index.find(identities, identityOrNull).map((path) => this.#read(path)));
+    return records.filter(({ file, identity }) => identities.has(identity ?? identityOrNull(file)));
   }
 
-  write(record: ImageRecord): void {
+  write(record: IdentifiedImageRecord): void {
     const path = this.#pathOf(record);
     this.createDirectory(record.vm);
     // First, because a write that fails may still have replaced the file.
     this.#index.imageByRecordPath.set(path, null);
-    this.#host.files.write(path, this.#serializeRecord(record), 'durable');
+    this.#host.files.write(path, JSON.stringify(schema.parse(record)), 'durable');
     this.#removeSupersededRecords([record]);
   }
 
-  writeAll(records: readonly ImageRecord[], done: Completion<void>): Closable {
+  writeAll(records: readonly IdentifiedImageRecord[], done: Completion<void>): Closable {
     const { files } = this.#host;
     const paths = records.map((record) => this.#pathOf(record));
     const stagedPaths = paths.map((path) => `${path}${STAGED_SUFFIX}`);
@@ -221,7 +237,10 @@ export class ImageRecords implements ImageRecordStore {
     const stage = continueWith(() => {
       for (const record of records) {
         this.createDirectory(record.vm);
-        files.write(`${this.#pathOf(record)}${STAGED_SUFFIX}`, this.#serializeRecord(record));
+        files.write(
+          `${this.#pathOf(record)}${STAGED_SUFFIX}`,
+          JSON.stringify(schema.parse(record)),
+        );
       }
       files.sync(stagedPaths, rename);
     });
@@ -234,20 +253,14 @@ export class ImageRecords implements ImageRecordStore {
     return join(this.directoryOf(vm), `${disk}-${pathHash}${RECORD_SUFFIX}`);
   }
 
-  #serializeRecord(record: ImageRecord): string {
-    // A device number may change with a reboot, so a device is identified by its path.
-    const identity = this.#host.isDevice(record.file) ? null : this.#host.identityOf(record.file);
-    return JSON.stringify(schema.parse({ ...record, identity }));
-  }
-
-  #removeSupersededRecords(records: readonly ImageRecord[]): void {
+  #removeSupersededRecords(records: readonly IdentifiedImageRecord[]): void {
     const currentPaths = records.map((record) => this.#pathOf(record));
-    for (const { path } of this.recordsOfFiles(records.map(({ file }) => file)))
+    for (const path of records.flatMap(({ supersededPaths }) => supersededPaths))
       if (!currentPaths.includes(path)) this.#removeFile(path, 'durable');
   }
 
-  remove(file: string): void {
-    for (const { path } of this.recordsOfFiles([file])) this.#removeFile(path);
+  remove({ path }: StoredImageRecord): void {
+    this.#removeFile(path);
   }
 
   forget(record: ImageRecord): void {
