@@ -18,7 +18,7 @@ import {
 } from '../process/control.ts';
 import { moveOutOfAgentCgroup } from '../process/control-group.ts';
 import { type OverdueReason, watchProgress } from '../process/progress.ts';
-import { storage } from '../storage/storage.ts';
+import { nullUnlessHung, storage } from '../storage/storage.ts';
 import { Qmp, type QmpOptions } from './qmp.ts';
 import { listenForReady } from './ready.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from './run-directory.ts';
@@ -233,7 +233,9 @@ export function stderrTail(runDirectory: string): string {
   }
 }
 
-export function openQmp(options: QmpOptions): Promise<Qmp> {
+export async function openQmp(options: QmpOptions): Promise<Qmp> {
+  // Connecting looks the path up on the event loop, and an adopted VM's socket may be anywhere.
+  await storage.identify(options.path).catch(nullUnlessHung);
   return toPromise((done) => Qmp.open(options, done));
 }
 

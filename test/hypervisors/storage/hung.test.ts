@@ -14,6 +14,7 @@ import { isHang, openStorage } from '../../../src/hypervisors/storage/storage.ts
 import { checkPathAllowed } from '../../../src/hypervisors/vmm/allowed-paths.ts';
 import { findNewerOverlay } from '../../../src/hypervisors/vmm/disks/images/overlays.ts';
 import { findUnmetHostNeeds } from '../../../src/hypervisors/vmm/host/needs.ts';
+import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { realVolumeHost } from '../../../src/hypervisors/vmm/volumes/host.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { hangMount } from '../../util/hung-mount.ts';
@@ -99,6 +100,7 @@ test("no check of a VM's files takes hung storage for an absent file", async (t)
     () => TpmState.current(disk, ['2.0']),
     () => requireMounts('db', ['-serial', `file:${disk}`], new UsedMounts(healthy)),
     () => findNewerOverlay(disk, { declared: [], imageDirectories: [] }),
+    () => openQmp({ path: disk, onEvent: () => {}, onClose: () => {} }),
     () => findUnmetHostNeeds([{ kind: 'file', path: disk, use: 'disc' }]),
     () => toPromise((done) => realVolumeHost().find(disk, done)),
   ];
