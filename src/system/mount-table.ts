@@ -49,23 +49,27 @@ export function mountPointOf(host: HostFiles, path: string): string {
   const nowMs = performance.now();
   if (nowMs - cachedMountPoints.readAtMs >= MOUNT_POINTS_KEPT_MS)
     cachedMountPoints = { readAtMs: nowMs, points: new Set(fileSystemTypesByMount(host).keys()) };
+  return nearestMountPoint(cachedMountPoints.points, path);
+}
+
+function nearestMountPoint(points: { has(point: string): boolean }, path: string): string {
   let point = posix.resolve('/', path);
-  while (point !== '/' && !cachedMountPoints.points.has(point)) point = posix.dirname(point);
+  while (point !== '/' && !points.has(point)) point = posix.dirname(point);
   return point;
 }
 
 /** As `mountPointOf`, after following the links that lie on the operating system's own mounts. */
-export function mountPointBehindLinks(host: HostFiles, path: string): string {
+export function mountPointBehindLinks(mounts: ReadonlyMap<string, string>, path: string): string {
   let linksLeft = LINKS_MAX;
   const follow = (whole: string): string => {
     if (whole === '/') return whole;
     const directory = follow(posix.dirname(whole));
     const place = posix.join(directory, posix.basename(whole));
-    const isOnSystemMount = SYSTEM_MOUNT_POINTS.includes(mountPointOf(host, place));
+    const isOnSystemMount = SYSTEM_MOUNT_POINTS.includes(nearestMountPoint(mounts, place));
     const target = isOnSystemMount ? nullOnError(() => readlinkSync(place)) : null;
     return target === null || --linksLeft < 0 ? place : follow(posix.resolve(directory, target));
   };
-  return mountPointOf(host, follow(posix.resolve(path)));
+  return nearestMountPoint(mounts, follow(posix.resolve(path)));
 }
 
 /** Both tables are in the format of fstab(5), which writes a blank as `\040`. */

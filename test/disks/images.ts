@@ -13,7 +13,7 @@ import { dirname } from 'node:path';
 import type { Decision } from '../../src/hypervisors/vmm/disks/decide.ts';
 import { applyImageChanges } from '../../src/hypervisors/vmm/disks/image-changes.ts';
 import { Qcow2Server } from '../../src/hypervisors/vmm/disks/images/qcow2-server.ts';
-import { awaitDecision, realImageStore } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
+import { awaitDecision, realImageStore } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import type { ImageRecord, ImageStore } from '../../src/ports/vmm/disk-images.ts';
 import type { CopiedDisk } from '../../src/ports/vmm/disk-parameters.ts';

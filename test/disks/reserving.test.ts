@@ -8,11 +8,11 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { REAL_IMAGE_FILE_OPERATIONS } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
-import { awaitDecision } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
 import {
   type PreparationDependencies,
   prepareWithDisks,
 } from '../../src/hypervisors/vmm/disks/prepare-incoming.ts';
+import { awaitDecision } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { ImageFileQueries, ImageRecord } from '../../src/ports/vmm/disk-images.ts';
 import { markImagesOutdated } from '../../src/protocols/vmm/disks/records.ts';

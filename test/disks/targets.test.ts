@@ -22,7 +22,7 @@ import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/di
 import type { Decision } from '../../src/hypervisors/vmm/disks/decide.ts';
 import { REAL_IMAGE_FILE_OPERATIONS as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
-import { awaitDecision } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
+import { awaitDecision } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import type {
   ImageFingerprints,
   ImageStore,

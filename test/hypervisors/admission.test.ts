@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { checkBoot } from '../../src/hypervisors/qemu/startup/boot-check.ts';
-import { awaitDecision, realImageStore } from '../../src/hypervisors/vmm/disks/images/this-host.ts';
+import { awaitDecision, realImageStore } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import { requireHostNeedsMet } from '../../src/hypervisors/vmm/host/needs.ts';
 import type { TargetImage } from '../../src/ports/vmm/disk-images.ts';
 import { checkUnmetNeeds } from '../../src/protocols/vmm/admission.ts';

@@ -104,6 +104,13 @@ test("free memory accounting finds a VM's RAM file in /proc/PID/maps, and caches
   fill(1024);
   map(8);
   assert.equal(untouchedKib(), 512, 'another file has its descriptor');
+  rmSync(fd(8));
+  map(7);
+  const [major, minor] = formatDeviceNumber(statSync(fd(7)).dev)
+    .split(':')
+    .map((part) => Number.parseInt(part, 16));
+  plant(root, 'proc/1/mountinfo', `40 1 ${major}:${minor} / /ram rw - nfs4 server:/ram rw\n`);
+  assert.equal(untouchedKib(), 1024, 'a file on a server is not looked at');
 });
 
 test('free memory accounting skips the children of pid 2 only if pid 2 is kthreadd', () => {

@@ -9,8 +9,8 @@ const MANAGES_VMS = /^src\/(?:hypervisors|actors|system)\//;
 /** The modules that may use `node:fs`, by what they use it for. None may follow a VM's path with it. */
 const DIRECT_ACCESS = {
   '/proc, /sys and /dev, without following a link to a disk': `
-    process/control-group vmm/host/memory storage/image-files process/control process/progress storage/calls
-    system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
+    process/control-group vmm/host/memory storage/image-files process/control process/progress
+    storage/calls system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
     qemu/checks/open-files qemu/network/configure qemu/network/devices
     qemu/network/open-interfaces process/find vmm/direct/touched-pages
     vmm/handover/process-storage vmm/memory vmm/volumes/devices vmm/volumes/host`,
@@ -21,10 +21,10 @@ const DIRECT_ACCESS = {
     qemu/startup/dry-run-images qemu/startup/launcher qemu/startup/secret-files
     qemu/tpm/start-swtpm vmm/disks/images/host vmm/launch vmm/ready vmm/run-directory`,
   "the host's configuration, and libvirt's own directories": `
-    system/host-files system/mount-table process/systemd-scope libvirt/disks/real-host libvirt/real/daemon
-    libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation libvirt/real/local-libvirt
-    libvirt/real/needs libvirt/real/running-domains libvirt/real/stream-socket
-    libvirt/real/switch-ports`,
+    system/host-files system/mount-table process/systemd-scope libvirt/real/daemon
+    libvirt/real/domain-files libvirt/real/domain-log libvirt/real/hook libvirt/real/installation
+    libvirt/real/local-libvirt libvirt/real/needs libvirt/real/running-domains
+    libvirt/real/stream-socket libvirt/real/switch-ports`,
   "the files with a VM's RAM": `
     memory/memory libvirt/real/backing-directory libvirt/real/ram qemu/direct/early-ram
     qemu/direct/huge-pages qemu/direct/own-ram vmm/digests/ram-digests vmm/direct/other-writers

@@ -119,13 +119,14 @@ export function ramPartOf(settings: OptionSettings, pid: number | null = null): 
 /** The huge page size of the file system at `path`, or 0. No file system that could hang is asked. */
 function hugePageBytesAt(path: string | null, pid: number | null): number {
   if (path === null || (pid === null && path.startsWith(FD_PATH_PREFIX))) return 0;
+  const mounts = fileSystemTypesByMount(HOST_FILES);
   const mountPoint = mountPointBehindLinks(
-    HOST_FILES,
+    mounts,
     path.replace(/^\/proc\/self\//, `/proc/${pid}/`),
   );
   // A memfd is on no mount, and its name reads like a file in the root directory.
   const isMemfd = path.startsWith(FD_PATH_PREFIX) && mountPoint === '/';
-  if (!isMemfd && fileSystemTypesByMount(HOST_FILES).get(mountPoint) !== 'hugetlbfs') return 0;
+  if (!isMemfd && mounts.get(mountPoint) !== 'hugetlbfs') return 0;
   const place = isMemfd ? `/proc/${pid}/fd/${basename(path)}` : mountPoint;
   const status = nullOnError(() => statfsSync(place));
   return status?.type === HUGETLBFS_MAGIC ? status.bsize : 0;

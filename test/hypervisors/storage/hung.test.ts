@@ -15,6 +15,7 @@ import { checkPathAllowed } from '../../../src/hypervisors/vmm/allowed-paths.ts'
 import { findNewerOverlay } from '../../../src/hypervisors/vmm/disks/images/overlays.ts';
 import { findUnmetHostNeeds } from '../../../src/hypervisors/vmm/host/needs.ts';
 import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
+import { ramParts } from '../../../src/hypervisors/vmm/ram-arguments.ts';
 import { realVolumeHost } from '../../../src/hypervisors/vmm/volumes/host.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { hangMount } from '../../util/hung-mount.ts';
@@ -105,4 +106,11 @@ test("no check of a VM's files takes hung storage for an absent file", async (t)
     () => toPromise((done) => realVolumeHost().find(disk, done)),
   ];
   for (const check of checks) await assert.rejects(async () => check(), names(hung), String(check));
+});
+
+test("the page size of a VM's RAM is found without asking hung storage, even behind a link", (t) => {
+  const { healthy, disk } = hungStorage(t);
+  fs.symlinkSync(disk, join(healthy, 'link'));
+  for (const path of [disk, join(healthy, 'link')])
+    assert.equal(ramParts(['-m', '1G', '-mem-path', path], null)[0]?.hugePageBytes, 0);
 });

@@ -11,7 +11,7 @@ import { readOrNull } from '../../storage/failed-reads.ts';
 import { imageDirectoriesOf } from '../../storage/image-directories.ts';
 import { pathExists } from '../../storage/storage.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
-import { refuseStaleImages } from '../../vmm/disks/images/this-host.ts';
+import { refuseStaleImages } from '../../vmm/disks/real-images.ts';
 import { HostLibvirt, type LocalLibvirtDependencies } from '../local-libvirt.ts';
 import type { RealHostOptions } from './host.ts';
 import { hasSocket, libvirtRootOf, savesAtShutdown } from './installation.ts';

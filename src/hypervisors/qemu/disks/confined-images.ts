@@ -17,7 +17,7 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { DriveDefinition } from '../../vmm/definition.ts';
-import { awaitDecision, realImageStore } from '../../vmm/disks/images/this-host.ts';
+import { awaitDecision, realImageStore } from '../../vmm/disks/real-images.ts';
 import {
   type Account,
   effectiveIdsOf,

@@ -14,8 +14,8 @@ import { storage } from '../../storage/storage.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
 import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
-import { awaitDecision, realImageStore } from './images/this-host.ts';
 import { chooseTargetImages, toTargetStorageError } from './prepare-incoming.ts';
+import { awaitDecision, realImageStore } from './real-images.ts';
 import { examineTargets, type TargetImageFindings } from './target-evidence.ts';
 
 /** Returns what the disks would take of the data directory. Null if none is copied. */

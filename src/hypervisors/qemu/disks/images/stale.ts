@@ -7,7 +7,7 @@ import { resolve } from 'node:path';
 import { openFdPathsOf } from '../../../storage/image-files.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
-import { refuseStaleImages } from '../../../vmm/disks/images/this-host.ts';
+import { refuseStaleImages } from '../../../vmm/disks/real-images.ts';
 import { refuseHiddenOpenFiles } from '../../checks/open-files.ts';
 import { nodeSettings } from '../../launch/block-nodes.ts';
 import { driveSettings } from '../../launch/drive-names.ts';

@@ -13,11 +13,12 @@ import { awaitOwnEventLoopTurn } from '../../../host/own-turn.ts';
 import { openFdPathsOf } from '../../../storage/image-files.ts';
 import { requireOpenFilesAnswer } from '../../open-storage.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
+import { REAL_IMAGE_FILE_OPERATIONS } from './files.ts';
 import { type OpenImage, openImageToRead, openTarget } from './open-image.ts';
 import type { ImageHost } from './qcow2-server.ts';
 import { NbdReader } from './reader.ts';
+import { ImageRecords } from './records.ts';
 import { DiskSurveyReceiver, DiskSurveySender } from './survey.ts';
-import { realImageStore } from './this-host.ts';
 import { ImageWriter } from './writer.ts';
 
 const RESERVED_TARGETS_BY_DATA_DIR = new Map<string, Set<TargetImage>>();
@@ -31,8 +32,9 @@ export function reservedTargetsOf(dataDir: string): Set<TargetImage> {
 
 export function realDiskHost(host: ImageHost): DiskHost {
   return {
-    ...realImageStore(host.dataDir),
+    files: REAL_IMAGE_FILE_OPERATIONS,
     volumes: realVolumeHost(),
+    records: new ImageRecords(host.dataDir),
 
     openReader: (disk, lane, socketPath) => new NbdReader(disk, lane, socketPath),
     openSourceImage: (disk, digestKey) =>

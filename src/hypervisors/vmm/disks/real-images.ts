@@ -1,11 +1,11 @@
 /** The disk rules on the real images of this host, for code that awaits. */
-import type { ImageRecord, ImageStore } from '../../../../ports/vmm/disk-images.ts';
-import { checkImagesCurrent } from '../../../../protocols/vmm/disks/records.ts';
-import { toPromise } from '../../../../util/promised.ts';
-import { runStepsWithoutClock } from '../../../../util/steps.ts';
-import { type Decision, decide } from '../decide.ts';
-import { REAL_IMAGE_FILE_OPERATIONS, STRICT_IMAGE_FILE_OPERATIONS } from './files.ts';
-import { ImageRecords } from './records.ts';
+import type { ImageRecord, ImageStore } from '../../../ports/vmm/disk-images.ts';
+import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
+import { toPromise } from '../../../util/promised.ts';
+import { runStepsWithoutClock } from '../../../util/steps.ts';
+import { type Decision, decide } from './decide.ts';
+import { REAL_IMAGE_FILE_OPERATIONS, STRICT_IMAGE_FILE_OPERATIONS } from './images/files.ts';
+import { ImageRecords } from './images/records.ts';
 
 export function realImageStore(dataDir: string): ImageStore {
   return { files: REAL_IMAGE_FILE_OPERATIONS, records: new ImageRecords(dataDir) };
