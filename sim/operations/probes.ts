@@ -32,6 +32,8 @@ export const PROBES = [
   'a VM was throttled on the direct path',
   'a paused VM migrated',
   'a migration onto a clone was refused',
+  'a migration onto a diverged replica was refused',
+  'a start on a diverged replica was refused',
   'a copy onto its source was refused',
   'a VM booted from a snapshot',
   'a VM booted from a disk that had migrated',

@@ -9,6 +9,7 @@
  */
 import type { Completion } from '../util/errors.ts';
 import type { DiskDescription } from './guest-description.ts';
+import type { WriteWatch } from './write-watch.ts';
 
 export interface StorageHandoverParameters {
   readonly launchJson?: string;
@@ -28,6 +29,7 @@ export interface StorageHandoverSteps {
 }
 
 export interface StorageHandover {
+  readonly writes: WriteWatch;
   /** As of the last `prepare`. */
   readonly steps: StorageHandoverSteps;
   /** Why the guest's disks may stall in the migration that was checked or prepared last. */
@@ -58,6 +60,8 @@ export interface HandoverStorageControl {
   resolve(file: string): string;
   /** Writes the host's page cache of these open files to their storage. */
   flush(files: readonly string[], done: Completion<void>): void;
+  /** Fails if the storage of one of the process's images hangs. */
+  requireAnswers(done: Completion<void>): void;
   hasCephClient(): boolean;
   /** How long after a migration Ceph may still count the killed process among its clients. */
   readonly cephStaleClientMs: number;

@@ -42,6 +42,13 @@ export interface VolumeSamples {
   readonly isWhole: boolean;
 }
 
+/** Single blocks of a volume, read past the page cache. */
+export interface BlockSamples {
+  readonly file: string;
+  readonly offsets: readonly number[];
+  readonly digests: readonly string[];
+}
+
 /** `quick` is for a VM's downtime. */
 export type SampleDepth = 'quick' | 'thorough';
 /** Tokens of one purpose never displace those of the other. */
@@ -64,6 +71,11 @@ export interface VolumeInspector {
   /** Durably adds a new token beside the file. The volume itself is never written. */
   writeProbeToken(file: string, purpose: ProbeTokenPurpose, done: Completion<string | null>): void;
   sample(file: string, depth: SampleDepth, done: Completion<VolumeSamples | null>): void;
+  sampleBlocks(
+    file: string,
+    offsets: readonly number[],
+    done: Completion<BlockSamples | null>,
+  ): void;
   /** The disks and backing files of all domains of this host's libvirt, managed or not. */
   domainFiles?(): readonly DomainFile[];
 }

@@ -139,7 +139,10 @@ test("the wait for Ceph to drop an exited client does not depend on the clock's 
   let nowUs = 7e9;
   const handover = new QemuStorageHandover({
     vm: 'web',
-    monitor: { execute: (_command, _args, done) => done(succeeded([{ ...RBD, ro: false }])) },
+    monitor: {
+      execute: (_command, _args, done) => done(succeeded([{ ...RBD, ro: false }])),
+      onEvent: () => () => {},
+    },
     storage: processStorage({
       pid: process.pid,
       startTicks: readStartTicks(process.pid) ?? assert.fail(),

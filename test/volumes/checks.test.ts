@@ -61,6 +61,10 @@ function hostOf(name: string): VolumeInspector {
       const summary = fs.readFileSync(path(file), 'utf8');
       done(succeeded({ summary, digests: [], isBlank: false, isWhole: true }));
     },
+    sampleBlocks: (file, offsets, done) => {
+      const digests = [fs.readFileSync(path(file), 'utf8')];
+      done(succeeded({ file, offsets, digests }));
+    },
     domainFiles: () => listDomainDiskFiles(path('/run/libvirt/libvirt-sock')),
   };
 }

@@ -170,6 +170,33 @@ test("a host with only a copy of a shared disk refuses the VM's migration, and i
   assert.ok(fs.readFileSync(at('a', 'nfs/db.raw')).equals(DATA));
 });
 
+test('a VM does not start on a replica that has diverged, until --disks-are-current', async (t) => {
+  if (!attach('drbd', 'a', DATA) || !attach('drbd', 'b', OTHER)) return t.skip(NO_LOOP);
+  await start('replica', local('drbd'), true);
+  await on('a').stopVm('replica', true);
+  await assert.rejects(on('b').startVm('replica', 'b'), {
+    message: /drbd on b lacks what "replica" last wrote to it on a/,
+    hint: /--disks-are-current/,
+  });
+  await on('b').defineVm('replica', { ...specOf(local('drbd'), true), disksAreCurrent: true });
+  await on('b').startVm('replica', 'b');
+});
+
+test('a VM starts on another host after its shared volume was edited offline', async (t) => {
+  if (!attach('edited', 'ab', DATA)) return t.skip(NO_LOOP);
+  await start('edited', local('edited'), true);
+  await on('a').stopVm('edited', true);
+  const args = [
+    `of=${at('a', 'edited')}`,
+    'iflag=fullblock',
+    'oflag=direct',
+    'bs=1M',
+    'status=none',
+  ];
+  execFileSync('dd', args, { input: OTHER });
+  await on('b').startVm('edited', 'b');
+});
+
 test("a VM with an overlay does not migrate if its backing file's path is a different device at the destination", async (t) => {
   if (!attach('base', 'a', DATA) || !attach('base', 'b', OTHER)) return t.skip(NO_LOOP);
   const top = join(cluster.shared, 'top.qcow2');

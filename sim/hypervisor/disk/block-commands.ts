@@ -20,7 +20,11 @@ const QUERIES: Readonly<Record<string, BlockCommand>> = {
     [...drives].map(([device, node]) => {
       node.wantsLock &&= !node.access.requestLock(process);
       const stats = { wr_operations: Number(node.access.holder === process) };
-      return { device, 'node-name': node.name, stats, parent: { 'node-name': node.storageName } };
+      const parent = {
+        'node-name': node.storageName,
+        stats: { wr_highest_offset: node.highestEndBytes },
+      };
+      return { device, 'node-name': node.name, stats, parent };
     }),
   'human-monitor-command': (block, args) => {
     const drive = /^qemu-io (\w+) "aio_write -q 0 0"$/.exec(String(args['command-line']))?.[1];
@@ -40,6 +44,9 @@ const QUERIES: Readonly<Record<string, BlockCommand>> = {
 const CHANGES: Readonly<Record<string, (block: BlockLayer, args: QmpArguments) => void>> = {
   'blockdev-snapshot-sync': (block, args) =>
     block.snapshot(String(args['device']), String(args['snapshot-file'])),
+  'block-set-write-threshold': (block, args) => {
+    block.node(String(args['node-name'])).thresholdBytes = Number(args['write-threshold']);
+  },
   'block-dirty-bitmap-add': (block, { node, name }) =>
     block.node(String(node)).addBitmap(String(name)),
   'block-dirty-bitmap-disable': (block, { node, name }) => {

@@ -1,5 +1,6 @@
 /** The drives of one simulated guest process. The guest writes to the top image of each. */
 
+import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import type { GuestProcess } from '../guest-process.ts';
 import { BlockNode, refusal, type SimBitmap } from './block-node.ts';
@@ -23,6 +24,7 @@ export class BlockLayer {
   serverPath: string | null = null;
   /** The agent could not let the frozen process's Ceph client run. */
   isUntraceable = false;
+  onThreshold: (event: ExceededThreshold, node: string) => void = () => {};
   readonly process: GuestProcess;
   readonly #vm: string;
   readonly #storage: HostStorage;
@@ -49,6 +51,8 @@ export class BlockLayer {
       const page = block % node.image.pageCount;
       this.#storage.lastWrites.write(this.#vm, drive, node.image, page, word);
       node.markDirty(page);
+      const exceeded = node.noteWrite(page);
+      if (exceeded !== null) this.onThreshold(exceeded, node.storageName);
       node.access.written(this.process, page);
     }
   }
@@ -84,7 +88,9 @@ export class BlockLayer {
   }
 
   node(name: string): BlockNode {
-    const node = this.drives.get(name) ?? this.nodes.find((each) => each.name === name);
+    const node =
+      this.drives.get(name) ??
+      this.nodes.find((each) => [each.name, each.storageName].includes(name));
     if (node === undefined) throw refusal(`Cannot find device='' nor node-name='${name}'`);
     return node;
   }

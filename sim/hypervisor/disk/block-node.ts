@@ -1,8 +1,10 @@
 /** An image that a simulated QEMU has open, with its dirty bitmaps. */
 
+import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { SimImage } from './image.ts';
+import { SHARED_VOLUME } from './storage.ts';
 import type { VolumeAccess } from './volume-access.ts';
 
 export interface SimBitmap {
@@ -23,6 +25,9 @@ export class BlockNode {
   isReadOnly = false;
   /** The monitor has started an empty write. */
   wantsLock = false;
+  /** Like the threshold, of the node below this one. */
+  highestEndBytes = 0;
+  thresholdBytes = 0;
 
   constructor(name: string, image: SimImage, access: VolumeAccess) {
     this.access = access;
@@ -45,14 +50,22 @@ export class BlockNode {
     for (const { blocks, isRecording } of this.bitmaps.values()) if (isRecording) blocks.add(block);
   }
 
+  noteWrite(block: number): ExceededThreshold | null {
+    const [endBytes, { thresholdBytes }] = [(block + 1) * PAGE_BYTES, this];
+    this.highestEndBytes = Math.max(this.highestEndBytes, endBytes);
+    if (thresholdBytes === 0 || endBytes <= thresholdBytes) return null;
+    this.thresholdBytes = 0;
+    return { file: this.image.path, thresholdBytes, excessBytes: endBytes - thresholdBytes };
+  }
+
   get storageName(): string {
     return `${this.name}-storage`;
   }
 
-  /** The node below this one, which the model has only where it matters. */
+  /** The node below this one, which the model has only for shared volumes. */
   describeStorage(): readonly Record<string, unknown>[] {
     const { kind } = this.access;
-    if (kind === 'direct') return [];
+    if (!this.image.path.startsWith(SHARED_VOLUME) && kind === 'direct') return [];
     const { file, ro, detect_zeroes } = this.describe();
     const cache = { direct: kind !== 'cached', 'no-flush': kind === 'cached' };
     const drv = kind === 'ceph' ? 'rbd' : 'host_device';

@@ -57,10 +57,10 @@ export class SimImage extends SimMemory {
     return this.backing?.covers(image) ?? false;
   }
 
-  /** A snapshot by the storage, which keeps all but the identity. */
-  clone(): SimImage {
-    const { kind, inode, probes, identity, bytes } = this;
-    const clone = new SimImage(this, `clone of ${identity}`);
+  /** A snapshot by the storage, which keeps all but the identity. A replica keeps that too. */
+  clone(identity = `clone of ${this.identity}`): SimImage {
+    const { kind, inode, probes, bytes } = this;
+    const clone = new SimImage(this, identity);
     clone.bytes.set(bytes);
     return Object.assign(clone, { kind, inode, probes: [...probes] });
   }

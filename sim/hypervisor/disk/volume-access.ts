@@ -92,6 +92,7 @@ export function simProcessStorage(
           if (files.includes(image.path)) access.flush(name);
         done(succeeded(undefined));
       }),
+    requireAnswers: (done) => guests.answer(done, () => succeeded(undefined)),
     // Far less than in reality, so that a run has time for many migrations.
     cephStaleClientMs: 500,
     hasCephClient: () => processOf().block.nodes.some(({ access }) => access.kind === 'ceph'),

@@ -1,6 +1,7 @@
 /** The `VolumeInspector` port on a simulated host. */
 import type { FoundVolume, VolumeInspector, VolumeSamples } from '../../../src/ports/volumes.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
+import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { SimHost } from '../../world/host.ts';
 import type { SimImage } from './image.ts';
 import { storageOf } from './storage.ts';
@@ -24,6 +25,16 @@ export function simVolumeHost(host: SimHost): VolumeInspector {
     find: (file, done) => answer(file, describe, done),
     writeProbeToken: (file, _purpose, done) => answer(file, addProbe, done),
     sample: (file, _depth, done) => answer(file, sample, done),
+    sampleBlocks: (file, offsets, done) =>
+      answer(
+        file,
+        (image) => ({
+          file,
+          offsets,
+          digests: offsets.map((at) => digestOf(image, at / PAGE_BYTES)),
+        }),
+        done,
+      ),
   };
 }
 
@@ -42,10 +53,12 @@ function addProbe({ kind, identity, probes }: SimImage): string | null {
   return token;
 }
 
+function digestOf(image: SimImage, page: number): string {
+  return page < image.pageCount ? Buffer.from(image.hashes(page, 1)).toString('hex') : '';
+}
+
 function sample(image: SimImage): VolumeSamples {
-  const digests = Array.from({ length: image.pageCount }, (_, page) =>
-    Buffer.from(image.hashes(page, 1)).toString('hex'),
-  );
+  const digests = Array.from({ length: image.pageCount }, (_, page) => digestOf(image, page));
   return {
     isWhole: true,
     digests,

@@ -1,6 +1,7 @@
 /** An agent's connection to the model of libvirtd: latency, and what each call waits for. */
 import {
   type BeginMigrationResult,
+  type DiskWrites,
   type DomainId,
   type DomainState,
   type LibvirtConnection,
@@ -11,7 +12,9 @@ import {
   XML_FLAGS,
 } from '../../../src/ports/libvirt/daemon.ts';
 import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
+import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import type { SimQemu } from '../qemu/qemu.ts';
 import { isIncoming, notRunningError, refusal, type SimDomain } from './domain.ts';
 import type { Keepers } from './keepers.ts';
 import type { Client, SimLibvirtd } from './libvirtd.ts';
@@ -238,6 +241,47 @@ export class SimConnection implements LibvirtConnection {
     this.#call('watch', done, (reply) => {
       this.#client.onEvent = (event) => {
         if (event.domain.uuid === id.uuid && !this.#isClosed) this.#toAgent(() => listener(event));
+      };
+      reply(DONE);
+    });
+  }
+
+  diskWrites(id: DomainId, done: Completion<readonly DiskWrites[]>): void {
+    const read = (qemu: SimQemu): readonly DiskWrites[] => {
+      qemu.catchUp();
+      return [...qemu.block.drives].map(([target, { image, highestEndBytes, thresholdBytes }]) => {
+        const writes = { wasWritten: highestEndBytes > 0, highestEndBytes, thresholdBytes };
+        return { target, file: image.path, isDevice: image.kind !== 'file', ...writes };
+      });
+    };
+    this.#callOnDomain('diskWrites', id, done, (domain, reply) =>
+      domain.enqueueCall(false, reply, () =>
+        domain.ask(reply, read, (disks) => reply(succeeded(disks))),
+      ),
+    );
+  }
+
+  setThreshold(id: DomainId, target: string, thresholdBytes: number, done: Completion<void>): void {
+    const args = { 'node-name': target, 'write-threshold': thresholdBytes };
+    this.#callOnDomain('setThreshold', id, done, (domain, reply) =>
+      domain.enqueueCall(true, reply, () =>
+        domain.ask(
+          reply,
+          (qemu) => qemu.run('block-set-write-threshold', args),
+          () => reply(DONE),
+        ),
+      ),
+    );
+  }
+
+  watchThresholds(
+    id: DomainId,
+    listener: (event: ExceededThreshold) => void,
+    done: Completion<void>,
+  ): void {
+    this.#call('watch', done, (reply) => {
+      this.#client.onThreshold = ({ uuid }, event) => {
+        if (uuid === id.uuid && !this.#isClosed) this.#toAgent(() => listener(event));
       };
       reply(DONE);
     });

@@ -2,7 +2,9 @@
  * The model of libvirtd 9.0: its domains, their starts, and its own death and restart.
  * `test/libvirt-behaviour/` compares it with a real libvirtd.
  */
+
 import type { DomainId, LifecycleEvent } from '../../../src/ports/libvirt/daemon.ts';
+import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { MIGRATION_ID_ELEMENT } from '../../../src/protocols/libvirt/hook.ts';
 import { parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
 import { type Completion, outcomeOf, succeeded } from '../../../src/util/errors.ts';
@@ -19,6 +21,7 @@ export interface Client {
   readonly holders: Set<'agent' | number>;
   readonly onLost: () => void;
   onEvent?: (event: LifecycleEvent) => void;
+  onThreshold?: (domain: DomainId, event: ExceededThreshold) => void;
 }
 
 const EVENT_NUMBERS = { suspended: 3, resumed: 4, stopped: 5 } as const;
@@ -166,6 +169,9 @@ export class SimLibvirtd {
           () => !domain.isCleaningUp,
           () => this.#announce(domain, 'stopped'),
         );
+      };
+      started.value.block.onThreshold = (event) => {
+        for (const client of this.clients) client.onThreshold?.(domain.id, event);
       };
       started.value.onRunningChanged = () =>
         this.#announce(domain, started.value.runs ? 'resumed' : 'suspended');

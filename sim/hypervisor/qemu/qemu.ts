@@ -64,6 +64,12 @@ export class SimQemu extends GuestProcess {
   constructor(options: GuestProcessOptions & QemuOptions, sockets: LocalSockets) {
     super(options);
     this.sockets = sockets;
+    this.block.onThreshold = ({ thresholdBytes, excessBytes }, node) =>
+      this.emit('BLOCK_WRITE_THRESHOLD', {
+        'node-name': node,
+        'write-threshold': thresholdBytes,
+        'amount-exceeded': excessBytes,
+      });
     this.isIncoming = options.isIncoming ?? false;
     this.#pausedRunState = this.isIncoming ? 'inmigrate' : 'prelaunch';
   }

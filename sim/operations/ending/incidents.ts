@@ -14,7 +14,7 @@ import { changeGroup } from '../tasks/cluster.ts';
 import { bringUp } from '../tasks/recovery.ts';
 import { demand, holds } from './demand.ts';
 import { tolerated } from './drills.ts';
-import { abortAfterMarks, overwriteSource, useStaleClone } from './volumes.ts';
+import { abortAfterMarks, overwriteSource, useDivergedReplica, useStaleClone } from './volumes.ts';
 
 interface Incident {
   readonly fits?: (op: Operator, vm: CatalogVm, host: SimHost) => boolean;
@@ -30,7 +30,8 @@ const INCIDENTS: readonly Incident[] = [
   { run: removeLastDisks, fits: (op, { name }) => op.hasLocalDisk(name) },
   { run: overwriteSource, fits: (op, { name }) => op.hasLocalDisk(name) },
   { run: abortAfterMarks, fits: (op, { name }) => op.hasLocalDisk(name) },
-  { run: useStaleClone, fits: (op, { name }) => name === 'db' && !op.hasLocalDisk(name) },
+  { run: useStaleClone, fits: hasSharedDisk },
+  { run: useDivergedReplica, fits: hasSharedDisk },
   {
     run: loseDestination,
     fits: (op, { spec, rules }, host) =>
@@ -48,6 +49,10 @@ export function* runRandomIncident(op: Operator): Script {
     return scripts.length === 0 ? [] : [scripts];
   });
   yield* op.pick(op.pick(choices) ?? []) ?? [];
+}
+
+function hasSharedDisk(op: Operator, { name }: CatalogVm): boolean {
+  return name === 'db' && !op.hasLocalDisk(name);
 }
 
 /** A start that fails leaves no entry in the log. */

@@ -34,6 +34,27 @@ function* startOnClone(op: Operator, vm: string, host: SimHost, to: SimHost): Sc
   op.site.world.sometimes('a start on a clone was refused', !started.ok);
 }
 
+/** One host's replica of the shared storage stops following it, and keeps its identity. */
+export function* useDivergedReplica(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
+  const to = op.pick(op.agents.filter((other) => other !== host));
+  const [node] = op.site.agents.log.vm(vm).runner?.block.drives.values() ?? [];
+  // The agent does not read what QEMU reaches through Ceph's library.
+  if (to === undefined || node === undefined || node.access.kind === 'ceph') return;
+  const { image } = node;
+  storageOf(to).attached.set(image.path, image.clone(image.identity));
+  yield* op.sleep(1);
+  const migrated = yield* op.run(host, { type: 'migrate', vm, options: { to: to.name } });
+  op.site.world.sometimes('a migration onto a diverged replica was refused', !migrated.ok);
+  if (!isPbft(op, host)) {
+    // Outside a migration, a write is noted only every few seconds.
+    yield* op.sleep(7);
+    yield* op.run(host, { type: 'stop', vm, force: true });
+    const started = yield* op.run(to, { type: 'start', vm, host: to.name });
+    op.site.world.sometimes('a start on a diverged replica was refused', !started.ok);
+  }
+  storageOf(to).attached.clear();
+}
+
 /** A disk that passes for local is a SAN volume, which the operator names as its own target. */
 export function* overwriteSource(op: Operator, { name: vm }: CatalogVm, host: SimHost): Script {
   // The disk is a SAN volume only for this migration, so the log must have its usual identity first.

@@ -8,6 +8,7 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import type { ActorContext } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
+import type { ReceivedWarnings } from './received-warnings.ts';
 import { decodeFreezeRecord } from './records.ts';
 import {
   postcopyInterruptedError,
@@ -99,13 +100,18 @@ export function applyConvergenceMeasure(
 
 /** Completes the freeze only once the destination has the VM's shared volumes, as far as it can tell. */
 export function checkVolumesAfterFreeze(
-  { volumes, to, parameters }: SourceSessionOptions,
+  { volumes, guest, to, parameters: { launchJson } }: SourceSessionOptions,
+  warnings: ReceivedWarnings,
   done: Completion<void>,
 ): Completion<void> {
-  return (freezeOutcome) =>
-    freezeOutcome.ok && volumes
-      ? volumes.checkVolumesAtSwitchover(to, parameters.launchJson, done)
-      : done(freezeOutcome);
+  return (freezeOutcome) => {
+    if (!freezeOutcome.ok || !volumes) return done(freezeOutcome);
+    const writes = guest?.handover?.writes;
+    volumes.checkVolumesAtSwitchover({ to, launchJson, writes }, (checked) => {
+      if (checked.ok) warnings.addOwn(checked.value);
+      done(checked.ok ? freezeOutcome : checked);
+    });
+  };
 }
 
 export function unfreeze(

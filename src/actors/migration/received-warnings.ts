@@ -4,12 +4,17 @@ import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 
 export class ReceivedWarnings {
-  readonly #sourceWarnings: readonly string[];
+  readonly #sourceWarnings: string[];
   /** Null until the destination has answered. */
   #destinationWarnings: MigrationWarnings | null = null;
 
   constructor(launchJson: string) {
-    this.#sourceWarnings = sanitizeWarnings(JSON.parse(launchJson)).warnings;
+    this.#sourceWarnings = [...sanitizeWarnings(JSON.parse(launchJson)).warnings];
+  }
+
+  /** For what the source finds only at the switchover. */
+  addOwn(warnings: readonly string[]): void {
+    this.#sourceWarnings.push(...sanitizeWarnings({ warnings }).warnings);
   }
 
   /** Each of the destination's reports replaces the one before. Returns the new warnings. */

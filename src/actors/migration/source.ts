@@ -341,12 +341,15 @@ export class SourceSession {
       }
       case 'storage':
         return context.effect(() => this.#options.guest?.handover?.[effect.step]());
-      case 'freezeForSwitchover': {
-        const onFrozen = checkVolumesAfterFreeze(this.#options, done('freezeForSwitchover'));
-        return context.effect(() => requireOpened(outgoing).freezeForSwitchover(onFrozen));
-      }
+      case 'freezeForSwitchover':
       case 'stopForPostcopy': {
-        const onFrozen = checkVolumesAfterFreeze(this.#options, done('freezeForSwitchover'));
+        const onFrozen = checkVolumesAfterFreeze(
+          this.#options,
+          this.#report.receivedWarnings,
+          done('freezeForSwitchover'),
+        );
+        if (effect.type === 'freezeForSwitchover')
+          return context.effect(() => requireOpened(outgoing).freezeForSwitchover(onFrozen));
         return context.effect(() => stopForPostcopy(requireOpened(outgoing), onFrozen));
       }
       case 'postcopy': {

@@ -27,6 +27,12 @@ import type { RecoveredGuest } from './recovery.ts';
 
 export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
+interface Ending {
+  readonly command?: RecordRemoved['command'];
+  /** Set if this agent saw the process end, and so knows where it wrote last. */
+  readonly stoppedGuest: Guest | undefined;
+}
+
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #proposeUntilApplied: ProposeUntilApplied;
@@ -172,7 +178,10 @@ export class GuestTable {
       if (type === 'killed') offRecords.ended(name, epoch);
       else offRecords.recordRelease(name, { ...guest.reference, epoch });
     });
-    this.#removeRecord(name, epoch, context, { type, done: () => done(outcome) });
+    this.#removeRecord(name, epoch, context, {
+      command: { type, done: () => done(outcome) },
+      stoppedGuest: type === 'killed' ? guest : undefined,
+    });
   }
 
   /**
@@ -180,9 +189,9 @@ export class GuestTable {
    * off. That note stays until the replicated log has unregistered the VM, even across an agent
    * restart.
    */
-  ended(name: string, epoch: number, context: NodeContext): void {
+  ended(name: string, epoch: number, context: NodeContext, stoppedGuest?: Guest): void {
     context.effect(() => this.#options.offRecords.ended(name, epoch));
-    this.#removeRecord(name, epoch, context);
+    this.#removeRecord(name, epoch, context, { stoppedGuest });
   }
 
   /** For a process that has exited. Returns true if its VM may run elsewhere, and so stays registered. */
@@ -207,12 +216,18 @@ export class GuestTable {
     name: string,
     epoch: number,
     context: NodeContext,
-    command?: RecordRemoved['command'],
+    { command, stoppedGuest }: Ending,
   ): void {
     const removed = context.completion<void>((outcome) => {
       return { type: 'recordRemoved', name, epoch, outcome, command };
     });
-    context.effect(() => this.#options.storage.remove(`guest/${name}`, removed));
+    const { storage, volumes } = this.#options;
+    context.effect(() =>
+      storage.remove(`guest/${name}`, (outcome) => {
+        if (volumes && stoppedGuest) volumes.recordStop(stoppedGuest, () => removed(outcome));
+        else removed(outcome);
+      }),
+    );
   }
 
   #onRecordRemoved({ name, epoch, outcome, command }: RecordRemoved, context: NodeContext): void {
@@ -407,23 +422,25 @@ export class GuestTable {
     this.forget(name);
     if (this.keepIfMigratedAway(guest.reference, managed.epoch, context)) return;
     const isHostShutdown = this.#options.view.shutdownStage !== null && !managed.isStopping;
-    if (isHostShutdown) return this.#onEndedByHostShutdown(name, managed.epoch, context);
+    if (isHostShutdown) return this.#onEndedByHostShutdown(managed, context);
     context.effect(() => reportExit(managed, this.#options));
-    this.ended(name, managed.epoch, context);
+    this.ended(name, managed.epoch, context, guest);
   }
 
   /**
    * A VM that can fail over stays registered, so that fencing restarts it if this host does not
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
-  #onEndedByHostShutdown(name: string, epoch: number, context: NodeContext): void {
-    const { endReports, view, offRecords, storage, log } = this.#options;
+  #onEndedByHostShutdown({ guest, epoch }: ManagedGuest, context: NodeContext): void {
+    const { name } = guest.reference;
+    const { endReports, view, offRecords, storage, volumes, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
     endReports?.add(name, epoch, 'hostDown');
-    if (!view.canFailOver(name)) return this.ended(name, epoch, context);
+    if (!view.canFailOver(name)) return this.ended(name, epoch, context, guest);
     context.effect(() => {
       offRecords.ended(name, epoch);
       storage.remove(`guest/${name}`, () => {});
+      volumes?.recordStop(guest, () => {});
     });
   }
 

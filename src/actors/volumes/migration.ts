@@ -10,7 +10,7 @@ import type { IdentifiedVolume, SourceVolume, VolumeInspector } from '../../port
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import { displayName, isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
-import { differingSampleIndexes } from '../../protocols/volumes/identity.ts';
+import { mayLackWrites } from '../../protocols/volumes/last-writes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { ComparedVolume, VolumeQuery } from './comparison.ts';
@@ -23,7 +23,10 @@ export interface MigrationRoute {
   readonly compareVolumes: (queries: readonly VolumeQuery[]) => Steps<readonly ComparedVolume[]>;
 }
 
-/** The key in the launch data, which a restarted source has too. */
+export type SharedVolume = Pick<VolumeQuery, 'file' | 'identity' | 'isProven'>;
+
+/** The keys in the launch data, which a restarted source has too. */
+const PROVEN_VOLUMES_KEY = 'provenVolumes';
 const UNPROVEN_VOLUMES_KEY = 'unprovenVolumes';
 
 /** Describes the VM for a migration. Throws if a shared path is another volume at the destination. */
@@ -35,26 +38,37 @@ export function* describeWithVolumes(
   const readResult = yield* tryCall<readonly OpenImage[]>((done) => guest.images?.(done));
   const images = readResult.ok ? readResult.value : [];
   const undeclaredFiles = images.filter(({ isShared }) => !isShared).map(({ file }) => file);
-  const provenShared =
-    options.disks === 'copy' ? [] : yield* findSharedFiles(route, undeclaredFiles);
+  const foundShared =
+    options.disks === 'copy' ? [] : yield* findSharedVolumes(route, undeclaredFiles);
+  const provenShared = foundShared.map(({ file }) => file);
   const description = yield* call<GuestDescription>((done) =>
     guest.describe?.({ ...options, provenShared }, done),
   );
   // Only now, because the hypervisor has the better words for a VM that cannot be asked.
   if (!readResult.ok) throw readResult.error;
   const { copied, shared } = readDiskParameters(description);
+  const isCopied = (file: string): boolean => copied.some((disk) => disk.file === file);
   const claimedSharedFiles = images
     .filter(({ drive }) => drive !== TPM_DRIVE)
     .filter(({ file, isShared }) => isShared || shared.some((disk) => disk.file === file))
     .map(({ file }) => file)
-    .filter((file) => !provenShared.includes(file) && !copied.some((disk) => disk.file === file));
-  const { unprovenVolumes, warnings } = yield* checkClaimedShared(route, claimedSharedFiles);
+    .filter((file) => !provenShared.includes(file) && !isCopied(file));
+  const { sameVolumes, unprovenVolumes, warnings } = yield* checkClaimedShared(
+    route,
+    claimedSharedFiles,
+  );
+  const provenVolumes = [...foundShared, ...sameVolumes]
+    .filter(
+      ({ file, identity }) => !isCopied(file) && !isCephImage(file) && mayLackWrites(identity),
+    )
+    .map(({ file, identity }) => ({ file, identity, isProven: true }));
   const launch = {
     ...description.launch,
     ...(images.length > 0 && { hasWritableDisks: true }),
     ...(copied.length > 0 && {
       [SOURCE_VOLUMES_KEY]: yield* describeSourceVolumes(route.host, copied, images),
     }),
+    ...(provenVolumes.length > 0 && { [PROVEN_VOLUMES_KEY]: provenVolumes }),
     ...(unprovenVolumes.length > 0 && { [UNPROVEN_VOLUMES_KEY]: unprovenVolumes }),
     ...(warnings.length > 0 && {
       warnings: [...warnings, ...sanitizeWarnings(description.launch).warnings],
@@ -63,45 +77,21 @@ export function* describeWithVolumes(
   return { ...description, launch };
 }
 
-export function parseUnprovenVolumes(launchJson: string): readonly IdentifiedVolume[] {
+/** The volumes to compare once the VM has flushed its last write. */
+export function parseSharedVolumes(launchJson: string): readonly SharedVolume[] {
   // This runs in the downtime, and a domain's launch data can be large.
-  return (
-    (launchJson.includes(UNPROVEN_VOLUMES_KEY) && JSON.parse(launchJson)[UNPROVEN_VOLUMES_KEY]) ||
-    []
+  const hasVolumes = [UNPROVEN_VOLUMES_KEY, PROVEN_VOLUMES_KEY].some((key) =>
+    launchJson.includes(key),
   );
-}
-
-/**
- * Compares the volumes that could not be proven shared at first. By now the VM has flushed its last
- * write, and the destination's hooks have activated what was missing.
- */
-export function* compareFlushedVolumes(
-  route: MigrationRoute,
-  unprovenVolumes: readonly IdentifiedVolume[],
-): Steps<void> {
-  const queries: VolumeQuery[] = [];
-  for (const volume of unprovenVolumes) {
-    const samples = yield* readVolumeSamples(route.host, volume.file, 'quick');
-    queries.push({ ...volume, digests: samples?.digests });
-  }
-  for (const { file, verdict, differing, digests = [] } of yield* route.compareVolumes(queries)) {
-    if (verdict === 'different') throw notSharedError(route, file, 'is another volume');
-    if (verdict === 'missing') throw notSharedError(route, file, 'is missing');
-    if (differing.length === 0) continue;
-    // Another VM may be writing to a shareable disk. Those blocks have then changed here too.
-    const freshSamples = yield* readVolumeSamples(route.host, file, 'quick');
-    const rewrittenPositions =
-      freshSamples === null ? [] : differingSampleIndexes(digests, freshSamples);
-    if (differing.some((at) => !rewrittenPositions.includes(at)))
-      throw notSharedError(route, file, 'holds other data');
-  }
+  const launch = hasVolumes ? JSON.parse(launchJson) : {};
+  return [...(launch[UNPROVEN_VOLUMES_KEY] ?? []), ...(launch[PROVEN_VOLUMES_KEY] ?? [])];
 }
 
 /** Asks without a probe first, so that none is left beside a file that is plainly local. */
-export function* findSharedFiles(
+export function* findSharedVolumes(
   { host, compareVolumes }: MigrationRoute,
   files: readonly string[],
-): Steps<readonly string[]> {
+): Steps<readonly IdentifiedVolume[]> {
   const candidates = (yield* compareVolumes(yield* identifyVolumes(host, files)))
     // A file is still local if another agent of the same machine sees it.
     .filter(({ machine }) => machine !== host.machine)
@@ -110,13 +100,14 @@ export function* findSharedFiles(
   const probedVolumes = yield* compareVolumes(
     yield* identifyVolumes(host, candidates, 'migration'),
   );
-  return probedVolumes.filter(({ verdict }) => verdict === 'same').map(({ file }) => file);
+  return probedVolumes.filter(({ verdict }) => verdict === 'same');
 }
 
 function* checkClaimedShared(
   route: MigrationRoute,
   files: readonly string[],
 ): Steps<{
+  readonly sameVolumes: readonly IdentifiedVolume[];
   readonly unprovenVolumes: readonly IdentifiedVolume[];
   readonly warnings: readonly string[];
 }> {
@@ -142,7 +133,8 @@ function* checkClaimedShared(
     if (verdict === 'unknown' || !(identity.probe ?? identity.issued[0]))
       warnings.push(warning(file, 'it has no identity, so at most samples of it are compared'));
   }
-  return { unprovenVolumes, warnings };
+  const sameVolumes = compared.filter(({ verdict }) => verdict === 'same');
+  return { sameVolumes, unprovenVolumes, warnings };
 }
 
 /** The paths that QEMU has open but the agent cannot follow, as under NFS's `root_squash`. */
@@ -182,7 +174,7 @@ function* describeSourceVolumes(
   return [...sources, ...inaccessibleVolumes];
 }
 
-function notSharedError(
+export function notSharedError(
   { from, to }: MigrationRoute,
   file: string,
   explanation: string,

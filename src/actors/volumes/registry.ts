@@ -11,12 +11,17 @@ import {
   isVolumeUnchanged,
   readVolumeSamples,
 } from '../../hypervisors/vmm/volumes/inspect.ts';
-import { namedVolumeSchema, VOLUMES_MAX } from '../../hypervisors/vmm/volumes/schemas.ts';
+import {
+  blockSamplesSchema,
+  namedVolumeSchema,
+  VOLUMES_MAX,
+} from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type {
+  BlockSamples,
   FoundVolume,
   IdentifiedVolume,
   LoggedVolumes,
@@ -28,6 +33,7 @@ import {
   type BackingVolume,
   backingVolumesToCheck,
   refusalOfVolume,
+  samplesToFind,
   type VolumeRecord,
   volumesToCheck,
   wrongVolumeError,
@@ -42,12 +48,13 @@ import {
 } from '../../protocols/volumes/identity.ts';
 import { type Completion, succeeded } from '../../util/errors.ts';
 import { type InterruptibleWork, mapInterruptibly, runInSlices } from '../../util/slices.ts';
-import { call, runSteps, type Steps } from '../../util/steps.ts';
+import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { writableDisksOfSpec } from '../definitions/defined-disks.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
+import { sampleLastWrites } from './last-writes.ts';
 import { refuseOtherWriter } from './writers.ts';
 
 const backingFileSummarySchema = z.object({
@@ -63,18 +70,21 @@ export const VOLUME_DOCUMENT_KIND: DocumentKind<VolumeRecord> = {
     volumes: z.array(namedVolumeSchema).max(VOLUMES_MAX),
     backing: z.array(namedVolumeSchema.and(backingFileSummarySchema)).max(VOLUMES_MAX),
     provenShared: z.array(z.string()).max(VOLUMES_MAX),
+    lastWrites: z.array(blockSamplesSchema).max(VOLUMES_MAX).optional(),
   }),
 };
 
 /** An identity can change under a running VM: `pvmove` does that, and so does deleting a probe. */
 const REIDENTIFY_VOLUMES_INTERVAL_US = 60_000_000;
 const RECORD_RETRY_DELAY_US = 2_000_000;
+const RECORDING_POLL_MS = 10;
 /** More than each new record adds, so that those of vanished VMs cannot pile up. */
 const PRUNE_BATCH_SIZE = 4;
 
 /** The work of recording one revision of a VM's history. */
 interface VolumeRecordingState {
   readonly revision: number;
+  /** Infinite while a refresh runs. */
   nextRefreshAtUs: number;
   /** Kept for the next try, because new probes would in time displace the one in the log. */
   readonly volumesByFile: Map<string, IdentifiedVolume>;
@@ -83,6 +93,12 @@ interface VolumeRecordingState {
   readonly localIdByFile: Map<string, string>;
   /** The samples of backing files, by their chain. Only a commit writes to them, and it shortens that. */
   readonly sampleSummaryByChain: Map<string, string | undefined>;
+}
+
+interface ExpectedSamples {
+  readonly lastHost: string;
+  readonly volume: IdentifiedVolume;
+  readonly samples: BlockSamples;
 }
 
 /** Returns those of the files that some other host provably sees. */
@@ -120,6 +136,54 @@ export class VolumeRegistry {
     runSteps(clock, this.#recordVolumes(guest, images, recording), ({ ok }) => {
       recording.nextRefreshAtUs =
         clock.nowUs() + (ok ? REIDENTIFY_VOLUMES_INTERVAL_US : RECORD_RETRY_DELAY_US);
+    });
+  }
+
+  /** Call it regularly for a VM that runs here. */
+  watchWrites({ reference, handover }: Guest, images: readonly OpenImage[]): void {
+    const { provenShared } = this.#records.get(reference.name) ?? {};
+    handover?.writes.poll(
+      images.map((image) =>
+        provenShared?.includes(image.file) ? { ...image, isShared: true } : image,
+      ),
+    );
+  }
+
+  /** Call once the VM's process has ended. */
+  *recordLastWrites(guest: Guest): Steps<void> {
+    const vm = guest.reference.name;
+    while (this.#recordingStateByGuest.get(guest)?.nextRefreshAtUs === Number.POSITIVE_INFINITY)
+      yield* sleep(this.#volumeHost.clock, RECORDING_POLL_MS);
+    const record = this.#records.get(vm);
+    if (record?.revision !== this.#revisionIfLastOwner(vm) || this.#isPbft) return;
+    const images = this.#dependencies.applied.machine.histories.get(vm)?.images ?? [];
+    const lastWrites: BlockSamples[] = [];
+    for (const { file, host, drive } of images) {
+      if (drive === null || (host !== null && !record.provenShared.includes(file))) continue;
+      const samples = yield* sampleLastWrites(this.#volumeHost, file, guest.handover?.writes);
+      if (samples !== null) lastWrites.push(samples);
+    }
+    if (lastWrites.length === 0 || this.#records.get(vm) !== record) return;
+    yield* call<void>((done) => this.#records.put(vm, { ...record, lastWrites }, done));
+  }
+
+  /** The samples of the VM's last stop, which a start on this host must find. */
+  samplesToFind(vm: string, spec: StoredSpec): readonly ExpectedSamples[] {
+    const record = this.#records.get(vm);
+    if (record?.lastWrites === undefined || this.#isPbft) return [];
+    const { self: host, applied } = this.#dependencies;
+    const start = {
+      host,
+      ownership: applied.machine.get(vm),
+      history: applied.machine.histories.get(vm),
+      currentAt: spec.kind === 'libvirt' ? spec.currentAt : undefined,
+      exclusiveFiles: writableDisksOfSpec(spec)
+        .filter(({ isShareable }) => !isShareable)
+        .map(({ location }) => location),
+    };
+    return samplesToFind(start, record).flatMap((samples) => {
+      const volume = record.volumes.find(({ file }) => file === samples.file);
+      return volume ? { lastHost: record.host, volume, samples } : [];
     });
   }
 
@@ -299,14 +363,15 @@ export class VolumeRegistry {
     }
     const backing: BackingVolume[] = [];
     for (const image of images) backing.push(...(yield* this.#backingVolumesOf(image, recording)));
+    const logged = this.#records.get(vm);
     const record = VOLUME_DOCUMENT_KIND.schema.parse({
       host: this.#dependencies.self,
       revision,
       volumes,
       backing,
       provenShared: volumes.map(({ file }) => file).filter((file) => provenShared.has(file)),
+      ...(logged?.revision === revision && { lastWrites: logged.lastWrites }),
     });
-    const logged = this.#records.get(vm);
     if (this.#revisionIfLastOwner(vm) !== revision) return;
     if (JSON.stringify(record) === JSON.stringify(logged)) return;
     if (logged === null) this.#pruneRemovedVms();

@@ -7,7 +7,8 @@ import type { Clock } from '../../ports/clock.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import type { VolumeInspector } from '../../ports/volumes.ts';
+import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
+import type { WriteWatch } from '../../ports/write-watch.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
@@ -24,12 +25,12 @@ import {
   parseVolumeAnswers,
   type VolumeQuery,
 } from './comparison.ts';
+import { compareFlushedVolumes, peerHasBlocks, samplesChangedSince } from './last-writes.ts';
 import {
-  compareFlushedVolumes,
   describeWithVolumes,
-  findSharedFiles,
+  findSharedVolumes,
   type MigrationRoute,
-  parseUnprovenVolumes,
+  parseSharedVolumes,
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
 import {
@@ -43,6 +44,8 @@ import {
 export const VOLUMES_PATH_PREFIX = 'volumes';
 /** The VM is frozen while its volumes are sampled, so storage that hangs must not hold it up. */
 const SAMPLING_TIMEOUT_US = 10_000_000;
+/** A stopped VM stays registered until its samples are logged, so that no start overtakes them. */
+const STOP_RECORD_TIMEOUT_US = 2_000_000;
 /** For a host that a start or a migration can do without. Both are awaited for much longer. */
 const PEER_ANSWER_TIMEOUT_MS = 5_000;
 const PEERS_ASKED_MAX = 8;
@@ -51,6 +54,12 @@ export interface VolumesDependencies extends ShelfDependencies {
   readonly links: PeerLinks;
   readonly random: Random;
   readonly view: Pick<NodeView, 'links'>;
+}
+
+interface Switchover {
+  readonly to: string;
+  readonly launchJson: string;
+  readonly writes: WriteWatch | undefined;
 }
 
 export class HostVolumes {
@@ -86,18 +95,31 @@ export class HostVolumes {
     runSteps(this.#volumeHost.clock, this.#describeGuestForMigration(guest, options), done);
   }
 
-  /** The last check before a frozen VM is handed to `to`. Completes at once if all was proven. */
-  checkVolumesAtSwitchover(to: string, launchJson: string, done: Completion<void>): void {
-    const unprovenVolumes = parseUnprovenVolumes(launchJson);
-    if (unprovenVolumes.length === 0) return done(succeeded(undefined));
+  /**
+   * The last check before a frozen VM is handed to `to`. Completes with its warnings, and at once if
+   * there is nothing to compare.
+   */
+  checkVolumesAtSwitchover(
+    { to, launchJson, writes }: Switchover,
+    done: Completion<readonly string[]>,
+  ): void {
+    const volumes = parseSharedVolumes(launchJson);
+    if (volumes.length === 0) return done(succeeded([]));
     const timeoutError = (): DwcpError => {
-      const files = unprovenVolumes.map(({ file }) => file).join(', ');
+      const files = volumes.map(({ file }) => file).join(', ');
       const what = `${this.#dependencies.self} and ${to} could not compare ${files} in time`;
       const hint = 'Check that the storage answers on both hosts, and migrate again.';
       return new DwcpError('ERR_DWCP_TIMEOUT', what, { hint });
     };
-    const comparisonSteps = compareFlushedVolumes(this.#migrationRouteTo(to), unprovenVolumes);
+    const comparisonSteps = compareFlushedVolumes(this.#migrationRouteTo(to), volumes, writes);
     withTimeout(this.#volumeHost.clock, SAMPLING_TIMEOUT_US, comparisonSteps, timeoutError, done);
+  }
+
+  /** Logs samples of the last writes of a VM whose process has ended. Without them a start goes unchecked. */
+  recordStop(guest: Guest, done: Completion<void>): void {
+    const timeoutError = (): DwcpError => noAnswerError(this.#dependencies.self);
+    const steps = this.registry.recordLastWrites(guest);
+    withTimeout(this.#volumeHost.clock, STOP_RECORD_TIMEOUT_US, steps, timeoutError, done);
   }
 
   #answer(payload: unknown): Steps<unknown> {
@@ -151,6 +173,7 @@ export class HostVolumes {
   /** A home that is down cannot prevent a start. */
   *#checkVolumesBeforeBoot(vm: string, spec: StoredSpec): Steps<void> {
     yield* this.registry.checkVolumesBeforeBoot(vm, spec);
+    yield* this.#refuseStaleReplicas(vm, spec);
     const disksMissingFromLog =
       spec.kind === 'libvirt' ? this.registry.sharedDisksMissingFromLog(vm, spec) : null;
     const { self: host, links } = this.#dependencies;
@@ -171,6 +194,21 @@ export class HostVolumes {
     throw wrongVolumeError({ vm, kind: 'libvirt', host }, what);
   }
 
+  *#refuseStaleReplicas(vm: string, spec: StoredSpec): Steps<void> {
+    const { self: host } = this.#dependencies;
+    for (const { lastHost, volume, samples } of this.registry.samplesToFind(vm, spec)) {
+      const changedSamples = yield* samplesChangedSince(this.#volumeHost, samples);
+      if (changedSamples === null) continue;
+      const route = this.#migrationRouteTo(lastHost, PEER_ANSWER_TIMEOUT_MS);
+      if (yield* peerHasBlocks(route, volume, changedSamples)) continue;
+      const what = `${volume.file} on ${host} lacks what "${vm}" last wrote to it on ${lastHost}, and ${lastHost} does not confirm that it was edited since`;
+      throw wrongVolumeError(
+        { vm, kind: spec.kind === 'libvirt' ? 'libvirt' : 'qemu', host },
+        what,
+      );
+    }
+  }
+
   *#findFilesSharedWithPeers(files: readonly string[]): Steps<readonly string[]> {
     const peers = [...this.#dependencies.view.links.keys()].slice(0, PEERS_ASKED_MAX);
     const provenFiles: string[] = [];
@@ -178,20 +216,20 @@ export class HostVolumes {
       const route = this.#migrationRouteTo(peer);
       const unprovenFiles = files.filter((file) => !provenFiles.includes(file));
       if (unprovenFiles.length === 0) break;
-      const found = yield* tryCall<readonly string[]>((done) =>
-        runSteps(this.#volumeHost.clock, findSharedFiles(route, unprovenFiles), done),
+      const found = yield* tryCall<readonly IdentifiedVolume[]>((done) =>
+        runSteps(this.#volumeHost.clock, findSharedVolumes(route, unprovenFiles), done),
       );
-      if (found.ok) provenFiles.push(...found.value);
+      if (found.ok) provenFiles.push(...found.value.map(({ file }) => file));
     }
     return provenFiles;
   }
 
-  #migrationRouteTo(to: string): MigrationRoute {
+  #migrationRouteTo(to: string, timeoutMs?: number): MigrationRoute {
     return {
       host: this.#volumeHost,
       from: this.#dependencies.self,
       to,
-      compareVolumes: (queries) => this.#compareWithPeer(to, queries),
+      compareVolumes: (queries) => this.#compareWithPeer(to, queries, timeoutMs),
     };
   }
 

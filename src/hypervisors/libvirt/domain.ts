@@ -8,6 +8,7 @@ import type {
   LibvirtDriverHost,
 } from '../../ports/libvirt/host.ts';
 import type { IgnoreSharedGuard, QmpArguments, Throttle } from '../../ports/vmm/process.ts';
+import type { ExceededThreshold } from '../../ports/write-watch.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
 import { type MigrationJob, updateRecord } from './job.ts';
@@ -35,6 +36,7 @@ export class Domain implements DomainQemu {
   readonly process: HostProcess;
   /** Null outside a migration, and for a job that an earlier agent began. */
   job: MigrationJob | null = null;
+  onThresholdExceeded: (event: ExceededThreshold) => void = () => {};
   #connection: LibvirtConnection | null = null;
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
@@ -206,7 +208,13 @@ export class Domain implements DomainQemu {
       if (this.#isDetached) outcome.value.close();
     }
     for (const done of this.#connectionWaiters.splice(0)) done(outcome);
-    if (outcome.ok) this.#watchLifecycle(outcome.value);
+    if (!outcome.ok) return;
+    this.#watchLifecycle(outcome.value);
+    outcome.value.watchThresholds(
+      this.id,
+      (event) => this.onThresholdExceeded(event),
+      () => {},
+    );
   }
 
   #watchLifecycle(libvirt: LibvirtConnection): void {

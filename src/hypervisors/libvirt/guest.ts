@@ -50,6 +50,7 @@ import {
   unpause,
 } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, stashSnapshotMetadata } from './snapshots.ts';
+import { domainThresholds } from './thresholds.ts';
 
 const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this domain';
 
@@ -80,7 +81,14 @@ export class DomainGuest implements Guest {
     const { host, pid } = domain;
     const { clock } = host;
     const { storage } = domain.process;
-    this.handover = new QemuStorageHandover({ vm: name, monitor: domain, storage, clock });
+    const thresholds = domainThresholds(domain, () => this.#isIdle && domain.job === null);
+    this.handover = new QemuStorageHandover({
+      vm: name,
+      monitor: domain,
+      storage,
+      clock,
+      thresholds,
+    });
     this.#memory = new DomainDataPathSelector(
       { ram: host.ram, clock, process: domain },
       arrivesOnDirectPath,

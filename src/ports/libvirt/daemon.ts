@@ -4,6 +4,7 @@
  */
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { QmpArguments } from '../vmm/process.ts';
+import type { ExceededThreshold, WrittenFile } from '../write-watch.ts';
 
 export const DEFAULT_LIBVIRT_SOCKET = '/run/libvirt/libvirt-sock';
 
@@ -149,6 +150,15 @@ export interface LibvirtConnection {
     listener: (event: LifecycleEvent) => void,
     done: Completion<void>,
   ): void;
+  diskWrites(id: DomainId, done: Completion<readonly DiskWrites[]>): void;
+  /** Waits for the job of a migration. */
+  setThreshold(id: DomainId, target: string, thresholdBytes: number, done: Completion<void>): void;
+  /** Reports until the connection ends, whoever has set the threshold. */
+  watchThresholds(
+    id: DomainId,
+    listener: (event: ExceededThreshold) => void,
+    done: Completion<void>,
+  ): void;
   /**
    * Starts a keeper: a process that only holds this connection open and outlives the agent, so that
    * libvirt's job does too. `LibvirtDriverHost.process(keeper).kill` ends it, and
@@ -178,4 +188,9 @@ export interface BeginMigrationResult {
 export interface ProcessId {
   readonly pid: number;
   readonly startTicks: number;
+}
+
+export interface DiskWrites extends WrittenFile {
+  /** The disk's name in the domain, such as `vda`. */
+  readonly target: string;
 }

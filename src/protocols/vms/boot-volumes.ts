@@ -1,5 +1,7 @@
 /** Decides whether the paths of a VM lead to the volumes that it last wrote to. */
-import type { FoundVolume, IdentifiedVolume } from '../../ports/volumes.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { VmOwnership } from '../../ports/ownership/types.ts';
+import type { BlockSamples, FoundVolume, IdentifiedVolume } from '../../ports/volumes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { displayName, isCephImage } from '../vmm/disks/ceph-names.ts';
@@ -22,6 +24,8 @@ export interface VolumeRecord {
   readonly backing: readonly BackingVolume[];
   /** The disks of a domain that nobody declared shared, but that another host provably sees. */
   readonly provenShared: readonly string[];
+  /** Of the shared volumes, once `host` has seen the VM stop. */
+  readonly lastWrites?: readonly BlockSamples[] | undefined;
 }
 
 export interface BootFacts {
@@ -60,6 +64,29 @@ export function backingVolumesToCheck(
       ({ top = '', summary }) => summary && boot.files.includes(top) && isFileDeclaredShared(top),
     )
     .filter(({ file }) => boot.kind === 'libvirt' || isFileDeclaredShared(file));
+}
+
+interface RunFacts {
+  readonly host: string;
+  readonly ownership: VmOwnership | null;
+  readonly history: VmHistory | null;
+  /** The revision of the VM's history at which an operator declared its disks current. */
+  readonly currentAt: number | undefined;
+  /** The files that the VM will write to, and no other VM may. */
+  readonly exclusiveFiles: readonly string[];
+}
+
+/** The samples of the VM's last stop that a start must find. The next run voids them. */
+export function samplesToFind(
+  { host, ownership, history, currentAt = -1, exclusiveFiles }: RunFacts,
+  record: VolumeRecord,
+): readonly BlockSamples[] {
+  if (record.host === host || record.revision !== history?.revision) return [];
+  if (currentAt >= record.revision) return [];
+  // A host may have run the VM, and been cut off before it could report that.
+  const isOwnStart = ownership?.owner === host && ownership.by.type === 'registered';
+  if (ownership !== null && ownership.epoch !== history.ranEpoch && !isOwnStart) return [];
+  return (record.lastWrites ?? []).filter(({ file }) => exclusiveFiles.includes(file));
 }
 
 /** A declared volume that is missing is no reason to refuse, because a hook may yet activate it. */

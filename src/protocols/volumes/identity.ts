@@ -2,7 +2,7 @@
  * Compares volumes across hosts. Sharing a volume needs proof that it is the same, and overwriting
  * one needs proof that it is not. Between the two, nothing is known.
  */
-import type { FoundVolume, VolumeIdentity, VolumeSamples } from '../../ports/volumes.ts';
+import type { FoundVolume, VolumeIdentity } from '../../ports/volumes.ts';
 
 export const VERDICTS = ['same', 'different', 'unknown', 'missing'] as const;
 export type Verdict = (typeof VERDICTS)[number];
@@ -88,14 +88,6 @@ export function hasSameInode({ inode: a }: VolumeIdentity, { inode: b }: VolumeI
   if (a === null || b === null || a.number !== b.number) return false;
   // An NFS client may not learn the birth time that its server knows.
   return a.bornNs === null || b.bornNs === null || a.bornNs === b.bornNs;
-}
-
-/** The positions of those `digests` that `samples` does not confirm. */
-export function differingSampleIndexes(
-  digests: readonly string[],
-  samples: VolumeSamples,
-): readonly number[] {
-  return digests.flatMap((digest, at) => (samples.digests[at] === digest ? [] : at));
 }
 
 function anyNamePairMatches(

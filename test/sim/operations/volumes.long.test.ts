@@ -9,6 +9,8 @@ import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
 const idle = { hosts: 3, plan: calmPlan, workload: { clients: 0 }, timing: { chaosUs: 1_000_000 } };
 const pass = (_: unknown, __: unknown, done: Completion<void>): void => done(succeeded(undefined));
+const compareNothing: HostVolumes['checkVolumesAtSwitchover'] = (_, done) => done(succeeded([]));
+const recordNothing: HostVolumes['recordStop'] = (_, done) => done(succeeded(undefined));
 const askNobody: HostVolumes['describe'] = (guest, options, done) =>
   guest.describe?.(options, done);
 /** Saying nothing would not do: the destination would then refuse a target that holds data. */
@@ -26,13 +28,14 @@ const LEFT_BEHIND = /has not marked \/shared\/db.raw stale/;
 const PLANTED = [
   ['a migration onto a clone', 'sharedDisk', 'describe', askNobody, LEFT_BEHIND],
   [
-    'a migration onto a clone without an identity',
+    'a migration onto a diverged replica',
     'sharedDisk',
     'checkVolumesAtSwitchover',
-    pass,
+    compareNothing,
     LEFT_BEHIND,
   ],
   ['a start on a clone', 'sharedDisk', 'checkVolumesBeforeBoot', pass, /lost a write/],
+  ['a start on a diverged replica', 'sharedDisk', 'recordStop', recordNothing, /lost a write/],
   ['a copy onto its own source', 'localDisk', 'describe', misname, /is copied onto/],
 ] as const;
 

@@ -111,6 +111,7 @@ export class VmRunReporter {
     const reportState = this.#reportStateOf(run);
     if (message.type === 'imagesRead' && message.outcome.ok) {
       reportState.images = message.outcome.value;
+      context.effect(() => this.#volumes?.watchWrites(run.guest, reportState.images));
       const reportableImages = reportState.images.filter(({ isUnreported }) => !isUnreported);
       const text = JSON.stringify([run.epoch, reportableImages]);
       if (text !== reportState.acknowledgedReport)

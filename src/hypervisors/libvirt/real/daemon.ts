@@ -10,10 +10,12 @@ import type {
   LifecycleEvent,
   MigrationPhaseInput,
 } from '../../../ports/libvirt/daemon.ts';
+import type { ExceededThreshold } from '../../../ports/write-watch.ts';
 import { HOST_FILES } from '../../../system/host-files.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import { toPromise } from '../../../util/promised.ts';
 import { readPools } from '../../storage/libvirt-pools.ts';
+import { readDiskWrites, readExceededThreshold } from './disk-writes.ts';
 import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
 import { startJobKeeper } from './keeper.ts';
 import { type PoolAccess, withPoolVolumeRefresh } from './pool-volumes.ts';
@@ -23,6 +25,7 @@ import {
   bytes,
   domain,
   int,
+  long,
   malformedMessageError,
   optional,
   parameters,
@@ -66,7 +69,12 @@ const PROCEDURES = {
   confirm: 307,
   watch: 316,
   lifecycleEvent: 318,
+  statistics: 344,
+  thresholdEvent: 385,
+  setThreshold: 386,
 } as const;
+const THRESHOLD_EVENT_ID = 24;
+const BLOCK_STATISTICS = 1 << 5;
 const LIBVIRT_ERROR_CODES = {
   noDomain: 42,
   invalidOperation: 55,
@@ -153,8 +161,14 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
     channel.call(buildRpcCall(...call), done);
   let hasConnectionKeeper = false;
   const listeners: ((event: LifecycleEvent) => void)[] = [];
+  const thresholdListeners: ((event: ExceededThreshold) => void)[] = [];
   channel.decodeEventToCallback = (program, procedure, body) => {
-    if (program !== REMOTE_RPC_PROGRAM || procedure !== PROCEDURES.lifecycleEvent) return null;
+    if (program !== REMOTE_RPC_PROGRAM) return null;
+    if (procedure === PROCEDURES.thresholdEvent) {
+      const [callbackId, event] = [body.int(), readExceededThreshold(body)];
+      return () => thresholdListeners[callbackId]?.(event);
+    }
+    if (procedure !== PROCEDURES.lifecycleEvent) return null;
     const callbackId = body.int();
     const event = { domain: body.domain(), event: body.int(), detail: body.int() };
     return () => listeners[callbackId]?.(event);
@@ -225,6 +239,24 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
     watchLifecycle: (id, listener, done) =>
       ask(done, 'watch', [int(0), optional(domain(id))], (reply) => {
         listeners[reply.int()] = listener;
+      }),
+    diskWrites: (id, done) =>
+      ask(
+        done,
+        'statistics',
+        [int(1), domain(id), int(BLOCK_STATISTICS), NO_FLAGS],
+        readDiskWrites,
+      ),
+    setThreshold: (id, target, thresholdBytes, done) =>
+      ask(
+        done,
+        'setThreshold',
+        [domain(id), text(target), long(thresholdBytes), NO_FLAGS],
+        ignoreReply,
+      ),
+    watchThresholds: (id, listener, done) =>
+      ask(done, 'watch', [int(THRESHOLD_EVENT_ID), optional(domain(id))], (reply) => {
+        thresholdListeners[reply.int()] = listener;
       }),
     startJobKeeper(label, done) {
       hasConnectionKeeper = true;

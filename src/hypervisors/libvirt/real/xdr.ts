@@ -4,12 +4,20 @@ import { DwcpError } from '../../../util/errors.ts';
 
 const UUID_BYTES = 16;
 const TYPED_PARAM_STRING = 7;
+/** Signed and unsigned integers of 64 bits, and doubles. */
+const EIGHT_BYTE_PARAM_TYPES = [3, 4, 5];
 /** libvirtd finds a domain by its UUID, and ignores the number that a running one has. */
 const NO_DOMAIN_ID = -1;
 
 export function int(value: number): Buffer {
   const out = Buffer.alloc(4);
   out.writeInt32BE(value);
+  return out;
+}
+
+export function long(value: number): Buffer {
+  const out = Buffer.alloc(8);
+  out.writeBigUInt64BE(BigInt(value));
   return out;
 }
 
@@ -83,6 +91,15 @@ export class XdrReader {
     const hex = this.#take(UUID_BYTES).toString('hex');
     this.int();
     return { name, uuid: hex.replace(/^(.{8})(.{4})(.{4})(.{4})/, '$1-$2-$3-$4-') };
+  }
+
+  /** Of numbers, only unsigned integers read correctly. */
+  parameters(): Map<string, string | number> {
+    const readValue = (type: number): string | number => {
+      if (type === TYPED_PARAM_STRING) return this.text();
+      return EIGHT_BYTE_PARAM_TYPES.includes(type) ? this.long() : this.int();
+    };
+    return new Map(this.list(() => [this.text(), readValue(this.int())] as const));
   }
 
   /** The unread bytes, such as an object's handle for a later call. */

@@ -33,6 +33,7 @@ import { type Completion, DwcpError, type Outcome, succeeded } from '../../../ut
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuStorageHandover } from '../../vmm/handover/handover.ts';
+import { WRITE_THRESHOLD_EVENT } from '../../vmm/handover/qmp-thresholds.ts';
 import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import { openOutgoing } from '../source/open.ts';
@@ -84,7 +85,9 @@ export class QemuGuest implements Guest {
     const perform = (effect: RunStateEffect): void => this.#perform(effect);
     this.#runner = new StateMachineRunner({ machine: this.#runState, process, clock, perform });
     this.#runner.listen();
-    process.onEvent(() => this.#countPossibleVmChange());
+    process.onEvent(({ name }) => {
+      if (name !== WRITE_THRESHOLD_EVENT) this.#countPossibleVmChange();
+    });
   }
 
   get isUnchanged(): boolean {

@@ -3,6 +3,7 @@
  * in the same way. A source sends only names and values, and the destination chooses the commands.
  */
 
+import { DWCP_WRITE_THRESHOLD } from '../../../protocols/vmm/handover/written-blocks.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { command, type QmpCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
@@ -85,7 +86,8 @@ export function writeThresholdSettings(
   nodes: readonly QmpBlockNode[],
   blocks: readonly QmpBlockInfo[],
 ): readonly RunTimeSetting[] {
-  return nodes.map(({ 'node-name': node, drv, file, write_threshold: value }) => {
+  return nodes.map(({ 'node-name': node, drv, file, write_threshold: threshold }) => {
+    const value = threshold === DWCP_WRITE_THRESHOLD ? 0 : threshold;
     const block = blocks.find(({ inserted }) => inserted?.['node-name'] === node);
     const nodeLabel = `node ${node.startsWith('#') ? `${file} (${drv})` : node}`;
     const name = `the write threshold of ${block ? `drive ${driveName(block)}` : nodeLabel}`;

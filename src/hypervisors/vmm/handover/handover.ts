@@ -7,6 +7,7 @@ import type {
   StorageHandoverSteps,
 } from '../../../ports/storage-handover.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import type { WriteThresholds } from '../../../ports/write-watch.ts';
 import { NO_STORAGE_HANDOVER } from '../../../protocols/migration/source/types.ts';
 import {
   planStorageHandover,
@@ -17,6 +18,8 @@ import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
 import { readDiskParameters } from '../disk-parameters.ts';
 import { qmpSequenceSteps } from '../run-qmp-sequence.ts';
+import { qmpThresholds } from './qmp-thresholds.ts';
+import { QemuWriteWatch } from './write-watch.ts';
 
 const POLL_INTERVAL_MS = 5;
 /** Shorter than the source's wait for word that the VM runs. */
@@ -24,12 +27,15 @@ const LOCK_ACQUIRE_TIMEOUT_US = 8_000_000;
 
 export interface StorageHandoverDependencies {
   readonly vm: string;
-  readonly monitor: Pick<QemuProcess, 'execute'>;
+  readonly monitor: Pick<QemuProcess, 'execute' | 'onEvent'>;
   readonly storage: HandoverStorageControl;
   readonly clock: Clock;
+  /** Used instead of the monitor outside a migration. */
+  readonly thresholds?: WriteThresholds;
 }
 
 export class QemuStorageHandover implements StorageHandover {
+  readonly writes: QemuWriteWatch;
   steps: StorageHandoverSteps = NO_STORAGE_HANDOVER;
   warnings: readonly string[] = [];
   readonly #dependencies: StorageHandoverDependencies;
@@ -41,6 +47,10 @@ export class QemuStorageHandover implements StorageHandover {
 
   constructor(dependencies: StorageHandoverDependencies) {
     this.#dependencies = dependencies;
+    const { monitor, storage, clock } = dependencies;
+    const thresholdsInMigration = qmpThresholds(monitor, (file) => storage.resolve(file));
+    const { thresholds = thresholdsInMigration } = dependencies;
+    this.writes = new QemuWriteWatch({ thresholds, thresholdsInMigration, storage, clock });
   }
 
   get mustAcquireLocks(): boolean {
@@ -80,6 +90,7 @@ export class QemuStorageHandover implements StorageHandover {
   }
 
   onMigrationEnded(): void {
+    this.writes.onMigrationEnded();
     const { clock, storage } = this.#dependencies;
     this.#staleCephClientExpiryUs = clock.nowUs() + storage.cephStaleClientMs * 1000;
   }
@@ -114,6 +125,7 @@ export class QemuStorageHandover implements StorageHandover {
     this.warnings = warnings;
     this.#filesToFlush = files;
     this.#flushError = null;
+    this.writes.onMigrationBegan();
     if (steps.flushes) yield* this.#flush();
   }
 

@@ -10,6 +10,7 @@ import { cephThreadIds, type ProcessIdentity } from '../../process/control.ts';
 import { linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
 import { storage, withFile } from '../../storage/storage.ts';
 import { resolveImagePath } from '../inventory.ts';
+import { requireOpenFilesAnswer } from '../open-storage.ts';
 
 const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
@@ -20,6 +21,8 @@ export function processStorage(identity: ProcessIdentity): HandoverStorageContro
   return {
     resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),
     flush: (files, done) => completeFromPromise(() => flushOpenFiles(pid, files), done),
+    requireAnswers: (done) =>
+      completeFromPromise(() => requireOpenFilesAnswer(pid, 'images'), done),
     // Ceph's default of 30 s, and the time for which a source may linger.
     cephStaleClientMs: 38_000,
     hasCephClient: () => cephThreadIds(identity).length > 0,

@@ -21,7 +21,7 @@ import {
   writeCounterStampOf,
 } from './devices.ts';
 import { hasProbeToken, readProbeTokens, stableInodeOf, writeProbeToken } from './probes.ts';
-import { sampleVolume } from './samples.ts';
+import { sampleBlocks, sampleVolume } from './samples.ts';
 
 interface ResolvedVolume {
   readonly path: string;
@@ -50,6 +50,8 @@ export function realVolumeHost(ceph: CephAccess = {}): VolumeInspector {
         done,
       ),
     sample: (file, depth, done) => runOnVolume(file, ({ path }) => sampleVolume(path, depth), done),
+    sampleBlocks: (file, offsets, done) =>
+      runOnVolume(file, () => sampleBlocks(file, offsets), done),
   };
 }
 

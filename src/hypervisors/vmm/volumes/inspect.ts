@@ -1,5 +1,6 @@
 /** The calls of `VolumeInspector` as steps. */
 import type {
+  BlockSamples,
   FoundVolume,
   IdentifiedVolume,
   ProbeTokenPurpose,
@@ -29,6 +30,14 @@ export function readVolumeSamples(
   depth: SampleDepth,
 ): Steps<VolumeSamples | null> {
   return call((done) => host.sample(file, depth, done));
+}
+
+export function readBlockSamples(
+  host: VolumeInspector,
+  file: string,
+  offsets: readonly number[],
+): Steps<BlockSamples | null> {
+  return call((done) => host.sampleBlocks(file, offsets, done));
 }
 
 /** Leaves out what is no volume of this host. With a `purpose`, each file gets a fresh probe. */

@@ -2,7 +2,8 @@
 
 import { createHash } from 'node:crypto';
 import { constants } from 'node:fs';
-import type { SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
+import type { BlockSamples, SampleDepth, VolumeSamples } from '../../../ports/volumes.ts';
+import { SAMPLED_BLOCK_BYTES } from '../../../protocols/volumes/last-writes.ts';
 import { storage, withFile } from '../../storage/storage.ts';
 import { sha256 } from '../sha256.ts';
 
@@ -13,9 +14,10 @@ const SPREAD_SAMPLE_COUNT = 64;
 /** Partition tables, superblocks and qcow2's tables are here, so it is read in full. */
 const FULLY_READ_HEAD_BYTES = 2 * MIB;
 const CONCURRENT_READERS = 2;
+const UNCACHED = constants.O_RDONLY | constants.O_DIRECT;
 
 export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSamples> {
-  return withFile(file, constants.O_RDONLY | constants.O_DIRECT, async (volume) => {
+  return withFile(file, UNCACHED, async (volume) => {
     const { sizeBytes } = await storage.sizeAndLock(volume);
     const zeros = Buffer.alloc(SAMPLE_BYTES[depth]);
     const unreadOffsets = sampleOffsetsOf(sizeBytes, zeros.length).entries();
@@ -32,6 +34,18 @@ export function sampleVolume(file: string, depth: SampleDepth): Promise<VolumeSa
     await Promise.all(Array.from({ length: CONCURRENT_READERS }, readRemainingSamples));
     const summary = createHash('sha256').update(`${sizeBytes} ${digests}`).digest('base64');
     return { digests, summary, isBlank, isWhole: digests.length * zeros.length >= sizeBytes };
+  });
+}
+
+export function sampleBlocks(file: string, offsets: readonly number[]): Promise<BlockSamples> {
+  return withFile(file, UNCACHED, async (volume) => {
+    const blocks = await Promise.all(
+      offsets.map((offset) => storage.read(volume, offset, SAMPLED_BLOCK_BYTES)),
+    );
+    const digests = blocks.map((block) =>
+      createHash('sha256').update(block).digest().toString('base64', 0, 9),
+    );
+    return { file, offsets, digests };
   });
 }
 

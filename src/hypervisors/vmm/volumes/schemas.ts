@@ -1,11 +1,13 @@
 /** Validates what other hosts say about volumes. */
 import { z } from 'zod';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { IdentifiedVolume, SourceVolume } from '../../../ports/volumes.ts';
+import type { BlockSamples, IdentifiedVolume, SourceVolume } from '../../../ports/volumes.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { isCephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
+import { SAMPLED_BLOCK_BYTES } from '../../../protocols/volumes/last-writes.ts';
 
 export const VOLUMES_MAX = 512;
+export const SAMPLES_MAX = 256;
 export const STORAGE_ISSUED_NAMES_MAX = 32;
 /** The key in the launch data. */
 export const SOURCE_VOLUMES_KEY = 'sourceVolumes';
@@ -23,6 +25,16 @@ export const namedVolumeSchema: z.ZodType<IdentifiedVolume> = z.object({
     inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
     probe: text.nullable(),
   }),
+});
+
+export const digestsSchema: z.ZodType<readonly string[]> = z
+  .array(z.string().max(64))
+  .max(SAMPLES_MAX);
+
+export const blockSamplesSchema: z.ZodType<BlockSamples> = z.object({
+  file: z.string().max(4096),
+  offsets: z.array(z.number().int().nonnegative().multipleOf(SAMPLED_BLOCK_BYTES)).max(SAMPLES_MAX),
+  digests: digestsSchema,
 });
 
 const volumeSamplesSchema = z.object({ summary: text, isBlank: z.boolean() }).nullable();
