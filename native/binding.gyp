@@ -46,6 +46,7 @@
         'disk/disk_contents.cc',
         'disk/disk_reader.cc',
         'disk/file_operations.cc',
+        'disk/written_files.cc',
         'disk/image_file.cc',
         'disk/link_contents.cc',
         'disk/nbd_client.cc',

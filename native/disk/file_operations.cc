@@ -17,6 +17,7 @@
 #include <memory>
 #include <system_error>
 
+#include "disk/written_files.h"
 #include "memory/tracking/descriptor.h"
 
 namespace dwcp::disk {
@@ -187,6 +188,7 @@ const auto& kOperations = *new std::map<std::string, Operation>{
     {"statfs", {kTarget, FileSystemStatus}},
     {"realpath", {kTarget, RealPath}},
     {"scandir", {kTarget, List}},
+    {"findWrittenFiles", {kTarget, [](Request r) { return FindWrittenFiles(r.numbers); }}},
     {"access", {kTarget, [](Request r) { return Done(access(Path(r), Int(r, 0))); }}},
     {"chmod", {kTarget, [](Request r) { return Done(chmod(Path(r), Unsigned(r, 0))); }}},
     {"truncate", {kTarget, [](Request r) { return Done(truncate(Path(r), r.numbers.at(0))); }}},

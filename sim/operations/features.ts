@@ -47,11 +47,23 @@ const SHARES = {
   domains: 30,
   /** Plain QEMU VMs are released, and keep running outside dwcp. */
   releases: 20,
+  /** QEMUs that were started by hand write to the shared disk. */
+  strayWriters: 90,
   /** The run ends with long sequences that faults at random do not produce. */
   epilogue: 8,
 } as const;
 
 export type Feature = keyof typeof SHARES;
+
+/** With these, the log may lack a host's report of its writers, or the cluster that host. */
+const LOSING_REPORTS: readonly Feature[] = [
+  'pbft',
+  'engineChanges',
+  'voterChanges',
+  'lostDirectories',
+  'secondBootstrap',
+  'disaster',
+];
 
 export function drawFeatures(world: World): ReadonlySet<Feature> {
   const names = Object.keys(SHARES) as Feature[];
@@ -62,5 +74,7 @@ export function drawFeatures(world: World): ReadonlySet<Feature> {
   if (features.has('pbft')) features.delete('domains');
   // The site then has no plain QEMU VM.
   if (features.has('domains')) features.delete('releases');
+  if (!features.has('sharedDisk') || LOSING_REPORTS.some((name) => features.has(name)))
+    features.delete('strayWriters');
   return features;
 }

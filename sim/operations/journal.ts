@@ -9,6 +9,7 @@ import type { Plan } from '../../src/ports/placement.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
 import type { RecordStep } from '../agents/observed-storage.ts';
+import type { StrayWriter } from '../hypervisor/disk/storage.ts';
 import type { SimHost } from '../world/host.ts';
 import type { Call } from './operator/commands.ts';
 import type { Copy } from './site/copies.ts';
@@ -33,6 +34,8 @@ interface JournalEvents {
   readonly snapshot: { readonly vm: string; readonly file: string };
   /** An agent has made a call to its libvirtd, or has got the answer. */
   readonly libvirtCall: { readonly call: string };
+  /** The log has the host's report of this process. */
+  readonly strayReported: { readonly writer: StrayWriter };
   readonly copyStarted: { readonly copy: Copy };
   readonly copyEnded: { readonly copy: Copy };
   readonly fencing: { readonly target: SimHost; readonly stage: 'begun' | 'succeeded' | 'failed' };

@@ -13,6 +13,8 @@ export const PROBES = [
   'a start failed for its record',
   'a VM was declared off',
   'the start of a released VM was refused',
+  'a stray writer prevented a start',
+  "a silent host's report prevented a start",
   'an operator claimed a VM',
   'a claim resumed a frozen copy',
   'a late claim was refused',

@@ -39,6 +39,7 @@ export function healthOf(node: DwcpNode): Health {
       ...(node.fencingProblems?.() ?? []),
       ...members.flatMap(describeUnreachableHost),
       ...members.flatMap(describeDifferences),
+      ...members.flatMap(describeSecondCopies),
       ...describeWaitingVms(node.waitingVms?.() ?? []),
       ...guestsWithUnknownOutcome.map(
         ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
@@ -89,6 +90,13 @@ function describeDifferences({ host, record }: GroupMember): readonly string[] {
     ...(record?.differentVms ?? []).map((vm) => differenceError(vm, host, 'arrived')),
     ...(record?.keptCopies ?? []).map((vm) => differenceError(vm, host, 'kept')),
   ].map(({ message, hint }) => `${message}. ${hint}`);
+}
+
+function describeSecondCopies({ host, record }: GroupMember): readonly string[] {
+  return (record?.secondCopies ?? []).map(
+    (vm) =>
+      `a second copy of ${vm} runs on ${host}, with its name or disk; end that process, which the agent's log there names`,
+  );
 }
 
 function describeHostShutdown({

@@ -62,6 +62,11 @@ export interface DwcpNode extends AsyncDisposable {
    * `discardCopy`, on its source, destroys the frozen copy that was kept there.
    */
   resolveDifference(guestName: string, decision: DifferenceDecision): Promise<void>;
+  /**
+   * Asserts that an unreachable host is powered off. The volumes that its unmanaged processes last
+   * wrote to then prevent no start. It does nothing while that host answers.
+   */
+  confirmHostOff(host: string): Promise<void>;
   /** The VMs on this host. */
   guests(): readonly GuestStatus[];
   /** This host's links to other hosts. */

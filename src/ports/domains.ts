@@ -89,6 +89,7 @@ export interface DomainOverlay {
 }
 
 export interface ActiveDomain extends DomainId {
+  readonly pid: number;
   readonly disks: readonly WritableDisk[];
 }
 
@@ -110,15 +111,23 @@ export interface DomainStartQuery {
   readonly uuid: string;
   /** The migration that the domain's XML names, or null. */
   readonly migrationId: string | null;
+  /** Its writable disks, if the hook does not guard its UUID. */
+  readonly unguardedDisks?: readonly WritableDisk[];
 }
+
+/** After this failure, the hook judges an unguarded domain as it does without an agent. */
+export const UNDECIDED_CODE = 'ERR_DWCP_OUTCOME_UNKNOWN';
 
 export interface DomainHook {
   /** Why `guardDomains` last failed. Until it succeeds, no domain may start or arrive here. */
   readonly problem?: DwcpError | null;
-  /** The UUIDs about which the installed hook asks. It lets all other domains pass. */
+  readonly isInstalled: boolean;
+  /** The UUIDs of the domains that the installed hook lets start only with the agent's consent. */
   guardedUuids(): readonly string[];
   /** Installs the hook for these UUIDs, durably, if libvirt is installed. It need not be running. */
   guardDomains(uuids: readonly string[], done: Completion<void>): void;
+  /** Without an agent, the hook refuses other domains if they have one of these names or disks. */
+  reserve(names: readonly string[], disks: readonly string[]): void;
   /** Answers the hook until the returned function is called. A failure refuses the start. */
   answerStartQueries(
     answer: (question: DomainStartQuery, done: Completion<void>) => void,
@@ -134,11 +143,8 @@ export interface LocalLibvirt {
   /** False only if the domain certainly has no QEMU here. It does not ask libvirtd. */
   mayBeRunning(name: string): boolean;
   list(done: Completion<readonly DomainId[]>): void;
-  /**
-   * The domains that have a QEMU. A disk to which one of `paths` leads is named by that path. It does
-   * not call libvirt's daemon, which may be stopped or waiting for the hook.
-   */
-  activeDomains(paths: readonly string[], done: Completion<readonly ActiveDomain[]>): void;
+  /** The domains that have a QEMU. It does not call libvirt's daemon, which may be stopped or waiting for the hook. */
+  activeDomains(done: Completion<readonly ActiveDomain[]>): void;
   /** Null if libvirt has no such domain, or is stopped and has neither its QEMU nor its saved memory. */
   read(name: string, done: Completion<LocalDomain | null>): void;
   define(xml: string, done: Completion<void>): void;

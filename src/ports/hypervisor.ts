@@ -166,6 +166,12 @@ export interface GuestHostSettings extends QemuSettings {
   readonly onProgress?: OnProgress | undefined;
 }
 
+/** A QEMU to start with `args`, or one that runs. */
+export type QemuToManage = { readonly sharedDisks: readonly string[] } & (
+  | { readonly args: readonly string[] }
+  | { readonly pid: number | null }
+);
+
 /** Describes a VM to start or adopt. Created by `memoryGuest(...)` or `qemuGuest(...)`. */
 export interface GuestHandle {
   readonly kind: ProcessKind;
@@ -173,6 +179,8 @@ export interface GuestHandle {
   /** Throws a `DwcpError` for invalid options. Runs before the guest is registered or started. */
   readonly check?: () => void;
   readonly open: (host: GuestHostSettings) => Promise<Guest>;
+  /** Lets the node search for other writers of the VM's disks before `open`. */
+  readonly describeQemu?: () => Promise<QemuToManage>;
   /** True if `open` takes over a running process. By default, `open` starts a new process. */
   readonly adoptsProcess?: boolean;
   /**

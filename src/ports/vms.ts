@@ -10,6 +10,7 @@ import type { Guest, GuestReference } from './hypervisor.ts';
 import type { ImageRecord } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type { VolumeInspector } from './volumes.ts';
+import type { ProcessInspector } from './writers.ts';
 
 /** VM definitions, from which any host can start a VM by name. It is `node.vms`. */
 export interface Vms {
@@ -166,6 +167,8 @@ export interface VmHostServices {
   readonly bootId?: string | undefined;
   /** Absent if a path always means the same volume. */
   readonly volumes?: VolumeInspector;
+  /** Absent if VMs have no disks. */
+  readonly processes?: ProcessInspector;
   /** Absent if this host can never have libvirt. */
   readonly domains?: LocalLibvirt | undefined;
   /** Returns why this host could not start the VM, or null if it could. Starts nothing. */

@@ -142,6 +142,11 @@ export class FakeNode implements DwcpNode {
     this.calls.push(['release', guestName]);
     return Promise.resolve();
   }
+  confirmHostOff(host: string): Promise<void> {
+    this.calls.push(['confirmHostOff', host]);
+    return Promise.resolve();
+  }
+
   resolveDifference(guestName: string, decision: string): Promise<void> {
     this.calls.push(['resolveDifference', guestName, decision]);
     return Promise.resolve();

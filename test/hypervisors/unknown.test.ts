@@ -214,12 +214,12 @@ test('a running domain with a damaged status file causes an error, and is not re
   const [socket, directory] = [join(dataDir, 'libvirt-sock'), join(dataDir, 'qemu')];
   mkdirSync(directory, { recursive: true });
   writeFileSync(join(directory, 'web.xml'), '<domstatus');
-  assert.deepEqual(await activeDomains(socket, []), []);
+  assert.deepEqual(await activeDomains(socket), []);
   const qemu = spawn('sleep', ['600'], { argv0: 'guest=web,' });
   t.after(() => qemu.kill());
   await until(() => commandLine(qemu.pid ?? 0)[0] === 'guest=web,', 'the process has its name');
   writeFileSync(join(directory, 'web.pid'), `${qemu.pid}`);
-  await assert.rejects(activeDomains(socket, []), /cannot read .*web\.xml/);
+  await assert.rejects(activeDomains(socket), /cannot read .*web\.xml/);
 });
 
 test('a QMP timeout while reading a property is thrown, not treated as a missing property', async () => {

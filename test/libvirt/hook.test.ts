@@ -10,11 +10,13 @@ import {
   renameSync,
   rmSync,
   statSync,
+  symlinkSync,
   writeFileSync,
 } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { HookUuidList } from '../../src/actors/vms/domains/hook-list.ts';
 import { libvirtDaemon } from '../../src/hypervisors/libvirt/real/daemon.ts';
 import { findMissingState } from '../../src/hypervisors/libvirt/real/firmware-state.ts';
 import { hookFileOf, RealHook } from '../../src/hypervisors/libvirt/real/hook.ts';
@@ -49,7 +51,8 @@ async function installed(t: TestContext) {
   const refusal = failed(new DwcpError('ERR_DWCP_NOT_OWNER', 'not here', { hint: 'Go there.' }));
   const stop = hook.answerStartQueries((question, done) => {
     questions.push(question);
-    done(question.migrationId === null ? refusal : succeeded(undefined));
+    const isAllowed = question.migrationId !== null || question.unguardedDisks?.length === 0;
+    done(isAllowed ? succeeded(undefined) : refusal);
   });
   t.after(stop);
   await toPromise<void>((done) => hook.guardDomains([UUID], done));
@@ -83,6 +86,48 @@ test('without an agent the hook refuses only starts, and only of managed domains
   for (const operation of ['reconnect', 'started', 'stopped', 'release', 'restore']) {
     assert.equal(await run(operation), '0');
   }
+});
+
+function unmanaged(file: string, ...flags: string[]) {
+  const children = [element('source', { file }), ...flags.map((flag) => element(flag))];
+  const devices = element('devices', {}, [element('disk', { type: 'file' }, children)]);
+  return element('domain', {}, [element('uuid', {}, UUID.replace('1', '9')), devices]);
+}
+
+test('the hook shows the agent the writable disks of an unmanaged domain, and obeys its answer', async (t) => {
+  const { questions, run } = await installed(t);
+  assert.equal(await run('prepare', unmanaged('/san/R&D')), '1 dwcp: not here. Go there.');
+  assert.equal(questions[0]?.unguardedDisks?.[0]?.location, '/san/R&D');
+  assert.equal(await run('prepare', unmanaged('/san/R&D', 'readonly')), '0');
+});
+
+test("without an agent the hook refuses an unmanaged domain only for a managed VM's name or writable disk", async (t) => {
+  const { root, hook, stop, run } = await installed(t);
+  stop();
+  const [disk, link] = [join(root, 'R&D'), join(root, 'link')];
+  symlinkSync(disk, link);
+  hook.reserve(['db'], [disk]);
+  for (const file of [disk, link])
+    assert.match(await run('prepare', unmanaged(file)), /^1 dwcp: .* has the disk .*R&D/);
+  assert.equal(await run('prepare', unmanaged(disk, 'readonly')), '0');
+  assert.equal(await run('prepare', unmanaged('/san/other')), '0');
+  hook.reserve([NAME], []);
+  assert.match(await run('prepare', unmanaged('/san/other')), /^1 dwcp: .* has the name it's/);
+});
+
+test('the hook keeps a UUID that the log has lost while hosts are absent from a recovery', async (t) => {
+  const { hook } = await installed(t);
+  let hasAbsentHosts = true;
+  const list = new HookUuidList(hook, () => hasAbsentHosts);
+  const syncAMinute = async (): Promise<void> => {
+    for (let round = 0; round <= 60; round += 1)
+      await toPromise<void>((done) => list.syncWithLog([], done));
+  };
+  await syncAMinute();
+  assert.deepEqual([hook.guardedUuids(), list.mayBeLost(UUID)], [[UUID], true]);
+  hasAbsentHosts = false;
+  await syncAMinute();
+  assert.deepEqual(hook.guardedUuids(), []);
 });
 
 test('the hook refuses virsh migrate of a managed domain at the migrate step, without asking the agent', async (t) => {

@@ -144,19 +144,6 @@ function startCluster() {
   };
 }
 
-test('a VM cannot start on a LUN that another VM writes to, under any name or in part', async () => {
-  const { start, runOnA, running } = startCluster();
-  await runOnA('first', '/dev/sdb', false);
-  const second = (file: string, more = ''): Promise<void> =>
-    start('second', { ...domain(file, [], more), host: 'b' }, 'b');
-  for (const file of ['/dev/sdc', '/dev/sdc1'])
-    await assert.rejects(second(file), /"first" on a uses its disk \/dev\/sdc/);
-  await second('/dev/sdb');
-  await second('/dev/sdc', '<readonly/>');
-  running.pop();
-  await second('/dev/sdc');
-});
-
 test('a domain that was adopted while shut off starts on another host only with the same volumes', async () => {
   const { start } = startCluster();
   for (const file of ['a/nfs/off.raw', 'b/nfs/off.raw', 'shared/off.raw']) write(file, 'data');

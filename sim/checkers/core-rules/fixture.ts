@@ -80,6 +80,7 @@ export class CoreFixture extends LogFixture {
       isDefined: (name) => name === vm,
       specOf: () => null,
       disksOf: () => [],
+      volumeRecordOf: () => null,
       needsOf: (name) => succeeded({ facts: factsOf(name), diskHost: null }),
       bootSpec: () => succeeded(memorySpec(0)),
       bootInputsVersion: () => 'first',

@@ -21,6 +21,7 @@ import { watchHolds } from './holds.ts';
 import { watchHostRules } from './host-rules.ts';
 import { watchImageRecords, watchImageReports } from './images.ts';
 import { LastWrite } from './last-write.ts';
+import { watchStrayWriters } from './one-writer.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
 import { watchShutdowns } from './shutdowns.ts';
@@ -55,6 +56,7 @@ export function watchSite(site: Site): SiteChecks {
     watchShutdowns,
     watchStates,
     watchStops,
+    watchStrayWriters,
   ])
     watch(site);
   return {

@@ -12,6 +12,11 @@ import { LastWrites } from './last-writes.ts';
 /** Paths with this prefix name the same file on every host. */
 export const SHARED_VOLUME = '/shared/';
 
+export interface StrayWriter {
+  readonly pid: number;
+  readonly images: readonly SimImage[];
+}
+
 interface WorldStorage {
   readonly shared: Map<string, SimImage>;
   readonly lastWrites: LastWrites;
@@ -38,6 +43,8 @@ export class HostStorage {
   readonly records: SimRecordFiles;
   /** What this host alone sees under these paths, without the locks of other hosts. */
   readonly attached: Map<string, SimImage> = new Map();
+  /** The QEMUs that were started by hand, of which only the open images are modelled. */
+  readonly strayWriters: Set<StrayWriter> = new Set();
   readonly #host: SimHost;
   readonly #world: WorldStorage;
   readonly #local = new Map<string, SimImage>();
@@ -107,6 +114,7 @@ export class HostStorage {
    */
   losePower(): void {
     this.records.losePower(this.#host);
+    this.strayWriters.clear();
     for (const image of this.images) {
       if (this.#local.has(image.path) || image.writer === this.#host.name) image.loseUnflushed();
     }

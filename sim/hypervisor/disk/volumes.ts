@@ -22,7 +22,7 @@ export function simVolumeHost(host: SimHost): VolumeInspector {
   return {
     clock: host.clock,
     machine: host.name,
-    find: (file, done) => answer(file, describe, done),
+    find: (file, done) => answer(file, describeImage, done),
     writeProbeToken: (file, _purpose, done) => answer(file, addProbe, done),
     sample: (file, _depth, done) => answer(file, sample, done),
     sampleBlocks: (file, offsets, done) =>
@@ -38,7 +38,12 @@ export function simVolumeHost(host: SimHost): VolumeInspector {
   };
 }
 
-function describe({ kind, identity: localId, inode: number, probes }: SimImage): FoundVolume {
+export function describeImage({
+  kind,
+  identity: localId,
+  inode: number,
+  probes,
+}: SimImage): FoundVolume {
   const isDevice = kind !== 'file';
   const issued = kind === 'lun' ? [`wwid:${localId}`] : [];
   const inode = isDevice ? null : { number, bornNs: null };

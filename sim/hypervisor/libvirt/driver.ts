@@ -30,7 +30,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
     moveSavedMemoryAside: () => assert(false, 'no modelled domain has saved memory'),
     keepDefinition: host.keepDefinition,
     wasActiveAtDaemonStop: (name) => host.findQemu(name) !== null,
-    activeDomains: (_paths, done) => guests.answer(done, () => succeeded(activeDomains(machine))),
+    activeDomains: (done) => guests.answer(done, () => succeeded(activeDomains(machine))),
     declareSharedDisks: (id, sharedDisks) => hypervisor.declareSharedDisks(id, sharedDisks),
     retryOrphanCleanup: () => hypervisor.retryOrphanCleanup(),
     attach: (name, sharedDisks, done) => hypervisor.attach({ name, sharedDisks }, done),
@@ -45,6 +45,7 @@ export function startLibvirtDriver(machine: LibvirtMachine): LibvirtDriver {
 }
 
 function activeDomains({ daemon }: LibvirtMachine): readonly ActiveDomain[] {
-  const active = daemon.domains.filter(({ qemu }) => qemu?.isAlive);
-  return active.map(({ id, liveXml }) => ({ ...id, disks: writableDisksOf(parseXml(liveXml)) }));
+  return daemon.domains.flatMap(({ id, qemu, liveXml }) =>
+    qemu?.isAlive ? { ...id, pid: qemu.pid, disks: writableDisksOf(parseXml(liveXml)) } : [],
+  );
 }

@@ -21,6 +21,11 @@ export class SimHook implements DomainHook {
     });
   }
 
+  /** Every modelled domain is one of the cluster's VMs, so the part for other domains is left out. */
+  readonly isInstalled = false;
+
+  reserve(): void {}
+
   guardedUuids(): readonly string[] {
     return this.#uuids;
   }

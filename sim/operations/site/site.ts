@@ -17,6 +17,7 @@ import {
 } from '../../../src/util/errors.ts';
 import { SimAgents } from '../../agents/agents.ts';
 import { bootGuest } from '../../agents/boot-guest.ts';
+import { simProcessInspector } from '../../hypervisor/disk/processes.ts';
 import { agentImageRecords, imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { simVolumeHost } from '../../hypervisor/disk/volumes.ts';
@@ -190,6 +191,7 @@ export class Site {
           .guests(host)
           .afterStartOf(vm, onProgress, () => this.#boot(host, vm, spec, done)),
       volumes: simVolumeHost(host),
+      processes: simProcessInspector(this.agents.guests(host)),
       lastImageEpoch: (vm) => imageRecordsOf(host).of(vm)[0]?.epoch ?? 0,
       imageRecordsOf: (vm) => imageRecordsOf(host).of(vm),
       forgetImageRecord: (record) => agentImageRecords(host).forget(record),

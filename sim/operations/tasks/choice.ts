@@ -25,6 +25,7 @@ import { rebootAllInOrder, rebootInOrder } from './reboots.ts';
 import { damageRecord } from './records.ts';
 import { release } from './releases.ts';
 import { repairAnyHost } from './repair.ts';
+import { startStrayWriter } from './strays.ts';
 import { restartWithVirsh, useVirsh } from './virsh.ts';
 import { crash, redefine, restart, startMissingVm, startTwice } from './vms.ts';
 
@@ -91,6 +92,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   hold: { needs: 'holds', weight: 12, run: holdMigration },
   holdPlan: { needs: 'holds', weight: 3, run: (op, { name }) => holdEvacuation(op, name) },
   release: { needs: 'releases', weight: 8, run: release },
+  stray: { needs: 'strayWriters', weight: 8, run: (op) => startStrayWriter(op) },
   virsh: { needs: 'domains', weight: 5, run: useVirsh },
   restartWithVirsh: { needs: 'domains', weight: 1, run: restartWithVirsh },
   migrateDomain: { needs: 'domains', weight: 10, run: migrate },

@@ -52,6 +52,10 @@ function* followAdvice(
     op.site.copies.killReleased(vm);
     return at;
   }
+  if (errorTextOf(refusal).includes('End that process first')) {
+    op.site.copies.killForgotten(op.site.copies.of(vm));
+    return at;
+  }
   if (isBeyondTheLog(op, vm, refusal)) return yield* nameCurrentDisk(op, vm);
   if (errorTextOf(refusal).includes('--already-off')) return yield* declareOff(op, vm, at, refusal);
   return (

@@ -9,7 +9,8 @@ import type { Completion } from '../../util/errors.ts';
 import { path } from '../../util/input/schemas.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { CallOptions } from '../../util/pending-calls.ts';
-import { completeFromPromise } from '../../util/promised.ts';
+import { completeFromPromise, toPromise } from '../../util/promised.ts';
+import { runStepsWithoutClock } from '../../util/steps.ts';
 import { validateGuestName } from '../options/accept.ts';
 import type { NodeActors } from './node-actors.ts';
 
@@ -29,7 +30,12 @@ export function adoptHandle(
   }
   const { dataDir, qemu, directUnderKvm } = settings;
   const open = (opened: Completion<Guest>): void =>
-    completeFromPromise(() => handle.open({ dataDir, qemu, directUnderKvm }), opened);
+    completeFromPromise(async () => {
+      const described = await handle.describeQemu?.();
+      const search = described && vms.writers.finder.beforeQemuAdoption(handle.name, described);
+      if (search) await toPromise<void>((done) => runStepsWithoutClock(search, done));
+      return handle.open({ dataDir, qemu, directUnderKvm });
+    }, opened);
   const adopt = (): Promise<string> =>
     calls.begin<string>((done) => {
       const name = validateGuestName(handle.name);

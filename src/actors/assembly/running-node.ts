@@ -198,6 +198,12 @@ export class RunningNode implements DwcpNode {
     }));
   }
 
+  confirmHostOff(host: string): Promise<void> {
+    const { view, vms } = this.#node;
+    if (host === this.id || view.links.has(host)) return Promise.resolve();
+    return this.#calls.begin((done) => vms.writers.forgetReportOf(host, done));
+  }
+
   guests(): readonly GuestStatus[] {
     return [...this.#node.view.guests.values()];
   }

@@ -246,6 +246,7 @@ function spawnActors(
   const { fencing, shutdown, warn = options.log } = options;
   const vms = new VmSubsystem(host, {
     ...wiring,
+    peers,
     adoption,
     endReports,
     placement,

@@ -8,7 +8,7 @@ const LOAD_CHANGE_FRACTION = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
 const CREDENTIAL_EXPIRY_LEAD_TIME_MS = 300_000;
 /** Keeps the report small. Further VMs appear as these are resolved. */
-const REPORTED_DIFFERENCES_MAX = 16;
+const REPORTED_VMS_MAX = 16;
 
 export function buildOwnHostReport({
   figures,
@@ -22,8 +22,9 @@ export function buildOwnHostReport({
   const vmsMarked = (mark: DifferenceMark): string[] =>
     [...differenceByVm.keys()]
       .filter((vm) => differenceByVm.get(vm) === mark)
-      .slice(0, REPORTED_DIFFERENCES_MAX);
+      .slice(0, REPORTED_VMS_MAX);
   const [differentVms, keptCopies] = [vmsMarked('arrived'), vmsMarked('kept')];
+  const secondCopies = view.secondCopies.slice(0, REPORTED_VMS_MAX);
   const report: HostReport = {
     ...figures(),
     labels,
@@ -32,6 +33,7 @@ export function buildOwnHostReport({
     ...(shutdownStage && { shutdown: shutdownStage }),
     ...(differentVms.length > 0 && { differentVms }),
     ...(keptCopies.length > 0 && { keptCopies }),
+    ...(secondCopies.length > 0 && { secondCopies }),
     ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_LEAD_TIME_MS) && {
       hasExpiringCredentials: true,
     }),

@@ -79,6 +79,7 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
   const differentVms = wire.differentVms.filter(isGuestName);
   const keptCopies = wire.keptCopies.filter(isGuestName);
+  const secondCopies = wire.secondCopies.filter(isGuestName);
   return {
     labels: replaceControlChars(wire.labels),
     processors: wire.processors,
@@ -92,6 +93,7 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
     ...(differentVms.length > 0 && { differentVms }),
     ...(keptCopies.length > 0 && { keptCopies }),
+    ...(secondCopies.length > 0 && { secondCopies }),
   };
 }
 

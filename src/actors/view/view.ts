@@ -89,6 +89,8 @@ export class NodeView {
   onReportChanged: () => void = () => {};
   /** The VMs and frozen copies here that wait for a decision, because a migration found a difference. */
   readonly differenceByVm: Map<string, DifferenceMark> = new Map();
+  /** The VMs whose name or disk an unmanaged process has here. */
+  secondCopies: readonly string[] = [];
   /** Why each VM that this host is restarting has not started. */
   restartErrorByVm: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
@@ -148,6 +150,12 @@ export class NodeView {
   setDifference(vm: string, mark: DifferenceMark | null): void {
     if (mark !== null) this.differenceByVm.set(vm, mark);
     else if (!this.differenceByVm.delete(vm)) return;
+    this.onReportChanged();
+  }
+
+  setSecondCopies(vms: readonly string[]): void {
+    if (vms.join() === this.secondCopies.join()) return;
+    this.secondCopies = vms;
     this.onReportChanged();
   }
 

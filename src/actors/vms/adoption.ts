@@ -95,6 +95,14 @@ export class VmAdopter {
     this.#step({ candidate, core, done, guest: null }, { type: 'begin', preparation });
   }
 
+  /** Why a start here would be refused for an earlier process of the VM, or null. */
+  earlierProcessRefusal(vm: string): DwcpError | null {
+    const { host, ownership } = this.#dependencies;
+    const entry = ownership.get(vm);
+    const mayRun = entry?.owner === host && this.#startVerdictOf(entry) === 'mayRun';
+    return this.#releasedVmRefusal(vm) ?? (mayRun ? mayStillRunError(vm, host) : null);
+  }
+
   /** Null unless a released process of the VM may still run, and is another than `adoptedPid`. */
   #releasedVmRefusal(vm: string, adoptedPid?: number): DwcpError | null {
     const { host, offRecords } = this.#dependencies;

@@ -3,30 +3,24 @@
 import type { VmAction, VmRequest } from '../../protocols/vms/procedure.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 
-type SendVmRequest = (
-  host: string,
-  request: VmRequest,
-  done: Completion<unknown>,
-  timeoutMs?: number,
-) => void;
+type SendVmRequest = (host: string, request: VmRequest, done: Completion<unknown>) => void;
 
 export function askAllHosts(
   action: VmAction & { type: 'askAll' },
   ask: SendVmRequest,
   done: Completion<void>,
 ): void {
-  const { hosts, request, failsOnAnyError, fatalErrorCode, timeoutMs } = action;
+  const { hosts, request, failsOnAnyError } = action;
   let outcome = succeeded<void>(undefined);
   let pendingCount = hosts.length;
   if (pendingCount === 0) return done(succeeded(undefined));
   for (const host of hosts) {
     const answered: Completion<unknown> = (answer) => {
-      if (!answer.ok && answer.error.code === fatalErrorCode) outcome = answer;
       if (failsOnAnyError && !answer.ok) outcome = failed(prefixWithHost(host, answer.error));
       pendingCount -= 1;
       if (pendingCount === 0) done(outcome);
     };
-    ask(host, request, answered, timeoutMs);
+    ask(host, request, answered);
   }
 }
 

@@ -104,6 +104,7 @@ export function hostKnowledge(
     isDefined: (vm) => definitions.document(vm) !== undefined,
     specOf: (vm) => definitions.get(vm)?.spec ?? null,
     disksOf: writableDisksOfSpec,
+    volumeRecordOf: (vm) => dependencies.volumes?.registry.trustedRecordOf(vm) ?? null,
     needsOf: (vm) =>
       fromDefinition(vm, (definition) => ({
         facts: vmFactsOfSpec(vm, definition.spec),

@@ -22,6 +22,7 @@ import { imageDirectoriesOf } from '../../hypervisors/storage/image-directories.
 import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts';
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';
+import { realProcessInspector } from '../../hypervisors/vmm/volumes/processes.ts';
 import type { GuestHandle } from '../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../ports/vmm/host.ts';
 import type { VmHostServices, VmSpec } from '../../ports/vms.ts';
@@ -43,6 +44,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
       ...realVolumeHost({ qemu, trustedFiles: options.libvirt?.allow?.trustedFiles }),
       domainFiles: () => listDomainDiskFiles(options.libvirt?.socket),
     },
+    processes: realProcessInspector(),
     check: (vm, spec) => {
       const checked = outcomeOf(() => handleFor(vm, spec).check?.());
       return checked.ok ? null : checked.error;

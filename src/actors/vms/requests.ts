@@ -1,19 +1,13 @@
 /** Validates a peer's request about a VM. */
 
 import { z } from 'zod';
-import type { FenceProof, VmRequest } from '../../protocols/vms/procedure.ts';
+import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
 import { type Outcome, outcomeOf } from '../../util/errors.ts';
 import { nodeId } from '../../util/input/schemas.ts';
 import { amount, name, validate, vmNameSchema } from '../schemas.ts';
+import { writtenVolumesSchema } from './writers/schemas.ts';
 
-const diskSchema = z.object({
-  location: name,
-  servers: z.array(name).max(64),
-  isShared: z.boolean(),
-  isShareable: z.boolean(),
-});
-
-const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
+const requestSchema: z.ZodType<VmRequest | FindWritersRequest> = z.discriminatedUnion('type', [
   z.object({
     type: z.enum(['giveUp', 'restart', 'inherit', 'fence', 'dropCopies', 'follow']),
     vm: vmNameSchema,
@@ -34,7 +28,8 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
     type: z.literal('findWriters'),
     vm: vmNameSchema,
     starter: name,
-    disks: z.array(diskSchema).max(1024),
+    disks: writtenVolumesSchema,
+    takesWriters: z.literal(true).optional(),
   }),
   z.object({ type: z.literal('alreadyOff'), vm: vmNameSchema, epoch: amount.optional() }),
   z.object({
@@ -50,7 +45,7 @@ const requestSchema: z.ZodType<VmRequest> = z.discriminatedUnion('type', [
   }),
 ]);
 
-export function parseVmRequest(input: unknown): Outcome<VmRequest> {
+export function parseVmRequest(input: unknown): Outcome<VmRequest | FindWritersRequest> {
   return outcomeOf(() =>
     validate(requestSchema, input, 'a request about a VM', 'Update all agents.'),
   );

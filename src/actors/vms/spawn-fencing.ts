@@ -23,7 +23,12 @@ interface SpawnFencingDependencies
 export function spawnFencing(
   host: ActorHost,
   { fencing = {}, ports, placement, storage, view, warn }: SpawnFencingDependencies,
-  vms: Pick<FencingDependencies, 'knowledge' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'>,
+  vms: Pick<
+    FencingDependencies,
+    'knowledge' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'
+  > & {
+    readonly onFenced: (host: string) => void;
+  },
 ): ActorRef<FencingMessage> {
   const { knowledge } = vms;
   const definedEntries = Object.entries(fencing).filter(([, value]) => value !== undefined);
@@ -49,7 +54,11 @@ export function spawnFencing(
     deadHostFencingActor({
       ...vms,
       settings,
-      fence: ports.fence,
+      fence: (name, done) =>
+        ports.fence(name, (outcome) => {
+          if (outcome.ok) vms.onFenced(name);
+          done(outcome);
+        }),
       objectionToDeviceOf: (name) => trust.objectionTo(name),
       priorityOf: (vm) => (placement.rules.get(vm) ?? NO_RULES).priority,
       warn,

@@ -8,12 +8,12 @@ import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
+import type { HostPort } from '../../ports/transport.ts';
 import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
 import { differenceError } from '../../protocols/migration/difference.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
 import type { StartPlan } from '../../protocols/vms/boot.ts';
-import { CheckDiskWriters } from '../../protocols/vms/disk-writers.ts';
 import { ReleaseDomain } from '../../protocols/vms/domains/adopt.ts';
 import { ReconcileDomain } from '../../protocols/vms/domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from '../../protocols/vms/errors.ts';
@@ -22,6 +22,7 @@ import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
 import type {
   BootAction,
   FenceProof,
+  FindWritersRequest,
   HostKnowledge,
   VmInput,
   VmProcedureCore,
@@ -29,8 +30,9 @@ import type {
 } from '../../protocols/vms/procedure.ts';
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
+import { loggedWriterRefusal } from '../../protocols/vms/writers/verdict.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
-import { attempt, call, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
+import { attempt, call, runSteps, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
 import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
@@ -67,6 +69,7 @@ import { isStartOrStopRequest, parseFenceProof, parseVmRequest } from './request
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
 import { spawnFencing } from './spawn-fencing.ts';
+import { type HostWriters, spawnWriters } from './writers/writers.ts';
 
 export interface VmsDependencies
   extends KnowledgeDependencies,
@@ -76,6 +79,7 @@ export interface VmsDependencies
   readonly shutdown: StartNodeOptions['shutdown'];
   readonly placement: SpawnedPlacement;
   readonly clock: Clock;
+  readonly peers: { readonly own: HostPort | null };
 }
 
 const ROUTE_PREFIX = 'vms';
@@ -84,6 +88,7 @@ const DONE_INPUT: VmInput = { type: 'done' };
 export class VmSubsystem implements StartChecks {
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
+  readonly writers: HostWriters;
   readonly listings: VmDefinitionReader;
   readonly shutdown: ActorRef<ShutdownMessage>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
@@ -128,10 +133,18 @@ export class VmSubsystem implements StartChecks {
     );
     router.register(ROUTE_PREFIX, this.#peerCalls, 'lose');
     const { knowledge, domains } = this;
+    const run = this.run.bind(this);
+    this.writers = spawnWriters(host, {
+      ...dependencies,
+      knowledge,
+      run,
+      call: this.call.bind(this),
+    });
     const publishStartBlocker = this.#publishStartBlocker.bind(this);
     this.#fencing = spawnFencing(host, dependencies, {
       knowledge,
       failOver: (vm, done) => this.run(new Failover(vm, knowledge), done),
+      onFenced: (name) => this.writers.forgetReportOf(name, () => {}),
       catchUpLog: () => this.#definitions.catchUp(() => {}),
       publishStartBlocker,
     });
@@ -150,7 +163,6 @@ export class VmSubsystem implements StartChecks {
         reconcileDomain: (vm, done) => this.run(new ReconcileDomain(vm, knowledge), done),
       }),
     );
-    const run = this.run.bind(this);
     const arrivalFacts = arrivalFactsOf(knowledge, ports);
     dependencies.view.shouldBootLostArrival = (vm, epoch) =>
       shouldBootLostArrival(vm, epoch, arrivalFacts);
@@ -168,7 +180,15 @@ export class VmSubsystem implements StartChecks {
       );
     if (ports.domains === undefined) return;
     host.spawn(
-      domainWatchActor({ libvirt: ports.domains, ownership, knowledge, domains, run, warn }),
+      domainWatchActor({
+        libvirt: ports.domains,
+        ownership,
+        knowledge,
+        domains,
+        writers: this.writers.watch,
+        run,
+        warn,
+      }),
     );
   }
 
@@ -217,7 +237,9 @@ export class VmSubsystem implements StartChecks {
     if (!request.ok) return done(request);
     const refusal = untrustedPeerRefusal(request.value, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
-    this.run(procedureFor(request.value, this.knowledge), done);
+    if (request.value.type === 'findWriters')
+      runSteps(this.#dependencies.clock, this.writers.finder.answer(request.value), done);
+    else this.run(procedureFor(request.value, this.knowledge), done);
   }
 
   #perform(
@@ -279,12 +301,19 @@ export class VmSubsystem implements StartChecks {
             ),
         );
       case 'check': {
-        const problem = this.#check(vm, action.spec);
+        // The search for writers waits for the boot, because a failover's owner is not fenced yet.
+        const problem =
+          this.#check(vm, action.spec) ?? loggedWriterRefusal(vm, action.spec, this.knowledge);
         if (problem !== null) return answer(failed(problem));
-        return this.#ifDisksAreReady(vm, action.spec, answer, () =>
-          this.#checkHostNeeds(vm, action.spec, answer),
+        return runStepsWithoutClock(this.#checkDisks(vm, action.spec), (checked) =>
+          checked.ok ? this.#checkHostNeeds(vm, action.spec, answer) : answer(checked),
         );
       }
+      case 'findOtherWriters':
+        return runStepsWithoutClock(
+          this.writers.finder.beforeDomainAdoption(vm, action.spec),
+          done,
+        );
       case 'prepare': {
         const prepare = (onStillPreparing: OnSlowStart, prepared: Completion<void>): void =>
           registerCleanUp(
@@ -349,7 +378,7 @@ export class VmSubsystem implements StartChecks {
   }
 
   #ifDisksAreReady(vm: string, spec: StoredSpec, fail: Completion<never>, next: () => void): void {
-    runStepsWithoutClock(this.#checkDisks(vm, spec), (checked) =>
+    runStepsWithoutClock(this.#checkDisksAndWriters(vm, spec), (checked) =>
       checked.ok ? next() : fail(checked),
     );
   }
@@ -361,10 +390,21 @@ export class VmSubsystem implements StartChecks {
     if (wasPrepared) {
       const problem = isBoot ? this.#check(vm, spec) : null;
       if (problem !== null) throw problem;
-      yield* this.#checkDisks(vm, spec);
+      yield* this.#checkDisksAndWriters(vm, spec);
     } else if (isBoot && plan.wasBootChecked) {
       // A failover's check came before the fencing, while the old process could still write.
       yield* this.#refuseNewerOverlays(vm, spec);
+      yield* this.writers.finder.beforeStart(vm, spec);
+    }
+  }
+
+  *#checkDisksAndWriters(vm: string, spec: StoredSpec): Steps<void> {
+    yield* this.#checkDisks(vm, spec);
+    try {
+      yield* this.writers.finder.beforeStart(vm, spec);
+    } catch (error) {
+      // The search cannot tell the VM's own earlier process from another, nor how to manage it again.
+      throw this.#dependencies.adoption.earlierProcessRefusal(vm) ?? error;
     }
   }
 
@@ -375,7 +415,6 @@ export class VmSubsystem implements StartChecks {
     if (checkTpm) yield* call<void>((done) => checkTpm(vm, spec, done));
     // After a failure the marks stay, and the refusal of the start names them.
     attempt(() => this.#forgetAbortedCopies(vm));
-    yield* call<void>((done) => this.run(new CheckDiskWriters(vm, spec, this.knowledge), done));
     if (checkMounts) yield* call<void>((done) => checkMounts(vm, spec, templates, done));
     if (spec.kind === 'libvirt') yield* this.domains.refuseMissingState(vm, spec);
     if (volumes) yield* call<void>((done) => volumes.checkVolumesBeforeBoot(vm, spec, done));
@@ -456,19 +495,14 @@ export class VmSubsystem implements StartChecks {
     this.#slowProcessTracker.start(vm, spec, adopt, done);
   }
 
-  #sendRequest(
-    peer: string,
-    request: VmRequest,
-    done: Completion<unknown>,
-    timeoutMs?: number,
-  ): void {
+  #sendRequest(peer: string, request: VmRequest, done: Completion<unknown>): void {
     if (peer === this.#dependencies.self) this.run(procedureFor(request, this.knowledge), done);
-    else this.call(peer, request, done, timeoutMs);
+    else this.call(peer, request, done);
   }
 
   call(
     peer: string,
-    request: VmRequest | { readonly admin: unknown },
+    request: VmRequest | FindWritersRequest | { readonly admin: unknown },
     done: Completion<unknown>,
     timeoutMs?: number,
   ): void {

@@ -55,7 +55,6 @@ import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/defini
 import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { amount, name } from '../schemas.ts';
 import { sampleLastWrites } from './last-writes.ts';
-import { refuseOtherWriter } from './writers.ts';
 
 const backingFileSummarySchema = z.object({
   top: z.string().optional(),
@@ -198,6 +197,11 @@ export class VolumeRegistry {
     else done(succeeded(undefined));
   }
 
+  /** Null under PBFT, where one host's word does not count. */
+  trustedRecordOf(vm: string): VolumeRecord | null {
+    return this.#isPbft ? null : this.#records.get(vm);
+  }
+
   /** The domain as if its proven disks were declared shared. A proof lapses when the disks may have moved. */
   withProvenSharedDisks(vm: string, spec: DomainSpec): DomainSpec {
     const record = this.#records.get(vm);
@@ -213,13 +217,6 @@ export class VolumeRegistry {
     if (spec.kind === 'memory' || this.#isPbft) return;
     const record = this.#records.get(vm);
     const { self: host, applied } = this.#dependencies;
-    const log = {
-      self: host,
-      machine: applied.machine,
-      records: this.#records,
-      definitions: this.#definitions,
-    };
-    yield* refuseOtherWriter(this.#volumeHost, log, vm, spec);
     if (record === null) return;
     // An adoption vouches only for the volumes of its own host.
     const currentAt = spec.kind === 'libvirt' && spec.host === host ? spec.currentAt : undefined;
@@ -260,7 +257,7 @@ export class VolumeRegistry {
   ): { home: string; files: readonly string[] } | null {
     const home = homeHostOf(spec, this.#dependencies.applied.machine.histories.get(vm));
     if (home === null || home === this.#dependencies.self) return null;
-    const record = this.#isPbft ? null : this.#records.get(vm);
+    const record = this.trustedRecordOf(vm);
     const logged =
       record !== null && (spec.currentAt ?? -1) < record.revision ? record.volumes : [];
     const files = writableDisksOfSpec(spec)

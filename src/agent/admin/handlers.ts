@@ -133,6 +133,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     releaseGuest: (request) => node.release(request.guest),
     resumeDifferentVm: ({ vm }) => node.resolveDifference(vm, 'resume'),
     discardKeptCopy: ({ vm }) => node.resolveDifference(vm, 'discardCopy'),
+    confirmHostOff: ({ host }) => node.confirmHostOff(host),
     proposePlan,
     proposeHeldPlan: proposePlan,
     cutoverPlan: ({ id }) => node.placement.cutover(id),

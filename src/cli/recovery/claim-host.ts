@@ -30,6 +30,7 @@ export async function claimVmsOfHost(deadHost: string, options: ConnectionOption
     const members = await client.groupMembers();
     if (vms.length === 0 && !members.some(({ host }) => host === deadHost))
       throw unknownHostError(deadHost);
+    await client.call('confirmHostOff', { host: deadHost });
     const steps = claimAndStartVms(node, vms, reportResult, idleVms);
     let step = steps.next();
     while (!step.done) step = steps.next(await performClaimStep(client, deadHost, step.value));

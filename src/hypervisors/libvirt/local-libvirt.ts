@@ -94,8 +94,8 @@ export class HostLibvirt implements LocalLibvirt {
     return this.#dependencies.savesAtShutdown?.() ?? false;
   }
 
-  activeDomains(paths: readonly string[], done: Completion<readonly ActiveDomain[]>): void {
-    this.#dependencies.activeDomains(paths, done);
+  activeDomains(done: Completion<readonly ActiveDomain[]>): void {
+    this.#dependencies.activeDomains(done);
   }
 
   read(name: string, done: Completion<LocalDomain | null>): void {

@@ -15,6 +15,16 @@ export interface FileSystemStatus {
   readonly bavail: number;
 }
 
+/** See `native/disk/written_files.h`. */
+export interface ProcessFiles {
+  readonly pid: number;
+  readonly stat: string;
+  readonly isContained: boolean;
+  readonly files: readonly WrittenFile[] | null;
+}
+
+export type WrittenFile = Readonly<Record<'fd' | 'target' | 'inode', string>>;
+
 const { O_CREAT, O_EXCL, O_RDONLY, O_WRONLY } = constants;
 const READ_PIECE_BYTES = 65_536;
 /** For files that are read whole: TPM state, configuration and markers. */
@@ -79,6 +89,20 @@ export function* readlink(path: string): Operation<string> {
 export function* readdir(path: string): Operation<readonly string[]> {
   const names = String(yield* onPath('scandir', path)).split('\0');
   return names.slice(0, -1).sort();
+}
+
+export function* findWrittenFiles(skippedPids: readonly number[]): Operation<ProcessFiles[]> {
+  const fields = String(yield* onPath('findWrittenFiles', '/proc', skippedPids)).split('\0');
+  let at = 0;
+  const next = (): string => fields[at++] ?? '';
+  const processes: ProcessFiles[] = [];
+  while (at < fields.length - 1) {
+    const process = { pid: Number(next()), stat: next(), isContained: next() === '1' };
+    const length = Number(next());
+    const files = Array.from({ length }, () => ({ fd: next(), target: next(), inode: next() }));
+    processes.push({ ...process, files: length < 0 ? null : files });
+  }
+  return processes;
 }
 
 export function* chmod(path: string, mode: number): Operation<void> {

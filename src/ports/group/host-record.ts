@@ -27,6 +27,8 @@ export interface HostReport extends HostFigures {
   readonly differentVms?: string[];
   /** The VMs whose frozen copies it keeps, because they arrived different on another host. */
   readonly keptCopies?: string[];
+  /** The running VMs whose name or writable disk an unmanaged process has there. At most 16. */
+  readonly secondCopies?: string[];
 }
 
 /** A host's report as received by this host, after its signature was verified. */

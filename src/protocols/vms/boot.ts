@@ -8,11 +8,11 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { unconfirmedStartError } from '../recovery/unconfirmed.ts';
-import { diskConflictRefusal } from './disk-writers.ts';
 import { type ExpectDomainAction, homeHostOf } from './domains/knowledge.ts';
 import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { BootAction, HostKnowledge } from './procedure.ts';
 import { isRestartWanted, lastRunEnd, wouldStopChangeState } from './restart/wanted.ts';
+import { loggedWriterRefusal } from './writers/verdict.ts';
 
 /** An embedder may adopt a VM on a host that takes no others, so only a change cancels that. */
 interface AdoptionPlan {
@@ -67,7 +67,7 @@ export function refusalToStartProcess(
   if (refusal !== null || plan.type === 'adopt') return refusal;
   if (plan.type === 'expectDomain') return domainStartRefusal(vm, knowledge);
   if (knowledge.bootInputsVersion(vm) === plan.version)
-    return diskConflictRefusal(vm, plan.spec, knowledge);
+    return loggedWriterRefusal(vm, plan.spec, knowledge);
   const what = `the definition or the disks of "${vm}" changed while "${knowledge.self}" was starting it`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
     hint: `Nothing was started. Try again: dwcp vm start ${shellQuote(vm)}`,
@@ -94,7 +94,7 @@ function domainStartRefusal(vm: string, knowledge: HostKnowledge): DwcpError | n
   const { self, domains, log } = knowledge;
   const spec = domains.get(vm)?.spec;
   if (spec !== undefined && homeHostOf(spec, log().histories.get(vm)) === self)
-    return unconfirmedStartError(vm, log()) ?? diskConflictRefusal(vm, spec, knowledge);
+    return unconfirmedStartError(vm, log()) ?? loggedWriterRefusal(vm, spec, knowledge);
   return new DwcpError('ERR_DWCP_NOT_OWNER', `"${vm}" has just run on another host`, {
     hint: 'Start it with: dwcp vm start',
   });

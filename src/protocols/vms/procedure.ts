@@ -4,23 +4,20 @@
  * to run a VM: only the log does, when the starting host registers the VM.
  */
 
+import type { DomainSpec } from '../../ports/domains.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
 import type { GroupView } from '../../ports/group/ownership.ts';
 import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { RunEnd } from '../../ports/ownership/wanted.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import type { StoredSpec, VmSpec } from '../../ports/vms.ts';
+import type { WrittenVolume } from '../../ports/writers.ts';
 import { assert } from '../../util/assert.ts';
-import {
-  type DwcpError,
-  type ErrorCode,
-  failed,
-  type Outcome,
-  succeeded,
-} from '../../util/errors.ts';
+import { type DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
+import type { VolumeRecord } from './boot-volumes.ts';
 import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
 import type { BootConsent } from './lost-state.ts';
 
@@ -66,6 +63,7 @@ export interface HostKnowledge {
   /** Null if the VM has no definition that this release can read. */
   readonly specOf: (vm: string) => StoredSpec | null;
   readonly disksOf: (spec: StoredSpec) => readonly WritableDisk[];
+  readonly volumeRecordOf: (vm: string) => VolumeRecord | null;
   /** What the VM requires of a host, according to its definition. Fails if it has none. */
   readonly needsOf: (vm: string) => Outcome<VmPlacementNeeds>;
   /** Whether the VM may boot on `host`, and from which files. */
@@ -98,6 +96,16 @@ export interface AdoptedCopy {
   readonly mayHaveStaleFiles: boolean;
 }
 
+/** Asks who on the receiver writes to the volumes that `starter` is about to open. */
+export interface FindWritersRequest {
+  readonly type: 'findWriters';
+  readonly vm: string;
+  readonly starter: string;
+  readonly disks: readonly WrittenVolume[];
+  /** Absent from 0.3.0, which wants a refusal instead of a list. */
+  readonly takesWriters?: true | undefined;
+}
+
 /** A request from one host to another, as sent over the link. */
 export type VmRequest =
   /**
@@ -123,13 +131,6 @@ export type VmRequest =
       readonly adopter: string;
       /** Absent if the operator has declared the adopter's copy current, and from 0.3.0. */
       readonly copy?: AdoptedCopy | undefined;
-    }
-  /** Fails if a domain of the receiver writes to one of the disks that `starter` is about to open. */
-  | {
-      readonly type: 'findWriters';
-      readonly vm: string;
-      readonly starter: string;
-      readonly disks: readonly WritableDisk[];
     }
   /** Asks a domain's home to bring its definition in the log up to date. */
   | { readonly type: 'follow'; readonly vm: string }
@@ -197,9 +198,6 @@ export type VmAction =
       readonly hosts: readonly string[];
       readonly request: VmRequest;
       readonly failsOnAnyError?: true;
-      /** Failures with this code are never ignored. */
-      readonly fatalErrorCode?: ErrorCode;
-      readonly timeoutMs?: number;
     }
   /**
    * Watches the VM's entry in the replicated log. Each change yields the input `logChanged`, until
@@ -222,6 +220,8 @@ export type VmAction =
   | { readonly type: 'fenceOwner'; readonly by?: string }
   /** Sends the request `admit`. Answered by `admitted` or `refused`. */
   | ({ readonly type: 'admit'; readonly host: string } & BootConsent)
+  /** Fails if another process writes to a disk of the domain, which runs here. */
+  | { readonly type: 'findOtherWriters'; readonly spec: DomainSpec }
   /** Checks that this host could start a VM from `spec`. Answered by `admitted`. */
   | { readonly type: 'check'; readonly spec: StoredSpec }
   /** Has the embedder's program prepare for the VM. That holds until the procedure has ended. */

@@ -4,12 +4,12 @@ import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import { CheckBoot } from './admission.ts';
 import { bootAction } from './boot.ts';
-import { FindLocalDiskWriters } from './disk-writers.ts';
 import { GuardDomain } from './domains/guard.ts';
 import { ReconcileDomain } from './domains/reconcile.ts';
 import { LOCAL_LOG_APPLY_TIMEOUT_MS } from './errors.ts';
 import { type BootConsent, withConsent } from './lost-state.ts';
 import {
+  type FindWritersRequest,
   type HostKnowledge,
   Procedure,
   type ProcedureTransitions,
@@ -27,7 +27,7 @@ import { AttestFencing, DropHeldCopies, FenceForPeer, Takeover } from './takeove
  * request may be served.
  */
 export function untrustedPeerRefusal(
-  { type, vm }: VmRequest,
+  { type, vm }: VmRequest | FindWritersRequest,
   knowledge: HostKnowledge,
 ): DwcpError | null {
   const isVerifiedLocally =
@@ -55,8 +55,6 @@ export function procedureFor(
       return new Restart(request.vm, knowledge);
     case 'guard':
       return new GuardDomain(request, knowledge);
-    case 'findWriters':
-      return new FindLocalDiskWriters(request, knowledge);
     case 'follow':
       return new ReconcileDomain(request.vm, knowledge);
     case 'inherit':

@@ -81,12 +81,13 @@ async function withVolume(lab: LibvirtCluster): Promise<void> {
 async function withClone(lab: LibvirtCluster): Promise<void> {
   const [a, b] = [lab.host('a'), lab.host('b')];
   await lab.define('b', { name: 'vm3', disk: { on: 'shared' } });
-  await lab.client('b').adoptDomain({ name: 'vm3', sharedDisks: [lab.shared] });
   await a.run('ln', '-s', 'vm3.raw', `${lab.shared}/clone.raw`);
   await lab.launch('a', { name: 'clone', disk: { on: 'shared' } });
+  await lab.client('b').adoptDomain({ name: 'vm3', sharedDisks: [lab.shared] });
   const refusal = /the domain "clone" .* on "a" writes to its disk/;
   await assert.rejects(lab.client('b').startVm('vm3', 'b'), refusal);
   await assert.rejects(b.virsh('start', 'vm3'), refusal);
   await a.virsh('destroy', 'clone');
   await lab.client('b').startVm('vm3', 'b');
+  await assert.rejects(a.virsh('start', 'clone'), /has the disk .* of the cluster's VM "vm3"/);
 }

@@ -8,7 +8,6 @@ import {
   withPersistentTpmXml,
 } from '../../../src/protocols/libvirt/definition.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
-import { FindLocalDiskWriters } from '../../../src/protocols/vms/disk-writers.ts';
 import { AdmitDomainStart } from '../../../src/protocols/vms/domains/admit.ts';
 import { AdoptDomain, ReleaseDomain } from '../../../src/protocols/vms/domains/adopt.ts';
 import { refusalToBoot } from '../../../src/protocols/vms/domains/boot.ts';
@@ -16,6 +15,7 @@ import { GuardDomain } from '../../../src/protocols/vms/domains/guard.ts';
 import type { DomainKnowledge } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { homeHostOf } from '../../../src/protocols/vms/domains/knowledge.ts';
 import { ReconcileDomain } from '../../../src/protocols/vms/domains/reconcile.ts';
+import { RefuseSavedMemory } from '../../../src/protocols/vms/domains/saved-memory.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps, surveyed } from '../vms/scene.ts';
@@ -106,9 +106,11 @@ test('adopting a running domain blocks its start on every host, then registers i
   const known = { ...scene.known, isDefined: () => false };
   const adopt = (...rest: VmInput[]) =>
     steps(new AdoptDomain({ name: 'd' }, known), BEGIN, DONE, read(), ...rest).slice(3);
-  assert.deepEqual(adopt(surveyed({ a: [], b: [] }), DONE, read({ isActive: true }), DONE, DONE), [
+  const active = read({ isActive: true });
+  assert.deepEqual(adopt(surveyed({ a: [], b: [] }), DONE, active, DONE, DONE, DONE), [
     'guard a,b',
     'readDomain',
+    'findOtherWriters',
     'attachDomain',
     'putDomain',
     'ok',
@@ -318,12 +320,10 @@ test("recording a domain's saved memory in the log is retried after a write conf
 });
 
 test('saved memory that is not in the log prevents a start on another host, unless it is stale', () => {
-  const request = { type: 'findWriters', vm: 'd', starter: 'c', disks: [] } as const;
-  const asks = (home: string) => new FindLocalDiskWriters(request, sceneOf(home).known);
-  const idle: VmInput = { type: 'activeDomainsRead', domains: [] };
-  assert.equal(steps(asks('a'), BEGIN, idle, read({ isSaved: true }))[2], 'ERR_DWCP_GUEST_STATE');
-  assert.equal(steps(asks('a'), BEGIN, idle, read())[2], 'ok');
-  assert.equal(steps(asks('b'), BEGIN, idle)[1], 'ok');
+  const asks = (home: string) => new RefuseSavedMemory('d', sceneOf(home).known);
+  assert.equal(steps(asks('a'), BEGIN, read({ isSaved: true }))[1], 'ERR_DWCP_GUEST_STATE');
+  assert.equal(steps(asks('a'), BEGIN, read())[1], 'ok');
+  assert.equal(steps(asks('b'), BEGIN)[0], 'ok');
 });
 
 test('virsh start proceeds despite a conflicting earlier write of the definition', (t) => {

@@ -48,6 +48,7 @@ export class Scene {
       get: (vm) => this.domains.get(vm) ?? null,
       vmOfUuid: (uuid) => [...this.domains].find(([, { spec }]) => spec.uuid === uuid)?.[0] ?? null,
       adoptingHostOf: () => this.adopter,
+      mayBeLost: () => false,
       isStarting: (vm) => this.starting.includes(vm),
       abandonedLaunchEpoch: () => null,
       mayHaveQemu: () => true,
@@ -77,6 +78,7 @@ export class Scene {
     isDefined: () => true,
     specOf: (vm) => this.domains.get(vm)?.spec ?? null,
     disksOf: writableDisksOfSpec,
+    volumeRecordOf: () => null,
     needsOf: (name) => succeeded({ facts: { ...EMPTY_VM, name }, diskHost: this.diskHost }),
     bootInputsVersion: () => '',
     bootSpec: (_, host) =>

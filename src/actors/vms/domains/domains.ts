@@ -12,6 +12,7 @@ import type { DomainId } from '../../../ports/libvirt/daemon.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { firmwareStateOf } from '../../../protocols/libvirt/definition.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
+import { absentHosts } from '../../../protocols/ownership/recovery-record.ts';
 import {
   type DomainAction,
   type DomainKnowledge,
@@ -20,7 +21,8 @@ import {
   type LoggedDomain,
 } from '../../../protocols/vms/domains/knowledge.ts';
 import { missingStateError } from '../../../protocols/vms/lost-state.ts';
-import type { VmInput } from '../../../protocols/vms/procedure.ts';
+import type { HostKnowledge, VmInput } from '../../../protocols/vms/procedure.ts';
+import { type LoggedWriter, managedVms } from '../../../protocols/vms/writers/logged.ts';
 import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
 import { assert } from '../../../util/assert.ts';
 import {
@@ -70,12 +72,16 @@ export class HostDomains {
 
   constructor(dependencies: DomainDependencies) {
     this.#dependencies = dependencies;
-    this.hookUuidList = new HookUuidList(dependencies.ports.domains?.hook);
+    this.hookUuidList = new HookUuidList(
+      dependencies.ports.domains?.hook,
+      () => absentHosts(dependencies.applied.machine).length > 0,
+    );
     this.domainKnowledge = {
       hasLibvirt: () => dependencies.ports.domains?.isPresent() === true,
       get: (vm) => domainFromDefinition(dependencies.definitions.get(vm)),
       vmOfUuid: (uuid) => this.#index().vmByUuid.get(uuid) ?? null,
       adoptingHostOf: (uuid) => this.hookUuidList.adoptingHostOf(uuid),
+      mayBeLost: (uuid) => this.hookUuidList.mayBeLost(uuid),
       isStarting: (vm) => this.#startingDomains.has(vm),
       abandonedLaunchEpoch: (vm) => dependencies.adoption.abandonedLaunchEpoch(vm),
       mayHaveQemu: (vm) => dependencies.ports.domains?.mayBeRunning(vm) === true,
@@ -84,6 +90,11 @@ export class HostDomains {
 
   all(): DomainIndex['all'] {
     return this.#index().all;
+  }
+
+  /** Every VM whose name and disks no other domain may have. */
+  managedVms(knowledge: HostKnowledge): readonly LoggedWriter[] {
+    return managedVms(this.#dependencies.definitions.names(), knowledge);
   }
 
   /** Sorted. */
@@ -196,7 +207,7 @@ export class HostDomains {
     if (which !== 'unmanagedRunning') this.#withLibvirt(done, (libvirt) => libvirt.list(onListed));
     else if (domains === undefined) done(succeeded([]));
     // A domain outlives a stopped libvirtd, which this does not ask.
-    else domains.activeDomains([], onListed);
+    else domains.activeDomains(onListed);
   }
 
   get hookProblem(): DwcpError | null {
@@ -252,8 +263,6 @@ export class HostDomains {
     switch (action.type) {
       case 'readDomain':
         return this.#read(vm, answer);
-      case 'readActiveDomains':
-        return this.#readActiveDomains(action.paths, answer);
       case 'defineDomain':
         return this.#withLibvirt(done, (libvirt) => libvirt.define(action.xml, done));
       case 'undefineDomain':
@@ -308,14 +317,6 @@ export class HostDomains {
     const search = yield* tryCall<readonly string[]>((done) => findMissingState(unknown, done));
     const unseen = search.ok ? search.value : unknown;
     return { ...local, firmwareState: paths.filter((path) => !unseen.includes(path)) };
-  }
-
-  #readActiveDomains(paths: readonly string[], answer: Completion<VmInput>): void {
-    const { self, ports } = this.#dependencies;
-    if (ports.domains === undefined) return answer(failed(noLibvirtError(self)));
-    ports.domains.activeDomains(paths, (read) => {
-      answer(read.ok ? succeeded({ type: 'activeDomainsRead', domains: read.value }) : read);
-    });
   }
 
   #putDefinition(vm: string, { spec, autostart }: LoggedDomain, done: Completion<void>): void {

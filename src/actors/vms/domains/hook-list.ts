@@ -17,12 +17,15 @@ interface PendingAdoption {
 
 export class HookUuidList {
   readonly #hook: DomainHook | undefined;
+  /** Some hosts have missed a forced recovery. */
+  readonly #hasAbsentHosts: () => boolean;
   readonly #pendingAdoptions = new Map<string, PendingAdoption>();
   #uuidsInReplicatedLog: readonly string[] = [];
   #installedUuidsJoined = '';
 
-  constructor(hook: DomainHook | undefined) {
+  constructor(hook: DomainHook | undefined, hasAbsentHosts: () => boolean) {
     this.#hook = hook;
+    this.#hasAbsentHosts = hasAbsentHosts;
     for (const uuid of hook?.guardedUuids() ?? []) {
       this.#pendingAdoptions.set(uuid, {
         adopter: null,
@@ -33,6 +36,11 @@ export class HookUuidList {
 
   adoptingHostOf(uuid: string): string | null {
     return this.#pendingAdoptions.get(uuid)?.adopter ?? null;
+  }
+
+  /** Such a UUID stays, because its domain may run on one of the absent hosts. */
+  mayBeLost(uuid: string): boolean {
+    return this.#pendingAdoptions.get(uuid)?.adopter === null && this.#hasAbsentHosts();
   }
 
   add(uuid: string, adopter: string, done: Completion<void>): void {
@@ -47,7 +55,7 @@ export class HookUuidList {
     this.#uuidsInReplicatedLog = uuidsInReplicatedLog;
     for (const uuid of uuidsInReplicatedLog) this.#pendingAdoptions.delete(uuid);
     for (const [uuid, pending] of this.#pendingAdoptions) {
-      pending.graceRoundsLeft -= 1;
+      if (!this.mayBeLost(uuid)) pending.graceRoundsLeft -= 1;
       if (pending.graceRoundsLeft <= 0) this.#pendingAdoptions.delete(uuid);
     }
     this.#installInHook(done);

@@ -2,20 +2,27 @@
  * The actor that answers libvirt's hook, and looks at the managed domains in turn. It polls,
  * because libvirt sends no event for a snapshot or a change of autostart.
  */
-import type { LocalLibvirt } from '../../../ports/domains.ts';
+import {
+  type DomainStartQuery,
+  type LocalLibvirt,
+  UNDECIDED_CODE,
+} from '../../../ports/domains.ts';
 import { AdmitDomainStart } from '../../../protocols/vms/domains/admit.ts';
 import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
-import type { Completion, Outcome } from '../../../util/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
 import { type InterruptibleWork, runSlice } from '../../../util/slices.ts';
+import { runStepsWithoutClock } from '../../../util/steps.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
+import type { WriterWatch } from '../writers/watch.ts';
 import type { DomainDependencies, HostDomains } from './domains.ts';
 
 export interface WatchDependencies extends Pick<DomainDependencies, 'ownership' | 'warn'> {
   readonly libvirt: LocalLibvirt;
   readonly knowledge: HostKnowledge;
   readonly domains: HostDomains;
+  readonly writers: WriterWatch | null;
   readonly run: (core: VmProcedureCore<void>, done: Completion<void>) => void;
 }
 
@@ -72,12 +79,12 @@ class DomainWatcher {
   #xmlParsingWork: InterruptibleWork<void> | null = null;
 
   constructor(dependencies: WatchDependencies, context: Context) {
-    const { libvirt, knowledge, domains, run } = dependencies;
+    const { libvirt, domains } = dependencies;
     this.#dependencies = dependencies;
     this.stopServingHook = libvirt.hook.answerStartQueries((question, done) => {
-      run(new AdmitDomainStart(question, knowledge), (verdict) => {
+      this.#admit(question, (verdict) => {
         if (verdict.ok) domains.allowed(question.name);
-        else
+        else if (verdict.error.code !== UNDECIDED_CODE)
           dependencies.warn(
             { vm: question.name },
             `libvirt may not start it: ${verdict.error.message}`,
@@ -101,6 +108,29 @@ class DomainWatcher {
     this.#report(message.vm, message.outcome, context);
   }
 
+  #admit(question: DomainStartQuery, done: Completion<void>): void {
+    const { knowledge, domains, writers, ownership, run } = this.#dependencies;
+    const { name, uuid, unguardedDisks } = question;
+    if (unguardedDisks === undefined) return run(new AdmitDomainStart(question, knowledge), done);
+    if (writers === null || ownership.hasCaughtUp?.() === false)
+      return done(failed(new DwcpError(UNDECIDED_CODE, 'the agent has not read the log yet')));
+    const vms = domains.managedVms(knowledge);
+    runStepsWithoutClock(writers.admitDomain({ name, uuid }, unguardedDisks, vms), done);
+  }
+
+  /** What the hook goes by when no agent answers. */
+  #reserveNamesAndDisks(): void {
+    const { libvirt, knowledge, domains } = this.#dependencies;
+    const vms = domains.managedVms(knowledge);
+    const disks = vms.flatMap(({ host, volumes }) =>
+      volumes.filter((each) => !each.isShareable && (each.isShared || host === knowledge.self)),
+    );
+    libvirt.hook.reserve(
+      vms.map(({ vm }) => vm),
+      disks.map(({ location }) => location),
+    );
+  }
+
   #poll(context: Context): void {
     const { ownership, domains, libvirt } = this.#dependencies;
     schedulePoll(context);
@@ -111,6 +141,8 @@ class DomainWatcher {
     const uuids = domains.uuids();
     const onHookUpdated = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
     context.effect(() => domains.hookUuidList.syncWithLog(uuids, onHookUpdated));
+    if (libvirt.hook.isInstalled && this.#xmlParsingWork === null)
+      context.effect(() => this.#reserveNamesAndDisks());
     if (this.#vmsLeftInRound.length > 0) return this.#reconcileNext(context);
     this.#roundPlanningWork ??= this.#planRound(domains.all().map(([vm]) => vm));
     this.#continueRoundPlanning(context);

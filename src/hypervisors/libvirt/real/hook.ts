@@ -5,11 +5,13 @@ import { Socket } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { createInterface } from 'node:readline';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { DomainHook, DomainStartQuery } from '../../../ports/domains.ts';
+import { type DomainHook, type DomainStartQuery, UNDECIDED_CODE } from '../../../ports/domains.ts';
 import type { LibvirtConnection, LibvirtDaemon } from '../../../ports/libvirt/daemon.ts';
 import type { HookState } from '../../../ports/libvirt/host.ts';
+import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
+import { attempt } from '../../../util/steps.ts';
 import { readTextIfPresent } from '../../process/find.ts';
 import { SHARED_PATHS_DIRECTORY } from './hook-owners.ts';
 import {
@@ -17,8 +19,11 @@ import {
   parseGuardedUuids,
   renderHookScript,
   START_QUERY_PIPE_NAME,
+  UNGUARDED_MARK,
 } from './hook-program.ts';
+import { RESERVATIONS_FILE_NAME, renderReservations } from './hook-reservations.ts';
 import { daemonPids, isLibvirtInstalled, libvirtRootOf } from './installation.ts';
+import { diskReader } from './running-domains.ts';
 
 type DomainStartQueryHandler = (question: DomainStartQuery, done: Completion<void>) => void;
 
@@ -36,6 +41,7 @@ export function guardedUuidsFileOf(dataDir: string): string {
 
 export class RealHook implements DomainHook, HookState {
   problem: DwcpError | null = null;
+  isInstalled = false;
   readonly #socket: string;
   readonly #daemon: LibvirtDaemon;
   readonly #hookFile: string;
@@ -44,6 +50,7 @@ export class RealHook implements DomainHook, HookState {
   #startQueryHandler: DomainStartQueryHandler | null = null;
   #startQueryPipe: Socket | null = null;
   #pendingReload: Promise<void> | null = null;
+  #reservedText: string | null = null;
 
   constructor(socket: string, dataDir: string, daemon: LibvirtDaemon) {
     this.#socket = socket;
@@ -83,6 +90,18 @@ export class RealHook implements DomainHook, HookState {
     fs.renameSync(`${file}.new`, file);
   }
 
+  reserve(names: readonly string[], disks: readonly string[]): void {
+    const text = renderReservations(names, disks);
+    if (text === this.#reservedText) return;
+    const file = join(this.#pipeDirectory, RESERVATIONS_FILE_NAME);
+    // On a full disk the old list stays, and the next call tries again.
+    attempt(() => {
+      fs.writeFileSync(`${file}.new`, text, { flush: true });
+      fs.renameSync(`${file}.new`, file);
+      this.#reservedText = text;
+    });
+  }
+
   answerStartQueries(answer: DomainStartQueryHandler): () => void {
     this.#startQueryHandler = answer;
     const uuids = this.guardedUuids();
@@ -116,6 +135,7 @@ export class RealHook implements DomainHook, HookState {
       ))
         fs.rmSync(join(this.#pipeDirectory, SHARED_PATHS_DIRECTORY, releasedUuid), { force: true });
     }
+    this.isInstalled = true;
     // After the hook, which must guard its domains even if the data directory is full.
     const list = uuids.join('\n');
     if (readTextIfPresent(this.#guardedUuidsFile) !== list)
@@ -177,10 +197,26 @@ export class RealHook implements DomainHook, HookState {
     } catch {
       return; // The hook has given up.
     }
-    const migrationId = migration === '-' ? null : (migration ?? null);
-    this.#startQueryHandler?.({ name, uuid, migrationId }, (outcome) => {
-      fs.write(fd, `${formatAnswerLine(outcome)}\n`, () => fs.close(fd, () => {}));
+    const answer = (text: string): void => fs.write(fd, `${text}\n`, () => fs.close(fd, () => {}));
+    if (migration !== UNGUARDED_MARK) {
+      const migrationId = migration === '-' ? null : (migration ?? null);
+      this.#startQueryHandler?.({ name, uuid, migrationId }, (outcome) =>
+        answer(formatAnswerLine(outcome)),
+      );
+      return;
+    }
+    const disks = attempt(() => {
+      const xml = readTextIfPresent(join(this.#pipeDirectory, `${pid}.xml`));
+      return diskReader(this.#socket)(parseXml(xml));
     });
+    if (!disks.ok) return answer('');
+    this.#startQueryHandler?.(
+      { name, uuid, migrationId: null, unguardedDisks: disks.value },
+      (outcome) =>
+        answer(
+          outcome.ok || outcome.error.code !== UNDECIDED_CODE ? formatAnswerLine(outcome) : '',
+        ),
+    );
   }
 }
 

@@ -46,8 +46,8 @@ export function realLocalLibvirt(
       completeFromPromise(() => moveSavedMemoryAside(name, savedMemoryFileOf(name), logger), done),
     wasActiveAtDaemonStop: (name) =>
       readOrNull(() => statSync(`${libvirtRootOf(socket)}/run/libvirt/qemu/${name}.xml`)) !== null,
-    activeDomains: (paths, done) => completeFromPromise(() => activeDomains(socket, paths), done),
     savesAtShutdown: () => savesAtShutdown(socket),
+    activeDomains: (done) => completeFromPromise(() => activeDomains(socket), done),
     overlays: new RealOverlaySearch(),
     checkFilesAllowed: (name, spec, done) =>
       completeFromPromise(async () => {

@@ -2,9 +2,9 @@
 
 import { readdir, readFile } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { ActiveDomain } from '../../../ports/domains.ts';
 import type { ProcessId } from '../../../ports/libvirt/daemon.ts';
+import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { WritableDisk } from '../../../ports/vmm/disk-images.ts';
 import { writableDisksOf } from '../../../protocols/libvirt/definition.ts';
 import {
@@ -17,14 +17,7 @@ import { identifyProcess } from '../../process/control.ts';
 import { readTextIfPresent } from '../../process/find.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { readPools } from '../../storage/libvirt-pools.ts';
-import { storage } from '../../storage/storage.ts';
 import { libvirtRootOf } from './installation.ts';
-
-/** If some storage hangs, disks are compared by their paths alone. */
-const DISK_INODE_SCAN_TIMEOUT_MS = 2_000;
-
-/** One look at the disks at a time, so that storage that hangs blocks only one of Node's threads. */
-let pendingDiskScan: Promise<unknown> | null = null;
 
 /** A pid file outlives a QEMU that died while libvirtd was down, and its pid may be reused. */
 export function findQemu(socket: string, name: string, uuid?: string): ProcessId | null {
@@ -47,26 +40,9 @@ export function hasMonitorTaint(socket: string, name: string): boolean {
 }
 
 /** Implements `LocalLibvirt.activeDomains`. */
-export async function activeDomains(
-  socket: string,
-  paths: readonly string[],
-): Promise<readonly ActiveDomain[]> {
-  const domains = await readActiveDomains(socket);
-  if (domains.length === 0) return domains;
-  const timeoutFallback = delay(DISK_INODE_SCAN_TIMEOUT_MS, domains, { ref: false });
-  while (pendingDiskScan !== null) {
-    if ((await Promise.race([pendingDiskScan, timeoutFallback])) === domains) return domains;
-  }
-  const inodeMatchedDomains = withDiskPathsMatchedByInode(paths, domains).finally(() => {
-    pendingDiskScan = null;
-  });
-  pendingDiskScan = inodeMatchedDomains;
-  return await Promise.race([inodeMatchedDomains, timeoutFallback]);
-}
-
-async function readActiveDomains(socket: string): Promise<readonly ActiveDomain[]> {
+export async function activeDomains(socket: string): Promise<readonly ActiveDomain[]> {
   const directory = stateDirectory(socket);
-  const pools = readPools(HOST_FILES, libvirtRootOf(socket));
+  const disksOf = diskReader(socket);
   const domains: ActiveDomain[] = [];
   const files = (await readdir(directory).catch(nullIfAbsentOrDenied)) ?? [];
   for (const file of files.filter((name) => name.endsWith('.xml'))) {
@@ -80,40 +56,17 @@ async function readActiveDomains(socket: string): Promise<readonly ActiveDomain[
     const domain = status && find(status, 'domain');
     if (!domain) continue;
     const [name = '', uuid = ''] = [textAt(domain, 'name'), textAt(domain, 'uuid')];
-    if (findQemu(socket, name) === null) continue;
-    const domainWithLocations = withVolumeLocations(domain, (volume) =>
-      locateInPool(volume, pools),
-    );
-    domains.push({ name, uuid, disks: writableDisksOf(domainWithLocations) });
+    const qemu = findQemu(socket, name);
+    if (qemu !== null) domains.push({ name, uuid, pid: qemu.pid, disks: disksOf(domain) });
   }
   return domains;
 }
 
-async function withDiskPathsMatchedByInode(
-  paths: readonly string[],
-  domains: readonly ActiveDomain[],
-): Promise<readonly ActiveDomain[]> {
-  const pathsByInodeKey = new Map<string, string>();
-  for (const path of paths) pathsByInodeKey.set(await inodeKeyOf(path), path);
-  const inodeMatchedDomains: ActiveDomain[] = [];
-  for (const domain of domains) {
-    const disks: WritableDisk[] = [];
-    for (const disk of domain.disks)
-      disks.push({
-        ...disk,
-        location: pathsByInodeKey.get(await inodeKeyOf(disk.location)) ?? disk.location,
-      });
-    inodeMatchedDomains.push({ ...domain, disks });
-  }
-  return inodeMatchedDomains;
-}
-
-/** The same for every name of a file or device. */
-async function inodeKeyOf(location: string): Promise<string> {
-  if (!location.startsWith('/')) return location;
-  const stats = await storage.stat(location).catch(() => null);
-  if (stats === null) return location;
-  return stats.isBlockDevice() ? `${stats.rdev}` : `${stats.dev} ${stats.ino}`;
+/** Reads a domain's writable disks, with the paths of those in this host's pools. */
+export function diskReader(socket: string): (domain: XmlElement) => readonly WritableDisk[] {
+  const pools = readPools(HOST_FILES, libvirtRootOf(socket));
+  return (domain) =>
+    writableDisksOf(withVolumeLocations(domain, (volume) => locateInPool(volume, pools)));
 }
 
 function stateDirectory(socket: string): string {

@@ -6,6 +6,7 @@ import type {
   GuestHandle,
   GuestHostSettings,
   Hypervisor,
+  QemuToManage,
 } from '../../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../../ports/vmm/host.ts';
 import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
@@ -140,7 +141,12 @@ export function qemuGuest(options: QemuGuestOptions): GuestHandle {
       throw error;
     }
   };
-  const handle = { kind: 'qemu', name, check: () => checkOptions(options), open } as const;
+  const describeQemu = async (): Promise<QemuToManage> =>
+    'qmpPath' in options
+      ? { sharedDisks, pid: await socketListenerPid(options.qmpPath) }
+      : { sharedDisks, args: options.args };
+  const check = (): void => checkOptions(options);
+  const handle = { kind: 'qemu', name, check, describeQemu, open } as const;
   if (!('qmpPath' in options)) return handle;
   const declareAgain: NonNullable<GuestHandle['declareAgain']> = async ({ dataDir, pid }) => {
     if ((await socketListenerPid(options.qmpPath)) !== pid) return false;

@@ -4,6 +4,7 @@ import { statSync } from 'node:fs';
 import type {
   FoundVolume,
   RememberedFileIdentity,
+  VolumeIdentity,
   VolumeInspector,
 } from '../../../ports/volumes.ts';
 import { cephImageOf } from '../../../protocols/vmm/disks/ceph-names.ts';
@@ -76,10 +77,20 @@ async function isSameKnownFile(
   return `${dev} ${ino}` === localId && (probe === null || hasProbeToken(file, probe));
 }
 
+/** Opens nothing and follows the path only in the kernel, so it may be a link in `/proc/PID/fd`. */
+export async function identifyVolumeAt(
+  path: string,
+): Promise<Pick<FoundVolume, 'identity' | 'localId'> | null> {
+  const volume = await volumeAt(path);
+  return volume && { identity: await identityOf(volume), localId: volume.localId };
+}
+
 async function resolveVolume(file: string): Promise<ResolvedVolume | null> {
-  if (!file.startsWith('/')) return null;
-  const stats = await storage.identify(file);
-  const path = await storage.realpath(file);
+  return file.startsWith('/') ? volumeAt(await storage.realpath(file)) : null;
+}
+
+async function volumeAt(path: string): Promise<ResolvedVolume | null> {
+  const stats = await storage.identify(path);
   if (stats.isFile()) return { path, localId: `${stats.dev} ${stats.ino}`, sysfsDirectory: null };
   if (!stats.isBlockDevice()) return null;
   const { rdev } = stats;
@@ -87,23 +98,21 @@ async function resolveVolume(file: string): Promise<ResolvedVolume | null> {
   return { path, localId: majorMinor, sysfsDirectory: `/sys/dev/block/${majorMinor}` };
 }
 
-async function describeVolume({
-  path,
-  localId,
-  sysfsDirectory,
-}: ResolvedVolume): Promise<FoundVolume> {
-  if (sysfsDirectory === null) {
-    const identity = { isDevice: false, issued: [], inode: await stableInodeOf(path), probe: null };
-    return { identity, localId, probes: await readProbeTokens(path), label: '' };
-  }
-  const file = await loopBackingFile(sysfsDirectory);
-  const inode = file === null ? null : await stableInodeOf(file);
-  const identity = {
-    isDevice: true,
-    issued: await uniqueDeviceNames(sysfsDirectory),
-    inode,
+async function identityOf({ path, sysfsDirectory }: ResolvedVolume): Promise<VolumeIdentity> {
+  const file = sysfsDirectory === null ? path : await loopBackingFile(sysfsDirectory);
+  return {
+    isDevice: sysfsDirectory !== null,
+    issued: sysfsDirectory === null ? [] : await uniqueDeviceNames(sysfsDirectory),
+    inode: file === null ? null : await stableInodeOf(file),
     probe: null,
   };
+}
+
+async function describeVolume(volume: ResolvedVolume): Promise<FoundVolume> {
+  const { path, localId, sysfsDirectory } = volume;
+  const identity = await identityOf(volume);
+  if (sysfsDirectory === null)
+    return { identity, localId, probes: await readProbeTokens(path), label: '' };
   return {
     identity,
     localId,

@@ -1,7 +1,12 @@
 /** Validates what other hosts say about volumes. */
 import { z } from 'zod';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import type { BlockSamples, IdentifiedVolume, SourceVolume } from '../../../ports/volumes.ts';
+import type {
+  BlockSamples,
+  IdentifiedVolume,
+  SourceVolume,
+  VolumeIdentity,
+} from '../../../ports/volumes.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import { isCephImage } from '../../../protocols/vmm/disks/ceph-names.ts';
 import { SAMPLED_BLOCK_BYTES } from '../../../protocols/volumes/last-writes.ts';
@@ -14,17 +19,19 @@ export const SOURCE_VOLUMES_KEY = 'sourceVolumes';
 
 const text = z.string().max(1024);
 
+export const volumeIdentitySchema: z.ZodType<VolumeIdentity> = z.object({
+  isDevice: z.boolean(),
+  issued: z.array(text).max(STORAGE_ISSUED_NAMES_MAX),
+  inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
+  probe: text.nullable(),
+});
+
 export const namedVolumeSchema: z.ZodType<IdentifiedVolume> = z.object({
   file: z
     .string()
     .max(4096)
     .refine((name) => name.startsWith('/') || isCephImage(name)),
-  identity: z.object({
-    isDevice: z.boolean(),
-    issued: z.array(text).max(STORAGE_ISSUED_NAMES_MAX),
-    inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
-    probe: text.nullable(),
-  }),
+  identity: volumeIdentitySchema,
 });
 
 export const digestsSchema: z.ZodType<readonly string[]> = z

@@ -28,23 +28,3 @@ export function diskLocationOf(file: string, isShared: boolean): DiskLocation | 
     /^(\w+):\/\/(?:[^@/]*@)?([^/]+)\/?([^?]*)/.exec(file) ?? [];
   return protocol && server ? networkDiskLocation(protocol, name, [server]) : null;
 }
-
-/** The first of `own` that must not be opened while another VM writes to `others`. */
-export function findConflictingDisk(
-  own: readonly WritableDisk[],
-  others: readonly WritableDisk[],
-  isSameHost: boolean,
-): WritableDisk | undefined {
-  return own.find((disk) =>
-    others.some(
-      (other) => isSameDisk(disk, other, isSameHost) && !(disk.isShareable && other.isShareable),
-    ),
-  );
-}
-
-function isSameDisk(one: DiskLocation, other: DiskLocation, isSameHost: boolean): boolean {
-  if (one.location !== other.location || !(isSameHost || one.isShared || other.isShared))
-    return false;
-  if (one.servers.length === 0 || other.servers.length === 0) return true;
-  return one.servers.some((server) => other.servers.includes(server));
-}

@@ -77,6 +77,7 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
     const vm = this.knowledge.domains.vmOfUuid(uuid);
     const spec = vm === null ? undefined : this.knowledge.domains.get(vm)?.spec;
     if (vm === null || spec === undefined) {
+      if (this.knowledge.domains.mayBeLost(uuid)) return this.fail(lostAdoptionError(this.vm));
       const adopter = this.knowledge.domains.adoptingHostOf(uuid) ?? self;
       return adopter === self ? this.succeed() : this.fail(beingAdoptedError(this.vm, adopter));
     }
@@ -115,6 +116,13 @@ export class AdmitDomainStart extends Procedure<Phase, void> {
       isCancellableByStop: this.#isCancellableByStop,
     });
   }
+}
+
+function lostAdoptionError(vm: string): DwcpError {
+  const what = `the cluster managed "${vm}" before its recovery, so it may run on a host that missed that`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: 'Run "dwcp host rejoin" on each such host, or remove it: dwcp group remove HOST --host-is-fenced',
+  });
 }
 
 function beingAdoptedError(vm: string, adopter: string): DwcpError {

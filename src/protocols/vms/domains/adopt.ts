@@ -25,16 +25,18 @@ type Phase =
   | 'surveying'
   | 'guarding'
   | 'reading'
+  | 'findingWriters'
   | 'attaching'
   | 'writing';
 
 const TRANSITIONS: ProcedureTransitions<Phase> = {
   new: ['catchingUp', 'ended'],
   catchingUp: ['finding', 'ended'],
-  finding: ['surveying', 'attaching', 'writing', 'ended'],
+  finding: ['surveying', 'findingWriters', 'writing', 'ended'],
   surveying: ['guarding', 'ended'],
   guarding: ['reading', 'ended'],
-  reading: ['attaching', 'writing', 'ended'],
+  reading: ['findingWriters', 'writing', 'ended'],
+  findingWriters: ['attaching', 'ended'],
   attaching: ['writing', 'ended'],
   writing: ['ended'],
   ended: [],
@@ -69,6 +71,10 @@ export class AdoptDomain extends Procedure<Phase, void> {
       case 'guarding':
         // Read again: until now, libvirt could start the domain without asking.
         return this.enter('reading', { type: 'readDomain' });
+      case 'findingWriters': {
+        const { sharedDisks } = this.#domainToLog().spec;
+        return this.enter('attaching', { type: 'attachDomain', sharedDisks });
+      }
       case 'attaching':
         return this.enter('writing', { type: 'putDomain', domain: this.#domainToLog() });
       case 'writing':
@@ -93,7 +99,7 @@ export class AdoptDomain extends Procedure<Phase, void> {
     if (!local.isActive || knowledge.hasProcess(vm)) {
       return this.enter('writing', { type: 'putDomain', domain });
     }
-    return this.enter('attaching', { type: 'attachDomain', sharedDisks: domain.spec.sharedDisks });
+    return this.enter('findingWriters', { type: 'findOtherWriters', spec: domain.spec });
   }
 
   /** A host that misses the adoption would start its own old copy at its next boot. */

@@ -1,5 +1,5 @@
 /** What the procedures for libvirt's domains know and do besides what every VM procedure does. */
-import type { ActiveDomain, DomainSpec, LocalDomain } from '../../../ports/domains.ts';
+import type { DomainSpec, LocalDomain } from '../../../ports/domains.ts';
 import type { VmHistory } from '../../../ports/ownership/history.ts';
 
 export interface LoggedDomain {
@@ -14,6 +14,8 @@ export interface DomainKnowledge {
   readonly vmOfUuid: (uuid: string) => string | null;
   /** The host that has lately begun to adopt a domain of this UUID, or null. */
   readonly adoptingHostOf: (uuid: string) => string | null;
+  /** The hook guards this UUID, whose adoption a forced recovery may have lost. */
+  readonly mayBeLost: (uuid: string) => boolean;
   /** This agent has asked libvirt to start the domain, and waits for the answer. */
   readonly isStarting: (vm: string) => boolean;
   /** The epoch under which this host let libvirt start the domain, if no agent awaits the result. */
@@ -25,8 +27,6 @@ export interface DomainKnowledge {
 export type DomainAction =
   /** Reads the domain from this host's libvirt. Answered by `domainRead`. */
   | { readonly type: 'readDomain' }
-  /** As `LocalLibvirt.activeDomains`. Answered by `activeDomainsRead`. */
-  | { readonly type: 'readActiveDomains'; readonly paths: readonly string[] }
   | { readonly type: 'defineDomain'; readonly xml: string }
   | { readonly type: 'undefineDomain'; readonly spec: DomainSpec }
   | { readonly type: 'setAutostart'; readonly autostart: boolean }
@@ -48,9 +48,10 @@ export interface ExpectDomainAction {
   readonly isCancellableByStop: boolean;
 }
 
-export type DomainReadResult =
-  | { readonly type: 'domainRead'; readonly domain: LocalDomain | null }
-  | { readonly type: 'activeDomainsRead'; readonly domains: readonly ActiveDomain[] };
+export interface DomainReadResult {
+  readonly type: 'domainRead';
+  readonly domain: LocalDomain | null;
+}
 
 /**
  * A domain's home is the host where it last ran. That host's libvirt has the current definition,

@@ -2,14 +2,17 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DomainSpec } from '../../../src/ports/domains.ts';
 import type { StoredSpec } from '../../../src/ports/vms.ts';
+import type { Writer, WrittenVolume } from '../../../src/ports/writers.ts';
 import { buildStartNonce } from '../../../src/protocols/ownership/start-nonce.ts';
 import { bootAction, refusalToStartProcess } from '../../../src/protocols/vms/boot.ts';
+import { isSameVolume } from '../../../src/protocols/vms/writers/same-volume.ts';
 import {
-  CheckDiskWriters,
-  diskConflictRefusal,
-  FindLocalDiskWriters,
-} from '../../../src/protocols/vms/disk-writers.ts';
-import { BEGIN, Scene, steps } from './scene.ts';
+  findCopiedVm,
+  type HostAnswer,
+  loggedWriterRefusal,
+  writerRefusal,
+} from '../../../src/protocols/vms/writers/verdict.ts';
+import { Scene } from './scene.ts';
 
 const LUN = '/dev/san/1';
 const block = (more = ''): string => `<disk type='block'><source dev='${LUN}'/>${more}</disk>`;
@@ -34,9 +37,7 @@ function qemu(file: string, ...more: string[]): StoredSpec {
 function isRefused(starting: StoredSpec, running: DomainSpec): boolean {
   const scene = new Scene();
   scene.domains.set('v', { spec: running, autostart: false });
-  const [first] = steps(new CheckDiskWriters('new', starting, scene.known), BEGIN);
   const last = refusalToStartProcess('new', bootAction('new', starting, scene.known), scene.known);
-  assert.equal(first === 'ERR_DWCP_GUEST_STATE', last !== null);
   return last !== null;
 }
 
@@ -102,22 +103,68 @@ test('read-only users of a disk, and different disks with the same name, do not 
   assert.ok(!isRefused(domain(ceph('mon')), domain(ceph('other'))));
 });
 
-test('a host reports a libvirt domain that writes to the disk, and distinguishes it from the VM by UUID', () => {
+function volume(location: string, more: Partial<WrittenVolume> = {}): WrittenVolume {
+  return { location, servers: [], isShared: false, isShareable: false, ...more };
+}
+
+function device(location: string, ...issued: string[]): WrittenVolume {
+  return volume(location, { identity: { isDevice: true, issued, inode: null, probe: null } });
+}
+
+test('a LUN is one volume under any name or in part, and another one under the same name is not', () => {
+  const lun = { ...device('/dev/sdb', 'wwid:naa.1'), isShared: true };
+  assert.ok(isSameVolume(lun, device('/dev/sdc', 'wwid:naa.1'), false));
+  assert.ok(isSameVolume(lun, device('/dev/sdc1', 'wwid:naa.1/part:2048'), false));
+  assert.ok(!isSameVolume(lun, device('/dev/sdb', 'wwid:naa.2'), false));
+});
+
+test('a device without an identity is one volume on two hosts only if a VM declares it shared', () => {
+  const link = { ...device('/dev/drbd/by-res/db'), realPath: '/dev/drbd0' };
+  assert.ok(isSameVolume({ ...link, isShared: true }, device('/dev/drbd0'), false));
+  assert.ok(!isSameVolume(link, device('/dev/drbd0'), false));
+});
+
+test('a file in a clone of its file system is another volume, and one with its probe is not', () => {
+  const identity = { isDevice: false, issued: [], inode: { number: '7', bornNs: '1' }, probe: 'p' };
+  const file = (path: string) => volume(path, { isShared: true, identity });
+  assert.ok(!isSameVolume(file('/nfs/vm/disk'), file('/nfs/clone/disk'), false));
+  assert.ok(isSameVolume(file('/nfs/vm/disk'), { ...file('/mnt/disk'), probes: ['p'] }, false));
+});
+
+const SHARED = volume(LUN, { isShared: true });
+const STRAY: Writer = { pid: 7, startTicks: 1, program: 'dd', volumes: [volume(LUN)] };
+
+function refusalBy(scene: Scene, ...answers: HostAnswer[]): string {
+  const search = { vm: 'v', purpose: 'start', volumes: [SHARED] } as const;
+  return writerRefusal(search, scene.known, answers)?.message ?? 'none';
+}
+
+test("any process with the volume prevents a start, unless some host knows it as the VM's own", () => {
+  const answer = { host: 'c', isSilent: false, writers: [STRAY] };
+  assert.match(refusalBy(new Scene(), answer), /process 7 \(dd\) on "c" writes to its disk/);
+  const own = { ...answer, host: 'd', writers: [{ ...STRAY, vm: 'v' }] };
+  assert.equal(refusalBy(new Scene(), answer, own), 'none');
+});
+
+test('a silent host blocks only the volumes that it last reported, until the VM is claimed from it', () => {
   const scene = new Scene();
-  const spec = domain(block());
-  scene.domains.set('d', { spec, autostart: false });
-  const disks = scene.known.disksOf(spec);
-  const answer = (uuid: string): string | undefined => {
-    const core = new FindLocalDiskWriters(
-      { type: 'findWriters', vm: 'd', starter: 'b', disks },
-      scene.known,
-    );
-    return steps(core, BEGIN, {
-      type: 'activeDomainsRead',
-      domains: [{ name: 'd', uuid, disks }],
-    })[1];
-  };
-  assert.deepEqual([answer('own'), answer('clone')], ['ok', 'ERR_DWCP_GUEST_STATE']);
+  const silent = { host: 'b', isSilent: true, writers: [STRAY] };
+  const elsewhere = { ...STRAY, volumes: [volume('/dev/san/2')] };
+  assert.equal(refusalBy(scene, { ...silent, writers: [elsewhere] }), 'none');
+  assert.match(refusalBy(scene, silent), /when that host last reported/);
+  assert.ok(scene.log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) }).ok);
+  const epoch = scene.log.get('v')?.epoch ?? 0;
+  assert.ok(scene.log.apply({ type: 'claim', vm: 'v', epoch, host: 'a', operator: 'fencing' }).ok);
+  assert.equal(refusalBy(scene, silent), 'none');
+});
+
+test("a domain copies a VM by its name or its disk, but not by the path of another host's local disk", () => {
+  const vms = [{ vm: 'db', host: 'b', volumes: [SHARED, volume('/images/db')] }];
+  const copied = (name: string, path: string) =>
+    findCopiedVm({ domain: { name, uuid: 'u' }, volumes: [volume(path)] }, vms, 'a')?.what;
+  assert.equal(copied('db', '/images/other'), 'name');
+  assert.equal(copied('clone', LUN), `disk ${LUN}`);
+  assert.equal(copied('clone', '/images/db'), undefined);
 });
 
 test('of two VMs on a dead host that write to one disk, only one may start elsewhere, and neither if the host returns', () => {
@@ -125,7 +172,7 @@ test('of two VMs on a dead host that write to one disk, only one may start elsew
   const spec = domain(block());
   for (const vm of ['v', 'w']) scene.domains.set(vm, { spec, autostart: false });
   assert.ok(scene.log.apply({ type: 'upgrade', host: 'a', identity: 'a'.repeat(32) }).ok);
-  const mayStart = (vm: string) => diskConflictRefusal(vm, spec, scene.known) === null;
+  const mayStart = (vm: string) => loggedWriterRefusal(vm, spec, scene.known) === null;
   assert.ok(mayStart('v'));
   const epoch = scene.log.get('v')?.epoch ?? 0;
   assert.ok(scene.log.apply({ type: 'claim', vm: 'v', epoch, host: 'a', operator: 'fencing' }).ok);

@@ -1,0 +1,169 @@
+/** Finds the writers on this host, and tells those that dwcp manages from the others. */
+import { forAllDisks } from '../../../hypervisors/vmm/disks/fan-out.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import type { ActiveDomain } from '../../../ports/domains.ts';
+import type {
+  HostProcess,
+  ProcessInspector,
+  ResolvedPath,
+  Writer,
+  WrittenVolume,
+} from '../../../ports/writers.ts';
+import type { HostKnowledge } from '../../../protocols/vms/procedure.ts';
+import { loggedVolumesOf } from '../../../protocols/vms/writers/logged.ts';
+import {
+  hasUnresolvedFile,
+  isStorageDaemon,
+  volumesOfProcess,
+} from '../../../protocols/vms/writers/processes.ts';
+import { isSameVolume } from '../../../protocols/vms/writers/same-volume.ts';
+import { type Completion, succeeded } from '../../../util/errors.ts';
+import { call, type Steps, tryCall } from '../../../util/steps.ts';
+import type { KnowledgeDependencies } from '../knowledge.ts';
+
+export interface LocalWritersDependencies extends Pick<KnowledgeDependencies, 'view' | 'ports'> {
+  readonly clock: Clock;
+  readonly knowledge: HostKnowledge;
+  readonly processes: ProcessInspector;
+}
+
+export interface LocalProcess extends HostProcess {
+  readonly vm: string | undefined;
+  readonly domain: ActiveDomain | undefined;
+}
+
+/** A few of these must fit into the time that another host waits for this one. */
+const RESOLVE_TIMEOUT_US = 1_000_000;
+
+export class LocalWriters {
+  readonly #dependencies: LocalWritersDependencies;
+
+  constructor(dependencies: LocalWritersDependencies) {
+    this.#dependencies = dependencies;
+  }
+
+  *processes(which: 'all' | 'unmanaged'): Steps<readonly LocalProcess[]> {
+    const { processes, ports, knowledge } = this.#dependencies;
+    const skippedPids = which === 'all' ? [] : [...this.#vmByPid().keys()];
+    const found = yield* call<readonly HostProcess[]>((done) => processes.list(skippedPids, done));
+    // Without libvirt's files, a domain still counts as a QEMU.
+    const domains = yield* tryCall<readonly ActiveDomain[]>((done) =>
+      ports.domains && found.some(({ qemuArgs }) => qemuArgs)
+        ? ports.domains.activeDomains(done)
+        : done(succeeded([])),
+    );
+    const vmByPid = this.#vmByPid();
+    const isArriving = ({ name, uuid }: ActiveDomain): boolean =>
+      knowledge.domains.get(name)?.spec.uuid === uuid &&
+      (knowledge.isStartingOrAdopting(name) || knowledge.isMigrating(name));
+    return found.flatMap((process) => {
+      const domain = domains.ok ? domains.value.find(({ pid }) => pid === process.pid) : undefined;
+      const vm =
+        vmByPid.get(process.pid) ?? (domain && isArriving(domain) ? domain.name : undefined);
+      const isLeftOut = isStorageDaemon(process) || (which === 'unmanaged' && vm !== undefined);
+      return isLeftOut ? [] : { ...process, vm, domain };
+    });
+  }
+
+  /** Those of `processes` and `startingVms` that have one of the volumes, under the name by which it was asked for. */
+  *writersOf(
+    wanted: readonly WrittenVolume[],
+    processes: readonly LocalProcess[],
+    startingVms: readonly Writer[],
+  ): Steps<readonly Writer[]> {
+    const unresolved = new Set<string>();
+    const resolved = yield* this.resolve(wanted, (path) => unresolved.add(path));
+    const matching = (volumes: readonly WrittenVolume[]): readonly WrittenVolume[] =>
+      volumes.flatMap((volume) => {
+        const asked = resolved.find((each) => isSameVolume(each, volume, true));
+        if (asked !== undefined) return { ...volume, location: asked.location };
+        return wanted.some((each) => isSameVolume(each, volume, false)) ? volume : [];
+      });
+    const suspects = processes.filter(
+      (each) => each.files === null || matching(volumesOfProcess(each, this.#disksOf(each))).length,
+    );
+    const writers = [...startingVms, ...(yield* this.describe(suspects))]
+      .map((writer) => ({ ...writer, volumes: matching(writer.volumes) }))
+      .filter(({ volumes }) => volumes.length > 0);
+    const volumes = wanted.filter(({ location }) => unresolved.has(location));
+    const hidden = processes.filter(
+      (each) => volumes.length && !each.vm && hasUnresolvedFile(each),
+    );
+    return [
+      ...writers,
+      ...hidden.map((each) => ({ ...writerOf(each, volumes), isUncertain: true })),
+    ];
+  }
+
+  *describe(processes: readonly LocalProcess[]): Steps<readonly Writer[]> {
+    const disks = processes.map((process) => this.#disksOf(process));
+    const resolved = [...(yield* this.resolve(disks.flat()))];
+    return processes.map((process, at) =>
+      writerOf(process, volumesOfProcess(process, resolved.splice(0, disks[at]?.length))),
+    );
+  }
+
+  /** The volumes as their paths lead to them here. One whose storage fails or hangs stays as it is. */
+  *resolve(
+    volumes: readonly WrittenVolume[],
+    onUnresolved: (path: string) => void = () => {},
+  ): Steps<readonly WrittenVolume[]> {
+    const { clock, processes } = this.#dependencies;
+    const paths = new Set(volumes.flatMap(({ location }) => (location[0] === '/' ? location : [])));
+    if (paths.size === 0) return volumes;
+    const found = new Map<string, ResolvedPath>();
+    const resolve = (path: string, done: Completion<void>): void =>
+      processes.resolve(path, (outcome) => {
+        if (outcome.ok) found.set(path, outcome.value);
+        done(succeeded(undefined));
+      });
+    yield* waitAtMost(clock, RESOLVE_TIMEOUT_US, (done) => forAllDisks([...paths], resolve, done));
+    for (const path of paths) if (!found.has(path)) onUnresolved(path);
+    return volumes.map((volume) => ({ ...volume, ...found.get(volume.location) }));
+  }
+
+  #disksOf({ vm, domain, qemuArgs: args }: LocalProcess): readonly WrittenVolume[] {
+    const { knowledge } = this.#dependencies;
+    const logged = vm === undefined ? [] : loggedVolumesOf(vm, knowledge);
+    if (domain !== undefined || args === null) return [...logged, ...(domain?.disks ?? [])];
+    return [
+      ...logged,
+      ...knowledge.disksOf({ kind: 'qemu', args, sharedDisks: [], localDisks: [] }),
+    ];
+  }
+
+  #vmByPid(): ReadonlyMap<number, string> {
+    const { guests, unresponsivePidByVm } = this.#dependencies.view;
+    return new Map([
+      ...[...guests.values()].map(({ pid, name }) => [pid, name] as const),
+      ...[...unresponsivePidByVm].map(([vm, pid]) => [pid, vm] as const),
+    ]);
+  }
+}
+
+/** The operation goes on after the timeout, and its outcome is ignored. */
+export function waitAtMost(
+  clock: Clock,
+  timeoutUs: number,
+  operation: (done: Completion<void>) => void,
+): Steps<void> {
+  return call((done) => {
+    let hasEnded = false;
+    const end = (): void => {
+      if (hasEnded) return;
+      hasEnded = true;
+      timer.cancel();
+      done(succeeded(undefined));
+    };
+    const timer = clock.setTimer(clock.nowUs() + timeoutUs, end);
+    operation(end);
+  });
+}
+
+function writerOf(
+  { vm, domain, pid, startTicks, program }: LocalProcess,
+  volumes: readonly WrittenVolume[],
+): Writer {
+  const domainId = domain && { name: domain.name, uuid: domain.uuid };
+  return { vm, domain: domainId, pid, startTicks, program, volumes };
+}

@@ -1,0 +1,35 @@
+/** Validates what other hosts say about writers, in their answers and in the log. */
+import { z } from 'zod';
+import { volumeIdentitySchema } from '../../../hypervisors/vmm/volumes/schemas.ts';
+import type { Writer, WrittenVolume } from '../../../ports/writers.ts';
+import { amount, name, text } from '../../schemas.ts';
+
+const WRITTEN_VOLUMES_MAX = 1_024;
+
+/** Parsing drops what means nothing on another host. */
+export const writtenVolumesSchema: z.ZodType<readonly WrittenVolume[]> = z
+  .array(
+    z.object({
+      location: name,
+      servers: z.array(name).max(64),
+      isShared: z.boolean(),
+      isShareable: z.boolean(),
+      realPath: text.optional(),
+      identity: volumeIdentitySchema.optional(),
+    }),
+  )
+  .max(WRITTEN_VOLUMES_MAX);
+
+export const writersSchema: z.ZodType<readonly Writer[]> = z
+  .array(
+    z.object({
+      vm: text.optional(),
+      domain: z.object({ name: text, uuid: text }).optional(),
+      pid: amount.optional(),
+      startTicks: amount.optional(),
+      program: text.optional(),
+      volumes: writtenVolumesSchema,
+      isUncertain: z.boolean().optional(),
+    }),
+  )
+  .max(WRITTEN_VOLUMES_MAX);

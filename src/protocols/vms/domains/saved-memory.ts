@@ -1,0 +1,42 @@
+/**
+ * Refuses a start on another host while the domain's memory is saved on this one. That memory holds
+ * writes that the disks lack, and the log may not have heard of it yet.
+ */
+import { assert } from '../../../util/assert.ts';
+import { DwcpError } from '../../../util/errors.ts';
+import {
+  type HostKnowledge,
+  Procedure,
+  type ProcedureTransitions,
+  type VmEffects,
+  type VmInput,
+} from '../procedure.ts';
+import { VOLUME_IN_USE_CODE } from '../writers/verdict.ts';
+import { homeHostOf } from './knowledge.ts';
+
+const TRANSITIONS: ProcedureTransitions<'reading'> = {
+  new: ['reading', 'ended'],
+  reading: ['ended'],
+  ended: [],
+};
+
+export class RefuseSavedMemory extends Procedure<'reading', void> {
+  constructor(vm: string, knowledge: HostKnowledge) {
+    super(vm, knowledge, TRANSITIONS);
+  }
+
+  protected advance(phase: 'reading' | 'new', input: VmInput): VmEffects<void> {
+    const { self, domains, log } = this.knowledge;
+    const [spec, history] = [domains.get(this.vm)?.spec, log().histories.get(this.vm)];
+    if (spec === undefined) return this.succeed();
+    if (phase === 'new') {
+      const hasOwnedSinceDefinition = history?.lastOwner === self && history.lastEpoch > spec.epoch;
+      const mayHaveLastRunHere = hasOwnedSinceDefinition || homeHostOf(spec, history) === self;
+      return mayHaveLastRunHere ? this.enter('reading', { type: 'readDomain' }) : this.succeed();
+    }
+    assert(input.type === 'domainRead', 'a read is answered with the domain');
+    if (!input.domain?.isSaved || input.domain.uuid !== spec.uuid) return this.succeed();
+    const what = `"${this.vm}" has its saved memory on "${self}"`;
+    return this.fail(new DwcpError(VOLUME_IN_USE_CODE, what, { hint: 'Start it there.' }));
+  }
+}

@@ -1,0 +1,42 @@
+/** The search of /proc, against real processes. */
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import fs from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { realProcessInspector } from '../../src/hypervisors/vmm/volumes/processes.ts';
+import type { HostProcess, ResolvedPath } from '../../src/ports/writers.ts';
+import { isStorageDaemon } from '../../src/protocols/vms/writers/processes.ts';
+import { toPromise } from '../../src/util/promised.ts';
+
+test('the search finds the processes that write to a volume under any name, and none that read it', async (t) => {
+  const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-writers-'));
+  t.after(() => fs.rmSync(root, { recursive: true }));
+  const [disk, otherName] = [join(root, 'disk'), join(root, 'other name')];
+  fs.writeFileSync(disk, '');
+  fs.linkSync(disk, otherName);
+  const hold = async (program: string, flags: string): Promise<number> => {
+    fs.symlinkSync('/bin/sh', join(root, program));
+    const fd = fs.openSync(otherName, flags);
+    const child = spawn(join(root, program), ['-c', 'read _'], { stdio: ['pipe', 'ignore', fd] });
+    t.after(() => child.kill());
+    await once(child, 'spawn');
+    return child.pid ?? assert.fail();
+  };
+  await hold('reader', 'r');
+  await hold('tgtd', 'r+');
+  await hold('appender', 'a');
+  const qemu = await hold('qemu-system-x86_64', 'r+');
+  const inspector = realProcessInspector();
+  const { localId } = await toPromise<ResolvedPath>((done) => inspector.resolve(disk, done));
+  const writers = async (...skipped: number[]) =>
+    (await toPromise<readonly HostProcess[]>((done) => inspector.list(skipped, done)))
+      .filter((each) => each.files?.some((file) => file.localId === localId))
+      .filter((each) => !isStorageDaemon(each))
+      .map(({ program, qemuArgs }) => `${program} ${qemuArgs}`)
+      .sort();
+  assert.deepEqual(await writers(), ['appender null', 'qemu-system-x86 -c,read _']);
+  assert.deepEqual(await writers(qemu), ['appender null']);
+});
