@@ -144,12 +144,14 @@ export class Site {
     node.view.events$.subscribe((event) => this.journal.record('event', host, { event }));
     node.ownership.onChange((vm, now) => this.journal.record('entry', host, { vm, now }));
     const propose = node.ownership.propose.bind(node.ownership);
-    node.ownership.propose = (command, timeoutMs, done) => {
-      this.journal.record('proposed', host, { command });
-      propose(command, timeoutMs, (outcome) => {
-        this.journal.record('decided', host, { command });
+    node.ownership.propose = (last, timeoutMs, done, first) => {
+      const commands = first ? [first, last] : [last];
+      for (const command of commands) this.journal.record('proposed', host, { command });
+      const onDecided: typeof done = (outcome) => {
+        for (const command of commands) this.journal.record('decided', host, { command });
         done(outcome);
-      });
+      };
+      propose(last, timeoutMs, onDecided, first);
     };
     this.journal.record('agentStarted', host, { node });
   }

@@ -47,6 +47,7 @@ export class LogBackedOwnership implements EraOwnership {
     command: OwnershipCommand,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
+    first?: OwnershipCommand,
   ): void {
     const refusal = this.#refusalOf(command);
     if (refusal !== null) return done(failed(refusal));
@@ -62,6 +63,7 @@ export class LogBackedOwnership implements EraOwnership {
       command,
       timeoutMs,
       done: onAnswer,
+      first,
     });
     if (tellResult === 'accepted') return;
     const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';

@@ -56,6 +56,7 @@ export type OwnerMessage =
       readonly command: OwnershipCommand;
       readonly timeoutMs: number | null;
       readonly done: Completion<OwnershipAnswer>;
+      readonly first?: OwnershipCommand | undefined;
     }
   | { readonly type: 'wake' }
   | {
@@ -137,6 +138,8 @@ class OwnerActor {
   receive(message: OwnerMessage, context: Context): void {
     switch (message.type) {
       case 'propose':
+        if (message.first)
+          this.#propose({ ...message, command: message.first, done: () => {} }, context);
         return this.#propose(message, context);
       case 'wake':
         return context.effect(() => this.#options.replica.tell(message));

@@ -270,8 +270,8 @@ export class VmAdopter {
   /** Both commands leave together, so that the name is free for as short a time as possible. */
   #reregister(vm: string, epoch: number, done: Completion<unknown>): void {
     const { host, ownership } = this.#dependencies;
-    ownership.propose({ type: 'unregister', vm, host, epoch }, REGISTER_TIMEOUT_MS, () => {});
-    ownership.propose({ type: 'register', vm, host }, REGISTER_TIMEOUT_MS, done);
+    const unregister = { type: 'unregister', vm, host, epoch } as const;
+    ownership.propose({ type: 'register', vm, host }, REGISTER_TIMEOUT_MS, done, unregister);
   }
 
   /**

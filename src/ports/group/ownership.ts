@@ -12,12 +12,14 @@ export interface Ownership {
    * Completes when this host has applied the command. Without a quorum the proposal is retried
    * until the timeout, and then fails with `ERR_DWCP_NO_QUORUM`; the command may still be applied
    * later. A null timeout waits forever, which a VM frozen for switchover requires. Too many
-   * pending proposals fail with `ERR_DWCP_LIMIT`.
+   * pending proposals fail with `ERR_DWCP_LIMIT`. `first` goes before the command in the same
+   * batch, so that a crash does not send one without the other. Its answer is dropped.
    */
   propose(
     command: OwnershipCommand,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
+    first?: OwnershipCommand,
   ): void;
   /**
    * Says that an urgent proposal may follow. An idle cluster then resumes its heartbeats, and replaces
