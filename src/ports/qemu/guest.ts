@@ -38,7 +38,7 @@ export interface GuestFiles {
   saveMigrationSettings(settings: MigrationSettings): void;
   forgetMigrationSettings(): void;
   /**
-   * Puts the operator's monitor sockets and pid file at their paths, and gives QEMU's user its
+   * Puts the operator's sockets and pid file at their paths, and gives QEMU's user its
    * images. The VM runs without these, so it never fails.
    */
   placeFilesAndChownImages(done: () => void): void;

@@ -1,7 +1,9 @@
 /** What a destination QEMU needs of its host: its user, its directories and its logs. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
+import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import type { MigrateOptions, MigrationReceipt } from '../../../src/api.ts';
@@ -11,7 +13,7 @@ import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
-import { directory, qemu } from './counter.ts';
+import { directory, GUEST, qemu } from './counter.ts';
 
 const NOBODY = 65_534;
 const SMALL = ['-machine', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
@@ -215,4 +217,27 @@ test('a migration recreates directories, the pid file and -readconfig devices, a
   const pid = await pidOf('a', 'web');
   await until(() => readTextOrEmpty(a.file('web/pid')) === `${pid}\n`, 'the pid file is replaced');
   assert.match(readTextOrEmpty(`/proc/${pid}/cmdline`), /id=rng,driver=virtio-rng-pci/);
+});
+
+test("a socket in a shared directory stays the source's until the VM has arrived", async () => {
+  const sockets = fs.mkdtempSync(join(cluster.directory, 'sockets-'));
+  const path = join(sockets, 'console');
+  const ticks = async (): Promise<void> => {
+    const socket = connect(path);
+    await once(socket, 'data', { signal: AbortSignal.timeout(20_000) }).finally(() =>
+      socket.destroy(),
+    );
+  };
+  const isTidy = () => fs.readdirSync(sockets).join() === 'console';
+  const args = [...GUEST.slice(0, -1), `unix:${path},server=on,wait=off`];
+  await adopt('talker', args);
+  const { migrationId } = await on('a').hold('talker', { to: 'b' }, () => {});
+  await ticks();
+  await on('a').cancel(migrationId);
+  await until(isTidy, "the destination's socket is removed");
+  await ticks();
+  await settled(cluster);
+  await migrate('a', 'talker', { to: 'b' });
+  await until(isTidy, "the destination's socket is in place");
+  await ticks();
 });

@@ -9,6 +9,7 @@ import type { GuestFiles } from '../../../ports/qemu/guest.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { chownImagesToVmUser } from '../disks/confined-images.ts';
+import { destinationSocketsOf } from '../host-files/destination-sockets.ts';
 import { writePidFile } from '../host-files/pid-file.ts';
 import { symlinkMonitorSockets } from '../monitors.ts';
 import type { QemuRecord } from '../run-directory.ts';
@@ -32,8 +33,9 @@ export function guestFiles(
     saveMigrationSettings: (settings) => run.saveMigrationSettings(settings),
     forgetMigrationSettings: () => run.forgetMigrationSettings(),
     placeFilesAndChownImages: (done) => {
-      const { monitors, pidFile } = record;
+      const { args, monitors, pidFile } = record;
       const changes = [
+        destinationSocketsOf(pid, args, runDirectory).then((sockets) => sockets.place()),
         symlinkMonitorSockets(monitors, runDirectory),
         pidFile !== undefined && writePidFile(pidFile, pid),
         chownImagesToVmUser(dataDirectoryOf(runDirectory), name, pid),

@@ -16,6 +16,7 @@ import { readConsoleUrls } from '../consoles/listening.ts';
 import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { QemuGuest } from '../guest/guest.ts';
+import { destinationSocketsOf } from '../host-files/destination-sockets.ts';
 import { PendingCommands } from '../network/pending-commands.ts';
 import { RecoveredNetworkArrival } from '../network/recovered-arrival.ts';
 import type { RealQemuProcess } from '../process.ts';
@@ -106,6 +107,15 @@ export class RealQemuGuest extends QemuGuest {
         super.refreshNeeds(done);
       },
     );
+  }
+
+  /** A destination that never took over may leave sockets behind. The kill does not wait for their storage. */
+  override kill(done: Completion<void>): void {
+    destinationSocketsOf(this.reference.pid, this.#args, this.runDirectory).then(
+      (sockets) => sockets.discard(),
+      () => {},
+    );
+    super.kill(done);
   }
 
   get hostPageBytes(): number | null {

@@ -26,6 +26,7 @@ import type { AgentOwnedRam } from '../direct/own-ram.ts';
 import { writableImageFiles } from '../disks/confined-images.ts';
 import { refuseStaleDestinationImages } from '../disks/images/stale.ts';
 import { withAppendingOutputs } from '../host-files/created-files.ts';
+import { DestinationSockets } from '../host-files/destination-sockets.ts';
 import {
   type DestinationParameters,
   requireSameDefinition,
@@ -205,7 +206,9 @@ export class DestinationQemu {
         onProgress: this.#dependencies.onProgress,
         warnings: this.#dependencies.warnings,
       };
-      return provisionAndLaunch(this.#dependencies.isDryRun ? await asDryRunStart(start) : start);
+      if (this.#dependencies.isDryRun) return provisionAndLaunch(await asDryRunStart(start));
+      const sockets = new DestinationSockets(args, workingDirectory, runDirectory);
+      return sockets.keepExisting(() => provisionAndLaunch(start));
     };
     const consoles = {
       vm: description.name,

@@ -39,6 +39,7 @@ import {
 } from '../direct/early-ram.ts';
 import { AgentOwnedRam } from '../direct/own-ram.ts';
 import { uncopiedFiles } from '../disks/uncopied-files.ts';
+import { DestinationSockets } from '../host-files/destination-sockets.ts';
 import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import type { DestinationParameters } from '../launch/destination-parameters.ts';
 import { DestinationQemu, type QemuHostSettings } from './destination.ts';
@@ -194,10 +195,15 @@ export class RealDestinationSlot implements DestinationSlot {
   }
 
   destroy(done: Completion<void>): void {
-    const { runDirectory } = this.#dependencies;
+    const { runDirectory, parameters } = this.#dependencies;
     this.close();
     completeFromPromise(async () => {
       await killRunProcesses(runDirectory);
+      await new DestinationSockets(
+        parameters.args,
+        parameters.workingDirectory,
+        runDirectory,
+      ).discard();
       await removeRunDirectory(runDirectory);
     }, done);
   }
