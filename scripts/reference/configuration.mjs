@@ -38,7 +38,7 @@ const SECTIONS = {
     'qemu.allow.groups': "The only groups that they may have besides their user's own.",
     'qemu.allow.directories': "Where a VM's missing directories and its pid file may be created.",
     'qemu.allow.paths':
-      'The only files and directories that they may name, besides firmware. `/` allows all, and so does null on a host that was configured by hand.',
+      'The only files and directories that they may name, besides firmware. `/` allows all, and so does null on a new host that was configured by hand.',
     'libvirt.socket': 'The socket of the libvirtd whose domains this host manages.',
     'libvirt.sharedRam':
       'Domains that migrate to this host get [shared RAM](../how-to/shared-ram.md) by default.',

@@ -1,9 +1,10 @@
 /** Three real agents of 0.3.0 are upgraded to this checkout one by one, while their VMs run. */
 import assert from 'node:assert/strict';
+import { join } from 'node:path';
 import { test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import type { VmSpec } from '../../src/ports/vms.ts';
-import { countsOn, GUEST, qemu } from '../integration/qemu/counter.ts';
+import { countsOn, directory, GUEST, qemu } from '../integration/qemu/counter.ts';
 import { encodeBackup } from '../recovery/backup-text.ts';
 import { until } from '../util/until.ts';
 import { Group, type Host } from './group.ts';
@@ -85,6 +86,19 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   await upgrade('host-c');
   await until(async () => (await awaitedHosts()).length === 0, 'the new data format');
   await migrateAll('host-c', 'host-b');
+
+  // These hosts were configured by hand, and the upgrade has confined them all the same.
+  const greedy = {
+    kind: 'qemu',
+    args: [...GUEST, '-cdrom', join(directory, 'private.iso')],
+    sharedDisks: [],
+    localDisks: [],
+  } as const;
+  await group.ask('host-a', (client) => client.defineVm('greedy', greedy));
+  await assert.rejects(
+    group.ask('host-a', (client) => client.startVm('greedy', 'host-b')),
+    { hint: /qemu\.allow\.paths/ },
+  );
 
   await group.stop('host-a');
   await assert.rejects(group.embed('host-a', old), {

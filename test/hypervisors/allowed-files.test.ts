@@ -22,13 +22,13 @@ const [vms, secret] = [join(root, 'vms'), join(root, 'secret')];
 const host = { dataDir: join(root, 'data'), qemu: { ...DEFAULT_QEMU, allow: { paths: [vms] } } };
 const REFUSED = { code: 'ERR_DWCP_UNSUPPORTED', hint: /qemu\.allow\.paths/ };
 
-function overlayOf(backing: string): Buffer {
+function overlayOf(backing: string, format = 'raw'): Buffer {
   const head = Buffer.alloc(512);
   head.write('514649fb00000002', 'hex');
   head.writeBigUInt64BE(128n, 8);
   head.writeUInt32BE(head.write(backing, 128), 16);
-  head.write('e2792aca00000003', 72, 'hex');
-  head.write('raw', 80);
+  head.write('e2792aca', 72, 'hex');
+  head.writeUInt32BE(head.write(format, 80), 76);
   return head;
 }
 
@@ -99,6 +99,28 @@ test('the allow-list also covers the TPM state, pid file and working directory o
   await assert.rejects(arrive({ tpm: { ...tpm, statePath: secret } }), REFUSED);
   await assert.rejects(arrive({ pidFile: secret }), REFUSED);
   await assert.rejects(arrive({ folder: root, args: ['-kernel', 'secret'] }), REFUSED);
+});
+
+test('a snapshot of an allowed or inherited disk is allowed wherever it is, and one of another file is not', async () => {
+  const upgraded = { ...host, dataDir: mkdtempSync(join(root, 'upgraded-')) };
+  const overlay = (name: string, backing: string, format?: string): string => {
+    writeFileSync(join(root, name), overlayOf(backing, format));
+    return join(root, name);
+  };
+  const start = (vm: string, disk: string) =>
+    checkDefinedVmFilesAllowed(upgraded, vm, ['-hda', disk]);
+  const inherited = overlay('inherited', secret);
+  const entry = { vm: 'old', paths: [inherited], isComplete: true };
+  writeInheritedPaths(upgraded.dataDir, { paths: [], vms: [entry] });
+  await start('web', overlay('vms/second', overlay('first', 'vms/base.raw'), 'qcow2'));
+  await start('web', join(root, 'first'));
+  await start('old', overlay('above', inherited, 'qcow2'));
+  for (const disk of [
+    join(root, 'above'),
+    overlay('a', 'vms/link'),
+    overlay('b', 'vms/leaks.qcow2', 'qcow2'),
+  ])
+    await assert.rejects(start('web', disk), REFUSED, disk);
 });
 
 test('after an upgrade, a VM keeps the paths that it had or first arrives with, and no other VM gets them', async () => {

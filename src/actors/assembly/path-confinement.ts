@@ -1,6 +1,6 @@
 /**
- * Confines the paths of plain QEMU VMs on a host that an earlier release's `dwcp init` or
- * `dwcp join` set up. Those two have always written `identity.renew`.
+ * Confines the paths of plain QEMU VMs on a host that has run an earlier release, or that was set up
+ * by its `dwcp init` or `dwcp join`. Those two have always written `identity.renew`.
  */
 import type { StartNodeOptions } from '../../api.ts';
 import { absolutePathOf, pathsInArguments } from '../../hypervisors/qemu/host-files/named-paths.ts';
@@ -20,7 +20,8 @@ import type { SpawnedNode } from './spawn.ts';
 export function confinePathsAfterUpgrade(options: StartNodeOptions, node: SpawnedNode): void {
   const { dataDir, identity, qemu, libvirt, logger } = options;
   const file = inheritedPathsFileOf(dataDir);
-  if (identity.renew !== true || qemu?.allow?.paths || hasInheritedPaths(dataDir)) return;
+  const isUpgraded = node.hasRunEarlierRelease || identity.renew === true;
+  if (!isUpgraded || qemu?.allow?.paths || hasInheritedPaths(dataDir)) return;
   const confine = async (): Promise<void> => {
     const paths = allowedDirectoriesFor('image', libvirt?.allow ?? {});
     writeInheritedPaths(dataDir, { paths, vms: await pathsInUse(node) });
@@ -52,7 +53,7 @@ export async function inheritedPathsOf(
   // The former files of a disk include its backing files.
   const diskFiles = images.flatMap(({ file, formerFiles }) => [file, ...formerFiles]);
   const paths = [...new Set([...(await definedPathsOf(spec)), ...diskFiles])];
-  return { vm, paths, isComplete: machine.get(vm) === null };
+  return { vm, paths, isComplete: false };
 }
 
 async function definedPathsOf(spec: VmSpec | undefined): Promise<readonly string[]> {

@@ -18,6 +18,7 @@ import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
 import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import { runStepsWithoutClock } from '../../util/steps.ts';
+import { includesEarlierRelease } from '../compat/data-directory.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type GroupChangeMessage, membersOf, spawnGroupChangeActor } from '../consensus/changes.ts';
 import type { OpenedGroup } from '../era/open.ts';
@@ -115,6 +116,8 @@ export interface SpawnedNode {
   readonly members: () => readonly GroupMember[];
   readonly peers: PeerAddressBook;
   readonly ports: ListeningPorts;
+  /** One of this agent's recent starts was that of 0.3.0 or an older release. */
+  readonly hasRunEarlierRelease: boolean;
 }
 
 /**
@@ -305,6 +308,7 @@ function spawnActors(
     changes,
     members,
     peers,
+    hasRunEarlierRelease: includesEarlierRelease(opened.group.boot.cluster.history),
   };
   const onListening: Completion<ListeningPorts> = (ports) => {
     if (!ports.ok) return done(ports);

@@ -4,7 +4,7 @@
  */
 
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
-import { FORMAT_4 } from '../../protocols/ownership/formats.ts';
+import { FORMAT_4, FORMAT_6 } from '../../protocols/ownership/formats.ts';
 import type { PastAgentStart } from '../../protocols/ownership/start-verdict.ts';
 import { type Completion, DwcpError } from '../../util/errors.ts';
 import { call, callEach, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
@@ -43,6 +43,10 @@ export function mayHaveUnrecordedStops(
   starts: readonly PastAgentStart[],
 ): boolean {
   return bootCount > 1 && !FORMAT_4.isSupportedBy(starts.at(-2)?.nonce ?? '');
+}
+
+export function includesEarlierRelease(starts: readonly PastAgentStart[]): boolean {
+  return starts.some(({ nonce }) => !FORMAT_6.isSupportedBy(nonce));
 }
 
 function* upgradeSteps(storage: Storage, dataDir: string): Steps<void> {

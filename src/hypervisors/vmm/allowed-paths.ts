@@ -59,13 +59,22 @@ export async function checkQcow2References(
   if (problem !== null)
     throw refusal(policy.vm, `the image ${path} with ${problem}`, policy.overrideHint);
   if (!followsBackingChain || links.backingFile === null) return;
-  const { backingFile, isBackingRaw } = links;
-  const backingPath = backingFile.startsWith('/') ? backingFile : `${dirname(path)}/${backingFile}`;
-  const backing = backingPath.split('/').includes('..')
-    ? await resolveLinks(backingPath)
-    : backingPath;
+  const backing = await backingPathOf(path, links.backingFile);
   await checkPathAllowed(backing, policy);
-  if (!isBackingRaw) await checkQcow2References(backing, policy, true, depth + 1);
+  if (!links.isBackingRaw) await checkQcow2References(backing, policy, true, depth + 1);
+}
+
+/** `path` and the backing files that the headers name, as far as they can be checked. */
+export async function readBackingChain(path: string, depth = 0): Promise<readonly string[]> {
+  const links = readQcow2Links(await readFileHead(path));
+  if (!links?.backingFile || depth > BACKING_CHAIN_LENGTH_MAX) return [path];
+  const backing = await backingPathOf(path, links.backingFile);
+  return [path, ...(links.isBackingRaw ? [backing] : await readBackingChain(backing, depth + 1))];
+}
+
+async function backingPathOf(image: string, backingFile: string): Promise<string> {
+  const path = backingFile.startsWith('/') ? backingFile : `${dirname(image)}/${backingFile}`;
+  return path.split('/').includes('..') ? resolveLinks(path) : path;
 }
 
 /** Runs checks, and turns a file that cannot be read into a refusal. */

@@ -1,12 +1,13 @@
 /** Holds a VM from another host to `qemu.allow.paths`, before anything opens or creates its files. */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
-import { refusal } from '../../../protocols/vmm/allow-list.ts';
-import { storage } from '../../storage/storage.ts';
+import { isInsideDirectories, refusal } from '../../../protocols/vmm/allow-list.ts';
+import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import {
   checkPathAllowed,
   checkQcow2References,
   type PathPolicy,
+  readBackingChain,
   readFileHead,
   refuseOnUnreadableFile,
 } from '../../vmm/allowed-paths.ts';
@@ -158,11 +159,8 @@ async function checkNamedPaths(
   directory: string,
   paths: readonly NamedPath[],
 ): Promise<void> {
-  const writableDirectories = [
-    ...allowList.directories,
-    ...ALWAYS_ALLOWED_PATHS,
-    new ImageRecords(dataDir).directoryOf(vm),
-  ];
+  const imageDirectories = [...allowList.directories, new ImageRecords(dataDir).directoryOf(vm)];
+  const writableDirectories = [...imageDirectories, ...ALWAYS_ALLOWED_PATHS];
   const configuredFirmwareDirs = readCommandLine(qemu.args).flatMap(
     ({ name, value }) => (name === 'L' && value) || [],
   );
@@ -171,16 +169,37 @@ async function checkNamedPaths(
     ...FIRMWARE_DIRECTORIES,
     ...configuredFirmwareDirs,
   ];
-  for (const path of paths) {
-    if (allowList.inheritedPaths.includes(absolutePathOf(path.name, directory))) continue;
-    const directories = path.isReadOnly ? readableDirectories : writableDirectories;
-    await checkNamedPath(path, directory, {
+  const check = (path: NamedPath, directories: readonly string[]): Promise<void> =>
+    checkNamedPath(path, directory, {
       vm,
       settingKey: ALLOW_PATHS_CONFIG_KEY,
       directories,
       overrideHint: `add "/", which allows everything, to ${ALLOW_PATHS_CONFIG_KEY}`,
     });
+  for (const path of paths) {
+    const file = absolutePathOf(path.name, directory);
+    if (allowList.inheritedPaths.includes(file)) continue;
+    const directories = path.isReadOnly ? readableDirectories : writableDirectories;
+    await check(path, directories).catch(async () => {
+      const images = await imagesOfAllowedDisk(file, imageDirectories, allowList.inheritedPaths);
+      await check(path, [...directories, ...images]);
+    });
   }
+}
+
+/**
+ * The images in the backing chain of `file` that are allowed wherever they are: the snapshots on top
+ * of an allowed image, which have the VM's last writes, and the backing files of an inherited one.
+ */
+async function imagesOfAllowedDisk(
+  file: string,
+  directories: readonly string[],
+  inheritedPaths: readonly string[],
+): Promise<readonly string[]> {
+  const chain = (await readBackingChain(file).catch(nullUnlessHung)) ?? [];
+  if (chain.some((image) => inheritedPaths.includes(image))) return chain;
+  const base = chain.findLastIndex((image) => isInsideDirectories(image, directories));
+  return chain.filter((_, at) => at < base);
 }
 
 async function checkNamedPath(

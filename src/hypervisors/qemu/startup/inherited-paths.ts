@@ -17,7 +17,7 @@ const pathsSchema = z.array(z.string());
 const vmPathsSchema = z.object({
   vm: z.string(),
   paths: pathsSchema,
-  /** The log has only a part of a running VM's paths. Its first migration to this host adds the rest. */
+  /** The log lacks some paths, such as a read-only disk's backing files. The VM's first migration to this host adds the rest. */
   isComplete: z.boolean(),
 });
 
