@@ -13,7 +13,7 @@ import { openQmp } from '../../../src/hypervisors/vmm/launch.ts';
 import { ready, settled } from '../../util/cluster.ts';
 import { type SeparateCluster, startSeparateCluster } from '../../util/separate-hosts.ts';
 import { until } from '../../util/until.ts';
-import { directory, GUEST, qemu } from './counter.ts';
+import { directory, qemu } from './counter.ts';
 
 const NOBODY = 65_534;
 const SMALL = ['-machine', 'q35,accel=tcg', '-m', '32M', '-nodefaults', '-display', 'none'];
@@ -229,8 +229,9 @@ test("a socket in a shared directory stays the source's until the VM has arrived
     );
   };
   const isTidy = () => fs.readdirSync(sockets).join() === 'console';
-  const args = [...GUEST.slice(0, -1), `unix:${path},server=on,wait=off`];
-  await adopt('talker', args);
+  const args = [...COUNTING, '-serial', `unix:${path},server=on,wait=off`];
+  await on('a').startGuest('qemu', 'talker', { args });
+  await settled(cluster);
   const { migrationId } = await on('a').hold('talker', { to: 'b' }, () => {});
   await ticks();
   await on('a').cancel(migrationId);
