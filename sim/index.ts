@@ -46,7 +46,7 @@ export type {
 export { shrinkCluster, simulateCluster } from './embedder/simulate-cluster.ts';
 export type { HostClock } from './models/clock.ts';
 export type { SimDisk } from './models/disk.ts';
-export type { SimNetwork } from './models/network.ts';
+export type { Address, SimNetwork } from './models/network.ts';
 export {
   parseReplay,
   type Replay,
@@ -71,8 +71,7 @@ export {
   faultKinds,
   type NetworkPlan,
 } from './world/fault-plan.ts';
-export type { Address, Reply, Request, SimHost } from './world/host.ts';
-export type { Witness } from './world/observer.ts';
+export type { Reply, Request } from './world/requests.ts';
 export type { Run, Scenario, Timing, Variation } from './world/scenario.ts';
 export {
   type RunConfiguration,
@@ -81,4 +80,4 @@ export {
   simulate,
 } from './world/simulate.ts';
 export type { Checker, Finding, Violation } from './world/violation.ts';
-export { World, type WorldOptions } from './world/world.ts';
+export { type SimHost, type Witness, World, type WorldOptions } from './world/world.ts';

@@ -9,7 +9,7 @@ import type { DwcpError } from '../../src/util/errors.ts';
 import type { GuestWorld } from '../hypervisor/host-guests.ts';
 import type { LibvirtMachine } from '../hypervisor/libvirt/host.ts';
 import type { AllowsFault } from '../hypervisor/qemu/faults.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { NO_VM_PORTS } from './no-vm-ports.ts';
 import type { RecordStep } from './observed-storage.ts';
 

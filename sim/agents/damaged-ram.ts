@@ -8,8 +8,7 @@
  */
 import type { DifferenceDecision } from '../../src/api.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import type { SimAgents } from './agents.ts';
 
 const EARLY_DAMAGE_PERMYRIAD = 1_500;

@@ -24,8 +24,7 @@ import { asReceived } from '../../src/util/protobuf.ts';
 import { Epochs } from '../checkers/epochs.ts';
 import { GroupLog } from '../checkers/group-log.ts';
 import { LogRecovery } from '../checkers/log-recovery.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 const GROUP = 'ownership';
 /** Two of the sizes are so small that segments rotate and are compacted within a run. */

@@ -3,7 +3,7 @@ import type { MigrateOptions } from '../../src/api.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import type { HeldCopies } from '../checkers/held-copies.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { SimAgents } from './agents.ts';
 
 /** Counted too, but each alone is too rare to demand of a short campaign. */

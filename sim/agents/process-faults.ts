@@ -5,7 +5,7 @@
 import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { Fault } from '../world/fault-plan.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { SimAgents } from './agents.ts';
 
 export function handleProcessFaults(agents: SimAgents): void {

@@ -2,7 +2,7 @@
  * In the `migration` scenario, every third migration begins under a bandwidth limit. It then lasts
  * seconds, so that faults can hit its pre-copy rounds.
  */
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { SimAgents } from './agents.ts';
 
 /** The limit, in bytes per second. */

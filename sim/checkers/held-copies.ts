@@ -1,6 +1,6 @@
 /** Checks that a held migration commits only after its cutover was requested or its time has come. */
 import type { VmOwnership } from '../../src/ports/ownership/types.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 interface Hold {
   readonly source: SimHost;

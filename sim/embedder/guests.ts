@@ -8,7 +8,7 @@ import { toPromise } from '../../src/util/promised.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { bootGuest } from '../agents/boot-guest.ts';
 import { NO_VM_PORTS } from '../agents/no-vm-ports.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 const PAGE_COUNT = 16;
 const FENCING_US = 500_000;

@@ -4,7 +4,7 @@
  */
 import type { SimAgents } from '../agents/agents.ts';
 import { losePower } from '../agents/process-faults.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 /** A service manager kills an agent that takes longer to shut down. */
 const STOP_LIMIT_US = 5_000_000;

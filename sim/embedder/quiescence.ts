@@ -5,7 +5,7 @@ import type { DwcpNode } from '../../src/api/node.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { lostVms, type SettledView, unsettled } from '../checkers/settled.ts';
 import type { GuestProcess } from '../hypervisor/guest-process.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { Machines } from './machines.ts';
 import type { Requests } from './requests.ts';
 

@@ -9,7 +9,7 @@ import { Stop } from '../../src/protocols/vms/stop.ts';
 import type { SimAgents } from '../agents/agents.ts';
 import { checkReceipt } from '../agents/receipts.ts';
 import type { HeldCopies } from '../checkers/held-copies.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 export class Requests {
   /** The VMs that were asked to stop, and so need not run any more. */

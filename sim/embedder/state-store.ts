@@ -18,7 +18,7 @@ import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { sha256 } from '../agents/group.ts';
 import { SimMemory, SimPageSet, SimRegion } from '../hypervisor/memory.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 const OPERATION_US = 500;
 const EPOCH = 1;

@@ -4,8 +4,7 @@
  */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { pause } from '../world/faults.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 interface PendingPause {
   readonly collection: string;

@@ -15,8 +15,7 @@ import {
   withoutTripwires,
 } from '../tripwires.ts';
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { ENDLESS_JOBS, JobQueue } from './job-queue.ts';
 import { OutsidePromises } from './outside-promises.ts';
 import { hostProcess, observerProcess, type SimProcess } from './process.ts';

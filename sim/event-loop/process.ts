@@ -2,8 +2,7 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import { WALL_EPOCH_MS } from '../models/clock.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 export interface SimProcess {
   readonly name: string;

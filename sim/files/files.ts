@@ -2,7 +2,7 @@
 import type fsPromises from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import type { AnyFunction } from '../tripwires.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { optionsOf } from './arguments.ts';
 import { callbackFunction, createStream, type StreamKind, syncFunction } from './callbacks.ts';
 import { SimFileHandle } from './file-handle.ts';

@@ -1,6 +1,6 @@
 /** Runs operations on one host's files: in simulated time for the host, and at once for the test. */
 import type { SimProcess } from '../event-loop/process.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import * as directoryOperations from './directory-operations.ts';
 import { Unsupported } from './errors.ts';
 import * as fileOperations from './file-operations.ts';

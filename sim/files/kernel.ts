@@ -1,7 +1,7 @@
 /** Linux's system calls on one host's files, as root sees them. Each is atomic and takes no time. */
 import { constants } from 'node:fs';
 import { posix } from 'node:path';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { Errno } from './errors.ts';
 import { type Inode, isDots, type Place } from './tree.ts';
 import { Volume } from './volume.ts';

@@ -13,8 +13,7 @@ import type {
   MembershipTimer,
 } from '../../src/protocols/membership/types.ts';
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { forge } from './forger.ts';
 import { simHostSigner } from './host-signer.ts';
 import { post } from './post.ts';
@@ -76,7 +75,7 @@ export class Fleet {
     const names = world.hosts.map(({ name }) => name);
     const inside = Math.max(2, names.length - Math.floor(names.length / OUTSIDE_SHARE));
     this.#rings = new GossipRings(isSteady ? names : names.slice(0, inside));
-    this.watch = new FleetWatch(world, this);
+    this.watch = new FleetWatch(world, () => this.members);
     world.schedule(world.nowUs, 'watch', 'fleet', null, () => this.#poll());
     if (!isSteady) this.#changeLater();
   }

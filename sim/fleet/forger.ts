@@ -3,8 +3,7 @@ import { incarnationSigningInput } from '../../src/protocols/membership/incarnat
 import type { MembershipMessage } from '../../src/protocols/membership/types.ts';
 import { recordBytesToSign } from '../../src/protocols/sync/record-table.ts';
 import type { RecordMessage } from '../../src/protocols/sync/record-types.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { simHostSigner } from './host-signer.ts';
 
 /** An incarnation and a version that no honest host reaches. */

@@ -1,5 +1,5 @@
 import { deepFreeze } from '../world/freeze.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 /** As `SimHost.send`, without an address to join and split for each of a fleet's millions of messages. */
 export function post(from: SimHost, to: string, handler: string, message: unknown): void {

@@ -5,7 +5,7 @@
 import type { HostSigner } from '../../src/ports/group/host-signer.ts';
 import type { RecordInput, RecordMessage } from '../../src/protocols/sync/record-types.ts';
 import { GOSSIP_ROUND_INTERVAL_US, HostRecordGossip } from '../../src/protocols/sync/records.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { post } from './post.ts';
 
 export interface FleetRecordsOptions {

@@ -5,7 +5,7 @@
 import type { Delta } from '../../src/protocols/crdt/delta.ts';
 import { DotStore } from '../../src/protocols/crdt/dot-store.ts';
 import { Replica } from '../../src/protocols/crdt/replica.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { CHANGE_TYPES, type ChangeRequest, Changes, KEYS } from './changes.ts';
 import { post } from './post.ts';
 

@@ -1,8 +1,6 @@
 /** Records the true state of a fleet next to what its hosts believe, for the checkers. */
 import type { MembershipEffect } from '../../src/protocols/membership/types.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
-import type { Fleet } from './fleet.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 interface HostGroundTruth {
   /**
@@ -43,7 +41,7 @@ export class FleetWatch {
   /** The highest incarnation that any host acted on. */
   incarnationMax = 0;
   readonly #world: World;
-  readonly #fleet: Fleet;
+  readonly #members: () => ReadonlySet<string>;
   readonly #groundTruths = new Map<string, HostGroundTruth>();
   /** Declared deaths, by member and incarnation. Only the first declaration of each counts. */
   readonly #declared = new Set<string>();
@@ -52,9 +50,9 @@ export class FleetWatch {
   #secondUs = 0;
   #cutUs = Number.NEGATIVE_INFINITY;
 
-  constructor(world: World, fleet: Fleet) {
+  constructor(world: World, members: () => ReadonlySet<string>) {
     this.#world = world;
-    this.#fleet = fleet;
+    this.#members = members;
     for (const { name } of world.hosts) {
       const groundTruth = { absentUs: null, lastAbsence: null, presentUs: 0, ranUs: 0 };
       this.#groundTruths.set(name, groundTruth);
@@ -135,7 +133,7 @@ export class FleetWatch {
   membersAbsentFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
     if (nowUs - this.#cutUs < us + AFTER_CUT_US) return [];
-    return [...this.#fleet.members].filter((name) => {
+    return [...this.#members()].filter((name) => {
       const { ranUs } = this.#groundTruths.get(name) as HostGroundTruth;
       return nowUs - ranUs >= us;
     });
@@ -144,7 +142,7 @@ export class FleetWatch {
   /** The members that have been reachable for at least `us`. */
   membersReachableFor(us: number): readonly string[] {
     const { nowUs } = this.#world;
-    return [...this.#fleet.members].filter((name) => {
+    return [...this.#members()].filter((name) => {
       const { absentUs, presentUs } = this.#groundTruths.get(name) as HostGroundTruth;
       return absentUs === null && nowUs - presentUs >= us;
     });
@@ -155,7 +153,7 @@ export class FleetWatch {
    * clusters.
    */
   #isMostlyUnreachable(host: SimHost): boolean {
-    const { members } = this.#fleet;
+    const members = this.#members();
     const others = this.#world.network.troubledWith(host);
     if (others.size === 0) return false;
     const troubled = [...others].filter((index) => members.has(this.#world.hostAt(index).name));

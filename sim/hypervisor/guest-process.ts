@@ -5,7 +5,7 @@
  * so a VM costs no events.
  */
 import type { GuestKind, GuestReference } from '../../src/ports/hypervisor.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { SimRamFile } from './direct/ram-file.ts';
 import { BlockLayer } from './disk/block-layer.ts';
 import type { GuestInstance, GuestLog } from './guest-log.ts';

@@ -13,7 +13,7 @@ import {
   succeeded,
 } from '../../src/util/errors.ts';
 import type { LocalSockets } from '../transport/bulk/local-socket.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { storageOf } from './disk/storage.ts';
 import type { GuestLog } from './guest-log.ts';
 import { GuestProcess, type GuestProcessOptions } from './guest-process.ts';

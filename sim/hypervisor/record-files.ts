@@ -2,7 +2,7 @@
 import type { RecordFiles } from '../../src/ports/storage.ts';
 import { assert } from '../../src/util/assert.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 
 export function dataDirOf({ name }: SimHost): string {
   return `/data/${name}`;

@@ -1,7 +1,8 @@
 import type { RuntimeOptions } from '../../src/actors/host/runtime.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
-import type { SimHost } from '../world/host.ts';
 import { ObservedRuntime } from '../world/observed-runtime.ts';
+import type { HostClock } from './clock.ts';
+import type { ModelledHost, Scheduler } from './machine.ts';
 
 /**
  * The range of the random delay before an actor's turn, wide enough for any two actors to run in
@@ -9,13 +10,24 @@ import { ObservedRuntime } from '../world/observed-runtime.ts';
  */
 const TURN_SPREAD_US = 8;
 
+interface HostOfActors extends ModelledHost {
+  readonly clock: HostClock;
+  readonly world: Scheduler & {
+    readonly witness: {
+      handled(host: ModelledHost, path: string, message: unknown, state: unknown): void;
+    } | null;
+    violate(checker: string, message: string): void;
+    sometimes(label: string): void;
+  };
+}
+
 /**
  * Runs actors on the simulator's scheduler, with the production runtime and one message per turn.
  * Each turn's time is a recorded random decision, so only the message order between one sender and
  * one receiver is guaranteed.
  */
 export function createSimActorHost(
-  host: SimHost,
+  host: HostOfActors,
   overrides: Partial<
     Pick<RuntimeOptions, 'onFatal' | 'onCrash' | 'onDeadLetter'> & { turnSpreadUs: number }
   > = {},
@@ -23,7 +35,7 @@ export function createSimActorHost(
   const { world } = host;
   const incarnation = host.incarnation;
   const order = host.random('turns');
-  return new ObservedRuntime(host, {
+  const options: RuntimeOptions = {
     clock: host.clock,
     createWaker: (cell) => {
       let hasFired = false;
@@ -61,7 +73,9 @@ export function createSimActorHost(
     whenIdle: (done) => {
       host.after(0, 'settled', done);
     },
-  });
+  };
+  const { witness } = world;
+  return new ObservedRuntime(options, witness && ((...turn) => witness.handled(host, ...turn)));
 }
 
 function textOf(error: unknown): string {

@@ -1,6 +1,6 @@
 import type { Clock, Timer } from '../../src/ports/clock.ts';
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
+import type { ModelledHost } from './machine.ts';
 
 /** The start of simulated calendars, so that a wall-clock time is never mistaken for monotonic time. */
 export const WALL_EPOCH_MS = 1_700_000_000_000;
@@ -11,7 +11,7 @@ const PPM = 1_000_000;
  * and may jump. Timers use the monotonic clock, like the kernel's, and never fire early.
  */
 export class HostClock implements Clock {
-  readonly #host: SimHost;
+  readonly #host: ModelledHost;
   readonly #bootUs: number;
   #worldBaseUs: number;
   #localBaseUs = 0;
@@ -20,7 +20,7 @@ export class HostClock implements Clock {
   #armed = 0;
   readonly #resumeWatches = new Set<{ readonly callback: () => void }>();
 
-  constructor(host: SimHost, driftPpm: number = 0, wallOffsetUs: number = 0) {
+  constructor(host: ModelledHost, driftPpm: number = 0, wallOffsetUs: number = 0) {
     this.#host = host;
     this.#bootUs = host.world.nowUs;
     this.#worldBaseUs = this.#bootUs;
@@ -29,7 +29,7 @@ export class HostClock implements Clock {
   }
 
   /** A reboot resets the monotonic clock. The wall clock is battery-backed and keeps its error. */
-  restarted(host: SimHost): HostClock {
+  restarted(host: ModelledHost): HostClock {
     return new HostClock(host, this.#driftPpm, this.#wallOffsetUs + this.nowUs() - this.#aliveUs());
   }
 

@@ -10,7 +10,7 @@ import {
 import type { LabelledStream } from '../world/decisions.ts';
 import type { SimEvent } from '../world/event-queue.ts';
 import { calmDisk, type DiskPlan } from '../world/fault-plan.ts';
-import type { SimHost } from '../world/host.ts';
+import type { ModelledHost } from './machine.ts';
 
 /** The unit that a disk writes atomically. */
 const SECTOR_BYTES = 512;
@@ -55,7 +55,7 @@ export class SimDisk implements Disk {
   misdirected = 0;
   /** How many writes have been misdirected so far. */
   misdirectedWrites = 0;
-  readonly #host: SimHost;
+  readonly #host: ModelledHost;
   #latency: LabelledStream | null = null;
   #names = new Map<string, SimFile>();
   #durableNames = new Map<string, SimFile>();
@@ -63,7 +63,7 @@ export class SimDisk implements Disk {
   #lastUs = 0;
   #waiting: (() => void)[] = [];
 
-  constructor(host: SimHost) {
+  constructor(host: ModelledHost) {
     this.#host = host;
   }
 

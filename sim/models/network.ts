@@ -2,8 +2,10 @@ import type { LabelledStream } from '../world/decisions.ts';
 import { ANY_INCARNATION, type SimEvent } from '../world/event-queue.ts';
 import { calmNetwork, type NetworkPlan } from '../world/fault-plan.ts';
 import { deepFreeze } from '../world/freeze.ts';
-import type { Address, SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { ModelledHost, Scheduler } from './machine.ts';
+
+/** A message's destination: `host-1/replica`. */
+export type Address = string;
 
 /** One direction between two nodes. */
 interface Link {
@@ -25,11 +27,20 @@ interface Link {
   readonly lanes: Map<string, Lane>;
 }
 
+interface NetworkWorld extends Scheduler {
+  readonly nodes: readonly ModelledHost[];
+  readonly freezesMessages: boolean;
+  readonly witness: { lost(from: ModelledHost, to: ModelledHost, message: unknown): void } | null;
+  random(label: string): LabelledStream;
+  hostNamed(name: Address): ModelledHost;
+  nodeAt(index: number): ModelledHost;
+}
+
 /** A link to one of the target's actors. */
 interface Lane {
   readonly link: Link;
-  readonly from: SimHost;
-  readonly to: SimHost;
+  readonly from: ModelledHost;
+  readonly to: ModelledHost;
   readonly actor: string;
   /** `a>b/actor`, for traces. */
   readonly label: string;
@@ -64,24 +75,27 @@ export class SimNetwork {
   /** Messages that never arrived, for any reason. */
   lost = 0;
   delivered = 0;
-  readonly #world: World;
+  readonly #world: NetworkWorld;
   readonly #links = new Map<number, Link>();
   readonly #cuts: Cut[] = [];
   /** The links that have ever been clogged or lossy. */
   readonly #degradedLinks = new Set<Link>();
-  readonly #addresses = new Map<Address, { readonly target: SimHost; readonly name: string }>();
+  readonly #addresses = new Map<
+    Address,
+    { readonly target: ModelledHost; readonly name: string }
+  >();
 
-  constructor(world: World) {
+  constructor(world: NetworkWorld) {
     this.#world = world;
   }
 
-  send(from: SimHost, to: Address, message: unknown): void {
+  send(from: ModelledHost, to: Address, message: unknown): void {
     const { target, name } = this.#parse(to);
     if (this.#world.freezesMessages) deepFreeze(message);
     this.transmit(from, target, name, message, null);
   }
 
-  #parse(to: Address): { readonly target: SimHost; readonly name: string } {
+  #parse(to: Address): { readonly target: ModelledHost; readonly name: string } {
     const known = this.#addresses.get(to);
     if (known !== undefined) return known;
     const slash = to.indexOf('/');
@@ -95,8 +109,8 @@ export class SimNetwork {
    * `actor` and `message` appear in the trace; `arrive` is for drivers that deliver by themselves.
    */
   transmit(
-    from: SimHost,
-    to: SimHost,
+    from: ModelledHost,
+    to: ModelledHost,
     actor: string,
     message: unknown,
     arrive: (() => void) | null,
@@ -126,7 +140,7 @@ export class SimNetwork {
   }
 
   /** The hosts whose link to or from `host` is clogged or lossy now. Partitions do not count. */
-  troubledWith(host: SimHost): ReadonlySet<number> {
+  troubledWith(host: ModelledHost): ReadonlySet<number> {
     const others = new Set<number>();
     for (const { from, to, clogged, losses } of this.#degradedLinks) {
       if (clogged === 0 && losses.length === 0) continue;
@@ -170,7 +184,7 @@ export class SimNetwork {
   // ---- for connections (`sim/transport/tcp.ts`), which keep order and send again by themselves ----
 
   /** Returns the arrival time of a segment sent now, or null if it is lost. */
-  carry(from: SimHost, to: SimHost, bytes: number): number | null {
+  carry(from: ModelledHost, to: ModelledHost, bytes: number): number | null {
     const link = this.#link(from.index, to.index);
     const { stream } = link;
     const { latencyMinUs, latencyMaxUs, lossPermyriad, reorderPermyriad, reorderMaxUs } = this.plan;
@@ -186,12 +200,12 @@ export class SimNetwork {
     return link.busyUntilUs + stream.between(latencyMinUs, latencyMaxUs) + late;
   }
 
-  isCut(from: SimHost, to: SimHost): boolean {
+  isCut(from: ModelledHost, to: ModelledHost): boolean {
     return this.#isBlocked(this.#link(from.index, to.index));
   }
 
   /** If the link is clogged, returns true and calls `go` once it is free. */
-  waitsForClog(from: SimHost, to: SimHost, go: () => void): boolean {
+  waitsForClog(from: ModelledHost, to: ModelledHost, go: () => void): boolean {
     const link = this.#link(from.index, to.index);
     if (link.clogged === 0) return false;
     link.held.push(go);
@@ -199,7 +213,7 @@ export class SimNetwork {
   }
 
   /** Whether the segment that arrives now was damaged on its way, unnoticed by TCP's checksum. */
-  damages(from: SimHost, to: SimHost): boolean {
+  damages(from: ModelledHost, to: ModelledHost): boolean {
     const { damages, stream } = this.#link(from.index, to.index);
     return damages.length > 0 && stream.chance(Math.max(...damages));
   }
@@ -289,7 +303,7 @@ export class SimNetwork {
   }
 }
 
-function laneOf(link: Link, from: SimHost, to: SimHost, actor: string): Lane {
+function laneOf(link: Link, from: ModelledHost, to: ModelledHost, actor: string): Lane {
   let lane = link.lanes.get(actor);
   if (lane === undefined) {
     const label = actor === '' ? link.name : `${link.name}/${actor}`;

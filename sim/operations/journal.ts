@@ -10,7 +10,7 @@ import type { VmSpec } from '../../src/ports/vms.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
 import type { RecordStep } from '../agents/observed-storage.ts';
 import type { StrayWriter } from '../hypervisor/disk/storage.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { Call } from './operator/commands.ts';
 import type { Copy } from './site/copies.ts';
 

@@ -2,7 +2,7 @@
  * Strikes right at the calls of a domain's migration: kills libvirtd, the keeper or the agent, or
  * lets an operator use virsh. Each seed enables a few calls and a few kinds of fault.
  */
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { CatalogVm } from './site/catalog.ts';
 import { SECOND_US, type Site } from './site/site.ts';
 import { virshResume, virshStart } from './tasks/virsh.ts';

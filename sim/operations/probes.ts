@@ -1,7 +1,7 @@
 /** A probe for each feature. They count what the agents did, not what the operators tried. */
 import type { GroupChange, MigrationReceipt } from '../../src/api.ts';
 import type { Plan } from '../../src/ports/placement.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { Command } from './operator/commands.ts';
 import type { Site } from './site/site.ts';
 

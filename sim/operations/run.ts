@@ -1,8 +1,7 @@
 /** One world of scenario `operations`: a site, its operators, the saboteur and the checkers. */
 import { type SiteChecks, watchSite } from '../checkers/operations/watch.ts';
 import type { Fault } from '../world/fault-plan.ts';
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { wrapUp } from './ending/wrap-up.ts';
 import type { Feature } from './features.ts';
 import { sabotageLibvirt } from './libvirt-saboteur.ts';

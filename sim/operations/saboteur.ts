@@ -4,7 +4,7 @@
  * fault.
  */
 import type { LabelledStream } from '../world/decisions.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { backUp } from './site/data-directory.ts';
 import { interrupt } from './site/interruptions.ts';
 import { SECOND_US, type Site } from './site/site.ts';

@@ -13,8 +13,8 @@ import type {
 import type { KvInput } from '../checkers/models.ts';
 import { PbftWatch } from '../checkers/pbft/watch.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import type { Request, SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { Request } from '../world/requests.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { kvAnswer, kvCommand } from './kv.ts';
 import { LIES, type Lie } from './lies.ts';
 import { PbftMember } from './member.ts';

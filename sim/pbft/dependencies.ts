@@ -8,7 +8,7 @@ import type { Storage } from '../../src/ports/storage.ts';
 import type { Signer } from '../../src/protocols/consensus/hand-over.ts';
 import { openPbftLogOfEra } from '../../src/storage/pbft-log/open.ts';
 import { type Completion, type Outcome, succeeded } from '../../src/util/errors.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import { isSimulatedSignature, simulatedSignature } from './signing.ts';
 
 const KEY = 'voter/keys';

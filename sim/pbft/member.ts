@@ -10,10 +10,12 @@ import type {
   MemberId,
   Message,
   Pbft,
+  PbftLimits,
+  PbftTiming,
   TimerId,
 } from '../../src/protocols/pbft/types.ts';
-import type { SimHost } from '../world/host.ts';
-import type { PbftCluster } from './cluster.ts';
+import type { PbftWatch } from '../checkers/pbft/watch.ts';
+import type { SimHost } from '../world/world.ts';
 import { DOMAIN } from './group.ts';
 import { PbftKv } from './kv.ts';
 import { isSimulatedSignature, sha256, simulatedSignature } from './signing.ts';
@@ -24,12 +26,23 @@ const FILE = 'pbft-log';
 const SIGN_US = 60;
 const VERIFY_US = 110;
 
+/** What a member needs of its cluster. */
+interface MemberCluster {
+  readonly members: number;
+  readonly timing: Partial<PbftTiming>;
+  readonly limits: Partial<PbftLimits>;
+  readonly watch: PbftWatch;
+  mutate(pbft: Pbft, id: MemberId): Pbft;
+  send(host: SimHost, from: PbftMember, to: MemberId, message: Message): void;
+  onHalted(host: SimHost): void;
+}
+
 export class PbftMember {
   readonly id: MemberId;
   /** Distinguishes the two cores of a duplicated Byzantine member: 0 or 1. */
   readonly side: number;
   readonly pbft: Pbft;
-  readonly #cluster: PbftCluster;
+  readonly #cluster: MemberCluster;
   readonly #host: SimHost;
   readonly #store: PbftStore;
   readonly #timers = new Map<TimerId, Timer>();
@@ -37,7 +50,7 @@ export class PbftMember {
   #requestId = 0;
   #isSyncing = false;
 
-  constructor(cluster: PbftCluster, host: SimHost, side: number, store: PbftStore) {
+  constructor(cluster: MemberCluster, host: SimHost, side: number, store: PbftStore) {
     this.#cluster = cluster;
     this.#host = host;
     this.#store = store;

@@ -10,15 +10,11 @@ import type {
   ReadGuarantee,
   Restored,
 } from '../../src/protocols/raft/types.ts';
-import {
-  type Candidate,
-  type RaftChecker,
-  RaftWatch,
-  raftCheckers,
-} from '../checkers/raft/watch.ts';
+import type { Candidate, RaftChecker } from '../checkers/raft/checker.ts';
+import { RaftWatch, raftCheckers } from '../checkers/raft/watch.ts';
+import type { Address } from '../models/network.ts';
 import type { LabelledStream } from '../world/decisions.ts';
-import type { Address, SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { encodeCommand, type KvCommand } from './machine.ts';
 import { RaftReplica } from './replica.ts';
 import { RaftStore } from './store.ts';

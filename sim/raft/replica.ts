@@ -12,12 +12,21 @@ import type {
   Snapshot,
 } from '../../src/protocols/raft/data.ts';
 import { createRaft } from '../../src/protocols/raft/raft.ts';
-import type { Effect, Input, Raft, Send, Timed, TimerId } from '../../src/protocols/raft/types.ts';
+import type {
+  Effect,
+  Input,
+  Raft,
+  RaftLimits,
+  RaftTiming,
+  Send,
+  Timed,
+  TimerId,
+} from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
 import type { Completion } from '../../src/util/errors.ts';
-import type { LogEnd, Replica, Vote } from '../checkers/raft/watch.ts';
-import type { SimHost } from '../world/host.ts';
-import type { RaftCluster } from './cluster.ts';
+import type { LogEnd, Replica, Vote } from '../checkers/raft/checker.ts';
+import type { RaftWatch } from '../checkers/raft/watch.ts';
+import type { SimHost } from '../world/world.ts';
 import { KvMachine } from './machine.ts';
 import type { RaftStore } from './store.ts';
 import { WrittenLog } from './written-log.ts';
@@ -30,12 +39,29 @@ const LEADER_MESSAGE_TYPES: ReadonlySet<Message['type']> = new Set([
   ...(['appendRequest', 'heartbeat', 'snapshotOffer', 'snapshotChunk'] as const),
 ]);
 
+/** A replica's settings, and where its effects go. */
+interface ReplicaCluster {
+  readonly timing: RaftTiming;
+  readonly limits: Partial<RaftLimits>;
+  readonly watch: RaftWatch;
+  mutate(raft: Raft, id: number): Raft;
+  send(from: SimHost, message: Message): void;
+  done(on: number, requestId: number, output: unknown): void;
+  refused(on: number, requestId: number, leader: number | null): void;
+  readable(on: number, requestId: number): void;
+  startsElection(replica: RaftReplica): void;
+  elected(host: SimHost, replica: RaftReplica): void;
+  committed(leader: RaftReplica, term: number, through: number): void;
+  leased(leader: RaftReplica, term: number, index: number): void;
+  onHalted(host: SimHost): void;
+}
+
 export class RaftReplica implements Replica {
   readonly id: number;
   readonly raft: Raft;
   readonly store: RaftStore;
   readonly #host: SimHost;
-  readonly #cluster: RaftCluster;
+  readonly #cluster: ReplicaCluster;
   #written: WrittenLog;
   /** The local time until which the replica must not grant a new vote. */
   #promisedUntilUs = 0;
@@ -62,7 +88,7 @@ export class RaftReplica implements Replica {
   #lastLeaderContact = { from: 0, term: 0, atUs: 0 };
   configuration: Configuration;
 
-  constructor(cluster: RaftCluster, host: SimHost, id: number, store: RaftStore) {
+  constructor(cluster: ReplicaCluster, host: SimHost, id: number, store: RaftStore) {
     this.#cluster = cluster;
     this.#host = host;
     this.id = id;

@@ -7,7 +7,7 @@ import type {
 } from '../../src/protocols/raft/data.ts';
 import type { Restored } from '../../src/protocols/raft/types.ts';
 import { assert } from '../../src/util/assert.ts';
-import type { LogEnd } from '../checkers/raft/watch.ts';
+import type { LogEnd } from '../checkers/raft/checker.ts';
 
 export class WrittenLog {
   /** The index of the first of `#terms`. */

@@ -7,10 +7,9 @@ import { assert } from '../../src/util/assert.ts';
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp } from '../transport/tcp.ts';
 import type { TcpEnd, TcpEvent } from '../transport/tcp-end.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import {
   CHUNK_BYTES,
-  type Chunk,
   CONTROL_PORT,
   type Grant,
   SMALL_BYTES,
@@ -19,7 +18,7 @@ import {
 } from './messages.ts';
 import type { RdmaMigration } from './migration.ts';
 import type { RdmaNic } from './nic.ts';
-import type { QueuePair } from './queue-pair.ts';
+import type { Chunk, QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
 const COMMIT_US: readonly [number, number] = [500, 5_000];

@@ -3,7 +3,7 @@
  * `native/engine/frame.h`.
  */
 import type { LinkAck } from '../../src/native.ts';
-import type { QueuePair } from './queue-pair.ts';
+import type { Chunk, QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
 export const CONTROL_PORT = 7_100;
@@ -11,16 +11,6 @@ export const SMALL_BYTES = 128;
 export const PAGES_PER_CHUNK = 4;
 /** The bytes of the flow-control window that each chunk uses. */
 export const CHUNK_BYTES: number = PAGES_PER_CHUNK * 4_096;
-
-/**
- * A page's version represents its bytes in a TCP copy, and its digest in a doorbell (the write with
- * immediate data that ends a chunk).
- */
-export interface Chunk {
-  readonly seq: number;
-  readonly pages: readonly number[];
-  readonly versions: readonly number[];
-}
 
 /** The destination's queue pair for a path, and the memory key for writes over that path. */
 export interface Grant {

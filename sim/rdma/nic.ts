@@ -2,7 +2,7 @@
  * A host's RDMA NIC. Its queue pairs and registered regions keep working while the agent is paused.
  */
 import { assert } from '../../src/util/assert.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { VersionedMemory } from './memory.ts';
 import { type NicObserver, QueuePair, type Wire } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';

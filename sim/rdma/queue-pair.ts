@@ -7,8 +7,7 @@
 import { assert } from '../../src/util/assert.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
-import type { Chunk } from './messages.ts';
+import type { SimHost } from '../world/world.ts';
 import {
   mayModify,
   mayPostReceive,
@@ -379,4 +378,14 @@ export class QueuePair {
     assert(!this.isDestroyed && mayModify(this.state, to), `${this.state} goes to ${to}`);
     this.state = to;
   }
+}
+
+/**
+ * A page's version represents its bytes in a TCP copy, and its digest in a doorbell (the write with
+ * immediate data that ends a chunk).
+ */
+export interface Chunk {
+  readonly seq: number;
+  readonly pages: readonly number[];
+  readonly versions: readonly number[];
 }

@@ -8,14 +8,13 @@ import { assert } from '../../src/util/assert.ts';
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import {
   CHUNK_BYTES,
-  type Chunk,
   type Grant,
   PAGES_PER_CHUNK,
   type ToDestination,
   type ToSource,
 } from './messages.ts';
 import type { RdmaNic } from './nic.ts';
-import type { QueuePair } from './queue-pair.ts';
+import type { Chunk, QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
 const TCP_PATH = 0;

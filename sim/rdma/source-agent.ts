@@ -3,7 +3,7 @@
 import type { RdmaWatch } from '../checkers/rdma/watch.ts';
 import type { SimTcp } from '../transport/tcp.ts';
 import type { TcpEnd, TcpEvent } from '../transport/tcp-end.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import {
   CHUNK_BYTES,
   CONTROL_PORT,

@@ -15,10 +15,9 @@ import {
 import type { ClientCall } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { Fault, FaultKind } from '../world/fault-plan.ts';
-import type { SimHost } from '../world/host.ts';
 import type { Run, Scenario } from '../world/scenario.ts';
 import type { Checker } from '../world/violation.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 const VMS = 4;
 /**

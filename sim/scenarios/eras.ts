@@ -1,8 +1,7 @@
 /** The `migration` scenario in a cluster whose operators keep switching between Raft and PBFT. */
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
-import type { SimHost } from '../world/host.ts';
 import type { Scenario } from '../world/scenario.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { type MigrationInput, migrationScenario } from './migration.ts';
 
 const CHAOS_US = 30_000_000;

@@ -14,9 +14,8 @@ import { nodeState } from '../viewer/node-state.ts';
 import type { ClientCall } from '../world/clients.ts';
 import type { LabelledStream } from '../world/decisions.ts';
 import type { FaultKind } from '../world/fault-plan.ts';
-import type { SimHost } from '../world/host.ts';
 import type { Scenario } from '../world/scenario.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 export type { MigrationInput, MigrationOptions };
 

@@ -21,9 +21,8 @@ import {
 } from '../raft/variation.ts';
 import type { ClientCall } from '../world/clients.ts';
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
 import type { Run, Scenario } from '../world/scenario.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 const RETRY_US = 150_000;
 

@@ -12,10 +12,9 @@ import { RdmaNic } from '../rdma/nic.ts';
 import { SourceAgent } from '../rdma/source-agent.ts';
 import { SimTcp } from '../transport/tcp.ts';
 import type { Fault, FaultKind } from '../world/fault-plan.ts';
-import type { SimHost } from '../world/host.ts';
 import type { Run, Scenario } from '../world/scenario.ts';
 import type { Checker } from '../world/violation.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 
 const FAULTS: readonly FaultKind[] = [
   ...(['partition', 'loss', 'slow', 'clog', 'reset', 'guest-kill', 'crash', 'pause'] as const),

@@ -6,9 +6,10 @@
 import type { ActorContext } from '../../src/actors/host/system.ts';
 import { checkers } from '../checkers/checkers.ts';
 import { models, type RegisterInput } from '../checkers/models.ts';
+import type { Address } from '../models/network.ts';
 import type { ClientCall } from '../world/clients.ts';
-import type { Address, SimHost } from '../world/host.ts';
 import type { Scenario } from '../world/scenario.ts';
+import type { SimHost } from '../world/world.ts';
 
 interface Stored {
   /** Tags are ordered by counter, then by the operation that made them. */

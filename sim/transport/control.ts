@@ -10,7 +10,7 @@ import type {
 } from '../../src/ports/transport.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
-import type { SimHost } from '../world/host.ts';
+import type { SimHost } from '../world/world.ts';
 import type { SimTcp } from './tcp.ts';
 import type { TcpEnd, TcpEvent } from './tcp-end.ts';
 

@@ -6,8 +6,7 @@
  */
 import { assert } from '../../src/util/assert.ts';
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
-import type { SimTcp } from './tcp.ts';
+import type { SimHost } from '../world/world.ts';
 
 export type TcpEvent =
   | { readonly type: 'data'; readonly data: unknown; readonly damaged: boolean }
@@ -39,7 +38,8 @@ export class TcpEnd {
   readonly id: number;
   readonly host: SimHost;
   readonly remote: SimHost;
-  readonly #tcp: SimTcp;
+  /** All ends of the world. This one leaves the set when it closes. */
+  readonly #ends: Set<TcpEnd>;
   readonly #incarnation: number;
   /** The direction's name in the trace. */
   readonly #label: string;
@@ -62,8 +62,8 @@ export class TcpEnd {
   #closing = false;
   #open = true;
 
-  constructor(tcp: SimTcp, id: number, host: SimHost, remote: SimHost) {
-    this.#tcp = tcp;
+  constructor(ends: Set<TcpEnd>, id: number, host: SimHost, remote: SimHost) {
+    this.#ends = ends;
     this.id = id;
     this.host = host;
     this.remote = remote;
@@ -131,7 +131,7 @@ export class TcpEnd {
   #awaitProbe(): void {
     const peer = this.#peer;
     if (!peer?.hasKeepalive) return;
-    const { world } = this.#tcp;
+    const { world } = this.host;
     const probe = (): void => peer.breakLocally('ECONNRESET');
     world.schedule(world.nowUs + KEEPALIVE_US, 'keepalive', this.#label, null, probe);
   }
@@ -143,7 +143,7 @@ export class TcpEnd {
   }
 
   #pump(): void {
-    const { world } = this.#tcp;
+    const { world } = this.host;
     while (this.#open && this.#retry === null && this.#onWire < this.#queue.length) {
       const segment = this.#queue[this.#onWire] as Segment;
       const bytes = segment.bytes + SEGMENT_OVERHEAD_BYTES;
@@ -160,12 +160,12 @@ export class TcpEnd {
     const arrive = (): void => {
       if (generation === this.#generation) this.#arrive(trace);
     };
-    this.#tcp.world.schedule(atUs, 'segment', this.#label, trace, arrive);
+    this.host.world.schedule(atUs, 'segment', this.#label, trace, arrive);
   }
 
   /** Always delivers the oldest segment, so that reordered events cannot reorder the stream. */
   #arrive(trace: unknown): void {
-    const { world } = this.#tcp;
+    const { world } = this.host;
     const { network } = world;
     const generation = this.#generation;
     const held = network.waitsForClog(this.host, this.remote, () => {
@@ -211,7 +211,7 @@ export class TcpEnd {
 
   /** Schedules a retransmission, or gives up. `isAllLost` drops the segments in flight. */
   #stall(isAllLost: boolean): void {
-    const { world } = this.#tcp;
+    const { world } = this.host;
     if (isAllLost) {
       this.#generation += 1;
       this.#onWire = 0;
@@ -241,7 +241,7 @@ export class TcpEnd {
 
   #sendReset(): void {
     const peer = this.#peer as TcpEnd;
-    const { world } = this.#tcp;
+    const { world } = this.host;
     const arriveUs = world.network.carry(this.host, this.remote, SEGMENT_OVERHEAD_BYTES);
     if (arriveUs === null) return;
     world.schedule(arriveUs, 'rst', this.#label, null, () => {
@@ -251,7 +251,7 @@ export class TcpEnd {
 
   /** Reports the peer's reset after the return trip, or a time-out if the reset is lost. */
   #schedulePeerReset(): void {
-    const { world } = this.#tcp;
+    const { world } = this.host;
     const backUs = world.network.carry(this.remote, this.host, SEGMENT_OVERHEAD_BYTES);
     const atUs = backUs ?? world.nowUs + GIVE_UP_US;
     const label = `${this.remote.name}>${this.host.name}`;
@@ -290,6 +290,6 @@ export class TcpEnd {
     this.#retry = null;
     this.#queue = [];
     this.#onWire = 0;
-    this.#tcp.ends.delete(this);
+    this.#ends.delete(this);
   }
 }

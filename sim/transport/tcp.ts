@@ -1,6 +1,5 @@
 /** The listeners and connections of a simulated world. */
-import type { SimHost } from '../world/host.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, World } from '../world/world.ts';
 import { SEGMENT_OVERHEAD_BYTES, TcpEnd } from './tcp-end.ts';
 
 export interface TcpAddress {
@@ -93,8 +92,8 @@ export class SimTcp {
 
   #pair(a: SimHost, b: SimHost): readonly [TcpEnd, TcpEnd] {
     this.#names += 1;
-    const left = new TcpEnd(this, this.#names, a, b);
-    const right = new TcpEnd(this, this.#names, b, a);
+    const left = new TcpEnd(this.ends, this.#names, a, b);
+    const right = new TcpEnd(this.ends, this.#names, b, a);
     left.pairWith(right);
     right.pairWith(left);
     this.ends.add(left).add(right);

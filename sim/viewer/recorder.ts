@@ -1,9 +1,7 @@
 /** The recorder turns a run into rows: where each event happened, which event caused it, and what it changed. */
 import type { SimEvent } from '../world/event-queue.ts';
-import type { SimHost } from '../world/host.ts';
-import type { Witness } from '../world/observer.ts';
 import type { Scenario } from '../world/scenario.ts';
-import type { World } from '../world/world.ts';
+import type { SimHost, Witness, World } from '../world/world.ts';
 import { formatPreview } from './preview.ts';
 
 /** One field of a host's state has a new value; null: the field is gone. */

@@ -1,7 +1,8 @@
 import type { Operation } from '../checkers/operation.ts';
+import type { Address } from '../models/network.ts';
 import type { LabelledStream } from './decisions.ts';
-import type { Address, Reply, Request, SimHost } from './host.ts';
-import type { World } from './world.ts';
+import type { Reply, Request } from './requests.ts';
+import type { SimHost, World } from './world.ts';
 
 /** The load that the clients generate. */
 export interface Workload {

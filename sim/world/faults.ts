@@ -1,7 +1,6 @@
 import { calmDisk, calmNetwork, type Fault, type FaultPlan } from './fault-plan.ts';
-import type { SimHost } from './host.ts';
 import type { Scenario } from './scenario.ts';
-import type { World } from './world.ts';
+import type { SimHost, World } from './world.ts';
 
 type Drift = Extract<Fault, { readonly kind: 'clock' }>;
 

@@ -9,7 +9,6 @@ import type { PlanShape } from '../arbitraries.ts';
 import { currentCallSite } from '../tripwires.ts';
 import type { FaultPlan } from './fault-plan.ts';
 import type { Scenario, Timing } from './scenario.ts';
-import type { SimulationResult } from './simulate.ts';
 import type { World } from './world.ts';
 
 /** A scenario that runs promise jobs. It must be simulated inside `inOwnTask`. */
@@ -21,7 +20,10 @@ export interface AsyncScenario<I = unknown, O = unknown> extends Scenario<I, O> 
    * faults add. Returns why the world could not settle, if that is no failure.
    */
   readonly settle: (world: World, extraUs: number) => string | null;
-  readonly coverage: (world: World) => Pick<SimulationResult, 'errors' | 'warnings'>;
+  readonly coverage: (world: World) => {
+    readonly errors: Readonly<Record<string, number>>;
+    readonly warnings: readonly string[];
+  };
 }
 
 export function isAsync<I, O>(scenario: Scenario<I, O>): scenario is AsyncScenario<I, O> {

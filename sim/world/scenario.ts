@@ -2,9 +2,8 @@ import type { PlanShape } from '../arbitraries.ts';
 import type { ClientRules, Clients, Workload } from './clients.ts';
 import type { LabelledStream } from './decisions.ts';
 import type { FaultKind } from './fault-plan.ts';
-import type { SimHost } from './host.ts';
 import type { Checker } from './violation.ts';
-import type { World } from './world.ts';
+import type { SimHost, World } from './world.ts';
 
 /** The code to run, its clients and its invariants. Everything else has a default. */
 export interface Scenario<I = unknown, O = unknown> {

@@ -6,10 +6,10 @@ import { type DecisionLog, Decisions, type ReplayFit } from './decisions.ts';
 import type { SimEvent } from './event-queue.ts';
 import { type FaultKind, type FaultPlan, faultKinds } from './fault-plan.ts';
 import { Faults } from './faults.ts';
-import type { Witness } from './observer.ts';
 import { isAsync, PromiseGuard } from './promises.ts';
 import type { Run, Scenario, Timing } from './scenario.ts';
 import type { Violation } from './violation.ts';
+import type { Witness } from './world.ts';
 import { World } from './world.ts';
 
 /** The seed of a run, and overrides of the scenario's settings. */

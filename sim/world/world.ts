@@ -1,13 +1,18 @@
+import type { ActorHost, ActorRef, SpawnOptions } from '../../src/actors/host/system.ts';
 import { AssertionError, assert } from '../../src/util/assert.ts';
+import { createSimActorHost } from '../models/actor-host.ts';
+import { HostClock } from '../models/clock.ts';
+import { SimDisk } from '../models/disk.ts';
+import type { Address } from '../models/network.ts';
 import { SimNetwork } from '../models/network.ts';
 import { TripwireError, withTripwires } from '../tripwires.ts';
 import type { DecisionLog, LabelledStream } from './decisions.ts';
 import { Decisions } from './decisions.ts';
+import type { EventOwner } from './event-queue.ts';
 import { ANY_INCARNATION, EventQueue, type SimEvent } from './event-queue.ts';
 import type { Fault, FaultKind, FaultPlan } from './fault-plan.ts';
-import { type Address, SimHost } from './host.ts';
-import type { Witness } from './observer.ts';
 import { Probes } from './probes.ts';
+import type { Reply, Request } from './requests.ts';
 import { TraceHash } from './trace-hash.ts';
 import type { Checker, Violation } from './violation.ts';
 
@@ -124,7 +129,7 @@ export class World {
     actor: string,
     data: unknown,
     run: (event: SimEvent) => void,
-    owner: SimHost | null = null,
+    owner: EventOwner | null = null,
     incarnation: number = owner === null ? ANY_INCARNATION : owner.incarnation,
     context: unknown = null,
   ): SimEvent {
@@ -154,7 +159,7 @@ export class World {
     const run = (): void => {
       if (!event.cancelled) event.run(event);
     };
-    this.schedule(this.nowUs, kind, actor, data, run, owner as SimHost | null, incarnation);
+    this.schedule(this.nowUs, kind, actor, data, run, owner, incarnation);
   }
 
   /**
@@ -236,4 +241,154 @@ export class World {
 function assertNoPromise(returned: unknown, { actor }: SimEvent): void {
   const isPromise = typeof (returned as { then?: unknown } | null)?.then === 'function';
   assert(!isPromise, `${actor} returned a promise; it must be synchronous`);
+}
+
+/** The same message object goes to every receiver, so a handler must not modify it. */
+type Handler = (message: never, from: Address) => void;
+
+/**
+ * One simulated machine. A crash ends its incarnation: all pending events, timers and completions
+ * are dropped, and only the disk's content survives.
+ */
+export class SimHost implements EventOwner {
+  readonly index: number;
+  readonly name: string;
+  readonly world: World;
+  readonly disk: SimDisk;
+  clock: HostClock;
+  incarnation = 1;
+  up = true;
+  paused = false;
+  /**
+   * Free for the scenario's use, such as for the state machine that it created. Cleared by a crash.
+   */
+  state: unknown = null;
+  readonly #deferredEvents: SimEvent[] = [];
+  readonly #streams = new Map<string, LabelledStream>();
+  /** The crash listeners of the kernel and of other models that outlive this machine's processes. */
+  readonly #whenCrashed: ((how: 'crash' | 'exit') => void)[] = [];
+  readonly #handlers = new Map<string, Handler>();
+  readonly #actors = new Map<string, ActorRef<never>>();
+  #actorHost: ActorHost | null = null;
+
+  constructor(world: World, index: number, name: string) {
+    this.world = world;
+    this.index = index;
+    this.name = name;
+    this.clock = new HostClock(this);
+    this.disk = new SimDisk(this);
+  }
+
+  /** This host's random stream for `label`. The stream continues across restarts. */
+  random(label: string): LabelledStream {
+    let stream = this.#streams.get(label);
+    if (stream === undefined) {
+      stream = this.world.random(`${this.name}/${label}`);
+      this.#streams.set(label, stream);
+    }
+    return stream;
+  }
+
+  /** Schedules `run`. It is dropped if the host crashes first. */
+  after(
+    delayUs: number,
+    kind: string,
+    run: (event: SimEvent) => void,
+    data: unknown = null,
+    context: unknown = null,
+  ): SimEvent {
+    const { world, name, incarnation } = this;
+    const atUs = world.nowUs + delayUs;
+    return world.schedule(atUs, kind, name, data, run, this, incarnation, context);
+  }
+
+  /** Receives messages sent to `NAME-OF-HOST/name`, without an actor. */
+  on<M>(name: string, handler: (message: M, from: Address) => void): void {
+    this.#handlers.set(name, handler as Handler);
+  }
+
+  /** Spawns a dwcp actor on the simulator's scheduler. */
+  spawn<S, M>(options: SpawnOptions<S, M>): ActorRef<M> {
+    const ref = this.actorHost().spawn(options);
+    this.#actors.set(options.name, ref as ActorRef<never>);
+    return ref;
+  }
+
+  actorHost(): ActorHost {
+    this.#actorHost ??= createSimActorHost(this);
+    return this.#actorHost;
+  }
+
+  send(to: Address, message: unknown): void {
+    this.world.network.send(this, to, message);
+  }
+
+  reply<O>(request: Request, output: O): void {
+    this.send(request.from, { type: 'reply', id: request.id, output } satisfies Reply<O>);
+  }
+
+  /** The network's entry point. A message without a receiver is lost, and counted. */
+  receive(name: string, message: unknown, from: Address): void {
+    const handler = this.#handlers.get(name);
+    if (handler !== undefined) return handler(message as never, from);
+    const taken = this.#actors.get(name)?.tell(message as never) ?? 'dead';
+    if (taken !== 'accepted') this.world.network.lost += 1;
+  }
+
+  /** An `exit` is the orderly end of the process. The listeners decide what outlives that. */
+  crash(how: 'crash' | 'exit' = 'crash'): void {
+    assert(this.up, `${this.name} runs`);
+    this.up = false;
+    this.paused = false;
+    this.incarnation += 1;
+    this.#deferredEvents.length = 0;
+    this.#handlers.clear();
+    this.#actors.clear();
+    this.#actorHost = null;
+    this.state = null;
+    this.disk.crash();
+    for (const tell of this.#whenCrashed) tell(how);
+  }
+
+  /** Calls `tell` at every crash, for models that outlive a process, such as its sockets' peers. */
+  whenCrashed(tell: (how: 'crash' | 'exit') => void): void {
+    this.#whenCrashed.push(tell);
+  }
+
+  restart(): void {
+    assert(!this.up, `${this.name} is down`);
+    this.up = true;
+    this.clock = this.clock.restarted(this);
+  }
+
+  /** Holds this host's events until {@link resume}. Its clock keeps running. */
+  pause(): void {
+    this.paused = true;
+  }
+
+  resume(): void {
+    if (!this.paused) return;
+    this.paused = false;
+    this.clock.resumed();
+    for (const event of this.#deferredEvents.splice(0)) this.world.reschedule(event);
+  }
+
+  hold(event: SimEvent): void {
+    this.#deferredEvents.push(event);
+  }
+}
+
+/**
+ * Observes a run's internals. It must not draw random numbers or change state, so that the trace
+ * stays the same.
+ */
+export interface Witness {
+  /** The event that runs now has caused `event`. */
+  scheduled(event: SimEvent): void;
+  begins(event: SimEvent, world: World): void;
+  /** The network has dropped a message at its sender. */
+  lost(from: SimHost, to: SimHost, message: unknown): void;
+  /** The actor at `path` has taken a message, and now has `state`. */
+  handled(host: SimHost, path: string, message: unknown, state: unknown): void;
+  ended(world: World): void;
 }

@@ -5,7 +5,7 @@ import { dwcp } from '#wire';
 import { digestOf } from '../../sim/agents/group.ts';
 import { calmPlan, World } from '../../sim/index.ts';
 import { RaftStore } from '../../sim/raft/store.ts';
-import type { SimHost } from '../../sim/world/host.ts';
+import type { SimHost } from '../../sim/world/world.ts';
 import type { ReplicaStatus } from '../../src/actors/consensus/messages.ts';
 import type { ActorRef } from '../../src/actors/host/system.ts';
 import type { ReplicaMessage } from '../../src/actors/raft/messages.ts';

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
 import { send } from '../../sim/operations/operator/commands.ts';
-import type { SimHost } from '../../sim/world/host.ts';
+import type { SimHost } from '../../sim/world/world.ts';
 import type { PowerState, VmHostServices } from '../../src/ports/vms.ts';
 import {
   type Completion,

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import type { AgentOptions } from '../../sim/agents/agent-options.ts';
 import { SimAgents } from '../../sim/agents/agents.ts';
 import { calmPlan, World } from '../../sim/index.ts';
-import type { SimHost } from '../../sim/world/host.ts';
+import type { SimHost } from '../../sim/world/world.ts';
 import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import type { GroupChangeMessage } from '../../src/actors/consensus/changes.ts';
 import type { GroupChange, GroupMember } from '../../src/api.ts';

@@ -5,11 +5,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { appliedOnce } from '../../sim/checkers/raft/applied-once.ts';
+import type { Commit } from '../../sim/checkers/raft/checker.ts';
 import { commitment } from '../../sim/checkers/raft/commitment.ts';
 import { committedSurvives } from '../../sim/checkers/raft/committed-survives.ts';
 import { leaderCompleteness } from '../../sim/checkers/raft/leader-completeness.ts';
 import { votes } from '../../sim/checkers/raft/votes.ts';
-import type { Commit } from '../../sim/checkers/raft/watch.ts';
 import { simulate } from '../../sim/index.ts';
 import { drawVariation } from '../../sim/raft/variation.ts';
 import { raftScenario } from '../../sim/scenarios/raft.ts';

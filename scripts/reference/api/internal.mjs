@@ -24,6 +24,10 @@ export const INTERNAL = [
     reason: "They connect the simulator's scheduler to its hosts. Use `spawn` and `setTimer`.",
   },
   {
+    names: ['ModelledHost', 'EventOwner'],
+    reason: 'They are what a clock, the network and an event see of a host. Pass a `SimHost`.',
+  },
+  {
     names: ['Delta.entries', 'Delta.seen'],
     reason: 'A delta is opaque JSON: store it or send it, and pass it to `merge`.',
   },

@@ -4,7 +4,7 @@
  * records were lost, and an entry for which it never recorded a process.
  */
 import type { Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 export class Custody {
   readonly #site: Site;

@@ -5,7 +5,7 @@
  */
 import { FENCING } from '../../operations/site/fencing-device.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 /** An agent looks for dead hosts once a second, and may miss a link that was up for less than two. */
 const NOTICED_US = 2 * SECOND_US;

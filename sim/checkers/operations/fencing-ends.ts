@@ -3,7 +3,7 @@
  * power off a healthy host.
  */
 import type { Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 /** Counted in steps of the agent's own time, which does not advance while the agent is paused. */
 const POLLS_MAX = 5;

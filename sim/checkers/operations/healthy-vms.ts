@@ -7,7 +7,7 @@ import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Command } from '../../operations/operator/commands.ts';
 import type { Copy } from '../../operations/site/copies.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { isShutdownOverdue } from './shutdowns.ts';
 
 /** A stop whose answer was lost, or a guest that is slow to shut down, may take effect this much later. */

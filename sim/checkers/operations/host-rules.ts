@@ -5,7 +5,7 @@
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import type { Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 type Proposal<T> = Extract<OwnershipCommand, { readonly type: T }>;
 

@@ -2,7 +2,7 @@
 import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import type { Copy } from '../../operations/site/copies.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 /** The manual promises a second. A QEMU that stalls cannot be asked meanwhile. */
 const REPORTED_WITHIN_US = { healthy: 2.5 * SECOND_US, stalling: 40 * SECOND_US };

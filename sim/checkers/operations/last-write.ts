@@ -9,7 +9,7 @@
  */
 import type { GuestStart } from '../../hypervisor/guest-log.ts';
 import type { Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 export class LastWrite {
   readonly #site: Site;

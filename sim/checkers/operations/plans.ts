@@ -8,7 +8,7 @@ import type { Plan } from '../../../src/ports/placement.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import { mayRunOn } from '../../operations/site/catalog.ts';
 import type { Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 interface Place {
   readonly host: SimHost;

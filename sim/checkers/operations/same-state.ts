@@ -3,7 +3,7 @@
  * bootstrap may create two clusters, and then each host is compared with its own leader.
  */
 import type { Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 interface ObservedState {
   readonly host: SimHost;

@@ -6,7 +6,7 @@
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import { SHUTDOWN_TIMEOUT_MS, type Site } from '../../operations/site/site.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 export function watchShutdowns(site: Site): void {
   const { journal, world, copies, agents } = site;

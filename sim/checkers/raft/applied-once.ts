@@ -1,4 +1,4 @@
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /** Checks that each session command is applied once, at the same index on every replica. */
 export function appliedOnce(): RaftChecker {

@@ -1,4 +1,4 @@
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /** Checks that a replica's commit index never decreases between restarts. */
 export function commitNeverRegresses(): RaftChecker {

@@ -1,5 +1,5 @@
+import type { Candidate, RaftChecker } from './checker.ts';
 import { isOfMajority } from './majority.ts';
-import type { Candidate, RaftChecker } from './watch.ts';
 
 /**
  * Checks, at each commit, that no replica lacking the entry could still be elected. The other

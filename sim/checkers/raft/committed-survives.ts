@@ -1,5 +1,5 @@
+import type { RaftChecker } from './checker.ts';
 import { isOfMajority } from './majority.ts';
-import type { RaftChecker } from './watch.ts';
 
 /**
  * Checks that a leader commits only entries that are durable on a majority, and only by counting an

@@ -1,5 +1,5 @@
+import type { RaftChecker } from './checker.ts';
 import { isOfMajority } from './majority.ts';
-import type { RaftChecker } from './watch.ts';
 
 /** A leader has the votes of a majority of its voters, in both halves of a joint membership. Learners do not count. */
 export function electedByMajority(): RaftChecker {

@@ -1,4 +1,4 @@
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /** At most one leader is elected in a term. */
 export function electionSafety(): RaftChecker {

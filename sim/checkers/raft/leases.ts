@@ -1,5 +1,5 @@
+import type { RaftChecker } from './checker.ts';
 import { isOfMajority } from './majority.ts';
-import type { RaftChecker } from './watch.ts';
 
 /**
  * Checks lease reads. A lease relies on a majority that refuses other candidates for one election

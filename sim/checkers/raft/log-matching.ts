@@ -1,6 +1,6 @@
 import type { Entry } from '../../../src/protocols/raft/data.ts';
+import type { RaftChecker } from './checker.ts';
 import { sameEntry } from './same-entry.ts';
-import type { RaftChecker } from './watch.ts';
 
 interface Known {
   readonly entry: Entry;

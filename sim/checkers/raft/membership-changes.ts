@@ -1,4 +1,4 @@
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /**
  * Checks that a leader changes the configuration only after it has committed an entry in its term.

@@ -1,5 +1,5 @@
 import type { Configuration } from '../../../src/protocols/raft/data.ts';
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /**
  * Checks that a replica uses the newest configuration in its log, committed or not, even after a

@@ -1,4 +1,4 @@
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /**
  * Checks that a leader starts a configuration change only after its previous one is committed.

@@ -1,4 +1,4 @@
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /**
  * Checks that a voter grants no new vote within an election timeout of hearing a leader or of

@@ -1,6 +1,6 @@
 import type { Entry } from '../../../src/protocols/raft/data.ts';
+import type { RaftChecker } from './checker.ts';
 import { sameEntry } from './same-entry.ts';
-import type { RaftChecker } from './watch.ts';
 
 /** Checks that no two state machines apply different entries at the same index. */
 export function stateMachineSafety(): RaftChecker {

@@ -1,5 +1,5 @@
 import type { HardState } from '../../../src/protocols/raft/data.ts';
-import type { RaftChecker } from './watch.ts';
+import type { RaftChecker } from './checker.ts';
 
 /**
  * Catches the causes of two leaders in one term early: a vote that changes, or that is lost in a

@@ -2,7 +2,7 @@
  * An RDMA write bypasses the receiver's checks. So this checks that no such write arrives after its
  * page was sent again, in a later chunk or as a copy.
  */
-import type { Chunk } from '../../rdma/messages.ts';
+import type { Chunk } from '../../rdma/queue-pair.ts';
 
 export class RdmaPaths {
   finding: string | null = null;

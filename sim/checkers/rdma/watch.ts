@@ -1,8 +1,7 @@
 /** The checkers of the `rdma` scenario, which observe the NICs and both agents. */
 
 import type { VersionedMemory } from '../../rdma/memory.ts';
-import type { Chunk } from '../../rdma/messages.ts';
-import type { NicObserver } from '../../rdma/queue-pair.ts';
+import type { Chunk, NicObserver } from '../../rdma/queue-pair.ts';
 import type { RdmaRegion } from '../../rdma/region.ts';
 import { RdmaCredits } from './credits.ts';
 import { RdmaPageWriteChecker } from './page-writes.ts';

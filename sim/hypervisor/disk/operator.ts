@@ -1,5 +1,5 @@
 /** The simulated operator's disk actions in the `migration` scenario. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { storageOf } from './storage.ts';
 

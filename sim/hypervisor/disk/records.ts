@@ -3,7 +3,7 @@
 import { RecordIndex } from '../../../src/hypervisors/vmm/disks/images/record-index.ts';
 import { ImageRecords } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import type { RecordedImages } from '../../../src/ports/vmm/disk-images.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { dataDirOf } from '../record-files.ts';
 import { storageOf } from './storage.ts';
 

@@ -3,8 +3,7 @@
  * every process.
  */
 
-import type { SimHost } from '../../world/host.ts';
-import type { World } from '../../world/world.ts';
+import type { SimHost, World } from '../../world/world.ts';
 import { SimRecordFiles } from '../record-files.ts';
 import { type ImageFormat, type ImageSpec, SimImage } from './image.ts';
 import { LastWrites } from './last-writes.ts';

@@ -2,7 +2,7 @@
 import type { FoundVolume, VolumeInspector, VolumeSamples } from '../../../src/ports/volumes.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { SimImage } from './image.ts';
 import { storageOf } from './storage.ts';
 

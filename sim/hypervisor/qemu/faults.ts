@@ -2,7 +2,7 @@
  * Seeded faults of QEMU and its monitor. They are injected when the driver sends a command or the
  * migration status changes, because a fault at a random time seldom hits a switchover.
  */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { GuestLog } from '../guest-log.ts';
 import type { SimQemu } from './qemu.ts';
 

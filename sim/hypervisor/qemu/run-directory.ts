@@ -4,7 +4,7 @@ import {
   RunDirectoryRecords,
 } from '../../../src/hypervisors/qemu/run-directory.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { storageOf } from '../disk/storage.ts';
 import type { GuestProcess } from '../guest-process.ts';
 import { dataDirOf } from '../record-files.ts';

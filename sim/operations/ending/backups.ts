@@ -1,5 +1,5 @@
 /** What `group recover` and `restore` promise at a calm site. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

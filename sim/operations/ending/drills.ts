@@ -4,7 +4,7 @@
  */
 import type { GroupChange } from '../../../src/api.ts';
 import { faultyReplicasMax, PBFT_MEMBERS_MIN } from '../../../src/protocols/consensus/quorum.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { canCommit, errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

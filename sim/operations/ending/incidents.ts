@@ -4,7 +4,7 @@
  * powered off.
  */
 
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { errorTextOf, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

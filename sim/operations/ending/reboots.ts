@@ -1,6 +1,6 @@
 /** What an orderly shutdown promises at a calm site. */
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { type CatalogVm, mayRunOn } from '../site/catalog.ts';

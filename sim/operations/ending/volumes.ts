@@ -2,7 +2,7 @@
 
 import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';

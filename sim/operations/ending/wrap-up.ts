@@ -7,7 +7,7 @@ import { pbftQuorumOf } from '../../../src/protocols/consensus/quorum.ts';
 import type { Custody } from '../../checkers/operations/custody.ts';
 import { libvirtLeftover } from '../../checkers/operations/domains.ts';
 import type { Unanswered } from '../../checkers/operations/unanswered.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { canCommit } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

@@ -25,7 +25,7 @@ import { AdoptDomain } from '../../../src/protocols/vms/domains/adopt.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import type { Completion } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 export type Command =
   | {

@@ -3,7 +3,7 @@
  * relies on the operator's assertion.
  */
 import type { Outcome } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Command, ResultOf } from './commands.ts';
 import type { Operator } from './operator.ts';
 import { type Script, wait } from './script.ts';

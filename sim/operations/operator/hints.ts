@@ -1,6 +1,6 @@
 /** What an operator reads from an error. */
 import type { Outcome } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Command, ResultOf } from './commands.ts';
 import type { Operator } from './operator.ts';
 import type { Script } from './script.ts';

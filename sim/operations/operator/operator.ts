@@ -5,7 +5,7 @@ import type { Plan } from '../../../src/ports/placement.ts';
 import { DwcpError, failed, type Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME } from '../../hypervisor/disk/storage.ts';
 import type { LabelledStream } from '../../world/decisions.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { SECOND_US, type Site } from '../site/site.ts';
 import { type Call, type Command, type ResultOf, send } from './commands.ts';
 import { type Script, wait } from './script.ts';

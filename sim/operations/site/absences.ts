@@ -3,7 +3,7 @@
  * alive. That host is powered off before the recovered cluster acts, which keeps the statement true.
  */
 import { absentHosts, recoveryRecordOf } from '../../../src/protocols/ownership/recovery-record.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Call } from '../operator/commands.ts';
 import type { Site } from './site.ts';
 

@@ -6,7 +6,7 @@ import type { SimImage } from '../../hypervisor/disk/image.ts';
 import { SHARED_VOLUME } from '../../hypervisor/disk/storage.ts';
 import type { GuestSpec } from '../../hypervisor/host-guests.ts';
 import type { DomainShape } from '../../hypervisor/libvirt/definition.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Feature } from '../features.ts';
 
 type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;

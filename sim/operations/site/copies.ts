@@ -1,7 +1,7 @@
 /** Tracks every process (copy) of each VM, and what faults and operators did to it. */
 import type { SimAgents } from '../../agents/agents.ts';
 import type { GuestProcess } from '../../hypervisor/guest-process.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Journal } from '../journal.ts';
 
 export interface Copy {

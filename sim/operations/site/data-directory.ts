@@ -2,7 +2,7 @@
 
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { dataDirOf } from '../../hypervisor/record-files.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Site } from './site.ts';
 
 export interface Backup {

@@ -3,7 +3,7 @@
 import type { Fencing } from '../../../src/ports/vms.ts';
 import { NO_FENCING } from '../../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Site } from './site.ts';
 
 export const FENCING: Required<Fencing> = {

@@ -1,5 +1,5 @@
 /** Faults that hold a host up for a while, and leave its VMs alive. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Site } from './site.ts';
 
 export const INTERRUPTIONS = ['restartAgent', 'hang', 'cut', 'stallDisk'] as const;

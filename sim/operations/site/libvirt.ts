@@ -3,7 +3,7 @@ import { idOf } from '../../hypervisor/libvirt/definition.ts';
 import { isIncoming } from '../../hypervisor/libvirt/domain.ts';
 import { LibvirtMachine } from '../../hypervisor/libvirt/host.ts';
 import type { Client } from '../../hypervisor/libvirt/libvirtd.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Site } from './site.ts';
 
 export class SiteLibvirt {

@@ -7,7 +7,7 @@ import type { StartNodeOptions } from '../../../src/api.ts';
 import { forgetCluster } from '../../../src/storage/forget-cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Site } from './site.ts';
 
 export class Machine {

@@ -22,8 +22,7 @@ import { agentImageRecords, imageRecordsOf } from '../../hypervisor/disk/records
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { simVolumeHost } from '../../hypervisor/disk/volumes.ts';
 import { BRIDGE, findUnmetNeeds } from '../../hypervisor/needs.ts';
-import type { SimHost } from '../../world/host.ts';
-import type { World } from '../../world/world.ts';
+import type { SimHost, World } from '../../world/world.ts';
 import type { Feature } from '../features.ts';
 import { Journal } from '../journal.ts';
 import { Absences } from './absences.ts';

@@ -1,5 +1,5 @@
 /** Which VMs a host has registered in order to start them, while nothing harmed its records. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Site } from './site.ts';
 
 export class Starts {

@@ -1,7 +1,7 @@
 /** Changes of the voters and of the engine. */
 import type { GroupChange, GroupMember } from '../../../src/api.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { whileFenced } from '../operator/fencing.ts';
 import { errorTextOf, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';

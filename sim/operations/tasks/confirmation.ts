@@ -1,6 +1,6 @@
 /** `dwcp vm confirm`, after a recovery or a restore. */
 import { VM_DEFINITION_PREFIX } from '../../../src/ports/ownership/types.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { demand } from '../ending/demand.ts';
 import { errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';

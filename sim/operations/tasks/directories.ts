@@ -1,5 +1,5 @@
 /** Data directories that are backed up, restored and emptied while VMs live. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { backUp, replaceDirectory } from '../site/data-directory.ts';

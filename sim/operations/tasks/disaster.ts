@@ -4,7 +4,7 @@
  * and so does the other operators' work on VMs.
  */
 import { claimAndStartVms } from '../../../src/protocols/recovery/claim-host.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { demand, holds } from '../ending/demand.ts';
 import { canCommit, errorTextOf, hostNamedInError } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';

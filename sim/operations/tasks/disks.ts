@@ -2,7 +2,7 @@
 import type { Outcome } from '../../../src/util/errors.ts';
 import { SHARED_VOLUME, storageOf } from '../../hypervisor/disk/storage.ts';
 import { domainXml } from '../../hypervisor/libvirt/definition.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { errorTextOf, otherVoters, withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

@@ -1,7 +1,7 @@
 /** Held migrations: each ends by a cutover, a cancel, a stop or the death of its source. */
 import type { MigrateOptions, MigrationStatus } from '../../../src/api.ts';
 import { awaitsCutover } from '../../../src/protocols/placement/plans/plan-holds.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { type CatalogVm, mayRunOn } from '../site/catalog.ts';

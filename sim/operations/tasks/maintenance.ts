@@ -1,5 +1,5 @@
 /** Draining a host, rebooting it and restoring it. The VM `web` has autostart at such a site. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { withConsent } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

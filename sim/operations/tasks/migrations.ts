@@ -4,7 +4,7 @@ import type { MigrateOptions } from '../../../src/ports/migration.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
 import { THROTTLED } from '../../agents/qemu-interventions.ts';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import { type CatalogVm, mayRunOn } from '../site/catalog.ts';

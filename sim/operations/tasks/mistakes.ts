@@ -2,7 +2,7 @@
  * Runs a command that is plainly wrong for a healthy VM. The agents can detect that and must refuse
  * it.
  */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Command } from '../operator/commands.ts';
 import type { Operator } from '../operator/operator.ts';
 import { type Script, wait } from '../operator/script.ts';

@@ -1,5 +1,5 @@
 /** Hosts that fail, hang or are shut down, and what operators do then. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { whileFenced } from '../operator/fencing.ts';
 import { canCommit } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';

@@ -1,6 +1,6 @@
 /** Proposes a plan, runs it and follows it to its end, as `dwcp evacuate` does. */
 import type { Plan, PlanGoal } from '../../../src/ports/placement.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 

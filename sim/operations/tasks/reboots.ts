@@ -3,7 +3,7 @@
 import { pressPowerButtons } from '../../../src/hypervisors/qemu/guest/power-buttons.ts';
 import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import { unmanagedQemus } from '../../hypervisor/qemu/unmanaged-qemus.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';

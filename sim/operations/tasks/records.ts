@@ -3,7 +3,7 @@ import { PAUSE_CAUSE_FILE } from '../../../src/hypervisors/qemu/run-directory.ts
 import { STAGED_SUFFIX } from '../../../src/hypervisors/vmm/disks/images/records.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { runRecordsOf } from '../../hypervisor/qemu/run-directory.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';

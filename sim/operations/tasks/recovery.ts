@@ -3,7 +3,7 @@
  */
 import type { ClaimReceipt } from '../../../src/api.ts';
 import type { Outcome } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { runFenced, whileFenced } from '../operator/fencing.ts';
 import { errorTextOf, hostNamedInError, needsConsent, otherVoters } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';

@@ -1,5 +1,5 @@
 /** Brings a host back into the cluster as the manual says: after its removal, or after it lost its data directory. */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { canCommit, errorTextOf } from '../operator/hints.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';

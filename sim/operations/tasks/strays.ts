@@ -1,6 +1,6 @@
 /** Somebody starts a QEMU by hand on the shared disk of a running VM, which is then started again. */
 import { storageOf } from '../../hypervisor/disk/storage.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import type { Script } from '../operator/script.ts';
 import { stop } from './vms.ts';

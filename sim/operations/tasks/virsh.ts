@@ -2,7 +2,7 @@
 import type { Outcome } from '../../../src/util/errors.ts';
 import { domainXml } from '../../hypervisor/libvirt/definition.ts';
 import type { SimLibvirtd } from '../../hypervisor/libvirt/libvirtd.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import { type Script, wait } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';

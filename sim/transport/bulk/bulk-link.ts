@@ -30,7 +30,7 @@ import type {
 import { assert } from '../../../src/util/assert.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { SimRegion } from '../../hypervisor/memory.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { withoutDevice } from '../rdma-absent.ts';
 import { ByteReceiving, ByteSending } from './byte-transfers.ts';
 import type { SimContentCache } from './content-cache.ts';

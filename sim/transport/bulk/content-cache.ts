@@ -4,7 +4,7 @@
  */
 import type { ContentCacheCounters } from '../../../src/ports/content-cache.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import { fingerprintOf, wordsOf } from './fingerprint.ts';
 
 /** Fewer pages than two guests have, so that eviction happens. */

@@ -1,7 +1,7 @@
 /** The receiving half of a simulated bulk link: verifies chunks, stores them and acknowledges them. */
 import { isReplay } from '../../../src/native.ts';
 import type { SimEvent } from '../../world/event-queue.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import type { EncryptionStamp } from './encryption.ts';
 import { type ByteChunk, type ChunkName, decodeChunk, type PageChunk } from './frame.ts';
 import { type Carrier, isSame, type LinkState, nameOf } from './link-state.ts';

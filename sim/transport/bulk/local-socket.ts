@@ -2,7 +2,7 @@
  * Simulated Unix sockets between two processes of one host, with a bounded buffer in each
  * direction.
  */
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 
 export type LocalEvent =
   | { readonly type: 'readable' }

@@ -2,7 +2,7 @@
 import { PacingBucket } from '../../../src/native.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import type { SimEvent } from '../../world/event-queue.ts';
-import type { SimHost } from '../../world/host.ts';
+import type { SimHost } from '../../world/world.ts';
 import {
   ENCRYPTION_OVERHEAD_BYTES,
   type EncryptionObserver,

@@ -16,7 +16,8 @@ import { REAL_RECORD_FILES } from '../../hypervisors/host/records.ts';
 import { replaceFile } from '../../identity/files.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { configuredInitialVoters } from '../consensus/voters.ts';
-import type { SpawnedNode, SpawnNodeOptions } from './spawn.ts';
+import type { SpawnedNode } from './spawn.ts';
+import type { SpawnNodeOptions } from './spawn-options.ts';
 
 type HostPaths = Pick<StartNodeOptions, 'dataDir' | 'identity'>;
 

@@ -6,7 +6,7 @@ import { encryptionPolicy } from '../link/encryption.ts';
 import type { ModeRules, PeerOptions } from '../link/options.ts';
 import type { spawnLinks } from '../link/spawn.ts';
 import type { PeerAddressBook } from '../membership/peer-address-book.ts';
-import type { SpawnNodeOptions } from './spawn.ts';
+import type { SpawnNodeOptions } from './spawn-options.ts';
 
 type LinksOptions = Parameters<typeof spawnLinks>[1];
 

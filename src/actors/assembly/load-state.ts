@@ -10,7 +10,7 @@ import { PeerAddressBook, readLearnedPeers } from '../membership/peer-address-bo
 import { VmEndReports } from '../node/custody/end-reports.ts';
 import { type RecoveredNodeState, recover } from '../node/recovery.ts';
 import { peerOptionsFor } from './link-options.ts';
-import type { SpawnNodeDependencies, SpawnNodeOptions } from './spawn.ts';
+import type { SpawnNodeDependencies, SpawnNodeOptions } from './spawn-options.ts';
 
 export interface LoadedNodeState {
   readonly endReports: VmEndReports | null;

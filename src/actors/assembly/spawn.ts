@@ -3,20 +3,14 @@
  * frozen for switchover stays frozen. All I/O goes through the interfaces in `src/ports`, so the
  * simulator runs exactly the same code.
  */
-import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
-import type { Clock } from '../../ports/clock.ts';
+import { NODE_DEFAULTS } from '../../api.ts';
 import type { GroupMember, HostHealth } from '../../ports/group/group.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
-import type { Solver } from '../../ports/solver.ts';
-import type { Storage } from '../../ports/storage.ts';
-import type { BulkTransport, ControlTransport, HostPort } from '../../ports/transport.ts';
-import type { VmHostServices } from '../../ports/vms.ts';
-import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
+import type { HostPort } from '../../ports/transport.ts';
 import type { StateDigest } from '../../protocols/consensus/digests.ts';
 import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record.ts';
-import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
-import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
+import { type Completion, succeeded } from '../../util/errors.ts';
 import { runStepsWithoutClock } from '../../util/steps.ts';
 import { includesEarlierRelease } from '../compat/data-directory.ts';
 import type { AppliedLog } from '../consensus/applied-log.ts';
@@ -25,7 +19,6 @@ import type { OpenedGroup } from '../era/open.ts';
 import { type SpawnedGroup, spawnGroup } from '../era/spawn.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { ListeningPorts } from '../link/options.ts';
-import type { RdmaPlan } from '../link/rdma.ts';
 import type { LinkReport } from '../link/reports.ts';
 import { spawnLinks } from '../link/spawn.ts';
 import { HostAddressSync } from '../membership/host-address-sync.ts';
@@ -33,14 +26,10 @@ import { membershipProtocol } from '../membership/membership.ts';
 import { OnDemandLinks } from '../membership/on-demand-links.ts';
 import type { PeerAddressBook } from '../membership/peer-address-book.ts';
 import { VmOffRecords } from '../node/custody/off-records.ts';
-import type { CpuBudget } from '../node/governor.ts';
 import { type NodeMessage, nodeActor } from '../node/node.ts';
-import type { NodeActorOptions } from '../node/options.ts';
-import type { Hypervisors } from '../node/recovery.ts';
-import type { PbftDependencies } from '../pbft/options.ts';
-import type { HostCapacity } from '../placement/capacity-gauge.ts';
+import type { CpuBudget, NodeActorOptions } from '../node/options.ts';
 import { checkRules, type SpawnedPlacement, spawnPlacement } from '../placement/spawn.ts';
-import type { PeerProtocol, ProtocolDependencies } from '../protocols.ts';
+import type { PeerProtocol } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
 import { hostRecordsProtocol } from '../sync/records.ts';
@@ -52,53 +41,9 @@ import { linksOptions } from './link-options.ts';
 import { type LoadedNodeState, loadNodeState } from './load-state.ts';
 import { withHostRecord } from './members.ts';
 import { recoveredView } from './recovered-view.ts';
+import type { SpawnNodeDependencies, SpawnNodeOptions } from './spawn-options.ts';
 
 export const BASE_PROTOCOLS: readonly PeerProtocol[] = [membershipProtocol, hostRecordsProtocol];
-
-/** The node's options, without those that only configure the production I/O implementations. */
-export interface SpawnNodeOptions
-  extends Omit<StartNodeOptions, 'identity' | 'qemu' | 'logger' | 'onFatal'> {
-  readonly log: (fields: Readonly<Record<string, unknown>>, message: string) => void;
-  /** Logs events that an operator must see, such as fencing and failovers. Defaults to `log`. */
-  readonly warn?: SpawnNodeOptions['log'];
-  /** The peers to contact if the data directory knows none. */
-  readonly formerPeers?: StartNodeOptions['peers'];
-  readonly rdma?: RdmaPlan | null;
-  /**
-   * The protocols to run besides links, migrations and consensus; all of `BASE_PROTOCOLS` when
-   * absent.
-   */
-  readonly protocols?: readonly PeerProtocol[];
-  /** Overrides the largest cluster size at which all hosts stay linked. Used by simulations. */
-  readonly meshHostsMax?: number | undefined;
-}
-
-/**
- * The node's I/O interfaces, already open. The caller closes them after the actors have stopped,
- * except `bulk`, which the actors close.
- */
-export interface SpawnNodeDependencies
-  extends Pick<ProtocolDependencies, 'hostSigner' | 'figures'> {
-  readonly random: Random;
-  readonly wallMs: () => number;
-  readonly storage: Storage;
-  readonly control: ControlTransport;
-  readonly bulk: BulkTransport;
-  readonly hypervisors: Hypervisors;
-  readonly vms: VmHostServices;
-  /** The optimizer for placement plans. If absent, only the heuristic search is used. */
-  readonly solver?: Solver;
-  /** Opens this host's Raft log. The replica closes it. */
-  readonly openRaftLog: OpenRaftLog;
-  readonly pbft: PbftDependencies;
-  readonly digest: SnapshotHasher;
-  readonly clock: Clock;
-  /** The CPU time that this process has used, in microseconds, for enforcing `maxCpuPercent`. */
-  readonly cpuUsedUs: () => number;
-  readonly capacity: () => HostCapacity;
-  /** Called when this node must not continue. The caller must then stop it. */
-  readonly onHalt: (error: DwcpError) => void;
-}
 
 export interface SpawnedNode {
   readonly random: Random;

@@ -26,7 +26,7 @@ import { toPromise } from '../../util/promised.ts';
 import { createNactHost } from '../host/nact-host.ts';
 import { encryptionPolicy } from '../link/encryption.ts';
 import { rdmaPlan } from '../link/rdma.ts';
-import type { Hypervisors } from '../node/recovery.ts';
+import type { Hypervisors } from '../node/search.ts';
 import { validateNodeOptions } from '../options/accept.ts';
 import type { PbftDependencies } from '../pbft/options.ts';
 import type { HostCapacity } from '../placement/capacity-gauge.ts';

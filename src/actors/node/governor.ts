@@ -3,12 +3,7 @@ import type { BulkLink } from '../../ports/transport.ts';
 import { CpuGovernor } from '../../protocols/migration/cpu-governor.ts';
 import type { BandwidthTable } from './bandwidth.ts';
 import type { NodeContext } from './messages.ts';
-
-/** The CPU limit of this process, and the CPU time that it has used so far. */
-export interface CpuBudget {
-  readonly maxCpuPercent: number;
-  readonly cpuUsedUs: () => number;
-}
+import type { CpuBudget } from './options.ts';
 
 const GOVERNOR_TICK_US = 200_000;
 const CAP_CHANGE_RATIO_MIN = 0.05;

@@ -4,8 +4,9 @@ import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { NodeView } from '../view/view.ts';
 import { shouldReportImages } from './custody/run-reports.ts';
+import type { GuestState } from './managed-guest.ts';
 import { isStatusCurrent, type ManagedGuest } from './managed-guest.ts';
-import type { GuestState, NodeContext } from './messages.ts';
+import type { NodeContext } from './messages.ts';
 
 export const POLL_INTERVAL_US = 200_000;
 /** For the changes that no event reports, such as a hot-plugged device that blocks migration. */

@@ -12,13 +12,13 @@ import { migratedAwayFault } from './custody/migrated-away.ts';
 import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
 import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
 import { GuestPoller, POLL_INTERVAL_US } from './guest-poller.ts';
+import type { GuestState } from './managed-guest.ts';
 import { firstFreePollOffsetUs, type ManagedGuest, statusOf } from './managed-guest.ts';
 import type {
   DifferenceFound,
   GuestMessage,
   GuestRecorded,
   GuestReleased,
-  GuestState,
   NodeContext,
   RecordRemoved,
 } from './messages.ts';

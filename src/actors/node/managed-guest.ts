@@ -4,7 +4,6 @@ import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import type { NodeView } from '../view/view.ts';
-import type { GuestState } from './messages.ts';
 
 export interface ManagedGuest {
   readonly guest: Guest;
@@ -86,3 +85,5 @@ export function isStatusCurrent(managed: ManagedGuest, view: NodeView): boolean 
   if (migrationId === null) return true;
   return guestView.state === 'running' && view.migrations.get(migrationId)?.phase === 'precopy';
 }
+
+export type GuestState = 'running' | 'paused' | 'fenced';

@@ -6,32 +6,37 @@
 import type {
   ClaimReceipt,
   ClaimTerms,
+  DifferenceDecision,
   LinkMode,
   MigrateOptions,
   MigrationReceipt,
 } from '../../api.ts';
-import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
+import type { Guest, GuestReference, WorkloadReport } from '../../ports/hypervisor.ts';
+import type { MoveCheck } from '../../ports/migration.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
+import type { MigrationWarnings } from '../../ports/warnings.ts';
 import type { DestinationResult } from '../../protocols/migration/destination.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
+import type {
+  ArrivalRecord,
+  FreezeRecord,
+  GuestRecord,
+  MigrationParameters,
+} from '../../protocols/migration/types.ts';
+import type { ClaimInput } from '../../protocols/vms/claim.ts';
 import type { Completion, DwcpError, Outcome } from '../../util/errors.ts';
 import type { ActorContext } from '../host/system.ts';
 import type { LinkReport } from '../link/reports.ts';
 import type { ReceivedGuest } from '../migration/destination-options.ts';
 import type { DescriptionForMigration } from '../migration/parameters.ts';
 import type { SourceSessionResult } from '../migration/source-options.ts';
-import type { ClaimEvent } from './custody/claims.ts';
-import type { DifferenceMessage } from './custody/differences.ts';
-import type { ReleasedVmMessage } from './custody/released-vms.ts';
 import type { RunReportMessage } from './custody/run-reports.ts';
-import type { DryRunMessage } from './migrations/dry-run.ts';
-import type { IncomingDryRunResult } from './migrations/inbox.ts';
-import type { UnresponsiveGuest, VmSearchResult } from './search.ts';
+import type { GuestState, ManagedGuest } from './managed-guest.ts';
 
 export interface MigrateCommand {
   readonly type: 'migrate';
@@ -121,9 +126,6 @@ export type LinkModeMessage =
       readonly done: Completion<void>;
     };
 
-export type GuestState = 'running' | 'paused' | 'fenced';
-
-/** The result of writing the on-disk record of a VM that this node is starting to manage. */
 export interface DifferenceFound {
   readonly type: 'differenceFound';
   readonly guestName: string;
@@ -131,6 +133,7 @@ export interface DifferenceFound {
   readonly done: Completion<void> | undefined;
 }
 
+/** The result of writing the on-disk record of a VM that this node is starting to manage. */
 export interface GuestRecorded {
   readonly type: 'guestRecorded';
   readonly guest: Guest;
@@ -255,6 +258,94 @@ export type MigrationSessionReport =
       readonly outcome: Outcome<DestinationResult>;
     }
   | { readonly type: 'sessionEnded'; readonly migrationId: string };
+
+export type ClaimEvent =
+  | { readonly type: 'claimInput'; readonly command: ClaimCommand; readonly input: ClaimInput }
+  | { readonly type: 'reviewClaims' };
+
+export interface Resolution {
+  readonly managed: ManagedGuest;
+  readonly done: Completion<void>;
+}
+
+export interface ResolveCommand {
+  readonly type: 'resolveDifference';
+  readonly guestName: string;
+  readonly decision: DifferenceDecision;
+  readonly done: Completion<void>;
+}
+
+export interface DifferenceResolved extends Resolution {
+  readonly type: 'differenceResolved';
+  /** What the VM was marked as, and stays after a failure. */
+  readonly mark: DifferenceMark | null;
+  readonly outcome: Outcome<void>;
+}
+
+export type DifferenceMessage =
+  | ResolveCommand
+  | (Resolution & { readonly type: 'resumeChecked'; readonly outcome: Outcome<OwnershipAnswer> })
+  | DifferenceResolved;
+
+export interface DryRunCommand {
+  readonly step: 'begin';
+  readonly guestName: string;
+  readonly options: MigrateOptions;
+  /** The measured bandwidth of the link to the destination, or 0 if it is unknown. */
+  readonly linkBytesPerSec: number;
+  readonly done: Completion<MoveCheck>;
+}
+
+export interface SourceCheckResult {
+  readonly parameters: MigrationParameters;
+  readonly dirtyBytesPerSec: number | null;
+}
+
+export type DryRunMessage = { readonly type: 'dryRun'; readonly id: string } & (
+  | DryRunCommand
+  | { readonly step: 'examined'; readonly outcome: Outcome<SourceCheckResult> }
+  | { readonly step: 'late' }
+);
+
+/** The result of this host's preflight check for a dry run that `peer` requested. */
+export interface IncomingDryRunResult {
+  readonly type: 'incomingChecked';
+  readonly peer: string;
+  readonly id: string;
+  readonly outcome: Outcome<MigrationWarnings | null>;
+}
+
+export type UnresponsiveGuest =
+  | (GuestRecord & {
+      readonly type: 'guest';
+      /** The record of the migration that froze the VM for switchover, if any. */
+      readonly freezeRecord: FreezeRecord | null;
+    })
+  | {
+      readonly type: 'arrival';
+      readonly reference: GuestReference;
+      readonly record: ArrivalRecord;
+    };
+
+/** Null when the guest's process is certainly gone. */
+export type FoundGuest = Guest | null;
+
+export interface VmSearchResult {
+  readonly type: 'searched';
+  readonly unresponsive: UnresponsiveGuest;
+  readonly outcome: Outcome<FoundGuest>;
+}
+
+export type ReleasedVmMessage =
+  | { readonly type: 'pollReleased' }
+  /** The log has answered a query about the VM, or the query has failed. */
+  | {
+      readonly type: 'releasedQueried';
+      readonly vm: string;
+      readonly isLogCurrent: boolean;
+      /** Answers the command `release`. Absent for the query of a poll. */
+      readonly onReleased: (() => void) | undefined;
+    };
 
 export type NodeMessage =
   | LinkReport

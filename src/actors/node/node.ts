@@ -11,7 +11,7 @@ import { DifferenceResolver } from './custody/differences.ts';
 import { CpuBandwidthGovernor } from './governor.ts';
 import { GuestTable } from './guests.ts';
 import { LinkTable } from './links.ts';
-import type { MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
+import type { MigrateCommand, NodeContext, NodeMessage, VmSearchResult } from './messages.ts';
 import { MigrationAdmission } from './migrations/admission.ts';
 import { DryRuns } from './migrations/dry-run.ts';
 import { HeldMigrations } from './migrations/held-migrations.ts';
@@ -23,7 +23,7 @@ import { OperatorCommands } from './operations.ts';
 import { type NodeActorOptions, reportFault } from './options.ts';
 import { NodeOwnership } from './ownership.ts';
 import type { RecoveredNodeState } from './recovery.ts';
-import { UnresponsiveVmSearch, type VmSearchResult } from './search.ts';
+import { UnresponsiveVmSearch } from './search.ts';
 
 export type { MigrateCommand, NodeMessage } from './messages.ts';
 export type { NodeActorOptions } from './options.ts';

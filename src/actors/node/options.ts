@@ -9,8 +9,8 @@ import type { MigrationHostSettings } from '../migration/parameters.ts';
 import type { NodeView } from '../view/view.ts';
 import type { VmEndReports } from './custody/end-reports.ts';
 import type { VmOffRecords } from './custody/off-records.ts';
-import type { CpuBudget } from './governor.ts';
-import type { Hypervisors, RecoveredNodeState } from './recovery.ts';
+import type { RecoveredNodeState } from './recovery.ts';
+import type { Hypervisors } from './search.ts';
 
 export interface NodeActorOptions extends MigrationHostSettings {
   readonly id: string;
@@ -49,4 +49,10 @@ export interface NodeActorOptions extends MigrationHostSettings {
 export function reportFault(options: NodeActorOptions, error: DwcpError): void {
   options.log({ code: error.code, hint: error.hint }, error.message);
   options.view.events$.next({ type: 'fault', error });
+}
+
+/** The CPU limit of this process, and the CPU time that it has used so far. */
+export interface CpuBudget {
+  readonly maxCpuPercent: number;
+  readonly cpuUsedUs: () => number;
 }

@@ -4,7 +4,7 @@
  * owns it.
  */
 
-import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
+import type { Guest, GuestReference } from '../../ports/hypervisor.ts';
 import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import type {
   ArrivalRecord,
@@ -27,12 +27,9 @@ import {
 import type { VmEndReports } from './custody/end-reports.ts';
 import { migratedAwayFault } from './custody/migrated-away.ts';
 import { decodeOffRecords, type StoredOffRecord, storeOffRecord } from './custody/off-records.ts';
-import {
-  type FoundGuest,
-  findGuest,
-  findUsableArrivedGuest,
-  type UnresponsiveGuest,
-} from './search.ts';
+import type { FoundGuest, UnresponsiveGuest } from './messages.ts';
+import type { Hypervisors } from './search.ts';
+import { findGuest, findUsableArrivedGuest } from './search.ts';
 
 export interface RecoveredNodeState {
   readonly guests: readonly RecoveredGuest[];
@@ -71,8 +68,6 @@ export interface RecoveredGuest extends Pick<GuestRecord, 'difference'> {
   readonly guest: Guest;
   readonly epoch: number;
 }
-
-export type Hypervisors = ReadonlyMap<GuestKind, Hypervisor>;
 
 export function recover(
   storage: Storage,

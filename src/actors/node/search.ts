@@ -2,32 +2,10 @@
  * Retries VMs whose processes are alive but did not respond when the node started. Such a VM may be
  * running, so its name and ownership stay untouched until it responds or exits.
  */
-import type { Guest, GuestReference } from '../../ports/hypervisor.ts';
-import type { ArrivalRecord, FreezeRecord, GuestRecord } from '../../protocols/migration/types.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import type { NodeContext } from './messages.ts';
-import type { Hypervisors } from './recovery.ts';
-
-export type UnresponsiveGuest =
-  | (GuestRecord & {
-      readonly type: 'guest';
-      /** The record of the migration that froze the VM for switchover, if any. */
-      readonly freezeRecord: FreezeRecord | null;
-    })
-  | {
-      readonly type: 'arrival';
-      readonly reference: GuestReference;
-      readonly record: ArrivalRecord;
-    };
-
-/** Null when the guest's process is certainly gone. */
-export type FoundGuest = Guest | null;
-
-export interface VmSearchResult {
-  readonly type: 'searched';
-  readonly unresponsive: UnresponsiveGuest;
-  readonly outcome: Outcome<FoundGuest>;
-}
+import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
+import type { ArrivalRecord } from '../../protocols/migration/types.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import type { FoundGuest, NodeContext, UnresponsiveGuest, VmSearchResult } from './messages.ts';
 
 const SEARCH_RETRY_INTERVAL_US = 5_000_000;
 
@@ -153,3 +131,5 @@ function findUnresponsiveGuest(
     return findUsableArrivedGuest(hypervisors, unresponsive.record, done);
   findGuest(hypervisors, unresponsive.reference, done);
 }
+
+export type Hypervisors = ReadonlyMap<GuestKind, Hypervisor>;

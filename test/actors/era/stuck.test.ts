@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import { calmPlan, World } from '../../../sim/index.ts';
 import { simPbftDependencies } from '../../../sim/pbft/dependencies.ts';
 import { sha256 } from '../../../sim/pbft/signing.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import type { ReplicaCommand } from '../../../src/actors/consensus/messages.ts';
 import type { PbftReplicaOptions } from '../../../src/actors/pbft/options.ts';
 import { pbftActor } from '../../../src/actors/pbft/replica.ts';

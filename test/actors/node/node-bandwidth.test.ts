@@ -3,9 +3,10 @@ import { test } from 'node:test';
 import type { ActorRef } from '../../../src/actors/host/system.ts';
 import type { LinkCommand } from '../../../src/actors/link/reports.ts';
 import { BandwidthTable } from '../../../src/actors/node/bandwidth.ts';
-import { CpuBandwidthGovernor, type CpuBudget } from '../../../src/actors/node/governor.ts';
+import { CpuBandwidthGovernor } from '../../../src/actors/node/governor.ts';
 import { LinkTable } from '../../../src/actors/node/links.ts';
 import type { NodeContext } from '../../../src/actors/node/messages.ts';
+import type { CpuBudget } from '../../../src/actors/node/options.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
 

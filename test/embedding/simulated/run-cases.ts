@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import type { ClusterRun } from '../../../sim/embedder/cluster-run.ts';
 import { clusterScenario } from '../../../sim/embedder/scenario.ts';
 import { calmPlan } from '../../../sim/world/fault-plan.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
 import { inOwnTask } from '../../../sim/world/promises.ts';
 import { simulate } from '../../../sim/world/simulate.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import type { DwcpNode } from '../../../src/api/node.ts';
 import {
   type EmbedderCase,

@@ -9,7 +9,7 @@ import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { runPlan } from '../../../sim/operations/tasks/plans.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import { HostLibvirt } from '../../../src/hypervisors/libvirt/local-libvirt.ts';
 import { succeeded } from '../../../src/util/errors.ts';
 

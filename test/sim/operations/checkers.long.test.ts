@@ -13,7 +13,7 @@ import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { memorySpec } from '../../../sim/operations/site/catalog.ts';
 import type { Copy } from '../../../sim/operations/site/copies.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 
 interface Scene extends Pick<OperationsRun, 'site' | 'checks'> {

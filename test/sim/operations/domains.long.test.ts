@@ -17,7 +17,7 @@ import type { CatalogVm } from '../../../sim/operations/site/catalog.ts';
 import type { Site } from '../../../sim/operations/site/site.ts';
 import { virshResume, virshStart } from '../../../sim/operations/tasks/virsh.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import { HostDomains } from '../../../src/actors/vms/domains/domains.ts';
 import { Domain } from '../../../src/hypervisors/libvirt/domain.ts';
 import { DomainOrphans } from '../../../src/hypervisors/libvirt/orphans.ts';

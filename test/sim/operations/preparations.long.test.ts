@@ -9,7 +9,7 @@ import { simulate } from '../../../sim/index.ts';
 import type { Copy } from '../../../sim/operations/site/copies.ts';
 import type { Site } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import type { VmPrepareHandlers } from '../../../src/ports/preparations.ts';
 import { embedderRefusalError } from '../../../src/protocols/vms/preparation.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';

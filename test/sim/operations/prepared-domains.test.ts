@@ -6,7 +6,7 @@ import type { Operator } from '../../../sim/operations/operator/operator.ts';
 import { type Script, wait } from '../../../sim/operations/operator/script.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { virshStart } from '../../../sim/operations/tasks/virsh.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 import { DwcpError, succeeded } from '../../../src/util/errors.ts';
 import { playStory, untilVmsRun } from './story.ts';
 

@@ -8,7 +8,7 @@ import { perform, type Script } from '../../../sim/operations/operator/script.ts
 import type { OperationsRun } from '../../../sim/operations/run.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
-import type { SimHost } from '../../../sim/world/host.ts';
+import type { SimHost } from '../../../sim/world/world.ts';
 
 type Story = (op: Operator, owner: SimHost, other: SimHost) => Script;
 

@@ -1,5 +1,5 @@
 /** A Raft cluster is rebuilt from a backup around a running VM, and then threatens to become two. */
-import type { SimHost } from '../../../world/host.ts';
+import type { SimHost } from '../../../world/world.ts';
 import type { Command, ResultOf } from '../../operator/commands.ts';
 import { canCommit, errorTextOf } from '../../operator/hints.ts';
 import type { Operator } from '../../operator/operator.ts';

@@ -1,7 +1,7 @@
 /** Somebody changes a VM's images or its QEMU behind the agents' backs. */
 import { storageOf } from '../../../hypervisor/disk/storage.ts';
 import { SimQemu } from '../../../hypervisor/qemu/qemu.ts';
-import type { SimHost } from '../../../world/host.ts';
+import type { SimHost } from '../../../world/world.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
 import { DISK_PAGES, SHARED_RAM, withDisk } from '../../site/catalog.ts';

@@ -1,5 +1,5 @@
 /** What fencing owes to the VM `web`, without an operator's help. */
-import type { SimHost } from '../../../world/host.ts';
+import type { SimHost } from '../../../world/world.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
 import { FENCING } from '../../site/fencing-device.ts';

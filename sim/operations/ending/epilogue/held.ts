@@ -1,6 +1,6 @@
 /** Begins a held migration at a calm site. */
 import type { MigrateOptions } from '../../../../src/ports/migration.ts';
-import type { SimHost } from '../../../world/host.ts';
+import type { SimHost } from '../../../world/world.ts';
 import type { Operator } from '../../operator/operator.ts';
 import type { Script } from '../../operator/script.ts';
 

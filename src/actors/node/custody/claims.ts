@@ -20,15 +20,11 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors
 import { migrationEndedError, type SessionLink } from '../../migration/shell.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
-import type { ClaimCommand, NodeContext } from '../messages.ts';
+import type { ClaimCommand, ClaimEvent, NodeContext } from '../messages.ts';
 import { mayAlreadyRunError } from '../migrations/admission.ts';
 import type { SessionTable } from '../migrations/sessions.ts';
 import type { NodeActorOptions } from '../options.ts';
 import { claimError, staleLocalCopyError, unknownVmError } from './claim-errors.ts';
-
-export type ClaimEvent =
-  | { readonly type: 'claimInput'; readonly command: ClaimCommand; readonly input: ClaimInput }
-  | { readonly type: 'reviewClaims' };
 
 export interface ClaimDependencies {
   readonly options: NodeActorOptions;

@@ -10,32 +10,14 @@ import { type Completion, DwcpError, failed, type Outcome } from '../../../util/
 import { call, runStepsWithoutClock, type Steps } from '../../../util/steps.ts';
 import type { GuestTable } from '../guests.ts';
 import type { ManagedGuest } from '../managed-guest.ts';
-import type { NodeContext } from '../messages.ts';
+import type {
+  DifferenceMessage,
+  DifferenceResolved,
+  NodeContext,
+  Resolution,
+  ResolveCommand,
+} from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
-
-interface Resolution {
-  readonly managed: ManagedGuest;
-  readonly done: Completion<void>;
-}
-
-interface ResolveCommand {
-  readonly type: 'resolveDifference';
-  readonly guestName: string;
-  readonly decision: DifferenceDecision;
-  readonly done: Completion<void>;
-}
-
-interface Resolved extends Resolution {
-  readonly type: 'differenceResolved';
-  /** What the VM was marked as, and stays after a failure. */
-  readonly mark: DifferenceMark | null;
-  readonly outcome: Outcome<void>;
-}
-
-export type DifferenceMessage =
-  | ResolveCommand
-  | (Resolution & { readonly type: 'resumeChecked'; readonly outcome: Outcome<OwnershipAnswer> })
-  | Resolved;
 
 /** Short, because an operator is waiting. */
 const OWNER_QUERY_TIMEOUT_MS = 5_000;
@@ -129,7 +111,7 @@ export class DifferenceResolver {
     });
   }
 
-  #finish({ managed, done, mark, outcome }: Resolved, context: NodeContext): void {
+  #finish({ managed, done, mark, outcome }: DifferenceResolved, context: NodeContext): void {
     const { name } = managed.guest.reference;
     if (this.#guests.get(name) === managed) {
       if (!outcome.ok) this.#guests.setDifference(managed, mark);

@@ -7,18 +7,8 @@ import type { OwnershipAnswer, OwnershipCommand } from '../../../ports/ownership
 import { type ReleasedVmVerdict, releasedVmVerdict } from '../../../protocols/ownership/custody.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import type { ActorContext } from '../../host/system.ts';
+import type { ReleasedVmMessage } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
-
-export type ReleasedVmMessage =
-  | { readonly type: 'pollReleased' }
-  /** The log has answered a query about the VM, or the query has failed. */
-  | {
-      readonly type: 'releasedQueried';
-      readonly vm: string;
-      readonly isLogCurrent: boolean;
-      /** Answers the command `release`. Absent for the query of a poll. */
-      readonly onReleased: (() => void) | undefined;
-    };
 
 type Context = Pick<
   ActorContext<ReleasedVmMessage>,

@@ -5,19 +5,12 @@
 
 import { z } from 'zod';
 import type { dwcp } from '#wire';
-import type { MigrateOptions } from '../../../api.ts';
 import type { Guest, WorkloadReport } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
 import { estimateMigrationMs, steadyDirtyModel } from '../../../protocols/forecast/duration.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
-import {
-  type Completion,
-  DwcpError,
-  failed,
-  type Outcome,
-  succeeded,
-} from '../../../util/errors.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../../util/errors.ts';
 import { call, runStepsWithoutClock, type Steps, tryCall } from '../../../util/steps.ts';
 import {
   buildMigrationParameters,
@@ -28,10 +21,11 @@ import { ReceivedWarnings } from '../../migration/received-warnings.ts';
 import { preflightGuestAndStorage } from '../../migration/storage-handover.ts';
 import { encodeParameters, sessionPath } from '../../migration/wire.ts';
 import { decodeMessage } from '../../migration/wire-decode.ts';
-import type { NodeContext } from '../messages.ts';
+import type { GuestTable } from '../guests.ts';
+import type { LinkTable } from '../links.ts';
+import type { DryRunCommand, DryRunMessage, NodeContext, SourceCheckResult } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
-import { noQuorumError } from './admission.ts';
-import type { InboxDependencies } from './inbox.ts';
+import { type MigrationAdmission, noQuorumError } from './admission.ts';
 
 /** Concurrent dry runs are limited because each one starts a process at its destination. */
 export const DRY_RUNS_MAX = 16;
@@ -45,38 +39,24 @@ const LINK_POLL_US = 100_000;
 const diskSpaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
 const qemuStreamReasonSchema = z.string().regex(/^[ -~]{1,200}$/);
 
-interface DryRunCommand {
-  readonly step: 'begin';
-  readonly guestName: string;
-  readonly options: MigrateOptions;
-  /** The measured bandwidth of the link to the destination, or 0 if it is unknown. */
-  readonly linkBytesPerSec: number;
-  readonly done: Completion<MoveCheck>;
-}
-
-export type DryRunMessage = { readonly type: 'dryRun'; readonly id: string } & (
-  | DryRunCommand
-  | { readonly step: 'examined'; readonly outcome: Outcome<SourceCheckResult> }
-  | { readonly step: 'late' }
-);
-
-interface SourceCheckResult {
-  readonly parameters: MigrationParameters;
-  readonly dirtyBytesPerSec: number | null;
-}
-
 interface DryRun extends DryRunCommand {
   readonly id: string;
   readonly guest: Guest;
   sourceCheck: SourceCheckResult | null;
 }
 
+interface DryRunDependencies {
+  readonly guests: GuestTable;
+  readonly links: LinkTable;
+  readonly admission: MigrationAdmission;
+}
+
 export class DryRuns {
   readonly #nodeOptions: NodeActorOptions;
-  readonly #dependencies: Omit<InboxDependencies, 'dryRuns'>;
+  readonly #dependencies: DryRunDependencies;
   readonly #runs = new Map<string, DryRun>();
 
-  constructor(host: NodeActorOptions, dependencies: Omit<InboxDependencies, 'dryRuns'>) {
+  constructor(host: NodeActorOptions, dependencies: DryRunDependencies) {
     this.#nodeOptions = host;
     this.#dependencies = dependencies;
   }

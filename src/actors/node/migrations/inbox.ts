@@ -13,7 +13,7 @@ import { attachWarningsToReply, encodeMessage, migrationIdOf } from '../../migra
 import { decodeParameters } from '../../migration/wire-decode.ts';
 import type { GuestTable } from '../guests.ts';
 import type { LinkTable } from '../links.ts';
-import type { NodeContext } from '../messages.ts';
+import type { IncomingDryRunResult, NodeContext } from '../messages.ts';
 import type { NodeActorOptions } from '../options.ts';
 import type { MigrationAdmission } from './admission.ts';
 import { DRY_RUNS_MAX, type DryRuns, tooManyDryRunsError } from './dry-run.ts';
@@ -25,14 +25,6 @@ export interface InboxDependencies {
   readonly sessions: SessionTable;
   readonly admission: MigrationAdmission;
   readonly dryRuns: DryRuns;
-}
-
-/** The result of this host's preflight check for a dry run that `peer` requested. */
-export interface IncomingDryRunResult {
-  readonly type: 'incomingChecked';
-  readonly peer: string;
-  readonly id: string;
-  readonly outcome: Outcome<MigrationWarnings | null>;
 }
 
 export class MigrationInbox {
