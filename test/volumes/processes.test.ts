@@ -6,10 +6,19 @@ import fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { LocalWriters, type LocalWritersDependencies } from '../../src/actors/vms/writers/local.ts';
 import { realProcessInspector } from '../../src/hypervisors/vmm/volumes/processes.ts';
-import type { HostProcess, ResolvedPath } from '../../src/ports/writers.ts';
+import type {
+  HostProcess,
+  ProcessInspector,
+  ResolvedPath,
+  Writer,
+} from '../../src/ports/writers.ts';
 import { isStorageDaemon } from '../../src/protocols/vms/writers/processes.ts';
+import { systemClock } from '../../src/system/clock.ts';
+import { succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
 test('the search finds the processes that write to a volume under any name, and none that read it', async (t) => {
   const root = fs.mkdtempSync(join(tmpdir(), 'dwcp-writers-'));
@@ -39,4 +48,25 @@ test('the search finds the processes that write to a volume under any name, and 
       .sort();
   assert.deepEqual(await writers(), ['appender null', 'qemu-system-x86 -c,read _']);
   assert.deepEqual(await writers(qemu), ['appender null']);
+});
+
+test('a QEMU on storage that hangs may write to any volume there, but to no other', async () => {
+  const resolve: ProcessInspector['resolve'] = (path, done) => {
+    if (!path.startsWith('/hung/')) done(succeeded({ realPath: path, localId: path }));
+  };
+  const knowledge = { disksOf: () => [] };
+  const dependencies = { clock: systemClock(), processes: { resolve }, knowledge };
+  const local = new LocalWriters(dependencies as unknown as LocalWritersDependencies);
+  const qemu = { pid: 7, startTicks: 1, program: 'kvm', qemuArgs: [], isContained: false };
+  const processes = [
+    { ...qemu, files: [{ realPath: '/hung/a' }], vm: undefined, domain: undefined },
+  ];
+  const writersOf = (location: string): Promise<readonly Writer[]> => {
+    const volume = { location, servers: [], isShared: true, isShareable: false };
+    return toPromise((done) =>
+      runStepsWithoutClock(local.writersOf([volume], processes, []), done),
+    );
+  };
+  assert.deepEqual(await writersOf('/san/b'), []);
+  assert.equal((await writersOf('/hung/link'))[0]?.isUncertain, true);
 });
