@@ -93,7 +93,7 @@ export function withAssumedRun(definition: Definition): Definition {
     const savedHistory = { hasTpmState: true, images: writableImagesOf(spec.args) };
     return { ...definition, savedHistory };
   }
-  const mayHaveState = /<(?:nvram|tpm)\b/.test(spec.xml);
+  const mayHaveState = /<(?:nvram|tpm|os firmware)\b/.test(spec.xml);
   const firmwareState = mayHaveState ? domainContentsOf(spec)?.firmwareState : [];
   return { ...definition, spec: { ...spec, firmwareState } };
 }

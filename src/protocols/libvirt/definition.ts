@@ -24,6 +24,7 @@ import {
   withAttributes,
 } from './xml.ts';
 
+const NVRAM_DIRECTORY = '/var/lib/libvirt/qemu/nvram';
 const TPM_STATE_DIRECTORY = '/var/lib/libvirt/swtpm';
 const isEmulatedTpm = (backend: XmlElement): boolean => backend.attributes['type'] === 'emulator';
 
@@ -67,7 +68,18 @@ export function firmwareStateOf(root: XmlElement, uuid: string): readonly string
   const tpm = emulatedTpms(root).map(
     (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATE_DIRECTORY}/${uuid}`,
   );
-  return [...nvram, ...tpm].filter((path) => path !== '');
+  return [nvram.find(Boolean) ?? impliedNvramOf(root), ...tpm].flatMap((path) => path || []);
+}
+
+/** libvirt before 9.2 chooses the firmware at each start, so its definitions name no NVRAM. */
+function impliedNvramOf(root: XmlElement): string | null {
+  const isChosenAtStart =
+    attributeAt(root, 'os', 'firmware') === 'efi' && !textAt(root, 'os/loader');
+  const isStateless =
+    attributeAt(root, 'os/loader', 'stateless') === 'yes' || find(root, 'launchSecurity');
+  return isChosenAtStart && !isStateless
+    ? `${NVRAM_DIRECTORY}/${textAt(root, 'name')}_VARS.fd`
+    : null;
 }
 
 /** Passed-through devices and raw QEMU arguments count, because any of them may be storage. */

@@ -210,6 +210,20 @@ test("the log learns of a domain's NVRAM and TPM state from its home", () => {
   assert.equal(steps(reconcile(), BEGIN, local)[1], 'ok');
 });
 
+test('a domain whose firmware libvirt chooses at each start has its NVRAM on one host', () => {
+  const refusalWith = (os: string) => {
+    const xml = `<domain><name>d</name><os firmware='efi'>${os}</os></domain>`;
+    return refusalToBoot('d', { ...SPEC, xml }, 'c', HISTORY)?.message;
+  };
+  assert.match(refusalWith('') ?? '', /\/var\/lib\/libvirt\/qemu\/nvram\/d_VARS.fd on "b"/);
+  for (const os of [
+    '<nvram>/nfs/vars</nvram>',
+    "<loader stateless='yes'/>",
+    '<loader>/rom</loader>',
+  ])
+    assert.equal(refusalWith(os), undefined);
+});
+
 test('a domain that has run under 0.3.0 needs all its NVRAM and TPM state, and a new one needs none', () => {
   const spec = { ...SPEC, xml: xmlOf(TPM) };
   assert.deepEqual(requiredStateOf(spec, HISTORY), [`/var/lib/libvirt/swtpm/${uuid}`]);
