@@ -27,10 +27,14 @@ export function domainContentsOf(spec: DomainSpec): DomainContents | null {
   return contentsBySpec.get(spec) ?? null;
 }
 
-/** The NVRAM and TPM state without which the domain must not boot. Under 0.3.0, a run has made all. */
+/**
+ * The NVRAM and TPM state without which the domain must not boot. A run that came after the last
+ * look has made all of it. 0.3.0 never looked, and under PBFT the log does not hear of a look.
+ */
 export function requiredStateOf(spec: DomainSpec, history: VmHistory | null): readonly string[] {
-  if (spec.firmwareState !== undefined) return spec.firmwareState;
-  return history?.ranEpoch ? (domainContentsOf(spec)?.firmwareState ?? []) : [];
+  const lastLookEpoch = spec.firmwareState === undefined ? 0 : spec.epoch;
+  const hasRunSince = (history?.ranEpoch ?? 0) > lastLookEpoch;
+  return (hasRunSince ? domainContentsOf(spec) : spec)?.firmwareState ?? [];
 }
 
 function parseDomainContents({ xml, uuid, sharedDisks }: DomainSpec): DomainContents | null {

@@ -224,11 +224,13 @@ test('a domain whose firmware libvirt chooses at each start has its NVRAM on one
     assert.equal(refusalWith(os), undefined);
 });
 
-test('a domain that has run under 0.3.0 needs all its NVRAM and TPM state, and a new one needs none', () => {
+test('a domain that has run since the log last heard of it needs all its NVRAM and TPM state, and a new one needs none', () => {
   const spec = { ...SPEC, xml: xmlOf(TPM) };
-  assert.deepEqual(requiredStateOf(spec, HISTORY), [`/var/lib/libvirt/swtpm/${uuid}`]);
+  const all = [`/var/lib/libvirt/swtpm/${uuid}`];
+  assert.deepEqual(requiredStateOf(spec, HISTORY), all);
+  assert.deepEqual(requiredStateOf({ ...spec, firmwareState: [], epoch: 1 }, HISTORY), all);
   assert.deepEqual(requiredStateOf(spec, { ...HISTORY, ranEpoch: 0 }), []);
-  assert.deepEqual(requiredStateOf({ ...spec, firmwareState: [] }, HISTORY), []);
+  assert.deepEqual(requiredStateOf({ ...spec, firmwareState: [], epoch: 2 }, HISTORY), []);
 });
 
 test('a domain that libvirt lists as active after its QEMU has exited is not registered again', () => {

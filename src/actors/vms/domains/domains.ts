@@ -310,7 +310,11 @@ export class HostDomains {
     const local = yield* call<LocalDomain | null>((done) => libvirt.read(vm, done));
     if (local === null || findMissingState === undefined) return local;
     const logged = this.domainKnowledge.get(vm)?.spec;
-    const known = logged === undefined ? [] : requiredStateOf(logged, ownership.history(vm));
+    // A migration is a run too, but does not create the TPM that an edit has added for the next start.
+    const known =
+      logged === undefined
+        ? []
+        : (logged.firmwareState ?? requiredStateOf(logged, ownership.history(vm)));
     const root = attempt(() => parseXml(local.xml));
     const paths = root.ok ? firmwareStateOf(root.value, local.uuid) : known;
     const unknown = paths.filter((path) => !known.includes(path));
