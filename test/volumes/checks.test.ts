@@ -20,7 +20,7 @@ import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeInspector } from '../../src/ports/volumes.ts';
 import { protocolViolation } from '../../src/protocols/migration/errors.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import { type Completion, succeeded } from '../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
@@ -34,9 +34,11 @@ const run = <T>(steps: Steps<T>): Promise<T> =>
 const LUNS: Readonly<Record<string, string>> = {
   'a/dev/sdb': 'wwid:naa.1',
   'b/dev/sdc': 'wwid:naa.1',
+  'c/dev/sdb': 'wwid:naa.1',
   'b/dev/sdc1': 'wwid:naa.1/part:2048',
   'b/dev/sdb': 'wwid:naa.2',
 };
+const HANG = new DwcpError('ERR_DWCP_STORAGE', 'no answer', { errno: 'ETIMEDOUT' });
 
 function write(name: string, text: string): void {
   fs.mkdirSync(dirname(join(root, name)), { recursive: true });
@@ -62,7 +64,9 @@ function hostOf(name: string): VolumeInspector {
       done(succeeded({ summary, digests: [], isBlank: false, isWhole: true }));
     },
     sampleBlocks: (file, offsets, done) => {
+      if (!fs.existsSync(path(file))) return done(succeeded(null));
       const digests = [fs.readFileSync(path(file), 'utf8')];
+      if (digests[0] === 'hangs') return done(failed(HANG));
       done(succeeded({ file, offsets, digests }));
     },
     domainFiles: () => listDomainDiskFiles(path('/run/libvirt/libvirt-sock')),
@@ -104,6 +108,7 @@ function startCluster() {
     runSteps(real.clock, answerVolumeQueries(hostOf(call.peer), call.request), call.done);
     return 'accepted';
   };
+  const warnings: string[] = [];
   const on = (self: string): HostVolumes => {
     const links = { isUp: () => true };
     const random = { bytes: () => [] };
@@ -114,6 +119,7 @@ function startCluster() {
       links,
       random,
       view: { links: new Map() },
+      warn: (_: object, message: string) => warnings.push(message),
     };
     const actors = { spawn: () => ({ tell }) };
     return new HostVolumes(
@@ -124,6 +130,11 @@ function startCluster() {
   };
   return {
     running,
+    warnings,
+    stopOnA(vm: string): Promise<void> {
+      running.pop();
+      return toPromise((done) => on('a').recordStop({ reference: { name: vm } } as Guest, done));
+    },
     start: (vm: string, spec: DomainSpec, host: string): Promise<void> =>
       toPromise((done) => on(host).checkVolumesBeforeBoot(vm, spec, done)),
     async runOnA(
@@ -132,7 +143,9 @@ function startCluster() {
       isShared: boolean,
       backingFiles: readonly string[] = [],
     ) {
-      const images = [{ drive: 'vda', file, format: 'raw', backingFiles, isShared }];
+      const images = [
+        { drive: 'vda', file, format: 'raw', backingFiles, isShared, host: isShared ? null : 'a' },
+      ];
       histories.set(vm, { lastOwner: 'a', lastEpoch: 0, revision: 1, isSameRun: true, images });
       running.push({ vm, owner: 'a' });
       on('a').registry.refreshRecordIfDue(
@@ -165,6 +178,18 @@ test('a VM with a shared overlay starts with a copy of its backing file, but not
   await assert.rejects(start('thin', spec, 'b'), /\/base, a backing file .* other content on b/);
   await start('thin', spec, 'c');
   await start('thin', { ...spec, host: 'b', currentAt: 1 }, 'b');
+});
+
+test('a start that cannot read the last writes warns, and is refused if their storage hangs', async () => {
+  const { start, runOnA, stopOnA, warnings } = startCluster();
+  write('a/dev/sdb', 'last write');
+  await runOnA('db', '/dev/sdb', true);
+  await stopOnA('db');
+  const spec = domain('/dev/sdb', ['/dev']);
+  await start('db', spec, 'c');
+  assert.match(warnings.join(), /^cannot check that \/dev\/sdb has the last writes of "db"/);
+  write('c/dev/sdb', 'hangs');
+  await assert.rejects(start('db', spec, 'c'), HANG);
 });
 
 test('the disk of a domain that was never adopted is not overwritten', async () => {

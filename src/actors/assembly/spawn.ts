@@ -111,8 +111,10 @@ function spawnActors(
     view,
     random: dependencies.random,
   };
+  const { fencing, shutdown, warn = options.log } = options;
   const volumes =
-    dependencies.vms.volumes && new HostVolumes(host, dependencies.vms.volumes, commonDependencies);
+    dependencies.vms.volumes &&
+    new HostVolumes(host, dependencies.vms.volumes, { ...commonDependencies, warn });
   const hasJoinedOtherCluster = (): boolean =>
     !!formerIdentity && !hasHadClusterIdentity(log.machine, formerIdentity);
   const state = {
@@ -191,7 +193,6 @@ function spawnActors(
     wallMs,
   };
   const placement = onDemandLinks.serve(spawnPlacement(host, placementDependencies));
-  const { fencing, shutdown, warn = options.log } = options;
   const vms = new VmSubsystem(host, {
     ...wiring,
     peers,

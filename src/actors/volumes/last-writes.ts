@@ -1,4 +1,5 @@
 /** Checks that another host's volumes have a guest's last writes, at a switchover and before a start. */
+import { isHang } from '../../hypervisors/storage/failed-reads.ts';
 import { readBlockSamples, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { BlockSamples, IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { WriteWatch } from '../../ports/write-watch.ts';
@@ -55,18 +56,24 @@ export function sampleLastWrites(
 }
 
 /**
- * This host's samples, if they differ from those of the VM's stop. A volume that cannot be read is
- * no reason to refuse a start, because a hook may yet activate it.
+ * This host's samples, if they differ from those of the VM's stop. Storage that hangs refuses the
+ * start. Another failure only goes to `onUnreadable`, because a hook may yet activate the volume.
  */
 export function* samplesChangedSince(
   host: VolumeInspector,
   { file, offsets, digests }: BlockSamples,
+  onUnreadable: (why: string) => void,
 ): Steps<BlockSamples | null> {
   const read = yield* tryCall<BlockSamples | null>((done) =>
-    runSteps(host.clock, readBlockSamples(host, file, offsets), done),
+    host.sampleBlocks(file, offsets, done),
   );
-  const samples = read.ok ? read.value : null;
-  return samples && differingPositions(digests, samples.digests).length > 0 ? samples : null;
+  if (read.ok && read.value !== null)
+    return differingPositions(digests, read.value.digests).length > 0 ? read.value : null;
+  if (!read.ok && isHang(read.error)) throw read.error;
+  onUnreadable(
+    read.ok ? 'it is missing, or the agent cannot read it uncached' : read.error.message,
+  );
+  return null;
 }
 
 /** Whether the other host of `route` reads the same now, as it does after an offline edit. */

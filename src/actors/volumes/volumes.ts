@@ -54,6 +54,7 @@ export interface VolumesDependencies extends ShelfDependencies {
   readonly links: PeerLinks;
   readonly random: Random;
   readonly view: Pick<NodeView, 'links'>;
+  readonly warn: (fields: { readonly vm: string }, message: string) => void;
 }
 
 interface Switchover {
@@ -195,9 +196,11 @@ export class HostVolumes {
   }
 
   *#refuseStaleReplicas(vm: string, spec: StoredSpec): Steps<void> {
-    const { self: host } = this.#dependencies;
+    const { self: host, warn } = this.#dependencies;
     for (const { lastHost, volume, samples } of this.registry.samplesToFind(vm, spec)) {
-      const changedSamples = yield* samplesChangedSince(this.#volumeHost, samples);
+      const changedSamples = yield* samplesChangedSince(this.#volumeHost, samples, (why) =>
+        warn({ vm }, `cannot check that ${volume.file} has the last writes of "${vm}": ${why}`),
+      );
       if (changedSamples === null) continue;
       const route = this.#migrationRouteTo(lastHost, PEER_ANSWER_TIMEOUT_MS);
       if (yield* peerHasBlocks(route, volume, changedSamples)) continue;
