@@ -3,7 +3,7 @@
  * name. Only code that creates a VM uses the name, because each kind has its own settings.
  *
  * Whether memory is compared before or after the switchover is not in this table, because that can
- * differ between two migrations of one VM: see `comparesBefore` in `hypervisor.ts`.
+ * differ between two migrations of one VM: see `comparesBefore` in `vmm/stream.ts`.
  */
 export const GUEST_KINDS = ['memory', 'qemu', 'libvirt'] as const;
 /** `memory` is the built-in test VM, and `libvirt` is a QEMU that libvirt runs. */

@@ -39,6 +39,7 @@ import type {
   PostcopySourceGuest,
   ReturnPathSource,
   StreamDestinationOptions,
+  StreamedMemory,
   StreamSourceOptions,
 } from './vmm/stream.ts';
 import type { MigrationWarnings } from './warnings.ts';
@@ -261,36 +262,13 @@ export type MemoryPath =
   | { readonly dataPath: 'direct'; readonly reason: null }
   | { readonly dataPath: 'stream'; readonly reason: string };
 
-export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<PostcopySource> {
-  /** How the memory is sent. Absent for kinds of VM whose RAM dwcp always copies itself. */
-  readonly memory?: MemoryPath;
-  /**
-   * True if source and destination memory should by default be compared before the VM resumes
-   * instead of afterwards, provided that this fits into the allowed downtime. That is so if the
-   * destination's hypervisor loads the pages itself, so that they cannot be read back.
-   */
-  readonly comparesBefore?: boolean;
-  /**
-   * Describes any guest memory that `digests` does not cover. The migration is then not reported as
-   * verified.
-   */
-  readonly uncompared?: string | null;
-  /** The hypervisor may leave writes out, which nothing would detect after post-copy. */
-  readonly mayMissWrites?: boolean;
+export interface OutgoingMigration {
+  readonly pages?: SentPages | undefined;
+  readonly stream?: StreamedMemory | undefined;
+  readonly returnPath?: ReturnPathSource | undefined;
+  readonly postcopy?: PostcopySource;
   /** The first round sends all pages, and later rounds the dirtied pages. Completes when all are acknowledged. */
   round(done: Completion<RoundReport>): void;
-  /** A random key with which the destination hashes the pages that it has already received. */
-  readonly pageHashKey?: Uint8Array;
-  /**
-   * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round, which then skips
-   * the equal pages. Completes with their count. Absent when a migration cannot reuse earlier pages.
-   */
-  compareReceived?(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
-  /**
-   * Makes the next round send these pages, dirty or not. Absent if the hypervisor chooses what is
-   * sent. If present, `digests` may also be called between rounds, while the VM runs.
-   */
-  resend?(firstPage: number, pageCount: number): void;
   /**
    * Takes 1 to 99 percent of the VM's CPU time away, until the VM is paused or the migration ends.
    * Fails with `ERR_DWCP_UNSUPPORTED` if this VM cannot or must not be throttled.
@@ -322,11 +300,21 @@ export interface OutgoingMigration extends Partial<ReturnPathSource>, Partial<Po
   abort(done: Completion<void>): void;
   /** Kills the source VM after the commit. Idempotent. */
   destroySource(done: Completion<void>): void;
+  /** Called when the node stops: closes the agent's handles, and leaves the VM as a crash would. */
+  detach(): void;
+}
+
+/** dwcp itself chooses the pages to send. `digests` may then also be called while the VM runs. */
+export interface SentPages {
+  /** A random key with which the destination hashes the pages that it has already received. */
+  readonly pageHashKey: Uint8Array;
   /**
-   * Called when the node stops: closes this process's handles, and leaves the VM as an agent crash
-   * would. Simulated hypervisors omit it.
+   * Compares the hashes of the destination's pages (`PAGE_HASH_BYTES` each) before the first round,
+   * which then skips the equal pages. Completes with their count.
    */
-  detach?(): void;
+  compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void;
+  /** Makes the next round send these pages, dirty or not. */
+  resend(firstPage: number, pageCount: number): void;
 }
 
 export interface RoundReport {

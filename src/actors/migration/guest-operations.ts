@@ -141,8 +141,7 @@ export function compareReceived(
   { firstPage, hashes }: { readonly firstPage: number; readonly hashes: Uint8Array },
   done: Completion<number>,
 ): void {
-  if (outgoing.compareReceived !== undefined)
-    return outgoing.compareReceived(firstPage, hashes, done);
+  if (outgoing.pages) return outgoing.pages.compareReceived(firstPage, hashes, done);
   done(
     failed(
       new DwcpError(
@@ -155,7 +154,7 @@ export function compareReceived(
 }
 
 export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<void>): void {
-  if (outgoing.stopForPostcopy !== undefined) return outgoing.stopForPostcopy(done);
+  if (outgoing.postcopy) return outgoing.postcopy.stopForPostcopy(done);
   done(
     failed(
       new DwcpError(
@@ -204,7 +203,7 @@ export function runPostcopy(
   { guest, parameters, from }: SourceSessionOptions,
   done: Completion<void>,
 ): void {
-  if (outgoing?.postcopy !== undefined) return outgoing.postcopy(done);
+  if (outgoing?.postcopy) return outgoing.postcopy.sendRemainingPages(done);
   if (guest?.hasLeft === undefined) return done(failed(sourceGoneError(parameters.guestName)));
   // The destination may have all of the VM, and lack only its disks.
   guest.handover?.unlockImages();

@@ -132,8 +132,8 @@ export class SourceReportBuilder {
       heldPages: this.#machine.pagesAlreadyAtPeer,
       ...transportOf(bulk?.counters()),
       disks: summarizeCopiedDisks(parameters, verification, this.#transferCounters),
-      memory: this.#outgoing === null ? null : (this.#outgoing.memory?.dataPath ?? 'direct'),
-      memoryReason: this.#outgoing?.memory?.reason ?? null,
+      memory: this.#outgoing && (this.#outgoing.stream ? 'stream' : 'direct'),
+      memoryReason: this.#outgoing?.stream?.reason ?? null,
       warnings: [
         ...this.receivedWarnings.warnings,
         ...(this.#options.guest?.handover?.warnings ?? []),

@@ -226,7 +226,7 @@ export class SourceSession {
       return this.#step({ type: 'outgoingFailed', error }, context);
     }
     if (data.length === 0) return;
-    context.effect(() => outgoing?.writeReturn?.(data));
+    context.effect(() => outgoing?.returnPath?.writeReturn(data));
     if (returnPathReceiver.takeDueAck()) this.#acknowledgeReturnBytes(context);
   }
 
@@ -292,7 +292,7 @@ export class SourceSession {
       case 'askReceived': {
         const { firstPage, pageCount } = effect;
         const { migrationId } = this.#options.parameters;
-        const key = outgoing?.pageHashKey ?? EMPTY_BYTES;
+        const key = outgoing?.pages?.pageHashKey ?? EMPTY_BYTES;
         const message = { type: 'heldRequest', firstPage, pageCount, key } as const;
         return context.effect(() =>
           this.#effectRunner.sendEnvelope(encodeMessage(migrationId, message)),
@@ -376,7 +376,7 @@ export class SourceSession {
       }
       case 'resend':
         return context.effect(() => {
-          for (const run of effect.runs) requireOpened(outgoing).resend?.(...run);
+          for (const run of effect.runs) requireOpened(outgoing).pages?.resend(...run);
         });
       case 'keepCopy': {
         const kept = context.completion<void>(() => toInputMessage({ type: 'copyKept' }));

@@ -4,7 +4,6 @@
  */
 
 import type {
-  MemoryPath,
   OutgoingMigration,
   OutgoingOptions,
   RoundReport,
@@ -15,6 +14,7 @@ import type { StreamSocket } from '../../ports/libvirt/host.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage, RamRescan } from '../../ports/vmm/ram.ts';
+import type { ReturnPathSource, StreamedMemory } from '../../ports/vmm/stream.ts';
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import { definitionChecksum, withPersistentTpmXml } from '../../protocols/libvirt/definition.ts';
 import { type DomainDisk, disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
@@ -80,9 +80,8 @@ interface MigrationResources {
 }
 
 export class DomainOutgoing implements OutgoingMigration {
-  readonly memory: MemoryPath;
-  readonly comparesBefore: boolean;
-  readonly uncompared: string | null;
+  readonly stream: StreamedMemory;
+  readonly returnPath: ReturnPathSource = this;
   readonly #vm: SourceDomain;
   readonly #options: OutgoingOptions;
   readonly #resources: MigrationResources;
@@ -148,10 +147,11 @@ export class DomainOutgoing implements OutgoingMigration {
     const { clock } = domain.host;
     const { link, transferId, epoch, profile } = options;
     const offer = decodeQemuEndpoint(options.endpoint).memory;
-    const destinationNoDirectPathReason = offer.path === 'stream' ? offer.reason : null;
-    this.memory = { dataPath: 'stream', reason: destinationNoDirectPathReason ?? vm.streamReason };
-    this.comparesBefore = !resources.sendsSeparatePages;
-    this.uncompared = resources.digests?.coverageWarning ?? null;
+    this.stream = {
+      reason: (offer.path === 'stream' ? offer.reason : null) ?? vm.streamReason,
+      comparesBefore: !resources.sendsSeparatePages,
+      uncompared: resources.digests?.coverageWarning ?? null,
+    };
     this.#vm = vm;
     this.#options = options;
     this.#resources = resources;

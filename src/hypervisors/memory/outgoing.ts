@@ -16,9 +16,9 @@ import { type Completion, DwcpError, failed, succeeded } from '../../util/errors
 import { PageRounds } from '../pages/rounds.ts';
 
 export class MemoryOutgoing implements OutgoingMigration {
+  readonly pages: PageRounds;
   readonly #guest: Guest;
   readonly #process: MemoryProcess;
-  readonly #rounds: PageRounds;
   readonly #onWritten: () => void;
 
   constructor(guest: Guest, process: MemoryProcess, options: OutgoingOptions) {
@@ -28,19 +28,11 @@ export class MemoryOutgoing implements OutgoingMigration {
     const region = process.map();
     const tracker = process.trackWrites(region);
     const guestName = guest.reference.name;
-    this.#rounds = new PageRounds({ guestName, host: process.host, region, tracker }, options);
-  }
-
-  get pageHashKey(): Uint8Array {
-    return this.#rounds.pageHashKey;
-  }
-
-  compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
-    this.#rounds.compareReceived(firstPage, hashes, done);
+    this.pages = new PageRounds({ guestName, host: process.host, region, tracker }, options);
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#rounds.round(done);
+    this.pages.round(done);
   }
 
   /** Always fails: a memory guest's writers keep their initial rate. */
@@ -57,7 +49,7 @@ export class MemoryOutgoing implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    const rounds = this.#rounds;
+    const rounds = this.pages;
     this.#process.command('pause', (pauseOutcome) => {
       if (!pauseOutcome.ok) return done(pauseOutcome);
       // After an abort the guest is running again. Do not freeze it, because nothing would thaw it.
@@ -91,29 +83,25 @@ export class MemoryOutgoing implements OutgoingMigration {
     );
   }
 
-  resend(firstPage: number, pageCount: number): void {
-    this.#rounds.resend(firstPage, pageCount);
-  }
-
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    this.#rounds.digests(firstPage, pageCount, done);
+    this.pages.digests(firstPage, pageCount, done);
   }
 
   progress(): TransferProgress {
-    return this.#rounds.progress();
+    return this.pages.progress();
   }
 
   abort(done: Completion<void>): void {
-    this.#rounds.close();
+    this.pages.close();
     this.#guest.unfreeze(done);
   }
 
   destroySource(done: Completion<void>): void {
-    this.#rounds.close();
+    this.pages.close();
     this.#guest.kill(done);
   }
 
   detach(): void {
-    this.#rounds.close();
+    this.pages.close();
   }
 }

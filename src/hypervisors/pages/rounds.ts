@@ -4,7 +4,12 @@
  * scan.
  */
 
-import type { OutgoingOptions, RoundReport, TransferProgress } from '../../ports/hypervisor.ts';
+import type {
+  OutgoingOptions,
+  RoundReport,
+  SentPages,
+  TransferProgress,
+} from '../../ports/hypervisor.ts';
 import {
   type DigestKey,
   type Digests,
@@ -62,7 +67,7 @@ interface Round {
   scanUs: number | null;
 }
 
-export class PageRounds {
+export class PageRounds implements SentPages {
   readonly pageHashKey: Uint8Array;
   readonly #digestKey: DigestKey;
   readonly #host: PageOperations;

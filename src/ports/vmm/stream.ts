@@ -1,7 +1,7 @@
 /**
  * The parts of the hypervisor interface that only QEMU's migration stream needs: a return path from
  * destination to source, a notification of the stream's end, and post-copy. A hypervisor without
- * such a stream ignores these options and omits these methods.
+ * such a stream ignores these options and lacks these capabilities.
  */
 import type { Completion } from '../../util/errors.ts';
 
@@ -27,13 +27,28 @@ export interface StreamDestinationOptions {
   readonly onReturnPathBytes: (bytes: Uint8Array) => void;
 }
 
+/** The VM's RAM travels in QEMU's migration stream. */
+export interface StreamedMemory {
+  /** Why it does not take the direct path. */
+  readonly reason: string | null;
+  /**
+   * True if the destination QEMU loads the pages itself, so that they cannot be read back. Memory is
+   * then by default compared before the VM resumes, if that fits into the allowed downtime.
+   */
+  readonly comparesBefore: boolean;
+  /** Describes any memory that `digests` does not cover. The migration then counts as unverified. */
+  readonly uncompared: string | null;
+}
+
 export interface ReturnPathSource {
   writeReturn(bytes: Uint8Array): void;
 }
 
 export interface PostcopySource {
+  /** QEMU may leave writes out, which nothing would detect after post-copy. */
+  readonly mayMissWrites: boolean;
   /**
-   * Pauses the VM before post-copy, in place of `stopAndCopy` and `fence`. Only `abort` resumes it.
+   * Pauses the VM before post-copy, in place of `stopAndCopy` and the freeze. Only `abort` resumes it.
    * The QEMU process is not frozen, because it must still send pages.
    */
   stopForPostcopy(done: Completion<void>): void;
@@ -41,7 +56,7 @@ export interface PostcopySource {
    * Sends the device state and then the pages, while the destination runs the VM. Irreversible, so the commit must
    * already be applied. Completes when the last page has arrived.
    */
-  postcopy(done: Completion<void>): void;
+  sendRemainingPages(done: Completion<void>): void;
 }
 
 export interface PostcopySourceGuest {

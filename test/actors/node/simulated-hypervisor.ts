@@ -169,6 +169,7 @@ export class SimulatedHypervisor implements Hypervisor {
         this.#answer(done, [{ pageCount, bytes: new Uint8Array(PAGE_DIGEST_BYTES) }]),
       abort: (done) => become('running', done),
       destroySource: (done) => become('killed', done),
+      detach: () => {},
     };
   }
 

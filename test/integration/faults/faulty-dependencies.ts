@@ -49,7 +49,7 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
             stopAndCopy: () => ['stopAndCopy'],
             freezeForSwitchover: () => ['freeze'],
             stopForPostcopy: () => ['stopForPostcopy'],
-            postcopy: () => ['postcopy'],
+            sendRemainingPages: () => ['postcopy'],
             digests: () => ['outgoing.digests'],
             abort: () => ['abort'],
             destroySource: () => ['destroySource'],
@@ -119,6 +119,9 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
   return { wrap, wrapGuest };
 }
 
+/** The members whose own methods are steps too. */
+const CAPABILITIES = new Set<string | symbol>(['pages', 'postcopy']);
+
 /**
  * A step's name, an optional wrapper for its completion's value, and what its completion must wait
  * for.
@@ -141,6 +144,7 @@ function watch<T extends object>(
   return new Proxy(target, {
     get: (object, key) => {
       const value: unknown = Reflect.get(object, key, object);
+      if (value && CAPABILITIES.has(key)) return watch(value, reach, steps);
       if (typeof value !== 'function') return value;
       const method = (value as Anything).bind(object);
       const step = steps[String(key)];

@@ -33,7 +33,7 @@ export interface WorldOptions {
   readonly staysPaused?: boolean;
   /** As `RoundReport.mayMissWrites`. */
   readonly mayMissWrites?: boolean;
-  /** As `OutgoingMigration.uncompared`. */
+  /** As `StreamedMemory.uncompared`. */
   readonly uncompared?: string;
   /** The source can send pages again, so the hosts compare their RAM before the pause. */
   readonly canResend?: boolean;

@@ -130,8 +130,11 @@ export class SourceSide {
           this.#hasWritten = false;
           this.#world.attempts.streamed = this.#world.attempts.prepared;
           const { uncompared, mayMissWrites, canResend } = this.#options;
-          const resend = canResend ? () => {} : undefined;
-          const outgoing = { uncompared, mayMissWrites, resend } as unknown as OutgoingMigration;
+          const outgoing = {
+            pages: canResend ? {} : undefined,
+            stream: { uncompared },
+            postcopy: { mayMissWrites },
+          } as OutgoingMigration;
           this.step({ type: 'opened', outcome: succeeded(outgoing) });
         });
       case 'round':

@@ -5,7 +5,6 @@
 
 import type { Clock } from '../../../ports/clock.ts';
 import type {
-  MemoryPath,
   OutgoingMigration,
   OutgoingOptions,
   RoundReport,
@@ -16,6 +15,7 @@ import type { DeviceStateCarrier, DomainRam } from '../../../ports/libvirt/memor
 import type { Digests, RamRegion } from '../../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { IgnoreSharedGuard } from '../../../ports/vmm/process.ts';
+import type { ReturnPathSource } from '../../../ports/vmm/stream.ts';
 import {
   DirectDomainSource,
   type DirectEffect,
@@ -45,11 +45,10 @@ export type DeviceStateMigrationOpener = (
 ) => void;
 
 export class DirectDomainOutgoing implements OutgoingMigration {
-  readonly memory: MemoryPath = { dataPath: 'direct', reason: null };
+  readonly pages: PageRounds;
   readonly #dependencies: DirectPathDependencies;
   readonly #options: OutgoingOptions;
   readonly #region: RamRegion;
-  readonly #pageRounds: PageRounds;
   readonly #runner: StateMachineRunner<DirectRequestTag, DirectInput, DirectEffect>;
   readonly #pendingRequests = new PendingRequests();
   #deviceStateMigration: OutgoingMigration | null = null;
@@ -70,7 +69,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     this.#dependencies = dependencies;
     this.#options = options;
     this.#region = trackedRam.region;
-    this.#pageRounds = new PageRounds(
+    this.pages = new PageRounds(
       {
         ...trackedRam,
         guestName: name,
@@ -112,7 +111,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   round(done: Completion<RoundReport>): void {
-    this.#pageRounds.round(this.#failIfRamTruncated(done));
+    this.pages.round(this.#failIfRamTruncated(done));
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -120,7 +119,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const pages = this.#pageRounds.progress();
+    const pages = this.pages.progress();
     return {
       ...pages,
       wireBytes: pages.wireBytes + (this.#deviceStateCarrier?.counters().wireBytes ?? 0),
@@ -128,7 +127,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
-    this.#pageRounds.notePauseRequested();
+    this.pages.notePauseRequested();
     this.#request({ type: 'stopAndCopy' }, done);
   }
 
@@ -136,16 +135,12 @@ export class DirectDomainOutgoing implements OutgoingMigration {
     this.#openedDeviceStateMigration.freezeForSwitchover(done);
   }
 
-  resend(firstPage: number, pageCount: number): void {
-    this.#pageRounds.resend(firstPage, pageCount);
-  }
-
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    this.#pageRounds.digests(firstPage, pageCount, done);
+    this.pages.digests(firstPage, pageCount, done);
   }
 
-  writeReturn(bytes: Uint8Array): void {
-    this.#openedDeviceStateMigration.writeReturn?.(bytes);
+  get returnPath(): ReturnPathSource | undefined {
+    return this.#openedDeviceStateMigration.returnPath;
   }
 
   abort(done: Completion<void>): void {
@@ -159,7 +154,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   destroySource(done: Completion<void>): void {
     this.#guard?.dismiss();
     this.#runner.send({ type: 'close' });
-    this.#pageRounds.closeAndKill(
+    this.pages.closeAndKill(
       (killed) => this.#openedDeviceStateMigration.destroySource(killed),
       (outcome) => {
         this.#close();
@@ -170,19 +165,19 @@ export class DirectDomainOutgoing implements OutgoingMigration {
 
   detach(): void {
     this.#close();
-    this.#openedDeviceStateMigration.detach?.();
+    this.#openedDeviceStateMigration.detach();
     this.#guard?.trigger();
   }
 
   #request<T>(input: DirectInput & { readonly type: Request }, done: Completion<T>): void {
     this.#pendingRequests.add(input.type, done);
-    if (this.#pageRounds.isClosed) this.#close();
+    if (this.pages.isClosed) this.#close();
     else this.#runner.send(input);
   }
 
   #close(): void {
     this.#runner.send({ type: 'close' });
-    this.#pageRounds.close();
+    this.pages.close();
     this.#pendingRequests.cancel(
       this.#dependencies.process.reference.name,
       this.#dependencies.ram.host,
@@ -199,9 +194,9 @@ export class DirectDomainOutgoing implements OutgoingMigration {
       case 'round':
         return this.round(answer('round'));
       case 'notPausedYet':
-        return this.#pageRounds.noteNotPausedYet();
+        return this.pages.noteNotPausedYet();
       case 'lastRound':
-        return this.#pageRounds.sendLastRound(this.#failIfRamTruncated(answer('lastRound')));
+        return this.pages.sendLastRound(this.#failIfRamTruncated(answer('lastRound')));
       case 'releaseDevices':
         return this.#deviceStateCarrier?.release();
       case 'throttle':

@@ -12,6 +12,7 @@ import type { Digests } from '../../../ports/memory.ts';
 import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { IgnoreSharedGuard } from '../../../ports/vmm/process.ts';
 import type { TrackedRam } from '../../../ports/vmm/ram.ts';
+import type { ReturnPathSource } from '../../../ports/vmm/stream.ts';
 import {
   type DirectEffect,
   type DirectInput,
@@ -26,9 +27,10 @@ import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class DirectOutgoing implements OutgoingMigration {
+  readonly pages: PageRounds;
+  readonly returnPath: ReturnPathSource = this;
   readonly #dependencies: SourceDependencies;
   readonly #ram: TrackedRam;
-  readonly #rounds: PageRounds;
   readonly #guard: IgnoreSharedGuard | undefined;
   readonly #deviceStateCarrier: MigrationStreamCarrier;
   readonly #runner: SourceRunner<DirectTag, DirectInput, DirectEffect>;
@@ -53,7 +55,7 @@ export class DirectOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const transfer = { link, epoch, profile, onFailure };
-    this.#rounds = new PageRounds(
+    this.pages = new PageRounds(
       { ...ram, guestName, host, isDestinationRamZeroed, settle: (done) => this.#drainDisks(done) },
       { ...transfer, digestKey, transferId: pagesTransferId(transferId) },
     );
@@ -66,7 +68,7 @@ export class DirectOutgoing implements OutgoingMigration {
         onWritten: () => {},
       });
     } catch (error) {
-      this.#rounds.close();
+      this.pages.close();
       throw error;
     }
     const machine = new DirectSource(guestName, isPausedByOperator, {
@@ -79,16 +81,8 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#guard = vm.process.guardIgnoreShared?.();
   }
 
-  get pageHashKey(): Uint8Array {
-    return this.#rounds.pageHashKey;
-  }
-
-  compareReceived(firstPage: number, hashes: Uint8Array, done: Completion<number>): void {
-    this.#rounds.compareReceived(firstPage, hashes, done);
-  }
-
   round(done: Completion<RoundReport>): void {
-    this.#rounds.round(this.#failIfRamTruncated(done));
+    this.pages.round(this.#failIfRamTruncated(done));
   }
 
   throttle(percent: number, done: Completion<void>): void {
@@ -96,13 +90,13 @@ export class DirectOutgoing implements OutgoingMigration {
   }
 
   progress(): TransferProgress {
-    const pages = this.#rounds.progress();
+    const pages = this.pages.progress();
     return { ...pages, wireBytes: pages.wireBytes + this.#deviceStateCarrier.counters().wireBytes };
   }
 
   stopAndCopy(done: Completion<RoundReport>): void {
     this.#dependencies.stopDeduplication();
-    this.#rounds.notePauseRequested();
+    this.pages.notePauseRequested();
     this.#runner.request({ type: 'stopAndCopy' }, done);
   }
 
@@ -114,12 +108,8 @@ export class DirectOutgoing implements OutgoingMigration {
     this.#runner.freezeForSwitchover(done);
   }
 
-  resend(firstPage: number, pageCount: number): void {
-    this.#rounds.resend(firstPage, pageCount);
-  }
-
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void {
-    this.#rounds.digests(firstPage, pageCount, done);
+    this.pages.digests(firstPage, pageCount, done);
   }
 
   abort(done: Completion<void>): void {
@@ -132,7 +122,7 @@ export class DirectOutgoing implements OutgoingMigration {
 
   destroySource(done: Completion<void>): void {
     this.#guard?.dismiss();
-    this.#rounds.closeAndKill((killed) => {
+    this.pages.closeAndKill((killed) => {
       this.#close();
       this.#dependencies.vm.kill(killed);
     }, done);
@@ -146,7 +136,7 @@ export class DirectOutgoing implements OutgoingMigration {
   #close(): void {
     if (this.#runner.isClosed) return;
     this.#runner.close();
-    this.#rounds.close();
+    this.pages.close();
     this.#deviceStateCarrier.close();
   }
 
@@ -160,11 +150,9 @@ export class DirectOutgoing implements OutgoingMigration {
       case 'round':
         return this.round(this.#runner.answer(effect.tag));
       case 'notPausedYet':
-        return this.#rounds.noteNotPausedYet();
+        return this.pages.noteNotPausedYet();
       case 'lastRound':
-        return this.#rounds.sendLastRound(
-          this.#failIfRamTruncated(this.#runner.answer(effect.tag)),
-        );
+        return this.pages.sendLastRound(this.#failIfRamTruncated(this.#runner.answer(effect.tag)));
       case 'checkRamLeftOut':
         return this.#ram.checkSharedRamExcluded(this.#runner.answer(effect.tag));
       case 'throttle':

@@ -4,7 +4,6 @@
  */
 
 import type {
-  MemoryPath,
   OutgoingMigration,
   RoundReport,
   TransferProgress,
@@ -12,6 +11,11 @@ import type {
 import type { Digests } from '../../../ports/memory.ts';
 import type { MigrationStreamCarrier } from '../../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage } from '../../../ports/vmm/ram.ts';
+import type {
+  PostcopySource,
+  ReturnPathSource,
+  StreamedMemory,
+} from '../../../ports/vmm/stream.ts';
 import { StartOverError } from '../../../protocols/migration/errors.ts';
 import {
   type StreamInput,
@@ -31,9 +35,9 @@ import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
-  readonly memory: MemoryPath;
-  readonly comparesBefore: boolean;
-  readonly uncompared: string | null;
+  readonly stream: StreamedMemory;
+  readonly returnPath: ReturnPathSource = this;
+  readonly postcopy: PostcopySource = this;
   readonly mayMissWrites: boolean;
   readonly #dependencies: SourceDependencies;
   readonly #digests: RamDigestsWithCoverage;
@@ -47,9 +51,8 @@ export class StreamOutgoing implements OutgoingMigration {
     digests: RamDigestsWithCoverage,
   ) {
     const { vm, socketPath, isPausedByOperator, waitsForPause } = dependencies;
-    this.memory = memory;
-    this.comparesBefore = route !== 'pages';
-    this.uncompared = digests.coverageWarning;
+    const uncompared = digests.coverageWarning;
+    this.stream = { reason: memory.reason, comparesBefore: route !== 'pages', uncompared };
     this.mayMissWrites = mayMissWrites(digests);
     this.#dependencies = dependencies;
     this.#digests = digests;
@@ -103,7 +106,7 @@ export class StreamOutgoing implements OutgoingMigration {
     this.#runner.request({ type: 'stopForPostcopy' }, done);
   }
 
-  postcopy(done: Completion<void>): void {
+  sendRemainingPages(done: Completion<void>): void {
     this.#runner.request({ type: 'postcopy' }, done);
   }
 

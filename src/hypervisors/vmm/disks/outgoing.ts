@@ -6,7 +6,6 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type {
   GuestDescription,
-  MemoryPath,
   OutgoingMigration,
   OutgoingOptions,
   RoundReport,
@@ -49,12 +48,9 @@ export interface OutgoingWithDisksDependencies {
 }
 
 export class OutgoingWithDisks implements OutgoingMigration {
-  readonly memory: MemoryPath;
-  readonly comparesBefore: boolean;
-  readonly uncompared: string | null;
-  readonly pageHashKey?: Uint8Array;
-  readonly resend?: NonNullable<OutgoingMigration['resend']>;
-  readonly compareReceived?: NonNullable<OutgoingMigration['compareReceived']>;
+  readonly pages: OutgoingMigration['pages'];
+  readonly stream: OutgoingMigration['stream'];
+  readonly returnPath: OutgoingMigration['returnPath'];
   readonly #dependencies: OutgoingWithDisksDependencies;
   /** On the direct path this includes memory modules, which the description leaves out. */
   readonly #totalMemoryBytes: number;
@@ -71,12 +67,9 @@ export class OutgoingWithDisks implements OutgoingMigration {
   constructor(dependencies: OutgoingWithDisksDependencies) {
     const { memory, senders, description, options, process, clock } = dependencies;
     this.#dependencies = dependencies;
-    this.memory = memory.memory ?? { dataPath: 'direct', reason: null };
-    this.comparesBefore = memory.comparesBefore ?? false;
-    this.uncompared = memory.uncompared ?? null;
-    if (memory.pageHashKey) this.pageHashKey = memory.pageHashKey;
-    if (memory.resend) this.resend = memory.resend.bind(memory);
-    if (memory.compareReceived) this.compareReceived = memory.compareReceived.bind(memory);
+    this.pages = memory.pages;
+    this.stream = memory.stream;
+    this.returnPath = memory.returnPath;
     this.#totalMemoryBytes = options.memoryBytes ?? description.memoryBytes;
     const disks = senders.map(({ disk }) => disk);
     this.#regions = pageRegionsOf({ ...description, memoryBytes: this.#totalMemoryBytes, disks });
@@ -151,11 +144,7 @@ export class OutgoingWithDisks implements OutgoingMigration {
   detach(): void {
     this.#runner.send({ type: 'close' });
     this.#closeImages(() => {});
-    this.#dependencies.memory.detach?.();
-  }
-
-  writeReturn(bytes: Uint8Array): void {
-    this.#dependencies.memory.writeReturn?.(bytes);
+    this.#dependencies.memory.detach();
   }
 
   #perform(effect: OutgoingEffect): void {

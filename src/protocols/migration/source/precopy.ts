@@ -107,14 +107,14 @@ export function onOutgoingOpened(
 ): void {
   state.pendingOperation = null;
   if (outcome.ok) state.isOutgoingOpen = true;
-  const prefersStrictVerify = outcome.ok && outcome.value?.comparesBefore === true;
+  const { pages, stream, postcopy } = (outcome.ok && outcome.value) || {};
+  const prefersStrictVerify = stream?.comparesBefore === true;
   if (prefersStrictVerify && mayVerifyBeforeSwitchover(state.options)) state.verifyMode = 'strict';
-  state.uncomparedMemoryText = (outcome.ok && outcome.value?.uncompared) || null;
+  state.uncomparedMemoryText = stream?.uncompared ?? null;
   state.unreadRamReason = whyRamIsNotReadBack(state, prefersStrictVerify);
-  state.canCompareEarly =
-    outcome.ok && outcome.value?.resend !== undefined && !state.lacksPeerReadBack;
+  state.canCompareEarly = pages !== undefined && !state.lacksPeerReadBack;
   state.roundOfEarlyComparison = null;
-  state.mayMissWrites = outcome.ok && outcome.value?.mayMissWrites === true;
+  state.mayMissWrites = postcopy?.mayMissWrites === true;
   // Forget that the paused VM had written all its state, in case an interrupted attempt got that
   // far.
   state.isVmStateWritten = false;
@@ -123,7 +123,7 @@ export function onOutgoingOpened(
   // link is down, `onLinkRestored` does that after reconnecting.
   if (state.isTransferLost) return state.isLinkUp ? reopenTransfer(state) : undefined;
   if (!outcome.ok) return beginAbort(state, outcome.error, true);
-  const noDirectPathReason = outcome.value?.memory?.reason ?? null;
+  const noDirectPathReason = stream?.reason ?? null;
   if (state.hold !== null && noDirectPathReason !== null) {
     return beginAbort(
       state,

@@ -92,7 +92,7 @@ export class SourceState {
    * Describes the part of the VM's memory that cannot be compared between the two hosts, if any.
    */
   uncomparedMemoryText: string | null = null;
-  /** As `OutgoingMigration.mayMissWrites`. */
+  /** As `PostcopySource.mayMissWrites`. */
   mayMissWrites = false;
   /** Why the memory verification after the commit ended early; null if it did not. */
   verifyEndedEarlyReason: string | null = null;
