@@ -37,6 +37,7 @@ export class MemoryHypervisorModel implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+    if (options.former instanceof MemoryGuest) return options.former.resumeIncoming(options, done);
     const { description, epoch } = options;
     const { name: vm, memoryBytes } = description;
     this.#guests.afterStart(() => {
@@ -52,6 +53,10 @@ export class MemoryHypervisorModel implements Hypervisor {
 
   markManaged(reference: GuestReference): void {
     this.#guests.markManaged(reference);
+  }
+
+  mayHaveMigratedAway(): boolean {
+    return false;
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

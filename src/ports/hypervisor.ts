@@ -11,7 +11,7 @@
  * crashes during pre-copy, both VM processes and the received pages survive. The hosts continue:
  *
  *   source       openOutgoing -> compareReceived* -> round* ...
- *   destination  adopt or suspend -> resumeIncoming -> hashReceived* ...
+ *   destination  adopt or suspend -> prepareIncoming -> hashReceived* ...
  */
 
 import type { Completion, DwcpError } from '../util/errors.ts';
@@ -58,8 +58,8 @@ export interface Hypervisor {
    * host cannot accept the VM.
    */
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void;
-  /** A dry run of `prepareIncoming`, which leaves nothing behind. The simulated QEMU omits it. */
-  checkIncoming?(
+  /** A dry run of `prepareIncoming`, which leaves nothing behind. */
+  checkIncoming(
     description: GuestDescription,
     done: Completion<MigrationWarnings | null>,
     mayPostcopy?: boolean,
@@ -68,12 +68,12 @@ export interface Hypervisor {
    * Marks the process as a managed VM, so that it is never killed as an orphan, even if its record
    * is lost. Never throws.
    */
-  markManaged?(reference: GuestReference): void;
+  markManaged(reference: GuestReference): void;
   /**
    * Whether a process that has exited may have been migrated by another program, so that its VM
    * runs on outside the cluster. Never throws.
    */
-  mayHaveMigratedAway?(reference: GuestReference): boolean;
+  mayHaveMigratedAway(reference: GuestReference): boolean;
   /** Kills the processes of unfinished starts and migrations, except those in `keep`. */
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void;
 }
@@ -140,8 +140,6 @@ export interface Guest extends Partial<PostcopySourceGuest> {
   /** Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support. */
   hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
-  /** Continues a partly received migration. Absent if the process cannot outlive its agent. */
-  resumeIncoming?(options: IncomingOptions, done: Completion<IncomingGuest>): void;
   /** Presses the VM's power button, if it has one. The guest may react slowly or not at all. */
   powerOff?(done: Completion<void>): void;
   /** Writes the VM's memory to a file from which its next start here continues, and ends the process. */
@@ -367,10 +365,7 @@ export interface IncomingOptions extends TransferIdentity, StreamDestinationOpti
    * again.
    */
   readonly onReplaced?: (reference: GuestReference, reason: string) => void;
-  /**
-   * The destination VM of an earlier attempt, which this attempt kills and replaces; see {@link
-   * IncomingGuest.keepsPages}.
-   */
+  /** The VM of an earlier attempt, whose pages this one takes over. A QEMU is then replaced. */
   readonly former?: Guest;
 }
 
@@ -379,17 +374,10 @@ export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;
-  /** What this host has to tell the operator so far. */
-  readonly warnings?: MigrationWarnings | null;
-  /**
-   * True if, after an agent restart, a replacement process can take over the memory received so
-   * far. Its endpoint then sets `holdsPages`, and the source asks for the hashes of those pages.
-   */
-  readonly keepsPages?: boolean;
   /** The current process. See {@link IncomingOptions.onStarted} and {@link IncomingOptions.onReplaced}. */
   readonly reference: GuestReference;
-  /** Repeats the admission check for a cutover. Absent if the VM needs nothing but its memory. */
-  recheckAdmission?(done: Completion<void>): void;
+  readonly vmm?: VmmIncoming;
+  readonly pages?: ReceivedPages | undefined;
   /**
    * Called once the source reports that everything is sent. Completes when the guest could run, and fails if
    * its RAM no longer holds what was received. In post-copy `resume` comes first, and this call completes when all memory has arrived.
@@ -401,24 +389,38 @@ export interface IncomingGuest {
    * source that can `resend` has all of the RAM read this way, starting at page 0.
    */
   digests(firstPage: number, pageCount: number, done: Completion<Digests>): void;
+  /** Resumes the VM. Call it only after the migration's commit entry has been applied. */
+  resume(done: Completion<Guest>): void;
+  /** Called when the node stops: closes the agent's handles, and leaves the VM's process alone. */
+  detach(): void;
+  /** Kills the incoming guest. Idempotent. */
+  discard(done: Completion<void>): void;
+}
+
+/** The destination is a QEMU, which needs more of its host than memory. */
+export interface VmmIncoming {
+  /** What this host has to tell the operator so far. */
+  readonly warnings: MigrationWarnings | null;
+  /** Repeats the admission check for a cutover. */
+  recheckAdmission(done: Completion<void>): void;
+  /** Replaces `resume` for a VM that was paused at its source. */
+  arrivePaused(done: Completion<Guest>): void;
+}
+
+/** An interrupted migration can continue with the pages that have arrived. */
+export interface ReceivedPages {
   /**
-   * Hashes the received memory with `key`, `PAGE_HASH_BYTES` per page. No page may be written
-   * meanwhile. Absent when a migration cannot reuse pages from an earlier attempt.
+   * True if the next attempt can take over the memory received so far, also after an agent restart.
+   * The source then asks for the hashes of those pages.
    */
-  hashReceived?(
+  readonly keepsPages: boolean;
+  /** Hashes the memory with `key`, `PAGE_HASH_BYTES` per page. No page may be written meanwhile. */
+  hashReceived(
     firstPage: number,
     pageCount: number,
     key: Uint8Array,
     done: Completion<Uint8Array>,
   ): void;
-  /** Stops receiving, and keeps the received pages for {@link Guest.resumeIncoming}. */
-  suspend?(done: Completion<Guest>): void;
-  /** Resumes the VM. Call it only after the migration's commit entry has been applied. */
-  resume(done: Completion<Guest>): void;
-  /** Replaces `resume` for a VM that was paused at its source. Absent if the VM cannot be paused. */
-  arrivePaused?(done: Completion<Guest>): void;
-  /** Called when the node stops: closes the agent's handles, and leaves the VM's process alone. */
-  detach?(): void;
-  /** Kills the incoming guest. Idempotent. */
-  discard(done: Completion<void>): void;
+  /** Stops receiving, and completes with the next attempt's {@link IncomingOptions.former}. */
+  suspend(done: Completion<Guest>): void;
 }

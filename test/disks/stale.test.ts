@@ -82,7 +82,7 @@ for (const role of ['disk', 'backing file'] as const) {
     const description = await toPromise<GuestDescription>((done) => guest.describe?.({}, done));
     await toPromise<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
-    const check = () => toPromise((done) => hypervisor.checkIncoming?.(description, done));
+    const check = () => toPromise((done) => hypervisor.checkIncoming(description, done));
     await record('left');
     await assert.rejects(check(), LEFT);
     assert.deepEqual(qemus(), []);

@@ -115,7 +115,7 @@ test('a VM process whose agent died before writing its pid file is removed as an
 
 test('a process that was marked as a managed VM is not removed as an orphan, even without its record', async () => {
   const guest = await startGuest(0);
-  hypervisor.markManaged?.(guest.reference);
+  hypervisor.markManaged(guest.reference);
   await ask((done) => hypervisor.removeOrphans(new Set(), done));
   const hasSurvived = isAlive(guest.reference);
   await ask((done) => guest.kill(done));

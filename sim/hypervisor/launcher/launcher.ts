@@ -32,6 +32,7 @@ export function simQemuHypervisor(guests: HostGuests): Hypervisor {
     launcher: new SimLauncher(guests),
     clock: guests.host.clock,
     disks: simDiskHost(guests),
+    checkIncoming: (_description, done) => guests.answer(done, () => succeeded(null)),
   });
   return checkResumes(guests, hypervisor);
 }

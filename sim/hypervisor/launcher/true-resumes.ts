@@ -31,9 +31,10 @@ function watch(guests: HostGuests, incoming: IncomingGuest): void {
       recordLossOnFullDisk(guests, incoming.reference, resumed);
       done(resumed);
     });
-  const arrivePaused = incoming.arrivePaused?.bind(incoming);
-  if (arrivePaused === undefined) return;
-  incoming.arrivePaused = (done) =>
+  const { vmm } = incoming;
+  if (!vmm) return;
+  const arrivePaused = vmm.arrivePaused.bind(vmm);
+  vmm.arrivePaused = (done) =>
     arrivePaused((arrived) => {
       recordLossOnFullDisk(guests, incoming.reference, arrived);
       done(arrived);

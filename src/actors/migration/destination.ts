@@ -31,7 +31,7 @@ import type { ActorContext } from '../host/system.ts';
 import type { DestinationSessionOptions } from './destination-options.ts';
 import { DestinationStatusBuilder } from './destination-status.ts';
 import { EmbedderPreparation } from './embedder-preparation.ts';
-import { recheckIncoming, resumeRecoveredGuest } from './guest-operations.ts';
+import { resumeRecoveredGuest } from './guest-operations.ts';
 import { guestDescriptionOf } from './parameters.ts';
 import {
   missedQemuStartError,
@@ -216,7 +216,7 @@ export class DestinationSession {
   #onPrepared(outcome: Outcome<IncomingGuest>, context: Context): void {
     if (outcome.ok) {
       this.#incoming = outcome.value;
-      this.#effectRunner.incoming = outcome.value;
+      this.#effectRunner.incoming = outcome.value.vmm;
       this.#recoveredGuest = null;
     }
     this.#step({ type: 'prepared', outcome }, context);
@@ -259,18 +259,17 @@ export class DestinationSession {
         const done = context.completion<Uint8Array>((outcome) =>
           toInputMessage({ type: 'hashReceived', firstPage, outcome }),
         );
-        const { hashReceived } = requirePrepared(incoming);
-        if (hashReceived === undefined)
-          return context.effect(() => done(failed(notReattachableError())));
-        return context.effect(() =>
-          requirePrepared(incoming).hashReceived?.(firstPage, pageCount, key, done),
-        );
+        const { pages } = requirePrepared(incoming);
+        if (!pages) return context.effect(() => done(failed(notReattachableError())));
+        return context.effect(() => pages.hashReceived(firstPage, pageCount, key, done));
       }
       case 'recheck': {
         const done = context.completion<void>((outcome) =>
           toInputMessage({ ...effect, type: 'rechecked', outcome }),
         );
-        return context.effect(() => recheckIncoming(requirePrepared(incoming), done));
+        const { vmm } = requirePrepared(incoming);
+        if (!vmm) return context.effect(() => done(succeeded(undefined)));
+        return context.effect(() => vmm.recheckAdmission(done));
       }
       case 'load': {
         const done = context.completion<void>((outcome) =>
@@ -339,17 +338,14 @@ export class DestinationSession {
       const { hypervisor } = this.#options;
       if (hypervisor === null || options === null) return done(failed(notReattachableError()));
       const onOpened = this.#migrationSide.opening(done);
-      if (guest.resumeIncoming !== undefined) return guest.resumeIncoming(options, onOpened);
       this.#returnPathBuffer = new ReturnPathSendBuffer();
       hypervisor.prepareIncoming({ ...options, former: guest }, onOpened);
     };
     const recoveredGuest = this.#recoveredGuest;
     if (recoveredGuest !== null) return context.effect(() => resume(recoveredGuest));
-    const { suspend } = requirePrepared(this.#incoming);
-    if (suspend === undefined) return context.effect(() => done(failed(notReattachableError())));
-    context.effect(() =>
-      this.#incoming?.suspend?.((guest) => (guest.ok ? resume(guest.value) : done(guest))),
-    );
+    const { pages } = requirePrepared(this.#incoming);
+    if (!pages) return context.effect(() => done(failed(notReattachableError())));
+    context.effect(() => pages.suspend((guest) => (guest.ok ? resume(guest.value) : done(guest))));
   }
 
   #incomingOptions(parameters: MigrationParameters, context: Context): IncomingOptions | null {
@@ -402,10 +398,10 @@ export class DestinationSession {
    * support this is resumed.
    */
   #takeOverGuestPaused(context: Context): void {
-    const arrived = this.#recoveredGuest ?? requirePrepared(this.#incoming);
-    if (arrived.arrivePaused === undefined) return this.#resume(context);
+    const { vmm } = this.#recoveredGuest ?? requirePrepared(this.#incoming);
+    if (!vmm) return this.#resume(context);
     const done = this.#arrivalCompletion('paused', context);
-    context.effect(() => arrived.arrivePaused?.(done));
+    context.effect(() => vmm.arrivePaused(done));
   }
 
   #arrivalCompletion(state: GuestState, context: Context): Completion<Guest> {

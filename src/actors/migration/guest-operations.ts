@@ -1,6 +1,6 @@
 /** Migration steps that take more than one call, or that not every kind of VM supports. */
 
-import type { Guest, IncomingGuest, OutgoingMigration } from '../../ports/hypervisor.ts';
+import type { Guest, OutgoingMigration } from '../../ports/hypervisor.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
 import type { ConvergenceRemedy } from '../../protocols/migration/ladder.ts';
 import type { SourceInput } from '../../protocols/migration/source.ts';
@@ -71,11 +71,6 @@ export function reportIfGuestRunning(
   context.effect(() =>
     guest?.state((state) => state.ok && state.value === 'running' && onFoundRunning(null)),
   );
-}
-
-export function recheckIncoming(incoming: IncomingGuest, done: Completion<void>): void {
-  if (incoming.recheckAdmission === undefined) done(succeeded(undefined));
-  else incoming.recheckAdmission(done);
 }
 
 /** Takes a measure to make pre-copy converge. */

@@ -6,7 +6,7 @@
 import type { dwcp } from '#wire';
 import type { MigrationStatus } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
-import type { IncomingGuest } from '../../ports/hypervisor.ts';
+import type { VmmIncoming } from '../../ports/hypervisor.ts';
 import type {
   OwnershipAnswer,
   OwnershipCommand,
@@ -93,7 +93,7 @@ export class MigrationEffectRunner<M> {
   #prewriteKey: string | null = null;
   link: SessionLink | null;
   /** At the destination, the incoming VM, whose warnings go along with the replies. */
-  incoming: Pick<IncomingGuest, 'warnings'> | null = null;
+  incoming: VmmIncoming | undefined;
 
   constructor(migrationId: string, link: SessionLink | null, dependencies: SessionDependencies) {
     this.migrationId = migrationId;

@@ -6,7 +6,7 @@
 import type { Completion } from '../../util/errors.ts';
 
 interface Detachable {
-  detach?(): void;
+  detach(): void;
 }
 
 export class MigrationSideDetacher {
@@ -32,7 +32,7 @@ export class MigrationSideDetacher {
 
   detach(): void {
     this.#isDetached = true;
-    this.#sideToDetach?.detach?.();
+    this.#sideToDetach?.detach();
     this.#sideToDetach = null;
   }
 }

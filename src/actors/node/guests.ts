@@ -298,7 +298,7 @@ export class GuestTable {
    * record is missing because the data directory was emptied or restored from a backup.
    */
   #protectFromOrphanCleanup({ reference }: Guest, context: NodeContext): void {
-    context.effect(() => this.#options.hypervisors.get(reference.kind)?.markManaged?.(reference));
+    context.effect(() => this.#options.hypervisors.get(reference.kind)?.markManaged(reference));
   }
 
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): ManagedGuest {

@@ -60,11 +60,11 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
     adopt: (reference, done) => hypervisor.adopt(reference, done),
     kill: (reference, done) => hypervisor.kill(reference, done),
     markManaged: (reference) => {
-      hypervisor.markManaged?.(reference);
+      hypervisor.markManaged(reference);
       // A full disk must not stop the VM. The next agent or VM tries again.
       used.recordMountsOf(nullOnError(() => descriptorLinks(reference.pid)) ?? []).catch(() => {});
     },
-    mayHaveMigratedAway: (reference) => hypervisor.mayHaveMigratedAway?.(reference) === true,
+    mayHaveMigratedAway: (reference) => hypervisor.mayHaveMigratedAway(reference),
     removeOrphans: (keep, done) => hypervisor.removeOrphans(keep, done),
     prepareIncoming: (options, done) =>
       check(options.description, (mountCheck) =>
@@ -72,9 +72,7 @@ export function withMountChecks(hypervisor: Hypervisor, dataDir: string): Hyperv
       ),
     checkIncoming: (description, done, mayPostcopy) =>
       check(description, (mountCheck) =>
-        mountCheck.ok
-          ? hypervisor.checkIncoming?.(description, done, mayPostcopy)
-          : done(mountCheck),
+        mountCheck.ok ? hypervisor.checkIncoming(description, done, mayPostcopy) : done(mountCheck),
       ),
   };
 }

@@ -90,6 +90,9 @@ export class LibvirtHypervisor implements Hypervisor {
     this.#host.process(reference).kill(done);
   }
 
+  /** Only its record makes a domain an orphan, so a lost record endangers none. */
+  markManaged(): void {}
+
   mayHaveMigratedAway({ name }: GuestReference): boolean {
     const hasMigrated = attempt(() => this.#host.hasMigrated(name));
     return !hasMigrated.ok || hasMigrated.value;

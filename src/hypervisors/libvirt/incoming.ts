@@ -10,6 +10,7 @@ import type {
   IncomingEndpoint,
   IncomingGuest,
   IncomingOptions,
+  VmmIncoming,
 } from '../../ports/hypervisor.ts';
 import {
   type DomainId,
@@ -165,6 +166,7 @@ export function refuseIfDomainActive(host: LibvirtDriverHost, name: string): voi
 }
 
 export class DomainIncoming implements IncomingGuest {
+  readonly vmm: VmmIncoming = this;
   readonly endpoint: IncomingEndpoint;
   readonly reference: GuestReference;
   readonly warnings: MigrationWarnings;

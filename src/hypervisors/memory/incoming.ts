@@ -9,6 +9,7 @@ import type {
   IncomingEndpoint,
   IncomingGuest,
   IncomingOptions,
+  ReceivedPages,
 } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { MemoryProcess, PageOperations } from '../../ports/memory-process.ts';
@@ -23,6 +24,8 @@ interface WaitingGuest extends Guest {
 }
 
 export class MemoryIncoming implements IncomingGuest {
+  readonly pages: ReceivedPages = this;
+  readonly keepsPages = true;
   readonly endpoint: IncomingEndpoint = {};
   readonly reference: GuestReference;
   readonly #guest: WaitingGuest;

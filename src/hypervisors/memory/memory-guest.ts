@@ -29,7 +29,7 @@ import { PAGE_BYTES } from '../../util/pages.ts';
 import { allThreadsStopped, identifyProcess, isAlive, kill } from '../process/control.ts';
 import { moveOutOfAgentCgroup } from '../process/control-group.ts';
 import { type HostMemorySettings, memoryShortageError } from '../vmm/host/free-memory.ts';
-import type { MemoryGuest } from './guest.ts';
+import { MemoryGuest } from './guest.ts';
 import {
   type GuestPidFile,
   guestDirectory,
@@ -136,6 +136,7 @@ class MemoryHypervisor implements Hypervisor {
   }
 
   prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+    if (options.former instanceof MemoryGuest) return options.former.resumeIncoming(options, done);
     const refusal = incomingAdmissionError(options.description, this.#host);
     if (refusal !== null) {
       setImmediate(() => done(failed(refusal)));
@@ -159,6 +160,10 @@ class MemoryHypervisor implements Hypervisor {
   markManaged({ socketPath }: GuestReference): void {
     const file = readGuestPidFile(socketPath);
     if (file !== null && !file.isProtected) recordGuest(socketPath, { ...file, isProtected: true });
+  }
+
+  mayHaveMigratedAway(): boolean {
+    return false;
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

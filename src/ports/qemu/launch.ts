@@ -4,7 +4,13 @@
  */
 
 import type { Completion } from '../../util/errors.ts';
-import type { Guest, GuestReference, IncomingGuest, IncomingOptions } from '../hypervisor.ts';
+import type {
+  Guest,
+  GuestReference,
+  IncomingGuest,
+  IncomingOptions,
+  VmmIncoming,
+} from '../hypervisor.ts';
 import type { DigestKey } from '../memory.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts';
 import type { QemuProcess } from '../vmm/process.ts';
@@ -129,14 +135,9 @@ export interface ArrivingGuest extends Guest {
 }
 
 /** The destination's end of a QEMU migration, without its disks. */
-export interface IncomingQemu extends IncomingGuest {
+export interface IncomingQemu extends IncomingGuest, VmmIncoming {
   /** The current QEMU process. It changes if QEMU dies and is replaced during the migration. */
   readonly process: QemuProcess;
-  readonly keepsPages: boolean;
-  hashReceived: NonNullable<IncomingGuest['hashReceived']>;
-  suspend(done: Completion<Guest>): void;
-  arrivePaused(done: Completion<Guest>): void;
-  detach(): void;
 }
 
 export interface DiskDeduplicationOffer {

@@ -83,11 +83,22 @@ export class SimulatedHypervisor implements Hypervisor {
         copy.state = 'running';
         this.#answer(resumed, this.#guest(copy));
       },
+      detach: () => {},
       discard: (discarded) => {
         copy.state = 'killed';
         this.#answer(discarded, undefined);
       },
     });
+  }
+
+  checkIncoming(_description: GuestDescription, done: Completion<null>): void {
+    this.#answer(done, null);
+  }
+
+  markManaged(): void {}
+
+  mayHaveMigratedAway(): boolean {
+    return false;
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

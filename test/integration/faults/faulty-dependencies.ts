@@ -40,7 +40,6 @@ export function faultyDependencies(failPointFile: string): FaultyDependencies {
     watch(guest, reach, {
       unfreeze: () => ['guest.unfreeze'],
       kill: () => ['guest.kill'],
-      resumeIncoming: () => ['resumeIncoming', wrapIncoming],
       openOutgoing: () => [
         'openOutgoing',
         (outgoing) =>

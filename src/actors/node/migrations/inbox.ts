@@ -92,7 +92,7 @@ export class MigrationInbox {
         : tooManyDryRunsError(this.#options.id);
     if (refusal !== null) return this.#refuse(peer, id, refusal, context);
     const hypervisor = this.#options.hypervisors.get(guestKind);
-    if (hypervisor?.checkIncoming === undefined) {
+    if (hypervisor === undefined) {
       const error = new DwcpError(
         'ERR_DWCP_UNSUPPORTED',
         `${this.#options.id} does not support --check for VMs of kind ${guestKind}`,
@@ -111,7 +111,7 @@ export class MigrationInbox {
     }));
     const { allowPostcopy } = parameters.value;
     context.effect(() =>
-      hypervisor.checkIncoming?.(
+      hypervisor.checkIncoming(
         guestDescriptionOf(parameters.value, this.#options),
         done,
         allowPostcopy,

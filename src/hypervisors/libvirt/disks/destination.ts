@@ -19,6 +19,7 @@ import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
 import { needsDestinationCheck, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { decide } from '../../vmm/disks/decide.ts';
+import type { IncomingRamReceiver } from '../../vmm/disks/incoming.ts';
 import {
   type PreparationDependencies,
   prepareWithDisks,
@@ -40,7 +41,7 @@ export type DiskPathRewriter = (domain: XmlElement) => XmlElement;
 export function* receiveDisks(
   dependencies: ArrivingDisksDependencies,
   options: IncomingOptions,
-  prepare: (rewriteDiskPaths: DiskPathRewriter) => Steps<IncomingGuest>,
+  prepare: (rewriteDiskPaths: DiskPathRewriter) => Steps<IncomingRamReceiver>,
 ): Steps<IncomingGuest> {
   const { host, clock } = dependencies;
   const { contents, reserved } = host;

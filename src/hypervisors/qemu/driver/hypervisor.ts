@@ -42,20 +42,19 @@ export interface QemuHypervisorDependencies {
     vm: GuestDescription,
     done: Completion<GuestDescription>,
   ) => void;
-  /** Absent if the host does not support dry runs. */
-  readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
+  readonly checkIncoming: Hypervisor['checkIncoming'];
 }
 
 export class QemuHypervisor implements Hypervisor {
   readonly kind = 'qemu';
-  readonly checkIncoming?: NonNullable<Hypervisor['checkIncoming']>;
+  readonly checkIncoming: Hypervisor['checkIncoming'];
   readonly #dependencies: QemuHypervisorDependencies;
   readonly #reservedTargets: Set<TargetImage>;
 
   constructor(dependencies: QemuHypervisorDependencies) {
     this.#dependencies = dependencies;
     this.#reservedTargets = dependencies.reserved ?? new Set();
-    if (dependencies.checkIncoming !== undefined) this.checkIncoming = dependencies.checkIncoming;
+    this.checkIncoming = dependencies.checkIncoming;
   }
 
   adopt(reference: GuestReference, done: Completion<Guest | null>): void {
@@ -148,6 +147,10 @@ export class QemuHypervisor implements Hypervisor {
 
   markManaged(reference: GuestReference): void {
     this.#dependencies.launcher.protectFromOrphanKill(reference);
+  }
+
+  mayHaveMigratedAway(): boolean {
+    return false;
   }
 
   removeOrphans(keep: ReadonlySet<string>, done: Completion<readonly string[]>): void {

@@ -9,6 +9,8 @@ import type {
   GuestReference,
   IncomingEndpoint,
   IncomingOptions,
+  ReceivedPages,
+  VmmIncoming,
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
@@ -54,6 +56,8 @@ export interface IncomingDependencies {
 const DIRECT_DATA_PATH: DestinationDataPath = { kind: 'direct', reason: null };
 
 export class QemuIncoming implements IncomingQemu {
+  readonly vmm: VmmIncoming = this;
+  readonly pages: ReceivedPages = this;
   readonly endpoint: IncomingEndpoint;
   readonly keepsPages: boolean;
   readonly #dependencies: IncomingDependencies;

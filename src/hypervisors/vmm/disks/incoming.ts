@@ -10,6 +10,8 @@ import type {
   IncomingEndpoint,
   IncomingGuest,
   IncomingOptions,
+  ReceivedPages,
+  VmmIncoming,
 } from '../../../ports/hypervisor.ts';
 import type { Digests } from '../../../ports/memory.ts';
 import type { Closable, DiskHost, DiskWriter } from '../../../ports/vmm/disk-host.ts';
@@ -46,7 +48,6 @@ import {
   type DiskSpaceContext,
   selectTooLargeImages,
 } from '../../../protocols/vmm/disks/space.ts';
-import { assert } from '../../../util/assert.ts';
 import { type Completion, type DwcpError, failed, succeeded } from '../../../util/errors.ts';
 import {
   attempt,
@@ -75,7 +76,7 @@ export interface OpenTargetImage {
 }
 
 /** The part of a migration that receives the VM's RAM. */
-export interface IncomingRamReceiver extends IncomingGuest {
+export interface IncomingRamReceiver extends IncomingGuest, VmmIncoming {
   /** Absent if QEMU takes no commands before it runs, as under libvirt. */
   readonly process?: Pick<QemuProcess, 'execute'>;
 }
@@ -93,9 +94,8 @@ export interface IncomingWithDisksDependencies {
 
 export class IncomingWithDisks implements IncomingGuest {
   readonly endpoint: IncomingEndpoint;
-  readonly keepsPages: boolean;
-  readonly hashReceived?: NonNullable<IncomingGuest['hashReceived']>;
-  readonly suspend?: NonNullable<IncomingGuest['suspend']>;
+  readonly vmm: VmmIncoming = this;
+  readonly pages: ReceivedPages | undefined;
   readonly #dependencies: IncomingWithDisksDependencies;
   readonly #regions: readonly PageRegion[];
   readonly #runner: StateMachineRunner<never, IncomingInput, IncomingEffect>;
@@ -118,9 +118,11 @@ export class IncomingWithDisks implements IncomingGuest {
     const offers = disks.map(({ offer }) => offer);
     this.#dependencies = dependencies;
     this.endpoint = { ...memory.endpoint, disks: offers };
-    this.keepsPages = memory.keepsPages ?? false;
-    if (memory.hashReceived) this.hashReceived = memory.hashReceived.bind(memory);
-    if (memory.suspend) this.suspend = (done) => this.#suspendMigration(done);
+    this.pages = memory.pages && {
+      keepsPages: memory.pages.keepsPages,
+      hashReceived: memory.pages.hashReceived.bind(memory.pages),
+      suspend: (done) => this.#suspendMigration(done),
+    };
     this.#regions = pageRegionsOf(options.description);
     const perform = (effect: IncomingEffect): void => this.#perform(effect);
     const machine = new IncomingDisks();
@@ -143,7 +145,7 @@ export class IncomingWithDisks implements IncomingGuest {
   }
 
   get warnings(): MigrationWarnings | null {
-    return this.#dependencies.memory.warnings ?? null;
+    return this.#dependencies.memory.warnings;
   }
 
   get reference(): GuestReference {
@@ -215,7 +217,7 @@ export class IncomingWithDisks implements IncomingGuest {
   detach(): void {
     this.#pendingImageRecordWrite?.close();
     this.#runner.send({ type: 'detach' });
-    this.#dependencies.memory.detach?.();
+    this.#dependencies.memory.detach();
   }
 
   discard(done: Completion<void>): void {
@@ -241,8 +243,7 @@ export class IncomingWithDisks implements IncomingGuest {
         });
         return;
       case 'takeOver':
-        assert(memory[effect.takeover] !== undefined, 'a VM with disks can be paused');
-        return memory[effect.takeover]?.(this.#onArrived);
+        return memory[effect.takeover](this.#onArrived);
       case 'notArrived':
         return this.#onArrived(effect.outcome);
       case 'suspended':
@@ -372,7 +373,7 @@ export class IncomingWithDisks implements IncomingGuest {
         return;
       }
       case 'suspendMemory':
-        return memory.suspend?.((guest) => {
+        return memory.pages?.suspend((guest) => {
           if (guest.ok) this.#suspendedGuest = guest.value;
           done(guest.ok ? succeeded(undefined) : guest);
         });

@@ -62,10 +62,10 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
     }
     return finishMigration(state, { type: 'refused', error: state.failure ?? outcome.error });
   }
-  const { endpoint, keepsPages = false } = outcome.value;
+  const { endpoint, pages } = outcome.value;
   state.keepsPagesOnInterruption =
     parameters !== null &&
-    (keepsPages ? survivesAgentRestart(parameters) : keepsPagesOnAgentRestart(parameters));
+    (pages?.keepsPages ? survivesAgentRestart(parameters) : keepsPagesOnAgentRestart(parameters));
   state.hasSentProcessStarted = false;
   if (endpoint['isStarting'] === true) state.guestReference = null;
   else recordIncomingMigration(state, outcome.value.reference);

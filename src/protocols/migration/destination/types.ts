@@ -33,7 +33,7 @@ export interface PreparedGuest {
   readonly endpoint: IncomingEndpoint;
   /** Not to be read while the endpoint says `isStarting`: it then comes with `incomingStarted`. */
   readonly reference: GuestReference;
-  readonly keepsPages?: boolean;
+  readonly pages?: { readonly keepsPages: boolean } | undefined;
 }
 
 export type DestinationInput =
