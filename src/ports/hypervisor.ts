@@ -35,8 +35,8 @@ import type {
 import type { QemuSettings } from './vmm/host.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type {
+  PostcopyGuest,
   PostcopySource,
-  PostcopySourceGuest,
   ReturnPathSource,
   StreamDestinationOptions,
   StreamedMemory,
@@ -96,38 +96,19 @@ export interface GuestReference {
   readonly socketPath: string;
 }
 
-export interface Guest extends Partial<PostcopySourceGuest> {
+export interface Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  /** How a migration would send the RAM. Null until known; absent if dwcp always copies it itself. */
-  readonly memory?: MemoryPath | null;
-  /** The size of the host's pages behind the RAM. Null if unknown; absent for small pages. */
-  readonly hostPageBytes?: number | null;
-  /** Where its consoles listen, as URLs. Absent for kinds of VM without a screen. */
-  readonly consoles?: readonly string[];
-  /** What the VM requires of a host, as of the last `state`. Absent if any host can run it. */
-  readonly needs?: GuestNeeds;
-  /** Absent for kinds of VM without disks. */
+  readonly vmm?: VmmGuest;
   readonly handover?: StorageHandover;
-  /** The guest's current description, with the disks to copy. Absent when `description` cannot change. */
-  describe?(options: MigrationRequestOptions, done: Completion<GuestDescription>): void;
+  readonly details?: GuestDetails;
+  readonly postcopy?: PostcopyGuest;
+  readonly saver?: MemorySaver;
   /** Called once when the process is gone. */
   onExit(listener: (error: DwcpError | null) => void): void;
-  /** After the exit. Null if that cannot be told; absent for kinds of VM that never shut down. */
-  hasCrashed?(done: Completion<boolean | null>): void;
   state(done: Completion<GuestState>): void;
-  /** Nothing has happened to the VM since the last `state`. Absent for kinds of VM without events. */
-  readonly isUnchanged?: boolean;
-  /** Records that the disk copies of a committed migration are in use. `unfreeze` tries again. */
-  tryMarkCopiesCurrent?(done: () => void): void;
-  /** The writable disk images that the VM has open now. Absent for kinds of VM without disks. */
-  images?(done: Completion<readonly OpenImage[]>): void;
   /** The statistics that the guest's workload reports, or null if it reports none. */
   workload(done: Completion<WorkloadReport | null>): void;
-  /** Briefly measures the dirty rate in bytes per second. Absent if `workload` reports it. */
-  dirtyRate?(done: Completion<number>): void;
-  /** An estimate of the dirty page scan with which the downtime begins on the direct path. */
-  lastScanMs?(): number;
   /** Fails if the VM cannot be migrated. Runs before the destination is contacted. */
   preflight(options: PreflightOptions, done: Completion<void>): void;
   /**
@@ -135,28 +116,56 @@ export interface Guest extends Partial<PostcopySourceGuest> {
    * A VM that its operator paused, or that shut itself down, is not resumed.
    */
   unfreeze(done: Completion<void>): void;
-  /** Takes over a VM that was received before an agent restart, and leaves it paused. */
-  arrivePaused?(done: Completion<Guest>): void;
-  /** Whether a VM that arrived by post-copy has all its memory. Absent without post-copy support. */
-  hasAllMemory?(done: Completion<boolean>): void;
   openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void;
-  /** Presses the VM's power button, if it has one. The guest may react slowly or not at all. */
-  powerOff?(done: Completion<void>): void;
-  /** Writes the VM's memory to a file from which its next start here continues, and ends the process. */
-  save?(done: Completion<void>): void;
   /** Pauses the VM as its operator would. */
   pause(done: Completion<void>): void;
-  /** Resumes a VM that its operator paused. The log must have confirmed this host as owner. */
-  unpause?(done: Completion<void>): void;
   /** Completes when the process has exited. */
   kill(done: Completion<void>): void;
   /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
-  /**
-   * Permanently stops managing the VM, so no later agent kills it. Absent for kinds of VM that
-   * cannot exist without an agent.
-   */
-  release?(done: Completion<void>): void;
+}
+
+/** A real VM, which QEMU runs. The built-in test VM is only a process with memory. */
+export interface VmmGuest {
+  /** How a migration would send the RAM. Null until known. */
+  readonly memory: MemoryPath | null;
+  /** Nothing has happened to the VM since the last `state`. */
+  readonly isUnchanged: boolean;
+  /** The VM's current description, with the disks to copy. */
+  describe(options: MigrationRequestOptions, done: Completion<GuestDescription>): void;
+  /** The writable disk images that the VM has open now. */
+  images(done: Completion<readonly OpenImage[]>): void;
+  /** Records that the disk copies of a committed migration are in use. `unfreeze` tries again. */
+  tryMarkCopiesCurrent(done: () => void): void;
+  /** Briefly measures the dirty rate in bytes per second. */
+  dirtyRate(done: Completion<number>): void;
+  /** An estimate of the dirty page scan with which the downtime begins on the direct path. */
+  lastScanMs(): number;
+  /** Takes over a VM that was received before an agent restart, and leaves it paused. */
+  arrivePaused(done: Completion<Guest>): void;
+  /** Resumes a VM that its operator paused. The log must have confirmed this host as owner. */
+  unpause(done: Completion<void>): void;
+  /** Presses the VM's power button. The guest may react slowly or not at all. */
+  powerOff(done: Completion<void>): void;
+  /** After the exit. Null if that cannot be told. */
+  hasCrashed(done: Completion<boolean | null>): void;
+  /** Permanently stops managing the VM, so no later agent kills it. */
+  release(done: Completion<void>): void;
+}
+
+/** What a driver has found out about a VM, as of the last `state`. */
+export interface GuestDetails {
+  /** The size of the host's pages behind the RAM. Null if unknown. */
+  readonly hostPageBytes: number | null;
+  /** Where its consoles listen, as URLs. */
+  readonly consoles: readonly string[];
+  /** What the VM requires of a host. */
+  readonly needs: GuestNeeds;
+}
+
+export interface MemorySaver {
+  /** Writes the VM's memory to a file from which its next start here continues, and ends the process. */
+  save(done: Completion<void>): void;
 }
 
 /** The host's settings for opening a guest. */

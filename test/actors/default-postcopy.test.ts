@@ -7,7 +7,7 @@ import {
   describeForMigration,
 } from '../../src/actors/migration/parameters.ts';
 import type { MigrateOptions } from '../../src/api.ts';
-import type { DiskDescription, Guest } from '../../src/ports/hypervisor.ts';
+import type { DiskDescription, Guest, VmmGuest } from '../../src/ports/hypervisor.ts';
 import type { StorageHandover } from '../../src/ports/storage-handover.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
@@ -20,7 +20,7 @@ const COPIED_DISK = { name: 'vda', format: 'raw', sizeBytes: PAGE_BYTES, usedByt
 function guestWith(disks: readonly DiskDescription[], cache: 'none' | 'unsafe'): Guest {
   const memory = { memoryBytes: PAGE_BYTES, pageBytes: PAGE_BYTES };
   const description = { kind: 'qemu', name: 'db', ...memory, machine: {}, launch: {} } as const;
-  const describe: Guest['describe'] = ({ mayPostcopy }, done) =>
+  const describe: VmmGuest['describe'] = ({ mayPostcopy }, done) =>
     done(succeeded({ ...description, disks, launch: { path: mayPostcopy ? 'stream' : 'direct' } }));
   const check: StorageHandover['check'] = ({ allowPostcopy }, done) =>
     done(
@@ -28,7 +28,7 @@ function guestWith(disks: readonly DiskDescription[], cache: 'none' | 'unsafe'):
         ? failed(new DwcpError('ERR_DWCP_UNSUPPORTED', 'cache=unsafe'))
         : succeeded(undefined),
     );
-  return { description, describe, handover: { check } } as unknown as Guest;
+  return { description, vmm: { describe }, handover: { check } } as unknown as Guest;
 }
 
 /** The data path and whether post-copy is allowed, or else why the migration is refused. */

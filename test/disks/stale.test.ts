@@ -79,7 +79,7 @@ for (const role of ['disk', 'backing file'] as const) {
 
   test(`a destination QEMU may not use a ${role} that is marked stale, but may use one that is being copied in`, async () => {
     const guest = await open({ ...(await machine(role)), qemu: testQemu() });
-    const description = await toPromise<GuestDescription>((done) => guest.describe?.({}, done));
+    const description = await toPromise<GuestDescription>((done) => guest.vmm?.describe({}, done));
     await toPromise<void>((done) => guest.kill(done));
     const hypervisor = qemuHypervisor({ dataDir, qemu: testQemu() });
     const check = () => toPromise((done) => hypervisor.checkIncoming(description, done));

@@ -130,7 +130,7 @@ for (const [signal, isCrash] of [
     });
     process.kill(guest.reference.pid, signal);
     await new Promise((resolve) => guest.onExit(resolve));
-    assert.equal(await toPromise((done) => guest.hasCrashed?.(done)), isCrash);
+    assert.equal(await toPromise((done) => guest.vmm?.hasCrashed(done)), isCrash);
     await toPromise((done) => guest.kill(done));
   });
 }

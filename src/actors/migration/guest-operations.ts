@@ -170,8 +170,7 @@ export function stopForPostcopy(outgoing: OutgoingMigration, done: Completion<vo
  */
 export function resumeRecoveredGuest(guest: Guest, done: Completion<Guest>): void {
   // First, because after a power loss, unmarked copies suggest that the VM never ran here.
-  if (guest.tryMarkCopiesCurrent)
-    guest.tryMarkCopiesCurrent(() => resumeUnlessRunning(guest, done));
+  if (guest.vmm) guest.vmm.tryMarkCopiesCurrent(() => resumeUnlessRunning(guest, done));
   else resumeUnlessRunning(guest, done);
 }
 
@@ -199,11 +198,11 @@ export function runPostcopy(
   done: Completion<void>,
 ): void {
   if (outgoing?.postcopy) return outgoing.postcopy.sendRemainingPages(done);
-  if (guest?.hasLeft === undefined) return done(failed(sourceGoneError(parameters.guestName)));
+  if (!guest?.postcopy) return done(failed(sourceGoneError(parameters.guestName)));
   // The destination may have all of the VM, and lack only its disks.
   guest.handover?.unlockImages();
-  guest.hasLeft((hasLeftOutcome) => {
-    if (!hasLeftOutcome.ok) return done(hasLeftOutcome);
-    done(hasLeftOutcome.value ? succeeded(undefined) : failed(postcopyInterruptedError(from)));
+  guest.postcopy.isTransferComplete((isComplete) => {
+    if (!isComplete.ok) return done(isComplete);
+    done(isComplete.value ? succeeded(undefined) : failed(postcopyInterruptedError(from)));
   });
 }

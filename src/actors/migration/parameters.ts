@@ -36,12 +36,13 @@ export function* describeForMigration(
   options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect'>,
   host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
 ): Steps<DescriptionForMigration> {
-  if (guest.describe === undefined) return guest.description;
+  const { vmm } = guest;
+  if (!vmm) return guest.description;
   const describe = (mayPostcopy: boolean): Steps<GuestDescription> =>
     call((done) => {
       const requestOptions = { ...options, mayPostcopy };
-      if (host.volumes && guest.images) host.volumes.describe(guest, requestOptions, done);
-      else guest.describe?.(requestOptions, done);
+      if (host.volumes) host.volumes.describe(vmm, requestOptions, done);
+      else vmm.describe(requestOptions, done);
     });
   const mayPostcopy =
     options.verify !== 'strict' &&

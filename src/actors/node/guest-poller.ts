@@ -96,7 +96,7 @@ export class GuestPoller {
 
   #isGuestStatusUnchanged(managed: ManagedGuest): boolean {
     const { guest } = managed;
-    if (!guest.isUnchanged || this.#pendingPollCountByGuest.get(guest)) return false;
+    if (!guest.vmm?.isUnchanged || this.#pendingPollCountByGuest.get(guest)) return false;
     return isStatusCurrent(managed, this.#view);
   }
 }

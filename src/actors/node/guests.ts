@@ -157,7 +157,7 @@ export class GuestTable {
     const released = context.completion<void>((outcome) => {
       return { type: 'released', guest, outcome, done };
     });
-    context.effect(() => guest.release?.(released));
+    context.effect(() => guest.vmm?.release(released));
   }
 
   /** For the VMs that earlier agents released. */
@@ -470,7 +470,7 @@ export class GuestTable {
     const managed = this.#guests.get(name);
     if (managed?.guest !== guest) return;
     const { view } = this.#options;
-    if (guest.needs !== undefined) view.needsByVm.set(name, guest.needs);
+    if (guest.details) view.needsByVm.set(name, guest.details.needs);
     view.setGuestStatus(statusOf(managed, state, workload, view));
   }
 }

@@ -55,6 +55,7 @@ export function statusOf(
   view: NodeView,
 ): GuestStatus {
   const { guest, epoch } = managed;
+  const { vmm, details } = guest;
   const { name, kind, pid } = guest.reference;
   const migrationId = managed.migrationId && migrationIdOfAttempt(managed.migrationId);
   const migration = migrationId === null ? null : view.migrations.get(migrationId);
@@ -64,10 +65,10 @@ export function statusOf(
     pid,
     state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
     memoryBytes: guest.description.memoryBytes,
-    pageBytes: 'hostPageBytes' in guest ? guest.hostPageBytes : guest.description.pageBytes,
-    memory: guest.memory === undefined ? 'direct' : (guest.memory?.dataPath ?? null),
-    memoryReason: guest.memory?.reason ?? null,
-    consoles: [...(guest.consoles ?? [])],
+    pageBytes: details ? details.hostPageBytes : guest.description.pageBytes,
+    memory: vmm ? (vmm.memory?.dataPath ?? null) : 'direct',
+    memoryReason: vmm?.memory?.reason ?? null,
+    consoles: [...(details?.consoles ?? [])],
     migrationId,
     epoch,
     workload: workload ?? view.guests.get(name)?.workload ?? null,

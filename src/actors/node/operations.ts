@@ -166,8 +166,8 @@ export class OperatorCommands {
       outcome.ok && ends
         ? ends.add(guestName, epoch, 'stopped', () => done(outcome))
         : done(outcome);
-    if (!force && guest.powerOff)
-      return context.effect(() => guest.powerOff?.(onPowerButtonPressed));
+    const { vmm } = guest;
+    if (!force && vmm) return context.effect(() => vmm.powerOff(onPowerButtonPressed));
     ends?.add(guestName, epoch, 'stopped');
     // `kill` does not call the exit listener, so send the `killed` message, which removes the
     // VM's records.
@@ -192,14 +192,15 @@ export class OperatorCommands {
   /** Memory that arrived different is not saved, because its next start would have forgotten that. */
   saveGuest(name: string, done: Completion<void>, context: NodeContext): void {
     const managed = this.#dependencies.guests.get(name);
-    if (managed?.guest.save === undefined) return this.#refuseUnmanaged(name, done, context);
-    const { guest, migrationId, difference } = managed;
+    const saver = managed?.guest.saver;
+    if (!managed || !saver) return this.#refuseUnmanaged(name, done, context);
+    const { migrationId, difference } = managed;
     const refuse = (error: DwcpError): void => context.effect(() => done(failed(error)));
     if (migrationId !== null) return refuse(vmIsMigratingError(`save "${name}"`, migrationId));
     if (difference !== null)
       return refuse(differenceError(name, this.#dependencies.options.id, 'arrived'));
     managed.isShuttingDownWithHost = true;
-    context.effect(() => guest.save?.(done));
+    context.effect(() => saver.save(done));
   }
 
   resumeGuest(name: string, context: NodeContext): void {
@@ -209,7 +210,7 @@ export class OperatorCommands {
     if (managed?.migrationId !== null || entry?.owner !== id || entry.migration !== null) return;
     if (managed.difference !== null) return;
     managed.isShuttingDownWithHost = true;
-    context.effect(() => managed.guest.unpause?.(() => {}));
+    context.effect(() => managed.guest.vmm?.unpause(() => {}));
   }
 
   cancel(
@@ -265,7 +266,7 @@ function refusalToRelease(name: string, { guest, migrationId }: ManagedGuest): D
     const action = `release "${name}" (leave it running outside the control of dwcp)`;
     return vmIsMigratingError(action, migrationId);
   }
-  if (guest.release !== undefined) return null;
+  if (guest.vmm) return null;
   const what = `"${name}" cannot be released (left running outside the control of dwcp): only a dwcp agent can manage this kind of VM`;
   return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Stop the VM instead.' });
 }

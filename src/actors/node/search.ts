@@ -117,8 +117,8 @@ function checkRunningOrFullyReceived(guest: Guest, done: Completion<boolean>): v
   guest.state((state) => {
     if (!state.ok) return done(state);
     if (state.value === 'running') return done(succeeded(true));
-    if (guest.hasAllMemory === undefined) return done(succeeded(false));
-    guest.hasAllMemory(done);
+    if (!guest.postcopy) return done(succeeded(false));
+    guest.postcopy.isTransferComplete(done);
   });
 }
 

@@ -3,7 +3,11 @@
 import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
 import { identifyVolumes, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
 import { SOURCE_VOLUMES_KEY } from '../../hypervisors/vmm/volumes/schemas.ts';
-import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
+import type {
+  GuestDescription,
+  MigrationRequestOptions,
+  VmmGuest,
+} from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
 import type { IdentifiedVolume, SourceVolume, VolumeInspector } from '../../ports/volumes.ts';
@@ -32,17 +36,17 @@ const UNPROVEN_VOLUMES_KEY = 'unprovenVolumes';
 /** Describes the VM for a migration. Throws if a shared path is another volume at the destination. */
 export function* describeWithVolumes(
   route: MigrationRoute,
-  guest: Guest,
+  guest: VmmGuest,
   options: MigrationRequestOptions,
 ): Steps<GuestDescription> {
-  const readResult = yield* tryCall<readonly OpenImage[]>((done) => guest.images?.(done));
+  const readResult = yield* tryCall<readonly OpenImage[]>((done) => guest.images(done));
   const images = readResult.ok ? readResult.value : [];
   const undeclaredFiles = images.filter(({ isShared }) => !isShared).map(({ file }) => file);
   const foundShared =
     options.disks === 'copy' ? [] : yield* findSharedVolumes(route, undeclaredFiles);
   const provenShared = foundShared.map(({ file }) => file);
   const description = yield* call<GuestDescription>((done) =>
-    guest.describe?.({ ...options, provenShared }, done),
+    guest.describe({ ...options, provenShared }, done),
   );
   // Only now, because the hypervisor has the better words for a VM that cannot be asked.
   if (!readResult.ok) throw readResult.error;

@@ -4,7 +4,12 @@ import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
 import { forAllDisksSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
 import { identifyVolumes } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { Clock } from '../../ports/clock.ts';
-import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
+import type {
+  Guest,
+  GuestDescription,
+  MigrationRequestOptions,
+  VmmGuest,
+} from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
@@ -89,7 +94,7 @@ export class HostVolumes {
 
   /** `guest` must have `describe` and `images`. */
   describe(
-    guest: Guest,
+    guest: VmmGuest,
     options: MigrationRequestOptions & { readonly to: string },
     done: Completion<GuestDescription>,
   ): void {
@@ -131,7 +136,7 @@ export class HostVolumes {
   }
 
   *#describeGuestForMigration(
-    guest: Guest,
+    guest: VmmGuest,
     options: MigrationRequestOptions & { readonly to: string },
   ): Steps<GuestDescription> {
     const { to } = options;

@@ -5,10 +5,12 @@ import type {
   GuestDescription,
   GuestState,
   MemoryPath,
+  MemorySaver,
   MigrationRequestOptions,
   OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
+  VmmGuest,
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
 import {
@@ -58,6 +60,8 @@ export class DomainGuest implements Guest {
   readonly reference: DomainReference;
   readonly description: GuestDescription;
   readonly handover: QemuStorageHandover;
+  readonly vmm: VmmGuest = this;
+  readonly saver: MemorySaver = this;
   readonly #domain: Domain;
   readonly #memory: DomainDataPathSelector;
   readonly #disks: DomainDisks;

@@ -28,7 +28,7 @@ export interface DomainRam {
   ): void;
   /** Maps a source's RAM, and starts to track QEMU's writes to it. Throws when it cannot. */
   trackWrites(pid: number): Omit<TrackedRam, 'checkSharedRamExcluded'>;
-  /** See `Guest.lastScanMs`. */
+  /** See `VmmGuest.lastScanMs`. */
   lastScanMs?(pid: number): number;
   /** Maps a destination's RAM. Throws when it cannot. */
   map(pid: number): DestinationRam;

@@ -87,7 +87,7 @@ export interface SourceMemory {
   readonly host: PageOperations;
   /** Maps the shared RAM, and starts to track QEMU's writes to it. */
   trackRam(done: Completion<TrackedRam>): void;
-  /** See `Guest.lastScanMs`. */
+  /** See `VmmGuest.lastScanMs`. */
   lastScanMs?(): number;
   /**
    * Prepares to compute digests of the VM's memory. QEMU is asked for the memory layout now,

@@ -59,7 +59,7 @@ export interface PostcopySource {
   sendRemainingPages(done: Completion<void>): void;
 }
 
-export interface PostcopySourceGuest {
-  /** True when the VM's last page has reached the destination. */
-  hasLeft(done: Completion<boolean>): void;
+export interface PostcopyGuest {
+  /** Whether the VM's last page has reached the destination. The QEMU on either host knows. */
+  isTransferComplete(done: Completion<boolean>): void;
 }

@@ -4,7 +4,7 @@ import { GuestTable } from '../../../src/actors/node/guests.ts';
 import type { GuestMessage, NodeContext } from '../../../src/actors/node/messages.ts';
 import type { NodeActorOptions } from '../../../src/actors/node/options.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
-import type { Guest } from '../../../src/ports/hypervisor.ts';
+import type { Guest, VmmGuest } from '../../../src/ports/hypervisor.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
@@ -49,9 +49,8 @@ function questionsTo(count: number, takeOver: TakeOver): readonly Record<Questio
     };
     const guest: Guest = {
       ...hypervisor.launch(`vm${at}`, 4096),
-      isUnchanged: true,
       state: (done) => answer('state', 'running', done),
-      images: (done) => answer('images', [], done),
+      vmm: { isUnchanged: true, images: (done) => answer('images', [], done) } as VmmGuest,
     };
     takeOver(table, guest, context);
     return times;

@@ -12,7 +12,7 @@ function fateOf(state: Outcome<GuestState>, hasAllMemory: Outcome<boolean>): str
   const fate: string[] = [];
   const guest: Partial<Guest> = {
     state: (done) => done(state),
-    hasAllMemory: (done) => done(hasAllMemory),
+    postcopy: { isTransferComplete: (done) => done(hasAllMemory) },
     detach: () => fate.push('detached'),
     kill: (done) => {
       fate.push('killed');

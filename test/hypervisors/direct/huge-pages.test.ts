@@ -34,7 +34,7 @@ test("a VM's RAM is eligible for transparent huge pages, on a tmpfs that has no 
 }, async (t) => {
   const guest = await start(t, '-m', '64M');
   const { pid } = guest.reference;
-  assert.equal(guest.hostPageBytes, HUGE_PAGE_BYTES);
+  assert.equal(guest.details?.hostPageBytes, HUGE_PAGE_BYTES);
   const smaps = readFileSync(`/proc/${pid}/smaps`, 'utf8');
   assert.equal(/dwcp-guest-ram.*?THPeligible: +(\d)/s.exec(smaps)?.[1], '1');
   const mounted = readFileSync('/proc/self/mountinfo', 'utf8').match(/ \d+:\d+ /g) ?? [];
@@ -53,7 +53,7 @@ test("a VM's RAM is eligible for transparent huge pages, on a tmpfs that has no 
 test('a VM whose RAM file has no huge pages reports a host page size of 4 KiB', async (t) => {
   const backend = `memory-backend-file,id=ram,size=64M,share=on,mem-path=${tmpdir()}`;
   const guest = await start(t, '-m', '64M', '-object', backend, '-machine', 'memory-backend=ram');
-  assert.equal(guest.hostPageBytes, 4096);
+  assert.equal(guest.details?.hostPageBytes, 4096);
 });
 
 test('without permission to mount a tmpfs, the RAM file falls back to a memfd and the reason is reported', {

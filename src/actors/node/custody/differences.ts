@@ -85,7 +85,7 @@ export class DifferenceResolver {
     // The stored mark stays until the VM runs, so a crash leaves the decision open.
     this.#guests.setDifference(managed, null);
     const resumed = this.#completion({ managed, done }, difference, context);
-    context.effect(() => (guest.unpause ? guest.unpause(resumed) : guest.unfreeze(resumed)));
+    context.effect(() => (guest.vmm ? guest.vmm.unpause(resumed) : guest.unfreeze(resumed)));
   }
 
   #discardCopy(resolution: Resolution, context: NodeContext): void {

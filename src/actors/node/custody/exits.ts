@@ -16,8 +16,8 @@ export function reportExit(
   reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
   if (!endReports) return;
   // The hypervisor needs a moment to tell. Until then, nothing may restart the VM.
-  endReports.add(name, epoch, guest.hasCrashed === undefined ? 'crashed' : 'unexplained');
-  guest.hasCrashed?.((crashCheckOutcome) => {
+  endReports.add(name, epoch, guest.vmm ? 'unexplained' : 'crashed');
+  guest.vmm?.hasCrashed((crashCheckOutcome) => {
     if (crashCheckOutcome.ok && crashCheckOutcome.value !== null)
       endReports.add(name, epoch, crashCheckOutcome.value ? 'crashed' : 'shutDown');
   });

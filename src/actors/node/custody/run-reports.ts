@@ -93,8 +93,7 @@ export class VmRunReporter {
    * `REPORT_FLUSH_TIMEOUT_US`, and then calls `next`.
    */
   flush(run: RunningGuest, next: () => void, context: Context): void {
-    if (run.guest.images === undefined || !this.#logAcceptsReports(run))
-      return context.effect(next);
+    if (!run.guest.vmm || !this.#logAcceptsReports(run)) return context.effect(next);
     const { currentCheckCallbacks, nextCheckCallbacks } = this.#reportStateOf(run);
     if (nextCheckCallbacks.push(next) === 1 && !currentCheckCallbacks?.length) {
       const timer = `flush ${run.guest.reference.name}`;
@@ -151,7 +150,7 @@ export class VmRunReporter {
     const read = context.completion<readonly OpenImage[]>((outcome) => {
       return { type: 'imagesRead', run, outcome };
     });
-    context.effect(() => (guest.images ? guest.images(read) : read(succeeded([]))));
+    context.effect(() => (guest.vmm ? guest.vmm.images(read) : read(succeeded([]))));
   }
 
   #propose(run: RunningGuest, images: readonly OpenImage[], text: string, context: Context): void {

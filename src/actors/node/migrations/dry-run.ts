@@ -181,9 +181,10 @@ export class DryRuns {
     const { guestName: guest, memoryBytes, maxDowntimeMs, disks = [] } = parameters;
     const bytes = firstRoundBytesOf(parameters);
     const dirtyModel = steadyDirtyModel(dirtyBytesPerSec ?? 0, memoryBytes);
-    const needsQemuStream = run.guest.memory && parameters.allowPostcopy;
+    const memory = run.guest.vmm?.memory;
+    const needsQemuStream = memory && parameters.allowPostcopy;
     const memoryReason =
-      run.guest.memory?.reason ??
+      memory?.reason ??
       (needsQemuStream ? POSTCOPY_QEMU_STREAM_REASON : destinationQemuStreamReason);
     return {
       guest,
@@ -217,7 +218,7 @@ function slowDirtyScanWarnings(
   guest: Guest,
   { maxDowntimeMs }: MigrationParameters,
 ): readonly string[] {
-  const scanMs = guest.lastScanMs?.() ?? 0;
+  const scanMs = guest.vmm?.lastScanMs() ?? 0;
   if (scanMs <= maxDowntimeMs) return [];
   return [
     `the last dirty page scan alone takes about ${scanMs} ms, which would be added to the downtime limit of ${maxDowntimeMs} ms`,
@@ -238,8 +239,9 @@ function* checkSourceVm(
 }
 
 function* dirtyRateOf(guest: Guest): Steps<number | null> {
-  if (guest.dirtyRate !== undefined) {
-    const rate = yield* tryCall<number>((done) => guest.dirtyRate?.(done));
+  const { vmm } = guest;
+  if (vmm) {
+    const rate = yield* tryCall<number>((done) => vmm.dirtyRate(done));
     return rate.ok ? rate.value : null;
   }
   const report = yield* tryCall<WorkloadReport | null>((done) => guest.workload(done));

@@ -136,11 +136,12 @@ export class MigrationInbox {
     });
     if (vm === undefined || view.unresponsivePidByVm.has(vm.vm)) return;
     const guest = this.#dependencies.guests.get(vm.vm)?.guest;
-    if (query.postcopy && guest?.hasAllMemory !== undefined) {
+    const postcopy = guest?.postcopy;
+    if (query.postcopy && postcopy) {
       // This agent may have restarted since, so only the VM's process knows whether pages are missing.
       const answer = (all: Outcome<boolean>): void =>
         this.#sendNow(peer, migrationId, { type: 'resumed', isWhole: all.ok && all.value });
-      return context.effect(() => guest.hasAllMemory?.(answer));
+      return context.effect(() => postcopy.isTransferComplete(answer));
     }
     if (guest !== undefined) {
       const status = view.migrations.get(migrationId);

@@ -6,6 +6,7 @@
 import type {
   Guest,
   GuestDescription,
+  GuestDetails,
   GuestNeeds,
   GuestReference,
   GuestState,
@@ -14,10 +15,12 @@ import type {
   OutgoingMigration,
   OutgoingOptions,
   PreflightOptions,
+  VmmGuest,
   WorkloadReport,
 } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { MigrationSettings, QemuProcess } from '../../../ports/vmm/process.ts';
+import type { PostcopyGuest } from '../../../ports/vmm/stream.ts';
 import { readOfferedDataPath } from '../../../protocols/qemu/launch-memory.ts';
 import {
   type RunStateEffect,
@@ -48,6 +51,10 @@ export class QemuGuest implements Guest {
   readonly process: QemuProcess;
   readonly settings: MigrationSettingsRestorer;
   readonly handover: QemuStorageHandover;
+  readonly vmm: VmmGuest = this;
+  readonly details: GuestDetails = this;
+  readonly postcopy: PostcopyGuest = this;
+  consoles: readonly string[] = [];
   needs: GuestNeeds = { cpu: null, blocker: null };
   readonly #dependencies: QemuGuestDependencies;
   readonly #describer: GuestDescriber;
@@ -92,6 +99,10 @@ export class QemuGuest implements Guest {
 
   get isUnchanged(): boolean {
     return this.#vmChangeCountAtLastPoll === this.#possibleVmChangeCount;
+  }
+
+  get hostPageBytes(): number | null {
+    return this.description.pageBytes;
   }
 
   get memory(): MemoryPath | null {
@@ -210,15 +221,7 @@ export class QemuGuest implements Guest {
     this.#run(this.#openOutgoing(options), done);
   }
 
-  hasLeft(done: Completion<boolean>): void {
-    this.#isMigrationComplete(done);
-  }
-
-  hasAllMemory(done: Completion<boolean>): void {
-    this.#isMigrationComplete(done);
-  }
-
-  #isMigrationComplete(done: Completion<boolean>): void {
+  isTransferComplete(done: Completion<boolean>): void {
     this.process.execute('query-migrate', {}, (query) =>
       done(query.ok ? succeeded(parseMigrationInfo(query.value).status === 'completed') : query),
     );

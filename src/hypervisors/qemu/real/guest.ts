@@ -40,7 +40,6 @@ export interface RealQemuGuestDependencies {
 
 export class RealQemuGuest extends QemuGuest {
   readonly runDirectory: string;
-  consoles: readonly string[] = [];
   readonly #process: RealQemuProcess;
   readonly #inspector: RealQemuInspector;
   readonly #args: readonly string[];
@@ -118,7 +117,7 @@ export class RealQemuGuest extends QemuGuest {
     super.kill(done);
   }
 
-  get hostPageBytes(): number | null {
+  override get hostPageBytes(): number | null {
     if (this.#hostPageBytes !== null) return this.#hostPageBytes;
     const pageSizeOutcome = attempt(() => hostPageBytes(this.reference.pid));
     if (pageSizeOutcome.ok) this.#hostPageBytes = pageSizeOutcome.value;

@@ -155,7 +155,7 @@ export class IncomingWithDisks implements IncomingGuest {
   recheckAdmission(done: Completion<void>): void {
     const { memory } = this.#dependencies;
     this.#checkTargetsIntact((checked) =>
-      checked.ok && memory.recheckAdmission ? memory.recheckAdmission(done) : done(checked),
+      checked.ok ? memory.recheckAdmission(done) : done(checked),
     );
   }
 
