@@ -11,6 +11,9 @@ const SHARES = {
   fencing: 45,
   /** The second host's fencing command always fails. */
   unreachableSwitch: 30,
+  /** The hosts fence with devices that they test, and one of these lies at the end. */
+  fenceDevices: 35,
+  hungStorage: 30,
   rules: 30,
   sharedDisk: 50,
   localDisk: 45,
@@ -76,5 +79,6 @@ export function drawFeatures(world: World): ReadonlySet<Feature> {
   if (features.has('domains')) features.delete('releases');
   if (!features.has('sharedDisk') || LOSING_REPORTS.some((name) => features.has(name)))
     features.delete('strayWriters');
+  if (!features.has('fencing')) features.delete('fenceDevices');
   return features;
 }

@@ -1,5 +1,7 @@
 /** One world of scenario `operations`: a site, its operators, the saboteur and the checkers. */
+
 import { type SiteChecks, watchSite } from '../checkers/operations/watch.ts';
+import { storageOf } from '../hypervisor/disk/storage.ts';
 import type { Fault } from '../world/fault-plan.ts';
 import type { SimHost, World } from '../world/world.ts';
 import { wrapUp } from './ending/wrap-up.ts';
@@ -92,6 +94,7 @@ export class OperationsRun {
     site.failingRecords.clear();
     for (const end of [...this.#tasks]) end();
     for (const machine of site.machines) machine.endOutageEarly();
+    for (const host of site.world.hosts) storageOf(host).hangs.end();
     if (site.features.has('holds'))
       perform(site.world, endHolds(new Operator(site, 'holds')), () => {});
     perform(site.world, this.#wrapUp(new Operator(site, 'last')), () => {});

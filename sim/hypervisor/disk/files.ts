@@ -16,7 +16,7 @@ export function simImageFiles(guests: HostGuests): ImageFiles {
   const answering =
     <T>(query: (file: string) => T) =>
     (file: string, done: Completion<T>): void =>
-      guests.answer(done, () => attempt(() => query(file)));
+      storage.hangs.pass([file], done, () => guests.answer(done, () => attempt(() => query(file))));
   return {
     ask: {
       inspect: answering((file) => {

@@ -5,6 +5,7 @@
 
 import type { SimHost, World } from '../../world/world.ts';
 import { SimRecordFiles } from '../record-files.ts';
+import { StorageHangs } from './hangs.ts';
 import { type ImageFormat, type ImageSpec, SimImage } from './image.ts';
 import { LastWrites } from './last-writes.ts';
 
@@ -40,6 +41,7 @@ export function storageOf(host: SimHost): HostStorage {
 
 export class HostStorage {
   readonly records: SimRecordFiles;
+  readonly hangs: StorageHangs;
   /** What this host alone sees under these paths, without the locks of other hosts. */
   readonly attached: Map<string, SimImage> = new Map();
   /** The QEMUs that were started by hand, of which only the open images are modelled. */
@@ -50,6 +52,7 @@ export class HostStorage {
 
   constructor(host: SimHost, world: WorldStorage) {
     this.records = new SimRecordFiles(host);
+    this.hangs = new StorageHangs(host);
     this.#host = host;
     this.#world = world;
     host.whenCrashed(() => {

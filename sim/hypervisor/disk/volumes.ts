@@ -14,10 +14,13 @@ export function simVolumeHost(host: SimHost): VolumeInspector {
     from: (image: SimImage) => T | null,
     done: Completion<T | null>,
   ): void => {
-    host.after(ANSWER_US, 'volume', () => {
-      const image = storageOf(host).find(file);
-      done(succeeded(image && from(image)));
-    });
+    const storage = storageOf(host);
+    host.after(ANSWER_US, 'volume', () =>
+      storage.hangs.pass([file], done, () => {
+        const image = storage.find(file);
+        done(succeeded(image && from(image)));
+      }),
+    );
   };
   return {
     clock: host.clock,

@@ -19,6 +19,7 @@ import { bringUp } from '../tasks/recovery.ts';
 import { needsRepair, repair } from '../tasks/repair.ts';
 import { recoverNeedlessly, restoreVm } from './backups.ts';
 import { demand, holds } from './demand.ts';
+import { hangSharedStorage, rewireFenceDevice } from './devices.ts';
 import { drill } from './drills.ts';
 import { epilogue } from './epilogue/epilogue.ts';
 import { runRandomIncident } from './incidents.ts';
@@ -79,6 +80,11 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
       60,
       holds(op, () => libvirtLeftover(site)),
     );
+  if (site.features.has('hungStorage')) yield* hangSharedStorage(op);
+  if (site.features.has('fenceDevices')) {
+    yield* rewireFenceDevice(op);
+    yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+  }
   if (site.features.has('restarts')) {
     yield* endDrill(op);
     yield* demand(op, 'way-out', 60, () => startAll(op, custody));

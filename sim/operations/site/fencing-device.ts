@@ -1,9 +1,13 @@
-/** The fencing command. It reports success only once it has powered the host off, but it may be slow, fail or hang. */
+/**
+ * The fencing command and the fence devices. They may be slow, fail or hang. Only a lying device
+ * reports success without powering its host off.
+ */
 
-import type { Fencing } from '../../../src/ports/vms.ts';
+import type { Fencing, PowerState } from '../../../src/ports/vms.ts';
 import { NO_FENCING } from '../../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { SimHost } from '../../world/world.ts';
+import type { Machine } from './machine.ts';
 import type { Site } from './site.ts';
 
 export const FENCING: Required<Fencing> = {
@@ -21,6 +25,25 @@ const DEVICE_BEHAVIORS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'
  */
 const OFF_US = [200_000, 3_000_000, 15_000_000];
 
+export function fencingOf({ features, world }: Site): Partial<Fencing> {
+  if (!features.has('fenceDevices')) return features.has('fencing') ? FENCING : {};
+  const hosts = Object.fromEntries(world.hosts.map(({ name }) => [name, { agent: 'fence' }]));
+  return { ...FENCING, command: [], hosts, monitorMs: 15_000 };
+}
+
+/** The answer may be out of date when it comes. Returns the function that kills the test. */
+export function checkFenceDevice(
+  host: SimHost,
+  target: Machine,
+  done: Completion<PowerState>,
+): () => void {
+  const state = target.isPowered && !target.hasLyingFenceDevice ? 'on' : 'off';
+  host.after(host.random('fence tests').between(1_000, 2_000_000), 'fence test', () =>
+    done(succeeded(state)),
+  );
+  return () => {};
+}
+
 /** Returns the function that kills the command. */
 export function runFencingCommand(
   site: Site,
@@ -35,7 +58,9 @@ export function runFencingCommand(
   const end = (isOff: boolean): void => {
     if (isOver) return;
     isOver = true;
-    if (isOff) site.machine(target).powerOff(OFF_US[random.below(OFF_US.length)] ?? 0, true);
+    const machine = site.machine(target);
+    if (isOff && !machine.hasLyingFenceDevice)
+      machine.powerOff(OFF_US[random.below(OFF_US.length)] ?? 0, true);
     site.journal.record('fencing', host, { target, stage: isOff ? 'succeeded' : 'failed' });
     const error = new DwcpError('ERR_DWCP_TIMEOUT', `the power switch of ${target.name} is silent`);
     done(isOff ? succeeded(undefined) : failed(error));

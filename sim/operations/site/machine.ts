@@ -25,6 +25,8 @@ export class Machine {
   shutdownSinceUs: number | null = null;
   /** The host is cut off from its storage, so its guests block permanently and can harm nothing. */
   isIsolated = false;
+  /** Its fence device says "off" to everything, and switches nothing. */
+  hasLyingFenceDevice = false;
   readonly #site: Site;
   #isAgentHeld = false;
   #mustRejoin = false;

@@ -29,7 +29,7 @@ import { Absences } from './absences.ts';
 import { type CatalogVm, catalogOf, guestSpecOf, rackOf } from './catalog.ts';
 import { Copies } from './copies.ts';
 import type { Backup } from './data-directory.ts';
-import { FENCING, runFencingCommand } from './fencing-device.ts';
+import { checkFenceDevice, fencingOf, runFencingCommand } from './fencing-device.ts';
 import { SiteLibvirt } from './libvirt.ts';
 import { Machine } from './machine.ts';
 import { Starts } from './starts.ts';
@@ -41,6 +41,7 @@ const SUPERVISOR_US = 2 * SECOND_US;
 const ELECTION_MS = [400, 1_000, 1_000];
 const GRACE_MS = [0, 2_000, 8_000];
 const FAILING_RECORD_PERMYRIAD = 400;
+const HUNG_STORAGE_PERMYRIAD = 400;
 
 export class Site {
   readonly world: World;
@@ -87,7 +88,7 @@ export class Site {
       resumeGraceMs: GRACE_MS[random.below(GRACE_MS.length)] as number,
       group: (host) => this.machine(host).group,
       labels: (host) => ({ rack: rackOf(host) }),
-      fencing: features.has('fencing') ? FENCING : {},
+      fencing: fencingOf(this),
       shutdown: {
         vms: features.has('evacuatesAtShutdown') ? 'migrate' : 'stop',
         timeoutMs: SHUTDOWN_TIMEOUT_MS,
@@ -111,6 +112,8 @@ export class Site {
       if (call.command.type === 'prepareShutdown')
         this.machine(host).shutdownSinceUs ??= world.nowUs;
     });
+    for (const host of world.hosts)
+      storageOf(host).hangs.beginsNow = () => this.#hangsStorage(host);
     this.copies = new Copies(this.agents, this.journal);
     this.starts = new Starts(this);
     this.libvirt = features.has('domains') ? new SiteLibvirt(this) : null;
@@ -170,6 +173,11 @@ export class Site {
     return host.random('failing records').chance(FAILING_RECORD_PERMYRIAD);
   }
 
+  #hangsStorage(host: SimHost): boolean {
+    if (this.isCalm || !this.features.has('hungStorage')) return false;
+    return host.random('hanging storage').chance(HUNG_STORAGE_PERMYRIAD);
+  }
+
   #vmPorts(host: SimHost): VmHostServices {
     return {
       bootId: `${this.machine(host).powerLosses}`,
@@ -178,9 +186,11 @@ export class Site {
         checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),
       }),
       findNewerOverlay: (disk, _declared, done) =>
-        this.agents
-          .guests(host)
-          .answer(done, () => succeeded(storageOf(host).findNewerOverlay(disk))),
+        storageOf(host).hangs.pass([disk], done, () =>
+          this.agents
+            .guests(host)
+            .answer(done, () => succeeded(storageOf(host).findNewerOverlay(disk))),
+        ),
       checkHostNeeds: (_vm, _spec, _templates, done) => {
         const guests = this.agents.guests(host);
         guests.answer(done, () =>
@@ -197,6 +207,8 @@ export class Site {
       imageRecordsOf: (vm) => imageRecordsOf(host).of(vm),
       forgetImageRecord: (record) => agentImageRecords(host).forget(record),
       fence: (target, done) => runFencingCommand(this, host, this.world.hostNamed(target), done),
+      checkFenceDevice: (target, done) =>
+        checkFenceDevice(host, this.machine(this.world.hostNamed(target)), done),
     };
   }
 

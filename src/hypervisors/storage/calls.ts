@@ -247,7 +247,7 @@ function notAnsweringError({ path }: StorageRequest, native: NativeStorageCall):
   return hungStorageError(path, `${storage} does not answer`);
 }
 
-function hungStorageError(path: string, why: string): DwcpError {
+export function hungStorageError(path: string, why: string): DwcpError {
   return new DwcpError('ERR_DWCP_STORAGE', `cannot use ${path}: ${why}`, {
     hint: "Check its file server or device in the kernel's log on that host, then try again.",
     errno: 'ETIMEDOUT',
