@@ -85,7 +85,7 @@ export class GuestProcess implements GuestInstance {
     this.operationUs = options.operationUs;
     this.ram = options.ram ?? null;
     this.memory = this.ram ?? new SimMemory(options.pageCount);
-    this.block = new BlockLayer(this, options.diskFiles ?? []);
+    this.block = new BlockLayer(this, options.host, options.diskFiles ?? []);
   }
 
   get host(): string {

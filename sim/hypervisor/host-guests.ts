@@ -17,8 +17,9 @@ import type { SimHost } from '../world/world.ts';
 import { storageOf } from './disk/storage.ts';
 import type { GuestLog } from './guest-log.ts';
 import { GuestProcess, type GuestProcessOptions } from './guest-process.ts';
+import type { QemuOptions } from './qemu/core.ts';
 import { type AllowsFault, QemuFaults } from './qemu/faults.ts';
-import { type QemuOptions, SimQemu } from './qemu/qemu.ts';
+import { SimQemu } from './qemu/qemu.ts';
 
 /** The time that a host takes for a request, drawn each time. */
 const QUICK_US: readonly [number, number] = [30, 600];

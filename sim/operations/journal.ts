@@ -10,9 +10,19 @@ import type { VmSpec } from '../../src/ports/vms.ts';
 import type { DwcpError, Outcome } from '../../src/util/errors.ts';
 import type { RecordStep } from '../agents/observed-storage.ts';
 import type { StrayWriter } from '../hypervisor/disk/storage.ts';
+import type { GuestProcess } from '../hypervisor/guest-process.ts';
 import type { SimHost } from '../world/world.ts';
 import type { Call } from './operator/commands.ts';
-import type { Copy } from './site/copies.ts';
+
+/** One process of a VM. */
+export interface Copy {
+  readonly process: GuestProcess;
+  readonly bornUs: number;
+  /** The process was killed by a fault or directly by an operator, not by an agent. */
+  isKilledFromOutside: boolean;
+  /** The process was released, or its host's data directory was emptied or restored while it lived. */
+  isForgotten: boolean;
+}
 
 interface JournalEvents {
   readonly agentStarted: { readonly node: SpawnedNode };

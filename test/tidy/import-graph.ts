@@ -2,38 +2,27 @@
 import { dirname } from 'node:path';
 import type { SourceFile } from './source-file.ts';
 
-/** Cycles among imports that remain at run time, each reported once, at its first file. */
+/** Cycles between files, each reported once, at its first file. Imports of types count too. */
 export function importCycles(files: readonly SourceFile[]): string[] {
-  const graph = new Map(
-    files.map((file) => [
-      file.path,
-      file.imports.flatMap(({ target, typeOnly }) =>
-        target !== null && !typeOnly ? [target] : [],
-      ),
-    ]),
-  );
-  return cyclesIn(graph);
+  return cyclesBelow('', files, (path) => path);
 }
 
-/**
- * Cycles between the files below `root` and between their folders, or between the groups of files
- * that `groupings` make. Imports of types count too.
- */
+/** Cycles between the directories below `root`, or between the groups of files that `groupOf` makes. */
 export function cyclesBelow(
   root: string,
   files: readonly SourceFile[],
-  groupings: readonly ((path: string) => string)[] = [(path) => path, dirname],
+  groupOf: (path: string) => string = dirname,
 ): string[] {
-  const edges = files
-    .flatMap(({ path, imports }) => imports.map(({ target }) => [path, target ?? ''] as const))
-    .filter((edge) => edge.every((path) => path.startsWith(`${root}/`)));
-  return groupings.flatMap((nodeOf) => {
-    const graph = new Map<string, Set<string>>();
-    for (const [from, to] of edges.map((edge) => edge.map(nodeOf) as [string, string])) {
-      if (from !== to) graph.set(from, (graph.get(from) ?? new Set<string>()).add(to));
+  const isBelow = (path: string): boolean => root === '' || path.startsWith(`${root}/`);
+  const graph = new Map<string, Set<string>>();
+  for (const { path, imports } of files.filter(({ path }) => isBelow(path))) {
+    const from = groupOf(path);
+    for (const { target } of imports) {
+      if (target === null || !isBelow(target) || groupOf(target) === from) continue;
+      graph.set(from, (graph.get(from) ?? new Set<string>()).add(groupOf(target)));
     }
-    return cyclesIn(graph);
-  });
+  }
+  return cyclesIn(graph);
 }
 
 export function cyclesIn(graph: ReadonlyMap<string, Iterable<string>>): string[] {

@@ -114,19 +114,26 @@ describe('layers', () => {
     assertAllowed(layerProblems, 'src/util/a.ts', ["// import { b } from '../actors/b.ts';"]);
   });
 
-  it('have no import cycles between files', () => assert.deepEqual(importCycles(typescript), []));
+  it('have no import cycles between files, including type-only imports', () => {
+    // A test's world and its parts may name each other's types.
+    const withoutTypesOfTests = typescript.map((file) => ({
+      ...file,
+      imports: file.imports.filter(({ typeOnly }) => !(typeOnly && file.path.startsWith('test/'))),
+    }));
+    assert.deepEqual(importCycles(withoutTypesOfTests), []);
+  });
 
-  it('are checked by a rule that detects an import cycle between files, and ignores a type-only one', () => {
+  it('are checked by a rule that detects an import cycle between files, even if it is type-only', () => {
     const cycle = (keyword: string): SourceFile[] => [
       sourceFile('src/a.ts', "import { b } from './b.ts';"),
       sourceFile('src/b.ts', "export { c } from './c.ts';"),
       sourceFile('src/c.ts', `${keyword} { a } from './a.ts';`),
     ];
     assert.equal(importCycles(cycle('import')).length, 1);
-    assert.deepEqual(importCycles(cycle('import type')), []);
+    assert.equal(importCycles(cycle('import type')).length, 1);
   });
 
-  it('have no cycles within the QEMU driver or the shared hypervisor layer, including type-only and directory cycles', () => {
+  it('have no cycles between the directories of the QEMU driver or of the shared hypervisor layer', () => {
     assert.deepEqual(cyclesBelow('src/hypervisors/qemu', typescript), []);
     assert.deepEqual(cyclesBelow('src/hypervisors/vmm', typescript), []);
   });
@@ -134,7 +141,7 @@ describe('layers', () => {
   it('have no cycles between the directories of a layer, including type-only imports', () => {
     const topDirectory = (path: string) => path.split('/').slice(0, 3).join('/');
     for (const layer of ['actors', 'protocols', 'hypervisors'])
-      assert.deepEqual(cyclesBelow(`src/${layer}`, typescript, [topDirectory]), []);
+      assert.deepEqual(cyclesBelow(`src/${layer}`, typescript, topDirectory), []);
   });
 
   it('do not let one hypervisor driver import the other, or the shared hypervisor layer import a driver', () => {
@@ -147,13 +154,10 @@ describe('layers', () => {
     assert.deepEqual(problems('libvirt', 'vmm'), []);
   });
 
-  it('are checked by a stricter rule that detects type-only cycles and cycles between directories', () => {
+  it('are checked by a rule that detects a cycle between directories', () => {
     const a = sourceFile('src/q/a.ts', "import type { B } from './x/b.ts';");
-    const b = (back: string) => sourceFile('src/q/x/b.ts', `import type { A } from '../${back}';`);
-    assert.equal(cyclesBelow('src/q', [a, b('a.ts')]).length, 2);
-    assert.deepEqual(cyclesBelow('src/q', [a, b('c.ts')]), [
-      'import cycle: src/q -> src/q/x -> src/q',
-    ]);
+    const b = sourceFile('src/q/x/b.ts', "import type { C } from '../c.ts';");
+    assert.deepEqual(cyclesBelow('src/q', [a, b]), ['import cycle: src/q -> src/q/x -> src/q']);
   });
 });
 

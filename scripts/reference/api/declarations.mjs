@@ -113,7 +113,8 @@ export class Declarations {
       }
       const name = nameUsedBy(child);
       const symbol = name === null ? undefined : this.#symbolAt(name);
-      if (this.#isOurs(symbol)) printed.uses.push({ id: symbol.id, name: symbol.name });
+      if (this.#isOurs(symbol) && !isInternal(symbol.name))
+        printed.uses.push({ id: symbol.id, name: symbol.name });
       child.forEachChild(visit);
     };
     visit(node);

@@ -4,8 +4,8 @@
  */
 
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
+import type { Copy } from '../../operations/journal.ts';
 import type { Command } from '../../operations/operator/commands.ts';
-import type { Copy } from '../../operations/site/copies.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/world.ts';
 import { isShutdownOverdue } from './shutdowns.ts';

@@ -1,6 +1,6 @@
 /** Checks that the log and the hosts' image records keep up with the images that VMs write to. */
 import { imageRecordsOf } from '../../hypervisor/disk/records.ts';
-import type { Copy } from '../../operations/site/copies.ts';
+import type { Copy } from '../../operations/journal.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/world.ts';
 

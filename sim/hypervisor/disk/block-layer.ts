@@ -2,11 +2,11 @@
 
 import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
-import type { GuestProcess } from '../guest-process.ts';
+import type { SimHost } from '../../world/world.ts';
 import { BlockNode, refusal, type SimBitmap } from './block-node.ts';
 import type { SimImage } from './image.ts';
 import { type HostStorage, storageOf } from './storage.ts';
-import { accessOf } from './volume-access.ts';
+import { accessOf, type VolumeClient } from './volume-access.ts';
 
 export interface BlockExport {
   readonly node: BlockNode;
@@ -25,15 +25,15 @@ export class BlockLayer {
   /** The agent could not let the frozen process's Ceph client run. */
   isUntraceable = false;
   onThreshold: (event: ExceededThreshold, node: string) => void = () => {};
-  readonly process: GuestProcess;
-  readonly #vm: string;
+  readonly process: VolumeClient;
+  readonly #host: SimHost;
   readonly #storage: HostStorage;
 
   /** Throws `ERR_DWCP_GUEST_FAILED` when the host lacks one of the files, as QEMU would exit. */
-  constructor(process: GuestProcess, files: readonly string[]) {
+  constructor(process: VolumeClient, host: SimHost, files: readonly string[]) {
     this.process = process;
-    this.#vm = process.vm;
-    this.#storage = storageOf(process.simHost);
+    this.#host = host;
+    this.#storage = storageOf(host);
     const images = files.map((file) => this.#storage.find(file) ?? missing(file));
     for (const [index, image] of images.entries()) {
       this.#attach(`vd${String.fromCharCode(0x61 + index)}`, image);
@@ -49,7 +49,7 @@ export class BlockLayer {
   write(block: number, word: number): void {
     for (const [drive, node] of this.drives) {
       const page = block % node.image.pageCount;
-      this.#storage.lastWrites.write(this.#vm, drive, node.image, page, word);
+      this.#storage.lastWrites.write(this.process.vm, drive, node.image, page, word);
       node.markDirty(page);
       const exceeded = node.noteWrite(page);
       if (exceeded !== null) this.onThreshold(exceeded, node.storageName);
@@ -63,10 +63,10 @@ export class BlockLayer {
    */
   findDiskInconsistency(): string | null {
     for (const [drive, { image }] of this.drives) {
-      const block = this.#storage.lastWrites.firstStaleBlock(this.#vm, drive, image);
+      const block = this.#storage.lastWrites.firstStaleBlock(this.process.vm, drive, image);
       if (block !== null) return `lost a write to block ${block} (${image.path})`;
       for (const each of image.chain) {
-        const staleness = accessOf(each, this.process.simHost.world).staleness(this.process.host);
+        const staleness = accessOf(each, this.#host.world).staleness(this.process.host);
         if (staleness !== null) return `${staleness} (${each.path})`;
       }
       const { unflushedBlocks, writer } = image;
@@ -112,7 +112,7 @@ export class BlockLayer {
     const node = new BlockNode(
       `#block${100 + this.nodes.length}`,
       image,
-      accessOf(image, this.process.simHost.world),
+      accessOf(image, this.#host.world),
     );
     this.nodes.push(node);
     this.drives.set(drive, node);

@@ -1,12 +1,4 @@
-/**
- * What stands between the hosts and a shared volume: a write cache on each host that QEMU never
- * flushes, or Ceph's lock, which outlives its holder.
- */
-import type { HandoverStorageControl } from '../../../src/ports/storage-handover.ts';
-import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { World } from '../../world/world.ts';
-import type { GuestProcess } from '../guest-process.ts';
-import type { HostGuests } from '../host-guests.ts';
 import type { SimImage } from './image.ts';
 import { SHARED_VOLUME } from './storage.ts';
 
@@ -14,7 +6,14 @@ const KINDS = ['direct', 'cached', 'ceph'] as const;
 export type AccessKind = (typeof KINDS)[number];
 /** How long Ceph waits for a silent client. */
 const WATCH_US = 30_000_000;
-const FLUSH_US = [100, 50_000] as const;
+/** A VM's process, as its storage sees it. */
+export interface VolumeClient {
+  readonly vm: string;
+  readonly host: string;
+  readonly isAlive: boolean;
+  readonly silentSinceUs: number | null;
+  readonly block: { readonly isUntraceable: boolean };
+}
 
 const accesses = new WeakMap<SimImage, VolumeAccess>();
 
@@ -27,7 +26,7 @@ export function accessOf(image: SimImage, world: World): VolumeAccess {
 export class VolumeAccess {
   kind: AccessKind = 'direct';
   /** The holder of Ceph's lock. */
-  holder: GuestProcess | null = null;
+  holder: VolumeClient | null = null;
   readonly #world: World;
   /** By host, the blocks that only its cache holds. */
   readonly #cached = new Map<string, Set<number>>();
@@ -39,7 +38,7 @@ export class VolumeAccess {
   }
 
   /** The worst case for a migration: a guest writes too late to take the lock from a live holder. */
-  written(process: GuestProcess, block: number): void {
+  written(process: VolumeClient, block: number): void {
     if (this.holder === null || this.#hasExpired(this.holder)) this.holder = process;
     if (this.kind !== 'cached') return;
     this.#cached.set(
@@ -62,7 +61,7 @@ export class VolumeAccess {
   }
 
   /** Whether `process` gets the lock now. The checker `handover` finds a source that cannot answer. */
-  requestLock(process: GuestProcess): boolean {
+  requestLock(process: VolumeClient): boolean {
     const holder = this.holder ?? process;
     const isSilent = holder.silentSinceUs !== null;
     if (isSilent && holder.isAlive && !holder.block.isUntraceable)
@@ -71,37 +70,7 @@ export class VolumeAccess {
     return this.holder === process;
   }
 
-  #hasExpired({ silentSinceUs }: GuestProcess): boolean {
+  #hasExpired({ silentSinceUs }: VolumeClient): boolean {
     return silentSinceUs !== null && this.#world.nowUs >= silentSinceUs + WATCH_US;
   }
-}
-
-export function simProcessStorage(
-  guests: HostGuests,
-  processOf: () => GuestProcess,
-): HandoverStorageControl {
-  const { world, name } = guests.host;
-  const refusal = (what: string) => failed<void>(new DwcpError('ERR_DWCP_STORAGE', what));
-  return {
-    resolve: (file) => file,
-    flush: (files, done) =>
-      guests.later(FLUSH_US, () => {
-        if (world.buggify('shared storage fails a flush')) return done(refusal('cannot flush'));
-        processOf().catchUp();
-        for (const { image, access } of processOf().block.nodes)
-          if (files.includes(image.path)) access.flush(name);
-        done(succeeded(undefined));
-      }),
-    requireAnswers: (done) => guests.answer(done, () => succeeded(undefined)),
-    // Far less than in reality, so that a run has time for many migrations.
-    cephStaleClientMs: 500,
-    hasCephClient: () => processOf().block.nodes.some(({ access }) => access.kind === 'ceph'),
-    thawCephClientOnly: (done) => {
-      const process = processOf();
-      const isRefused = world.buggify("Ceph's threads cannot be traced");
-      process.block.isUntraceable = isRefused;
-      if (!isRefused && process.isAlive) process.silentSinceUs = null;
-      guests.answer(done, () => (isRefused ? refusal('ptrace') : succeeded(undefined)));
-    },
-  };
 }

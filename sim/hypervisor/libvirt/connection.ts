@@ -15,9 +15,10 @@ import type { QmpArguments } from '../../../src/ports/vmm/process.ts';
 import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
+import type { Client } from './domain.ts';
 import { isIncoming, notRunningError, refusal, type SimDomain } from './domain.ts';
 import type { Keepers } from './keepers.ts';
-import type { Client, SimLibvirtd } from './libvirtd.ts';
+import type { SimLibvirtd } from './libvirtd.ts';
 import { Phases } from './phases.ts';
 
 const DONE = succeeded(undefined);

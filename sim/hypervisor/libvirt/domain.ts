@@ -1,14 +1,36 @@
 /** What a modelled libvirtd knows about one domain, and how calls take turns on it. */
-import type { DomainId, DomainState, Snapshot } from '../../../src/ports/libvirt/daemon.ts';
+import type {
+  DomainId,
+  DomainState,
+  LifecycleEvent,
+  Snapshot,
+} from '../../../src/ports/libvirt/daemon.ts';
+import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
 import { type Completion, DwcpError, failed } from '../../../src/util/errors.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
-import type { Client, SimLibvirtd } from './libvirtd.ts';
+
+/** libvirtd's end of a connection. It is open while the agent or a keeper holds the other end. */
+export interface Client {
+  /** `agent`, and the pids of keepers. */
+  readonly holders: Set<'agent' | number>;
+  readonly onLost: () => void;
+  onEvent?: (event: LifecycleEvent) => void;
+  onThreshold?: (domain: DomainId, event: ExceededThreshold) => void;
+}
 
 /** A migration's job. `closing`: its connection is gone, and libvirtd resets QEMU's settings. */
 export interface Job {
   phase: 'begun' | 'performing' | 'performed' | 'closing' | 'prepared' | 'finishing';
   client: Client;
   isAborted: boolean;
+}
+
+/** What a domain needs of its libvirtd. */
+interface Daemon {
+  readonly status: 'up' | 'hung' | 'down' | 'off';
+  readonly cleanupUs: number;
+  after(delayUs: number, work: () => void): void;
+  drawUs(): number;
 }
 
 const JOB_WAIT_US = 30_000_000;
@@ -32,13 +54,13 @@ export class SimDomain {
   isLocked = false;
   /** QEMU has exited, and libvirtd still lists the domain as running. */
   isCleaningUp = false;
-  readonly #daemon: SimLibvirtd;
+  readonly #daemon: Daemon;
   /** The calls that wait for QEMU's monitor. */
   readonly #pendingMonitorCalls = new Set<Completion<never>>();
   #lastExit: Pick<DomainState, 'hasCrashed'> = {};
   #waiting: (() => void)[] = [];
 
-  constructor(daemon: SimLibvirtd, id: DomainId) {
+  constructor(daemon: Daemon, id: DomainId) {
     this.#daemon = daemon;
     this.id = id;
   }

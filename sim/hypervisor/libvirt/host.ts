@@ -12,9 +12,9 @@ import type {
 } from '../../../src/ports/libvirt/host.ts';
 import { assert } from '../../../src/util/assert.ts';
 import { failed, succeeded } from '../../../src/util/errors.ts';
+import { simProcessStorage } from '../disk/handover.ts';
 import { simDiskHost, simProcessDisks } from '../disk/host.ts';
 import { storageOf } from '../disk/storage.ts';
-import { simProcessStorage } from '../disk/volume-access.ts';
 import { type HostGuests, requireAlive } from '../host-guests.ts';
 import { SimFeeder } from '../launcher/feeder.ts';
 import { findUnmetNeeds } from '../needs.ts';
@@ -78,7 +78,7 @@ export class LibvirtMachine {
       ),
       snapshots: this.#snapshots(),
       streams: this.#streams(),
-      ram: simDomainRam(this),
+      ram: simDomainRam(this.guests, (pid) => this.qemu(pid)),
       disks: this.#disks(),
       findUnmetNeeds: (needs, done) =>
         guests.answer(done, () => succeeded(findUnmetNeeds(guests, needs))),

@@ -2,7 +2,6 @@
 import type { SimQemu } from '../qemu/qemu.ts';
 import { isOver } from '../qemu/states.ts';
 import { isIncoming, type SimDomain } from './domain.ts';
-import type { SimLibvirtd } from './libvirtd.ts';
 
 const POLL_INTERVAL_US = 5_000;
 /** The capabilities that libvirt turns on for a migration. It leaves `x-ignore-shared` alone. */
@@ -14,7 +13,10 @@ export function setCapabilities(qemu: SimQemu, state: boolean): void {
 }
 
 /** The job's connection has closed. A running Perform or Finish goes on. */
-export function abandonJob(daemon: SimLibvirtd, domain: SimDomain): void {
+export function abandonJob(
+  daemon: { hang(domain: SimDomain): () => void },
+  domain: SimDomain,
+): void {
   const { job } = domain;
   if (job?.phase === 'begun') domain.endJob();
   if (job?.phase === 'prepared') domain.terminate(() => {});

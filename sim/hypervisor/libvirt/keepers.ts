@@ -1,6 +1,7 @@
 /** The keepers of one host: processes that only hold a connection to libvirtd open. */
 import type { ProcessId } from '../../../src/ports/libvirt/daemon.ts';
-import type { Client, SimLibvirtd } from './libvirtd.ts';
+import type { Client } from './domain.ts';
+import type { SimLibvirtd } from './libvirtd.ts';
 
 /** Above the pids of QEMUs. */
 const FIRST_PID = 1_000_000;

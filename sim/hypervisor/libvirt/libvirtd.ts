@@ -3,26 +3,17 @@
  * `test/libvirt-behaviour/` compares it with a real libvirtd.
  */
 
-import type { DomainId, LifecycleEvent } from '../../../src/ports/libvirt/daemon.ts';
-import type { ExceededThreshold } from '../../../src/ports/write-watch.ts';
+import type { DomainId } from '../../../src/ports/libvirt/daemon.ts';
 import { MIGRATION_ID_ELEMENT } from '../../../src/protocols/libvirt/hook.ts';
 import { parseXml, textAt } from '../../../src/protocols/libvirt/xml.ts';
 import { type Completion, outcomeOf, succeeded } from '../../../src/util/errors.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { idOf, qemuSpecOf } from './definition.ts';
+import type { Client } from './domain.ts';
 import { refusal, SimDomain } from './domain.ts';
 import { SimHook } from './hook.ts';
 import { abandonJob, recoverJob } from './jobs.ts';
-
-/** libvirtd's end of a connection. It is open while the agent or a keeper holds the other end. */
-export interface Client {
-  /** `agent`, and the pids of keepers. */
-  readonly holders: Set<'agent' | number>;
-  readonly onLost: () => void;
-  onEvent?: (event: LifecycleEvent) => void;
-  onThreshold?: (domain: DomainId, event: ExceededThreshold) => void;
-}
 
 const EVENT_NUMBERS = { suspended: 3, resumed: 4, stopped: 5 } as const;
 const STEP_US = [30, 1_500] as const;

@@ -7,19 +7,18 @@ import { succeeded } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
 import type { SimRamFile } from '../direct/ram-file.ts';
-import { type HostGuests, requireAlive } from '../host-guests.ts';
+import type { HostGuests } from '../host-guests.ts';
+import { requireAlive } from '../host-guests.ts';
 import { SimRegion } from '../memory.ts';
 import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { Channel, FEATURE, type Frame, RECORD, record } from '../qemu/stream.ts';
 import { trackWritesInSlices } from '../write-tracker.ts';
-import type { LibvirtMachine } from './host.ts';
 
 const FREE_BYTES = 2 ** 30;
 const TRANSFER_DELAY_US = [10, 5_000] as const;
 
-export function simDomainRam(machine: LibvirtMachine): DomainRam {
-  const { guests } = machine;
+export function simDomainRam(guests: HostGuests, qemuOf: (pid: number) => SimQemu): DomainRam {
   const ramOf = (qemu: SimQemu): SimRamFile => {
     assert(qemu.ram !== null, 'only shared RAM takes the direct path');
     requireAlive(qemu);
@@ -30,19 +29,19 @@ export function simDomainRam(machine: LibvirtMachine): DomainRam {
       throw new Error('a domain keeps no pages of an earlier attempt');
     }),
     find: (pid) => {
-      const { ram, isAlive } = machine.qemu(pid);
+      const { ram, isAlive } = qemuOf(pid);
       if (ram === null || !isAlive) return null;
       return { layout: `pc.ram ${ram.pageCount}`, sizeBytes: ram.pageCount * PAGE_BYTES };
     },
     findDirectPathObstacle: (_process, done) => guests.answer(done, () => succeeded(null)),
     trackWrites: (pid) => {
-      const qemu = machine.qemu(pid);
+      const qemu = qemuOf(pid);
       const ram = ramOf(qemu);
       const region = new SimRegion(ram, () => qemu.catchUp());
       return { region, tracker: trackWritesInSlices(guests, qemu) };
     },
     map: (pid) => {
-      const qemu = machine.qemu(pid);
+      const qemu = qemuOf(pid);
       const ram = ramOf(qemu);
       const host = simPageHost(guests, () => qemu);
       return { host, region: new SimRegion(ram) };

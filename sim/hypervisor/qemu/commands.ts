@@ -3,20 +3,25 @@
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { refusal } from '../disk/block-node.ts';
 import { type Commands, socketPathOf } from './command.ts';
+import type { QemuCore } from './core.ts';
 import { lockDisks, unlockDisks } from './disk-locks.ts';
-import type { SimQemu } from './qemu.ts';
 import { Receiving } from './receiving.ts';
 import { Sending } from './sending.ts';
 import { isOver } from './states.ts';
 
+interface Qemu extends QemuCore {
+  sending: Sending | null;
+  receiving: Receiving | null;
+}
+
 const IN_PROGRESS = "There's a migration process in progress";
 const SHUTDOWN_US = [1_000, 400_000] as const;
 
-export function commandsOf(qemu: SimQemu): Commands {
+export function commandsOf(qemu: Qemu): Commands {
   return { ...runStateCommands(qemu), ...migrationCommands(qemu), ...otherCommands(qemu) };
 }
 
-function runStateCommands(qemu: SimQemu): Commands {
+function runStateCommands(qemu: Qemu): Commands {
   return {
     'query-status': () => ({ status: qemu.runState, running: qemu.runs }),
     stop: () => {
@@ -45,7 +50,7 @@ function runStateCommands(qemu: SimQemu): Commands {
   };
 }
 
-function migrationCommands(qemu: SimQemu): Commands {
+function migrationCommands(qemu: Qemu): Commands {
   const { settings } = qemu;
   const refuseWhileSending = (): void => {
     if (qemu.sending !== null && !isOver(qemu.sending.status)) throw refusal(IN_PROGRESS);
@@ -104,12 +109,12 @@ function migrationCommands(qemu: SimQemu): Commands {
  * Takes the image locks, but only fails for a QEMU that has migrated. Locks do not work on all
  * shared storage, so the model must not let them hide a second boot of the VM.
  */
-function takeDisks(qemu: SimQemu): void {
+function takeDisks(qemu: Qemu): void {
   const hasMigrated = qemu.sending !== null || qemu.receiving !== null;
   if (!lockDisks(qemu) && hasMigrated) throw refusal('Failed to get "write" lock');
 }
 
-function otherCommands(qemu: SimQemu): Commands {
+function otherCommands(qemu: Qemu): Commands {
   return {
     'announce-self': () => {},
     'query-cpus-fast': () => [{ 'thread-id': qemu.pid + 1 }],

@@ -1,6 +1,5 @@
 /** The agent's QMP socket of one QEMU. It serves one client at a time, and runs commands in the order of their arrival. */
 import type { QmpEvent } from '../../../src/ports/vmm/process.ts';
-import type { SimQemu } from './qemu.ts';
 
 export interface MonitorClient {
   greeted(): void;
@@ -9,15 +8,20 @@ export interface MonitorClient {
   closed(): void;
 }
 
+interface MainLoop {
+  readonly isAlive: boolean;
+  after(delayUs: number, work: () => void): void;
+}
+
 export class Monitor {
-  readonly #qemu: SimQemu;
+  readonly #qemu: MainLoop;
   /** The first client is served, and the others wait in the socket's backlog. */
   #clients: MonitorClient[] = [];
   #served: MonitorClient | null = null;
   readonly #inbox: (() => void)[] = [];
   #isSilent = false;
 
-  constructor(qemu: SimQemu) {
+  constructor(qemu: MainLoop) {
     this.#qemu = qemu;
   }
 

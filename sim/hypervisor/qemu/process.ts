@@ -12,8 +12,8 @@ import type {
   Throttle,
 } from '../../../src/ports/vmm/process.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { simProcessStorage } from '../disk/handover.ts';
 import { storageOf } from '../disk/storage.ts';
-import { simProcessStorage } from '../disk/volume-access.ts';
 import type { HostGuests } from '../host-guests.ts';
 import type { SimQemu } from './qemu.ts';
 import { QmpConnection } from './qmp-connection.ts';

@@ -2,13 +2,13 @@
 
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { SimPageSet } from '../memory.ts';
-import type { SimQemu } from './qemu.ts';
+import type { QemuCore } from './core.ts';
 import { type Channel, RECORD, record } from './stream.ts';
 
 export class RamSender {
   /** The dirty pages that are still to send, in ascending order. */
   left: number[] = [];
-  readonly #qemu: SimQemu;
+  readonly #qemu: QemuCore;
   readonly #channel: Channel;
   /** With `x-ignore-shared`, RAM in a shared file stays out of the stream. */
   readonly #isIgnored: boolean;
@@ -18,7 +18,7 @@ export class RamSender {
   #pagesBeforePass = 0;
   #throttlePercent = 0;
 
-  constructor(qemu: SimQemu, channel: Channel) {
+  constructor(qemu: QemuCore, channel: Channel) {
     this.#qemu = qemu;
     this.#channel = channel;
     this.#isIgnored = qemu.ram !== null && qemu.settings.has('x-ignore-shared');

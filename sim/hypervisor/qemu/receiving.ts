@@ -3,14 +3,14 @@
  * post-copy it may run before its RAM has arrived, and requests the pages that the guest touches.
  */
 import type { LocalEnd } from '../../transport/bulk/local-socket.ts';
+import type { QemuCore } from './core.ts';
 import { lockDisks } from './disk-locks.ts';
-import type { SimQemu } from './qemu.ts';
 import { isOver, type MigrationStatus, RUN_STATES, type RunState } from './states.ts';
 import { Channel, FEATURE, type Frame, MESSAGE, message, RECORD } from './stream.ts';
 
 export class Receiving {
   status: MigrationStatus = 'setup';
-  readonly #qemu: SimQemu;
+  readonly #qemu: QemuCore;
   readonly #path: string;
   readonly #exitsOnError: boolean;
   readonly #requested = new Set<number>();
@@ -19,7 +19,7 @@ export class Receiving {
   #features: number | null = null;
   #error: string | null = null;
 
-  constructor(qemu: SimQemu, path: string, exitsOnError: boolean) {
+  constructor(qemu: QemuCore, path: string, exitsOnError: boolean) {
     this.#qemu = qemu;
     this.#path = path;
     this.#exitsOnError = exitsOnError;

@@ -6,8 +6,8 @@
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import type { LabelledStream } from '../../world/decisions.ts';
 import { refusal } from '../disk/block-node.ts';
+import type { QemuCore } from './core.ts';
 import { lockDisks, unlockDisks } from './disk-locks.ts';
-import type { SimQemu } from './qemu.ts';
 import { RamSender } from './ram-sender.ts';
 import { isOver, isPostcopy, type MigrationStatus, RUN_STATES, type RunState } from './states.ts';
 import { Channel, FEATURE, MESSAGE, RECORD, record } from './stream.ts';
@@ -26,7 +26,7 @@ const FINISH_US = [10, 20_000] as const;
 
 export class Sending {
   status: MigrationStatus = 'setup';
-  readonly #qemu: SimQemu;
+  readonly #qemu: QemuCore;
   /** Null until the socket is connected. */
   #link: { readonly channel: Channel; readonly ram: RamSender } | null = null;
   /** `switching`: QEMU has paused the VM. `ending`: the last record waits for room in the socket. */
@@ -41,7 +41,7 @@ export class Sending {
   #videoMemorySentAtUs = 0;
   #error: string | null = null;
 
-  constructor(qemu: SimQemu) {
+  constructor(qemu: QemuCore) {
     this.#qemu = qemu;
   }
 

@@ -3,19 +3,29 @@
  * alive. That host is powered off before the recovered cluster acts, which keeps the statement true.
  */
 import { absentHosts, recoveryRecordOf } from '../../../src/protocols/ownership/recovery-record.ts';
-import type { SimHost } from '../../world/world.ts';
+import type { SimAgents } from '../../agents/agents.ts';
+import type { SimHost, World } from '../../world/world.ts';
+import type { Journal } from '../journal.ts';
 import type { Call } from '../operator/commands.ts';
-import type { Site } from './site.ts';
+import type { Machine } from './machine.ts';
+
+interface RecoveringSite {
+  readonly world: World;
+  readonly agents: SimAgents;
+  readonly journal: Journal;
+  readonly isCalm: boolean;
+  machine(host: SimHost): Machine;
+}
 
 export class Absences {
   /** How many forced recoveries have taken effect. */
   recoveries = 0;
-  readonly #site: Site;
+  readonly #site: RecoveringSite;
   readonly #unlocks = new Map<SimHost, () => void>();
   /** The commands that have succeeded since every host was known to have the whole log. Null between disasters. */
   #recent: Call[] | null = null;
 
-  constructor(site: Site) {
+  constructor(site: RecoveringSite) {
     this.#site = site;
     const { journal } = site;
     journal.on('answered', (_, { call, outcome }) => outcome.ok && this.#recent?.push(call));

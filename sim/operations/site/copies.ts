@@ -1,17 +1,7 @@
 /** Tracks every process (copy) of each VM, and what faults and operators did to it. */
 import type { SimAgents } from '../../agents/agents.ts';
-import type { GuestProcess } from '../../hypervisor/guest-process.ts';
 import type { SimHost } from '../../world/world.ts';
-import type { Journal } from '../journal.ts';
-
-export interface Copy {
-  readonly process: GuestProcess;
-  readonly bornUs: number;
-  /** The process was killed by a fault or directly by an operator, not by an agent. */
-  isKilledFromOutside: boolean;
-  /** The process was released, or its host's data directory was emptied or restored while it lived. */
-  isForgotten: boolean;
-}
+import type { Copy, Journal } from '../journal.ts';
 
 export class Copies {
   liveCopies: readonly Copy[] = [];

@@ -3,14 +3,7 @@
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import { dataDirOf } from '../../hypervisor/record-files.ts';
 import type { SimHost } from '../../world/world.ts';
-import type { Site } from './site.ts';
-
-export interface Backup {
-  /** The incarnation of the agent that was running when the backup was taken. */
-  readonly incarnation: number;
-  readonly files: Readonly<Record<string, Uint8Array>>;
-  readonly imageRecords: ReadonlyMap<string, string>;
-}
+import type { Backup, Site } from './site.ts';
 
 const RESTART_US = 500_000;
 

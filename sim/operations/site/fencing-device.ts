@@ -6,9 +6,18 @@
 import type { Fencing, PowerState } from '../../../src/ports/vms.ts';
 import { NO_FENCING } from '../../../src/ports/vms.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/world.ts';
+import type { SimHost, World } from '../../world/world.ts';
+import type { Feature } from '../features.ts';
+import type { Journal } from '../journal.ts';
 import type { Machine } from './machine.ts';
-import type { Site } from './site.ts';
+
+interface FencedSite {
+  readonly world: World;
+  readonly features: ReadonlySet<Feature>;
+  readonly journal: Journal;
+  readonly isCalm: boolean;
+  machine(host: SimHost): Machine;
+}
 
 export const FENCING: Required<Fencing> = {
   ...NO_FENCING,
@@ -25,7 +34,7 @@ const DEVICE_BEHAVIORS = ['quick', 'quick', 'slow', 'slow', 'failing', 'hanging'
  */
 const OFF_US = [200_000, 3_000_000, 15_000_000];
 
-export function fencingOf({ features, world }: Site): Partial<Fencing> {
+export function fencingOf({ features, world }: FencedSite): Partial<Fencing> {
   if (!features.has('fenceDevices')) return features.has('fencing') ? FENCING : {};
   const hosts = Object.fromEntries(world.hosts.map(({ name }) => [name, { agent: 'fence' }]));
   return { ...FENCING, command: [], hosts, monitorMs: 15_000 };
@@ -46,7 +55,7 @@ export function checkFenceDevice(
 
 /** Returns the function that kills the command. */
 export function runFencingCommand(
-  site: Site,
+  site: FencedSite,
   host: SimHost,
   target: SimHost,
   done: Completion<void>,

@@ -1,18 +1,32 @@
 /** libvirt on the hosts of a site with domains, and the faults that strike it. */
+
+import type { VmSpec } from '../../../src/ports/vms.ts';
+import type { SimAgents } from '../../agents/agents.ts';
 import { idOf } from '../../hypervisor/libvirt/definition.ts';
+import type { Client } from '../../hypervisor/libvirt/domain.ts';
 import { isIncoming } from '../../hypervisor/libvirt/domain.ts';
 import { LibvirtMachine } from '../../hypervisor/libvirt/host.ts';
-import type { Client } from '../../hypervisor/libvirt/libvirtd.ts';
-import type { SimHost } from '../../world/world.ts';
-import type { Site } from './site.ts';
+import type { SimHost, World } from '../../world/world.ts';
+import type { Journal } from '../journal.ts';
+import type { CatalogVm } from './catalog.ts';
+import type { Copies } from './copies.ts';
+
+interface DomainSite {
+  readonly world: World;
+  readonly agents: SimAgents;
+  readonly journal: Journal;
+  readonly copies: Copies;
+  readonly vms: readonly CatalogVm[];
+  beginBoot(host: SimHost, vm: string, spec: VmSpec): boolean;
+}
 
 export class SiteLibvirt {
   /** The connections whose keeper a fault has killed. */
   readonly withoutKeeper: WeakSet<Client> = new WeakSet();
-  readonly #site: Site;
+  readonly #site: DomainSite;
   readonly #machines: readonly LibvirtMachine[];
 
-  constructor(site: Site) {
+  constructor(site: DomainSite) {
     const { world, agents, journal, vms } = site;
     this.#site = site;
     this.#machines = world.hosts.map((host) => {

@@ -6,9 +6,17 @@ import { REJOIN_KEY } from '../../../src/actors/consensus/owner-records.ts';
 import type { StartNodeOptions } from '../../../src/api.ts';
 import { forgetCluster } from '../../../src/storage/forget-cluster.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
+import type { SimAgents } from '../../agents/agents.ts';
 import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/world.ts';
-import type { Site } from './site.ts';
+import type { Copies } from './copies.ts';
+import type { SiteLibvirt } from './libvirt.ts';
+
+interface MachineSite {
+  readonly agents: SimAgents;
+  readonly copies: Copies;
+  readonly libvirt: SiteLibvirt | null;
+}
 
 export class Machine {
   readonly host: SimHost;
@@ -27,7 +35,7 @@ export class Machine {
   isIsolated = false;
   /** Its fence device says "off" to everything, and switches nothing. */
   hasLyingFenceDevice = false;
-  readonly #site: Site;
+  readonly #site: MachineSite;
   #isAgentHeld = false;
   #mustRejoin = false;
   #isUnplugged = false;
@@ -36,7 +44,7 @@ export class Machine {
   #mountDelayUs = 0;
   #mountedAtUs = 0;
 
-  constructor(site: Site, host: SimHost, group: Machine['group']) {
+  constructor(site: MachineSite, host: SimHost, group: Machine['group']) {
     this.#site = site;
     this.host = host;
     this.group = group;

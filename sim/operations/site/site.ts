@@ -28,7 +28,6 @@ import { Journal } from '../journal.ts';
 import { Absences } from './absences.ts';
 import { type CatalogVm, catalogOf, guestSpecOf, rackOf } from './catalog.ts';
 import { Copies } from './copies.ts';
-import type { Backup } from './data-directory.ts';
 import { checkFenceDevice, fencingOf, runFencingCommand } from './fencing-device.ts';
 import { SiteLibvirt } from './libvirt.ts';
 import { Machine } from './machine.ts';
@@ -42,6 +41,13 @@ const ELECTION_MS = [400, 1_000, 1_000];
 const GRACE_MS = [0, 2_000, 8_000];
 const FAILING_RECORD_PERMYRIAD = 400;
 const HUNG_STORAGE_PERMYRIAD = 400;
+
+export interface Backup {
+  /** The incarnation of the agent that was running when the backup was taken. */
+  readonly incarnation: number;
+  readonly files: Readonly<Record<string, Uint8Array>>;
+  readonly imageRecords: ReadonlyMap<string, string>;
+}
 
 export class Site {
   readonly world: World;
@@ -115,7 +121,7 @@ export class Site {
     for (const host of world.hosts)
       storageOf(host).hangs.beginsNow = () => this.#hangsStorage(host);
     this.copies = new Copies(this.agents, this.journal);
-    this.starts = new Starts(this);
+    this.starts = new Starts(this.journal, this.agents, this.copies);
     this.libvirt = features.has('domains') ? new SiteLibvirt(this) : null;
     this.journal.on('copyStarted', (host, { copy }) => {
       if (this.machine(host).isIsolated) copy.process.setBlocked(true);

@@ -1,15 +1,17 @@
 /** Which VMs a host has registered in order to start them, while nothing harmed its records. */
+
+import type { SimAgents } from '../../agents/agents.ts';
 import type { SimHost } from '../../world/world.ts';
-import type { Site } from './site.ts';
+import type { Journal } from '../journal.ts';
+import type { Copies } from './copies.ts';
 
 export class Starts {
-  readonly #site: Site;
+  readonly #agents: SimAgents;
   /** By host, the VMs whose start has not yet recorded a process. */
   readonly #unfinished = new Map<SimHost, Set<string>>();
 
-  constructor(site: Site) {
-    this.#site = site;
-    const { journal, agents, copies } = site;
+  constructor(journal: Journal, agents: SimAgents, copies: Copies) {
+    this.#agents = agents;
     journal.on('proposed', (host, { command }) => {
       if (command.type !== 'register') return;
       const { vm } = command;
@@ -31,7 +33,7 @@ export class Starts {
 
   /** If so, the host's agent must find out by itself whether the VM is off. */
   isUnfinished(host: SimHost, vm: string): boolean {
-    const log = this.#site.agents.node(host)?.ownership;
+    const log = this.#agents.node(host)?.ownership;
     if (log?.get(vm)?.by.type !== 'registered' || log.history(vm) === null) return false;
     return this.#unfinished.get(host)?.has(vm) === true;
   }

@@ -3,10 +3,10 @@ import type { Outcome } from '../../../src/util/errors.ts';
 import { domainXml } from '../../hypervisor/libvirt/definition.ts';
 import type { SimLibvirtd } from '../../hypervisor/libvirt/libvirtd.ts';
 import type { SimHost } from '../../world/world.ts';
+import type { Copy } from '../journal.ts';
 import type { Operator } from '../operator/operator.ts';
 import { type Script, wait } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
-import type { Copy } from '../site/copies.ts';
 import type { Site } from '../site/site.ts';
 
 /** Defines the domain on `host` and adopts it, running or not. */

@@ -5,11 +5,8 @@ import type { SimHost } from '../../../sim/index.ts';
 import { errorTextOf } from '../../../sim/operations/operator/hints.ts';
 import type { Operator } from '../../../sim/operations/operator/operator.ts';
 import type { Script } from '../../../sim/operations/operator/script.ts';
-import {
-  type Backup,
-  backUp,
-  replaceDirectory,
-} from '../../../sim/operations/site/data-directory.ts';
+import { backUp, replaceDirectory } from '../../../sim/operations/site/data-directory.ts';
+import type { Backup } from '../../../sim/operations/site/site.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import { virshStart } from '../../../sim/operations/tasks/virsh.ts';
 import { playStory, untilVmsRun } from './story.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { simulate } from '../../../sim/index.ts';
-import type { Copy } from '../../../sim/operations/site/copies.ts';
+import type { Copy } from '../../../sim/operations/journal.ts';
 import type { Site } from '../../../sim/operations/site/site.ts';
 import { operationsScenario } from '../../../sim/scenarios/operations.ts';
 import type { SimHost } from '../../../sim/world/world.ts';
