@@ -55,8 +55,6 @@ export interface DiskAddon {
 
 const addon = untypedAddon as DiskAddon;
 
-export const DISK_SECRET_BYTES = 24;
-
 /**
  * The hashes of the blocks that a destination image already has, so that equal blocks need not be
  * sent: `PAGE_HASH_BYTES` for each page, keyed by the secret.

@@ -1,9 +1,11 @@
 /** What a migration's source tells its destination about a VM, and the options that shape it. */
 
 import type { GuestKind } from './guest-kinds.ts';
+import type { Launch } from './vmm/launch-data.ts';
 import type { LoggedVolumes } from './volumes.ts';
 
-export interface GuestDescription {
+/** `L` is the launch data of the VM's kind. Launch data that enters a host is parsed by its kind. */
+export interface GuestDescription<L extends Launch = Launch> {
   readonly kind: GuestKind;
   readonly name: string;
   readonly memoryBytes: number;
@@ -13,11 +15,8 @@ export interface GuestDescription {
    * by its key.
    */
   readonly machine: Readonly<Record<string, string>>;
-  /**
-   * The data from which the destination builds the empty incoming VM; opaque to the migration
-   * protocol.
-   */
-  readonly launch: Readonly<Record<string, unknown>>;
+  /** The data from which the destination builds the empty incoming VM. */
+  readonly launch: L;
   /** The disks that are copied with the VM. Absent means none. */
   readonly disks?: readonly DiskDescription[];
   /** Added by the destination itself, if disks are copied. */

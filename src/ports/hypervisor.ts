@@ -32,7 +32,9 @@ import type {
   SharedDiskReadCounters,
   TransferIdentity,
 } from './transport.ts';
+import type { IncomingEndpoint } from './vmm/endpoint.ts';
 import type { QemuSettings } from './vmm/host.ts';
+import type { Launch } from './vmm/launch-data.ts';
 import type { OnProgress } from './vmm/progress.ts';
 import type {
   PostcopyGuest,
@@ -79,7 +81,7 @@ export interface Hypervisor {
 }
 
 export type * from './guest-description.ts';
-export type { GuestKind, ProcessKind };
+export type { GuestKind, IncomingEndpoint, ProcessKind };
 
 /**
  * Identifies a VM's process, so that a restarted agent can find it. Plain JSON, kept in the data
@@ -218,33 +220,32 @@ export interface WorkloadReport {
   readonly askedDirtyBytesPerSec: number;
 }
 
-export interface PreflightOptions {
+export interface PreflightOptions<L extends Launch = Launch> {
   /** Whether the two hosts compare memory `after` the VM resumes, before (`strict`), or never. */
   readonly verify: 'after' | 'strict' | 'off';
   /** The disks that are copied with the VM, and so need not be on shared storage. */
   readonly disks?: readonly DiskDescription[];
-  /** The QEMU launch settings that the destination will get, as JSON. */
-  readonly launchJson?: string;
+  /** The launch data that the destination will get. */
+  readonly launch: L;
   /** Post-copy may be used, so memory goes in the hypervisor's own stream. Default false. */
   readonly allowPostcopy?: boolean;
   /**
    * The check is repeated for the cutover of a held migration, whose transfer is open. It then also
-   * fails if the VM no longer matches `launchJson`.
+   * fails if the VM no longer matches `launch`.
    */
   readonly isRepeat?: boolean;
 }
 
-export interface OutgoingOptions extends TransferIdentity, StreamSourceOptions {
+export interface OutgoingOptions<L extends Launch = Launch>
+  extends TransferIdentity,
+    StreamSourceOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;
   /** The parameters that the destination's `prepareIncoming` returned for this migration. */
   readonly endpoint: IncomingEndpoint;
-  /**
-   * The QEMU launch settings from which the destination VM was built. The source VM must still
-   * match them at switchover.
-   */
-  readonly launch?: GuestDescription['launch'];
+  /** What the destination VM was built from. The source VM must still match it at switchover. */
+  readonly launch: L;
   /** The memory size announced to the destination, if it may differ from the VM's description. */
   readonly memoryBytes?: number;
   /** The disks announced to the destination. Absent means none. */
@@ -355,11 +356,13 @@ export interface TransferProgress extends PageClasses {
   readonly disks?: readonly { readonly file: string; readonly wireBytes: number }[];
 }
 
-export interface IncomingOptions extends TransferIdentity, StreamDestinationOptions {
+export interface IncomingOptions<L extends Launch = Launch>
+  extends TransferIdentity,
+    StreamDestinationOptions {
   readonly link: BulkLink;
   readonly migrationId: string;
   readonly digestKey: DigestKey;
-  readonly description: GuestDescription;
+  readonly description: GuestDescription<L>;
   /** When the hosts compare memory. If absent, they cannot compare it after the VM has resumed. */
   readonly verify?: 'after' | 'strict' | 'off';
   readonly onFailure: (error: DwcpError) => void;
@@ -377,9 +380,6 @@ export interface IncomingOptions extends TransferIdentity, StreamDestinationOpti
   /** The VM of an earlier attempt, whose pages this one takes over. A QEMU is then replaced. */
   readonly former?: Guest;
 }
-
-/** The destination's parameters for the source's `openOutgoing`. Plain JSON. */
-export type IncomingEndpoint = Readonly<Record<string, unknown>>;
 
 export interface IncomingGuest {
   readonly endpoint: IncomingEndpoint;

@@ -8,13 +8,12 @@
  * Nothing leaves the source before the commit, so an abort has nothing to take back.
  */
 import type { Completion } from '../util/errors.ts';
-import type { DiskDescription } from './guest-description.ts';
+import type { Launch } from './vmm/launch-data.ts';
 import type { WriteWatch } from './write-watch.ts';
 
 export interface StorageHandoverParameters {
-  readonly launchJson?: string;
-  /** The disks that are copied, and so are not handed over. */
-  readonly disks?: readonly DiskDescription[];
+  /** Names the disks that are copied, and so are not handed over. */
+  readonly launch: Launch;
   readonly allowPostcopy?: boolean;
 }
 

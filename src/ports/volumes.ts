@@ -1,24 +1,32 @@
 /** Tells which volume a path leads to. A volume is an image file, a block device or a Ceph image. */
+import { z } from 'zod';
 import type { Completion } from '../util/errors.ts';
+import type { Parsed } from '../util/input/json.ts';
 import type { Steps } from '../util/steps.ts';
 import type { Clock } from './clock.ts';
 
+export const VOLUMES_MAX = 512;
+export const STORAGE_ISSUED_NAMES_MAX = 32;
+
+const text = z.string().max(1024);
+
 /** What other hosts can recognise a volume by. The field names are on the wire and in the log. */
-export interface VolumeIdentity {
-  readonly isDevice: boolean;
+export type VolumeIdentity = Parsed<typeof volumeIdentitySchema>;
+export const volumeIdentitySchema = z.object({
+  isDevice: z.boolean(),
   /**
    * The names that the storage issued, one for each disk under the device. A part of a disk extends
    * its name, as in `wwid:naa.6001405/part:2048/LVM-Xk3`.
    */
-  readonly issued: readonly string[];
+  issued: z.array(text).max(STORAGE_ISSUED_NAMES_MAX),
   /**
    * The inode of the file, or of a loop device's file. A clone of the file system keeps it, so it
    * can only prove that two volumes differ. Null where each host numbers the inodes itself.
    */
-  readonly inode: { readonly number: string; readonly bornNs: string | null } | null;
+  inode: z.object({ number: text, bornNs: text.nullable() }).nullable(),
   /** A random token that was written beside the file, and that no earlier copy can have. */
-  readonly probe: string | null;
-}
+  probe: text.nullable(),
+});
 
 export interface FoundVolume {
   /** Its `probe` is null. */
@@ -90,16 +98,18 @@ export interface DomainFile {
   readonly file: string;
 }
 
-export interface IdentifiedVolume {
-  readonly file: string;
-  readonly identity: VolumeIdentity;
-}
+export type IdentifiedVolume = Parsed<typeof identifiedVolumeSchema>;
+export const identifiedVolumeSchema = z.object({
+  file: z.string().max(4096),
+  identity: volumeIdentitySchema,
+});
 
 /** A volume of a migrating VM, as its source sees it. */
-export interface SourceVolume extends IdentifiedVolume {
+export type SourceVolume = Parsed<typeof sourceVolumeSchema>;
+export const sourceVolumeSchema = identifiedVolumeSchema.extend({
   /** Null unless the destination may need them to judge a target. */
-  readonly samples: Pick<VolumeSamples, 'summary' | 'isBlank'> | null;
-}
+  samples: z.object({ summary: text, isBlank: z.boolean() }).nullable(),
+});
 
 /** A volume that holds current data of a VM, which may be stopped. */
 export interface UsedVolume {

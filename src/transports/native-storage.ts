@@ -1,12 +1,8 @@
 /** Implements `SharedStorage` for one link of the native engine. See `native/disk/shared_*.h`. */
 import { randomBytes } from 'node:crypto';
-import {
-  DISK_SECRET_BYTES,
-  type NativeEngine,
-  openSharedDisks,
-  type SharedDisksSideOptions,
-} from '../native.ts';
+import { type NativeEngine, openSharedDisks, type SharedDisksSideOptions } from '../native.ts';
 import type { BlockHashKeyByFile, SharedStorage, TransferIdentity } from '../ports/transport.ts';
+import { DISK_SECRET_BYTES } from '../ports/vmm/disk-parameters.ts';
 
 export function createNativeSharedStorage(engine: NativeEngine, link: number): SharedStorage {
   const share = (

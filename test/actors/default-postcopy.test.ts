@@ -2,12 +2,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import {
   buildMigrationParameters,
   describeForMigration,
 } from '../../src/actors/migration/parameters.ts';
 import type { MigrateOptions } from '../../src/api.ts';
 import type { DiskDescription, Guest, VmmGuest } from '../../src/ports/hypervisor.ts';
+import type { QemuLaunch } from '../../src/ports/qemu/launch-data.ts';
 import type { StorageHandover } from '../../src/ports/storage-handover.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
@@ -19,9 +21,21 @@ const COPIED_DISK = { name: 'vda', format: 'raw', sizeBytes: PAGE_BYTES, usedByt
 /** Like a QEMU with shared RAM, it takes the direct path unless post-copy is allowed. */
 function guestWith(disks: readonly DiskDescription[], cache: 'none' | 'unsafe'): Guest {
   const memory = { memoryBytes: PAGE_BYTES, pageBytes: PAGE_BYTES };
-  const description = { kind: 'qemu', name: 'db', ...memory, machine: {}, launch: {} } as const;
+  const description = {
+    kind: 'qemu',
+    name: 'db',
+    ...memory,
+    machine: {},
+    launch: BARE_LAUNCH,
+  } as const;
   const describe: VmmGuest['describe'] = ({ mayPostcopy }, done) =>
-    done(succeeded({ ...description, disks, launch: { path: mayPostcopy ? 'stream' : 'direct' } }));
+    done(
+      succeeded({
+        ...description,
+        disks,
+        launch: { ...BARE_LAUNCH, memory: mayPostcopy ? 'stream' : 'direct' },
+      }),
+    );
   const check: StorageHandover['check'] = ({ allowPostcopy }, done) =>
     done(
       allowPostcopy && cache === 'unsafe'
@@ -40,9 +54,9 @@ function planOf(guest: Guest, options: MigrateOptions = { to: 'b' }): string {
     const built = buildMigrationParameters(name, described.value, options, HOST);
     if (!built.ok) plan = built.error.message;
     else {
-      const { launchJson, allowPostcopy } = built.value;
+      const { launch, allowPostcopy } = built.value;
       guest.handover?.check(built.value, (checked) => {
-        const accepted = `${JSON.parse(launchJson).path}${allowPostcopy ? ', post-copy' : ''}`;
+        const accepted = `${(launch as QemuLaunch).memory}${allowPostcopy ? ', post-copy' : ''}`;
         plan = checked.ok ? accepted : checked.error.message;
       });
     }

@@ -1,15 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import { buildMigrationParameters } from '../../src/actors/migration/parameters.ts';
 import { encodeParameters } from '../../src/actors/migration/wire.ts';
 import { decodeParameters } from '../../src/actors/migration/wire-decode.ts';
-import {
-  checkArguments,
-  requireArgumentLimits,
-} from '../../src/hypervisors/qemu/launch-arguments.ts';
+import { encodeLaunch, parseLaunch } from '../../src/actors/migration/wire-launch.ts';
+import { requireArgumentLimits } from '../../src/hypervisors/qemu/launch-arguments.ts';
 
 function parametersWithLaunchLength(length: number): ReturnType<typeof buildMigrationParameters> {
-  const launch = { a: 'x'.repeat(length - '{"a":""}'.length) };
+  const launch = {
+    ...BARE_LAUNCH,
+    folder: 'x'.repeat(
+      length - encodeLaunch('qemu', BARE_LAUNCH).length + BARE_LAUNCH.folder.length,
+    ),
+  };
   const vm = {
     kind: 'qemu',
     name: 'db',
@@ -25,7 +29,9 @@ function parametersWithLaunchLength(length: number): ReturnType<typeof buildMigr
 test("the source enforces the same size limit on a VM's launch data as the destination", () => {
   const [most, more] = [parametersWithLaunchLength(65_536), parametersWithLaunchLength(65_537)];
   assert.ok(most.ok && !more.ok);
-  assert.equal(decodeParameters('m1', encodeParameters(most.value)).launchJson.length, 65_536);
+  const request = encodeParameters(most.value);
+  assert.equal(request.launchJson?.length, 65_536);
+  assert.deepEqual(decodeParameters('m1', request).launch, most.value.launch);
   assert.equal(more.error.code, 'ERR_DWCP_LIMIT');
   assert.match(more.error.message, /"db" takes 65 KiB.* at most 64 KiB/);
   assert.match(more.error.hint ?? '', /command line/);
@@ -35,7 +41,9 @@ test("the source enforces the same limits on QEMU's command line as the destinat
   const commandArgs = (count: number): string[] => Array(count).fill('-S');
   const long = (length: number): string[] => ['-append', 'x'.repeat(length)];
   for (const args of [commandArgs(512), long(4096)])
-    assert.deepEqual(checkArguments(requireArgumentLimits(args)), args);
+    assert.doesNotThrow(() =>
+      parseLaunch('qemu', { ...BARE_LAUNCH, args: requireArgumentLimits(args) }),
+    );
   const code = 'ERR_DWCP_LIMIT';
   assert.throws(() => requireArgumentLimits(commandArgs(513)), {
     code,

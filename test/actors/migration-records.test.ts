@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import { PLACEHOLDER_PARAMETERS } from '../../src/actors/migration/parameters.ts';
 import {
   decodeArrival,
@@ -8,6 +9,7 @@ import {
   encodeRecordValue,
 } from '../../src/actors/migration/records.ts';
 import type { StoredRecord } from '../../src/ports/storage.ts';
+import { EMPTY_LAUNCH, type Launch } from '../../src/ports/vmm/launch-data.ts';
 import type { OutgoingMigrationRecord } from '../../src/protocols/migration/types.ts';
 
 const OUTGOING: OutgoingMigrationRecord = {
@@ -80,11 +82,21 @@ test('a domain whose records say nothing about its disks counts as having writab
     [frozen('libvirt'), frozen('libvirt', diskless), frozen('qemu')],
     [true, false, false],
   );
-  const launchOf = (kind: string, launch: object): unknown =>
-    JSON.parse(oldOutgoing(kind, {}, JSON.stringify(launch)).parameters.launchJson);
-  assert.deepEqual(launchOf('libvirt', { xml: 'x' }), { xml: 'x', hasWritableDisks: true });
-  assert.deepEqual(launchOf('libvirt', diskless), diskless);
-  assert.deepEqual(launchOf('qemu', {}), {});
+  const running = (kind: string, launch = {}): boolean =>
+    oldOutgoing(kind, {}, JSON.stringify(launch)).parameters.launch.hasWritableDisks;
+  assert.deepEqual(
+    [running('libvirt'), running('libvirt', diskless), running('qemu')],
+    [true, false, false],
+  );
+});
+
+test('a stored migration with incomplete launch data loads, but loses the digest key that it needs to continue', () => {
+  const digestKey = '5a'.repeat(16);
+  const keyAfterLoad = (launch: Launch): string | undefined => {
+    const parameters = { ...OUTGOING.parameters, guestKind: 'qemu', digestKey, launch } as const;
+    return storeAndLoad({ ...OUTGOING, parameters }).parameters.digestKey;
+  };
+  assert.deepEqual([BARE_LAUNCH, EMPTY_LAUNCH].map(keyAfterLoad), [digestKey, undefined]);
 });
 
 test('an arrival that was stored without its boot still loads', () => {

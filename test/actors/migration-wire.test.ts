@@ -1,11 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { dwcp } from '#wire';
-import { encodeMessage } from '../../src/actors/migration/wire.ts';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
+import { encodeMessage, encodeParameters } from '../../src/actors/migration/wire.ts';
 import { decodeMessage, decodeParameters } from '../../src/actors/migration/wire-decode.ts';
 import type { MigrationMessage } from '../../src/protocols/migration/types.ts';
 import { succeeded } from '../../src/util/errors.ts';
 import { asReceived } from '../../src/util/protobuf.ts';
+import { asCopiedDisk } from '../util/copied-disk.ts';
 
 const BYTES = Buffer.of(1, 2, 3);
 const DISK = { name: 'vda', format: 'raw', sizeBytes: 512, usedBytes: 0 };
@@ -18,7 +20,7 @@ const PARAMETERS = {
   memoryBytes: 8192,
   pageBytes: 4096,
   machine: {},
-  launchJson: '{}',
+  launch: BARE_LAUNCH,
   maxDowntimeMs: 0,
   resumeGraceMs: 0,
   verify: 'after',
@@ -30,7 +32,14 @@ test("a migration's messages arrive as they were sent", () => {
     { type: 'prepareRequest', parameters: PARAMETERS },
     {
       type: 'prepareRequest',
-      parameters: { ...PARAMETERS, verify: 'strict', disks: [DISK], isHeld: true, cutoverAt: 3 },
+      parameters: {
+        ...PARAMETERS,
+        verify: 'strict',
+        disks: [DISK],
+        launch: { ...BARE_LAUNCH, disks: { copied: [asCopiedDisk(DISK)], shared: [] } },
+        isHeld: true,
+        cutoverAt: 3,
+      },
     },
     { type: 'prepareRequest', parameters: { ...PARAMETERS, verify: 'off', machine: { a: 'b' } } },
     { type: 'recheck', serial: 1 },
@@ -59,9 +68,13 @@ test('invalid parameters are refused by the name of their field', () => {
     [{ digestKey: 'secret' }, /digestKey is not valid$/],
     [{ disks: [DISK, DISK] }, /disks cannot be/],
     [{ disks: [{ ...DISK, name: '../vda' }] }, /disks.0.name cannot be/],
+    [{ disks: [DISK] }, /has no valid "disks"/],
   ] as const;
   for (const [flaw, message] of flaws) {
-    const request = { ...PARAMETERS, verify: 0, ...flaw };
-    assert.throws(() => decodeParameters('m1', request), { code: 'ERR_DWCP_PROTOCOL', message });
+    const request = { ...encodeParameters(PARAMETERS), ...flaw };
+    assert.throws(() => decodeParameters('m1', request as dwcp.IPrepareRequest), {
+      code: 'ERR_DWCP_PROTOCOL',
+      message,
+    });
   }
 });

@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { dwcp } from '#wire';
 import { ReceivedWarnings } from '../../src/actors/migration/received-warnings.ts';
 import { attachWarningsToReply, encodeMessage } from '../../src/actors/migration/wire.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import {
   WARNING_LENGTH_MAX,
   WARNINGS_MAX,
@@ -14,7 +15,7 @@ import { asReceived } from '../../src/util/protobuf.ts';
 test("the source keeps only the destination's latest note on a topic, and reports each migration warning once", () => {
   const source = new WarningCollector();
   source.warn('from the source');
-  const reports = new ReceivedWarnings(JSON.stringify(source.fieldsForLaunchData));
+  const reports = new ReceivedWarnings({ ...EMPTY_LAUNCH, warnings: source.warningsForLaunch });
   const destination = new WarningCollector();
   const report = (envelope: Parameters<typeof attachWarningsToReply>[0]): readonly string[] => {
     attachWarningsToReply(envelope, destination.warningsForSource);
@@ -30,7 +31,7 @@ test("the source keeps only the destination's latest note on a topic, and report
 });
 
 test("a peer's warnings are limited in number and length, and stripped of terminal control characters", () => {
-  const received = new ReceivedWarnings('{}');
+  const received = new ReceivedWarnings(EMPTY_LAUNCH);
   const warnings = Array.from({ length: 100 }, (_, n) => `${n}\x1b[2J\n${'x'.repeat(1000)}`);
   received.receiveReport(asReceived(dwcp.Envelope, { prepareReply: { remarks: { warnings } } }));
   assert.equal(received.warnings.length, WARNINGS_MAX);

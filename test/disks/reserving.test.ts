@@ -15,6 +15,7 @@ import {
 import { awaitDecision } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { ImageFileQueries, ImageRecord } from '../../src/ports/vmm/disk-images.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { markImagesOutdated } from '../../src/protocols/vmm/disks/records.ts';
 import { systemClock } from '../../src/system/clock.ts';
 import { answer, applyChanges, copiedDisk, MIB } from './images.ts';
@@ -36,7 +37,7 @@ function destination(context: TestContext) {
         host: { files, records, volumes: realVolumeHost(), openWriter: () => resolve('opened') },
         clock,
         parameters: { copied: [copiedDisk({ target: file })], shared: [] },
-        options: { description: { name, launch: {} }, migrationId: name, epoch: 3 },
+        options: { description: { name, launch: EMPTY_LAUNCH }, migrationId: name, epoch: 3 },
         reservedTargets,
       } as unknown as PreparationDependencies;
       prepareWithDisks(dependencies, (outcome) => outcome.ok || resolve(outcome.error.message));

@@ -23,6 +23,7 @@ import {
 } from '../../src/hypervisors/vmm/disks/incoming.ts';
 import { awaitDecision } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import type { FreeSpace, ImageStore, TargetImage } from '../../src/ports/vmm/disk-images.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { describeOpenedTarget } from '../../src/protocols/vmm/disks/intact.ts';
 import {
   deletePartialImage,
@@ -153,7 +154,10 @@ async function incomingTo(...targets: TargetImage[]) {
       writer: { receive: () => {}, close: succeed },
     })),
     migration: { vm: 'vm', migrationId: 'm', epoch: 1 },
-    options: { description: { launch: {}, sizeBytes: MIB, pageBytes: 4096 }, transferId: 1 },
+    options: {
+      description: { launch: EMPTY_LAUNCH, sizeBytes: MIB, pageBytes: 4096 },
+      transferId: 1,
+    },
     host: store,
     clock: systemClock(),
     reservedTargets: new Set(),

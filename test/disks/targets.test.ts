@@ -13,12 +13,14 @@ import {
 import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { afterEach, beforeEach, describe, it } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
+import { parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { withLocalImagePaths } from '../../src/hypervisors/qemu/disks/placed-images.ts';
 import { withoutDropCacheSetting } from '../../src/hypervisors/qemu/launch/page-cache.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import { unwrapSizeLimitedPath } from '../../src/hypervisors/vmm/definition.ts';
-import { readDiskOffers, readDiskParameters } from '../../src/hypervisors/vmm/disk-parameters.ts';
+import { outgoingDisksOf, pickDiskDescription } from '../../src/hypervisors/vmm/disk-parameters.ts';
 import type { Decision } from '../../src/hypervisors/vmm/disks/decide.ts';
 import { REAL_IMAGE_FILE_OPERATIONS as files } from '../../src/hypervisors/vmm/disks/images/files.ts';
 import { ImageRecords } from '../../src/hypervisors/vmm/disks/images/records.ts';
@@ -259,7 +261,6 @@ describe('a stale image', () => {
 });
 
 describe('the arguments of a destination QEMU', () => {
-  const vm = { machine: 'pc', cpuModel: '', cpuCount: 1, memoryBytes: 1, devices: [], drives: [] };
   const placed = {
     sourceFile: '/a',
     file: '/v,1',
@@ -285,7 +286,7 @@ describe('the arguments of a destination QEMU', () => {
   for (const [before, after] of cases) {
     it(`are rewritten to use the destination's image: ${before}`, () => {
       assert.deepEqual(
-        withLocalImagePaths({ vm, args: before.split(' ') }, [placed])['args'],
+        withLocalImagePaths({ ...BARE_LAUNCH, args: before.split(' ') }, [placed]).args,
         after.split(' '),
       );
     });
@@ -293,9 +294,7 @@ describe('the arguments of a destination QEMU', () => {
 
   it('set drop-cache=off for a copied disk, and the next migration does not inherit that option', () => {
     for (const [before] of cases) {
-      const args = withLocalImagePaths({ vm, args: before.split(' ') }, [placed])[
-        'args'
-      ] as string[];
+      const args = withLocalImagePaths({ ...BARE_LAUNCH, args: before.split(' ') }, [placed]).args;
       const next = writeCommandLine(readCommandLine(args).map(withoutDropCacheSetting));
       assert.equal(next.join(' '), args.join(' ').replace(/,(file\.)?drop-cache=off/, ''));
       assert.notDeepEqual(next, args);
@@ -307,7 +306,7 @@ describe('the arguments of a destination QEMU', () => {
       '-blockdev file,node-name=f,filename=/a -blockdev raw,node-name=n,file=f -device d,drive=n';
     const after =
       '-blockdev node-name=f,filename=/v,,1,driver=host_device,drop-cache=off -blockdev driver=raw,node-name=n,file=f,size=512 -device d,drive=n';
-    const { args } = withLocalImagePaths({ vm, args: before.split(' ') }, [
+    const { args } = withLocalImagePaths({ ...BARE_LAUNCH, args: before.split(' ') }, [
       { ...placed, limitBytes: 512 },
     ]);
     assert.deepEqual(args, after.split(' '));
@@ -326,13 +325,19 @@ describe('a disk description', () => {
   it('is refused if the source sends an inconsistent one, or if the destination does not answer it', () => {
     const parameters = { copied: [copiedDisk({ name: '../x' })], shared: [] };
     assert.throws(
-      () => readDiskParameters({ launch: { disks: parameters }, disks: [copiedDisk()] }),
+      () =>
+        parseLaunch('qemu', { ...BARE_LAUNCH, disks: parameters }, [
+          pickDiskDescription(copiedDisk()),
+        ]),
       {
         code: 'ERR_DWCP_PROTOCOL',
       },
     );
     for (const each of [parameters, { copied: [], shared: [{ file: '/a', inode: '1' }] }]) {
-      assert.throws(() => readDiskOffers({}, each), { code: 'ERR_DWCP_PROTOCOL' });
+      assert.throws(
+        () => outgoingDisksOf({ launch: { ...BARE_LAUNCH, disks: each }, endpoint: {} }),
+        { code: 'ERR_DWCP_PROTOCOL' },
+      );
     }
   });
 

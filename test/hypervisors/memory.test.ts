@@ -9,6 +9,7 @@ import { memoryGuest, memoryHypervisor } from '../../src/hypervisors/memory/memo
 import { allThreadsStopped, freeze, isAlive } from '../../src/hypervisors/process/control.ts';
 import type { Guest, OutgoingMigration, WorkloadReport } from '../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../src/ports/transport.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { until } from '../util/until.ts';
 
@@ -75,6 +76,7 @@ for (const afterMs of [0, 1, 5]) {
           maxDowntimeMs: 300,
           profile: 'v3',
           endpoint: {},
+          launch: EMPTY_LAUNCH,
           link,
           onWritten: () => {},
           onFailure: () => {},

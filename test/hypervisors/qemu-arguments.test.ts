@@ -1,10 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
+import { parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import {
-  checkArguments,
   checkPeerArguments,
   portableArguments,
 } from '../../src/hypervisors/qemu/launch-arguments.ts';
+import type { QemuLaunch } from '../../src/ports/qemu/launch-data.ts';
 
 test('portable QEMU arguments omit host- and process-specific options, and replace the run directory by @RUN@', () => {
   const args = [
@@ -38,11 +40,12 @@ test('QEMU arguments from a peer are refused if they are malformed, run a progra
     ['-daemonize'],
   ];
   for (const args of hostile) {
-    const check = (): unknown => checkPeerArguments(checkArguments(args));
+    const check = (): unknown =>
+      checkPeerArguments((parseLaunch('qemu', { ...BARE_LAUNCH, args }) as QemuLaunch).args);
     assert.throws(check, { code: 'ERR_DWCP_PROTOCOL' }, String(args));
   }
   const honest = ['-machine', 'q35', '-netdev', 'tap,id=n,script=no,downscript=no', '-m', '1G'];
-  assert.deepEqual(checkPeerArguments(checkArguments(honest)), honest);
+  assert.deepEqual(checkPeerArguments(honest), honest);
 });
 
 test('removing a monitor option in any syntax also removes its chardev, unless a device shares the chardev', () => {

@@ -6,12 +6,12 @@ import {
   readCommandLine,
   writeCommandLine,
 } from '../../src/hypervisors/vmm/command-line.ts';
+import { differenceBetween } from '../../src/hypervisors/vmm/definition.ts';
 import {
-  asDefinition,
-  differenceBetween,
+  definitionSchema,
   type LiveVmDefinition,
   type MediumDefinition,
-} from '../../src/hypervisors/vmm/definition.ts';
+} from '../../src/ports/vmm/definition.ts';
 
 const medium = (file: string, more: Partial<MediumDefinition> = {}): MediumDefinition => ({
   file,
@@ -113,7 +113,7 @@ test('comparing two VM definitions describes the first difference, and ignores g
 });
 
 test('a VM definition from a peer is validated, and a malformed one is rejected', () => {
-  assert.deepEqual(asDefinition(JSON.parse(JSON.stringify(VM))), VM);
+  assert.deepEqual(definitionSchema.parse(JSON.parse(JSON.stringify(VM))), VM);
   for (const bad of [
     undefined,
     null,
@@ -122,6 +122,6 @@ test('a VM definition from a peer is validated, and a malformed one is rejected'
     { ...VM, drives: [{}] },
     { ...VM, devices: 'none' },
   ]) {
-    assert.equal(asDefinition(bad), null);
+    assert.equal(definitionSchema.safeParse(bad).success, false);
   }
 });

@@ -3,23 +3,18 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import { kill } from '../../src/hypervisors/process/control.ts';
-import {
-  type GuestCpu,
-  guestCpuSchema,
-  readGuestCpu,
-} from '../../src/hypervisors/qemu/cpu/guest-cpu.ts';
+import { readGuestCpu } from '../../src/hypervisors/qemu/cpu/guest-cpu.ts';
 import { hostCpuFeatures } from '../../src/hypervisors/qemu/cpu/host-cpu.ts';
 import {
   cpuMaskingArguments,
   refuseDifferentCpuFeatures,
   refuseMissingCpuFeatures,
 } from '../../src/hypervisors/qemu/cpu/same-cpu.ts';
-import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import { launchQemu, openQmp } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
 import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';
+import { type GuestCpu, guestCpuSchema } from '../../src/ports/qemu/cpu.ts';
 import type { QmpSequence } from '../../src/protocols/vmm/qmp-sequence.ts';
 import { applySettings, readMigrationSettings } from '../../src/protocols/vmm/settings.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -95,16 +90,6 @@ test("a destination with fewer physical address bits is refused, and one with mo
     '-cpu',
     'host,host-phys-bits-limit=39',
   ]);
-});
-
-test('launch data with a missing or malformed part is refused, so that no check is skipped', () => {
-  readDestinationParameters(BARE_LAUNCH);
-  for (const part of Object.keys(BARE_LAUNCH)) {
-    for (const value of [undefined, 7]) {
-      const read = () => readDestinationParameters({ ...BARE_LAUNCH, [part]: value });
-      assert.throws(read, { code: 'ERR_DWCP_PROTOCOL' }, part);
-    }
-  }
 });
 
 test("the host's CPU features are reported as unknown if QEMU is missing or fails to start", async () => {

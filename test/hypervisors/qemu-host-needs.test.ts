@@ -8,7 +8,6 @@ import { type TestContext, test } from 'node:test';
 import { UNCONFINED } from '../../sim/hypervisor/source/launch.ts';
 import { inlineConfigFiles, parseConfigFile } from '../../src/hypervisors/qemu/config-files.ts';
 import { admitAccount } from '../../src/hypervisors/qemu/confinement/admission.ts';
-import { confinementSchema } from '../../src/hypervisors/qemu/confinement/confinement.ts';
 import {
   filesCreatedByQemu,
   withAppendingOutputs,
@@ -26,8 +25,10 @@ import { readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { privilegeDropArguments } from '../../src/hypervisors/qemu/startup/confined-start.ts';
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { readCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
-import { type NamedId, resolveAccountNames } from '../../src/hypervisors/vmm/host/account.ts';
+import { resolveAccountNames } from '../../src/hypervisors/vmm/host/account.ts';
 import { launchQemu } from '../../src/hypervisors/vmm/launch.ts';
+import { confinementSchema } from '../../src/ports/qemu/process-setup.ts';
+import type { NamedId } from '../../src/ports/vmm/account.ts';
 import { testQemu } from '../disks/images.ts';
 
 const BARE = ['-machine', 'pc', '-m', '16M', '-nodefaults', '-display', 'none', '-S'];

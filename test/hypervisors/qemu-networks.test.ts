@@ -1,19 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
-import { readDestinationParameters } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
+import { parseLaunch } from '../../src/actors/migration/wire-launch.ts';
+import { destinationParametersOf } from '../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import {
   hotPluggedNetdevOption,
   readNetworkBackends,
 } from '../../src/hypervisors/qemu/launch/networks.ts';
-import {
-  monitorArguments,
-  monitorsSchema,
-  readMonitors,
-} from '../../src/hypervisors/qemu/monitors.ts';
+import { monitorArguments, readMonitors } from '../../src/hypervisors/qemu/monitors.ts';
 import { withPortableTaps } from '../../src/hypervisors/qemu/network/tap-options.ts';
 import { readCommandLine, writeCommandLine } from '../../src/hypervisors/vmm/command-line.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
+import { monitorsSchema } from '../../src/ports/qemu/process-setup.ts';
 
 /** Output in the format of QEMU 10. */
 const INFO = `hub 0
@@ -62,11 +60,11 @@ test("the tap options of a destination QEMU omit the source's scripts, helpers a
   );
   assert.equal(plain('-netdev', 'user,id=n', '-S'), '-netdev user,id=n -S');
   const args = ['-netdev', 'tap,id=n,script=/x/up'];
-  assert.equal(readDestinationParameters({ ...BARE_LAUNCH, args }).args[1], `id=n,${none}`);
-  assert.throws(
-    () => readDestinationParameters({ ...BARE_LAUNCH, attachments: [{ id: 1 }] }),
-    /VM's taps, at 0.id/,
-  );
+  assert.equal(destinationParametersOf({ ...BARE_LAUNCH, args }).args[1], `id=n,${none}`);
+  assert.throws(() => parseLaunch('qemu', { ...BARE_LAUNCH, attachments: [{ id: 1 }] }), {
+    message: /"attachments.0.id"/,
+    hint: /Name interfaces/,
+  });
 });
 
 test("monitors on Unix sockets are recreated at the destination, except the agent's own", () => {

@@ -153,7 +153,7 @@ async function describe(t: TestContext, args: readonly string[]) {
   const launch = await describeLaunch(qmp, process.pid, record, warnings).finally(() =>
     qmp.close(),
   );
-  return { args: launch.args.join(' '), warnings: JSON.stringify(warnings.fieldsForLaunchData) };
+  return { args: launch.args.join(' '), warnings: JSON.stringify(warnings.warningsForLaunch) };
 }
 
 test('a console arrives locked if another monitor could have withdrawn its password, and only then', async (t) => {

@@ -5,6 +5,7 @@ import { mkdtempSync, rmSync, truncateSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, afterEach, test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
 import {
   readConsoleUrls,
   withCurrentVncEndpoints,
@@ -102,7 +103,7 @@ async function describe({ qmp, pid, args: typed }: Vm) {
   return {
     vm,
     args,
-    told: JSON.parse(JSON.stringify({ ...found, ...collector.fieldsForLaunchData })),
+    told: JSON.parse(JSON.stringify({ ...found, warnings: collector.warningsForLaunch })),
   };
 }
 
@@ -272,7 +273,7 @@ test('run-time state that cannot be migrated causes a warning or a refusal that 
   const slot = { name: 'the device in PCI slot 9.0', value: '8086:100e', isVital: true };
   const wanting = applyRunTimeState(
     qmp,
-    { runTime: [...told.runTime, slot] },
+    { ...BARE_LAUNCH, runTime: [...told.runTime, slot] },
     new WarningCollector(),
   );
   await assert.rejects(wanting, /slot 9.0 is 8086:100e at the source and missing/);

@@ -4,12 +4,11 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { BARE_LAUNCH } from '../../sim/hypervisor/source/launch.ts';
+import { parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import { readTextOrEmpty } from '../../src/hypervisors/process/find.ts';
 import {
-  type BridgePort,
   defaultBridgePort,
-  parseAttachments,
-  type TapAttachment,
   unconnectedAttachment,
 } from '../../src/hypervisors/qemu/network/attachment.ts';
 import { vlanChangeArgs } from '../../src/hypervisors/qemu/network/configure.ts';
@@ -25,6 +24,11 @@ import {
   queryIprouteJson,
   vlansOf,
 } from '../../src/hypervisors/vmm/host/iproute.ts';
+import {
+  attachmentSchema,
+  type BridgePort,
+  type TapAttachment,
+} from '../../src/ports/qemu/taps.ts';
 import { until } from '../util/until.ts';
 
 const MAC = '52:54:00:00:00:01';
@@ -122,7 +126,7 @@ test("a VM gets only the interfaces that the destination allows, and never anoth
 });
 
 test("a peer's description of a tap cannot inject arguments into the ip command", () => {
-  assert.deepEqual(parseAttachments({ attachments: [bridged()] }), [bridged()]);
+  assert.deepEqual(attachmentSchema.parse(bridged()), bridged());
   for (const bad of [
     bridged({ name: '-force' }),
     bridged({ settings: { backup_port: 1 } }),
@@ -130,7 +134,9 @@ test("a peer's description of a tap cannot inject arguments into the ip command"
     bridged({}, { macvtap: { parent: 'eth0', mode: 'passthru' } }),
     bridged({}, { extras: [{ kind: 'route', value: 'a\nlabel b' }] }),
   ]) {
-    assert.throws(() => parseAttachments({ attachments: [bad] }), { code: 'ERR_DWCP_PROTOCOL' });
+    assert.throws(() => parseLaunch('qemu', { ...BARE_LAUNCH, attachments: [bad] }), {
+      code: 'ERR_DWCP_PROTOCOL',
+    });
   }
 });
 

@@ -15,6 +15,7 @@ import {
 import { QemuStorageHandover } from '../../src/hypervisors/vmm/handover/handover.ts';
 import { processStorage } from '../../src/hypervisors/vmm/handover/process-storage.ts';
 import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import {
   planStorageHandover,
   type StorageHandoverFacts,
@@ -155,6 +156,6 @@ test("the wait for Ceph to drop an exited client does not depend on the clock's 
   });
   handover.onMigrationEnded();
   nowUs += 8e6;
-  await toPromise<void>((done) => handover.prepare({}, done));
+  await toPromise<void>((done) => handover.prepare({ launch: EMPTY_LAUNCH }, done));
   assert.equal(handover.steps.slowForUs, 30e6);
 });

@@ -15,8 +15,8 @@ import { refusePassthroughTpm } from '../../src/hypervisors/qemu/tpm/arguments.t
 import { withArrivingTpm } from '../../src/hypervisors/qemu/tpm/arrival.ts';
 import { checkTpmBoot } from '../../src/hypervisors/qemu/tpm/boot.ts';
 import { readSwtpmArguments } from '../../src/hypervisors/qemu/tpm/find-swtpm.ts';
-import { tpmParametersSchema } from '../../src/hypervisors/qemu/tpm/parameters.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
+import { tpmParametersSchema } from '../../src/ports/qemu/tpm.ts';
 import { WarningCollector } from '../../src/protocols/migration/warnings.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dwcp-tpm-'));

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { writesToStorage } from '../../src/protocols/libvirt/definition.ts';
 import { parseXml } from '../../src/protocols/libvirt/xml.ts';
 import { DestinationStateMachine } from '../../src/protocols/migration/destination.ts';
@@ -36,7 +37,7 @@ function restoredSource(isGone: boolean, isPostcopy = false): SourceStateMachine
     memoryBytes: 4096,
     pageBytes: 4096,
     maxDowntimeMs: 1,
-    launchJson: '{}',
+    launch: EMPTY_LAUNCH,
     digestKey: '5a'.repeat(16),
   } as MigrationParameters;
   const facts = {
@@ -241,7 +242,7 @@ test('a domain counts as diskless only if it is known to write to no storage', (
       memoryBytes: 4096,
       pageBytes: 4096,
       guestKind: 'libvirt',
-      launchJson: JSON.stringify(launch),
+      launch,
     } as MigrationParameters;
     const facts = { self: 'a', to: 'b', isLinkUp: true, isRestoredFrozen: false };
     return new SourceStateMachine({ ...facts, parameters, reference: REFERENCE }).copy;

@@ -8,7 +8,7 @@ import {
   type DestinationInput,
   DestinationStateMachine,
 } from '../../src/protocols/migration/destination.ts';
-import { attemptNumberOf, parametersForAttempt } from '../../src/protocols/migration/page-space.ts';
+import { parametersForAttempt } from '../../src/protocols/migration/page-space.ts';
 import type { MigrationParameters, VerifyMode } from '../../src/protocols/migration/types.ts';
 import { DwcpError, succeeded } from '../../src/util/errors.ts';
 import { advanceTo, assertMigrated } from './migration-scenes.ts';
@@ -209,10 +209,7 @@ describe('a memory copy that restarts from the beginning', () => {
     const [reply] = step(READY).flatMap((each) => (each.type === 'send' ? [each.message] : []));
     assert.ok(prepare?.type === 'prepareIncoming');
     assert.ok(reply?.type === 'prepareReply' && reply.outcome.ok);
-    const sendsTo = parametersForAttempt(
-      parameters,
-      attemptNumberOf(reply.outcome.value),
-    ).transferId;
+    const sendsTo = parametersForAttempt(parameters, reply.outcome.value.attempt ?? 0).transferId;
     return { listensAt: prepare.parameters.transferId, sendsTo };
   }
 

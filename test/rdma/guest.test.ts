@@ -17,6 +17,7 @@ import type {
   WorkloadReport,
 } from '../../src/ports/hypervisor.ts';
 import type { Digests } from '../../src/ports/memory.ts';
+import { EMPTY_LAUNCH } from '../../src/ports/vmm/launch-data.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import type { Completion } from '../../src/util/errors.ts';
 import { DIGEST_KEY, MIB, pairUp } from '../transports/bulk-pair.ts';
@@ -74,7 +75,13 @@ test('a VM that writes to memory migrates by zero-copy RDMA, and resumes only wh
     await until(() => pair.source.counters().rdma.directStreams === 2);
     const outgoing = await ask<OutgoingMigration>((done) => {
       const { endpoint } = incoming;
-      const options = { ...name, endpoint, maxDowntimeMs: 300, profile: 'v3' } as const;
+      const options = {
+        ...name,
+        endpoint,
+        launch: EMPTY_LAUNCH,
+        maxDowntimeMs: 300,
+        profile: 'v3',
+      } as const;
       guest.openOutgoing({ ...options, link: pair.source }, done);
     });
     await ask<RoundReport>((done) => outgoing.round(done));

@@ -88,8 +88,10 @@ export function layerProblems(file: SourceFile): string[] {
     if (crossesDrivers(file.path, target)) {
       problems.push(`${file.path}: what both drivers need belongs in vmm/: ${specifier}`);
     }
-    if (!typeOnly && from === 'src/ports') {
-      problems.push(`${file.path}: ports may import only types: ${specifier}`);
+    if (!typeOnly && from === 'src/ports' && to !== from) {
+      problems.push(
+        `${file.path}: ports may import only types, and each other's schemas: ${specifier}`,
+      );
     }
     if (from === 'sim' && target?.endsWith('/node-disk.ts') === true) {
       problems.push(`${file.path}: a simulation never touches the real disk`);

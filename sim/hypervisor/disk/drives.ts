@@ -3,25 +3,19 @@
  * select the disks.
  */
 
-import {
-  asDefinition,
-  differenceBetween,
-  type LiveVmDefinition,
-} from '../../../src/hypervisors/vmm/definition.ts';
-import { pickDiskDescription } from '../../../src/hypervisors/vmm/disk-parameters.ts';
+import { differenceBetween } from '../../../src/hypervisors/vmm/definition.ts';
 import { findDisks } from '../../../src/hypervisors/vmm/disks/find-disks.ts';
 import { parseDrives } from '../../../src/hypervisors/vmm/inventory.ts';
-import type { DiskCopyOptions, GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type { DiskCopyOptions } from '../../../src/ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../src/ports/qemu/launch-data.ts';
+import type { LiveVmDefinition } from '../../../src/ports/vmm/definition.ts';
 import type { QemuProcess } from '../../../src/ports/vmm/process.ts';
-import type { LaunchDataAndDisks } from '../../../src/ports/vmm/source-disks.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { call, type Steps } from '../../../src/util/steps.ts';
 import type { HostGuests } from '../host-guests.ts';
 import { BARE_MACHINE } from '../source/launch.ts';
 import { simImageFiles } from './files.ts';
 import { SHARED_VOLUME } from './storage.ts';
-
-type Launch = GuestDescription['launch'];
 
 /**
  * Images on the shared volume count as declared shared, except with `disks: 'auto'`, where the
@@ -30,12 +24,12 @@ type Launch = GuestDescription['launch'];
 export function* describeDrives(
   guests: HostGuests,
   process: QemuProcess,
-  launch: Launch,
+  launch: QemuLaunch,
   options: DiskCopyOptions,
-): Steps<LaunchDataAndDisks> {
+): Steps<QemuLaunch> {
   const vm = yield* readDefinition(process);
   const used = vm.drives.flatMap(({ medium }) => medium?.file ?? []);
-  if (used.length === 0) return { launch: { ...launch, vm }, disks: [] };
+  if (used.length === 0) return { ...launch, vm };
   const isDeclared = (file: string): boolean =>
     options.disks !== 'auto' && file.startsWith(SHARED_VOLUME);
   const declared = new Set(used.filter(isDeclared));
@@ -47,16 +41,13 @@ export function* describeDrives(
   const settled = [...declared, ...[...disks.copied, ...disks.shared].map(({ file }) => file)];
   const local = used.find((file) => !settled.includes(file));
   if (local !== undefined) throw new DwcpError('ERR_DWCP_LOCAL_DISK', `${local} is not shared`);
-  return { launch: { ...launch, vm, disks }, disks: disks.copied.map(pickDiskDescription) };
+  return { ...launch, vm, disks };
 }
 
 /** Fails if the drives have changed since `launch` was described, as after a snapshot. */
-export function* checkDrivesUnchanged(
-  process: QemuProcess,
-  launch: Launch | undefined,
-): Steps<void> {
+export function* checkDrivesUnchanged(process: QemuProcess, launch: QemuLaunch): Steps<void> {
   const now = yield* readDefinition(process);
-  const difference = differenceBetween(now, asDefinition(launch?.['vm']) ?? now);
+  const difference = differenceBetween(now, launch.vm);
   if (difference === null) return;
   throw new DwcpError('ERR_DWCP_GUEST_STATE', `the VM changed during its migration: ${difference}`);
 }

@@ -1,12 +1,12 @@
 /** Writes the incoming blocks of one disk to a simulated image. */
 
-import { DISK_SECRET_BYTES } from '../../../src/native.ts';
 import { type DigestKey, type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
 import type {
   Closable,
   DiskTransferOptions,
   DiskWriter,
 } from '../../../src/ports/vmm/disk-host.ts';
+import { DISK_SECRET_BYTES } from '../../../src/ports/vmm/disk-parameters.ts';
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import {
   type Completion,

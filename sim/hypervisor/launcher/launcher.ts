@@ -14,6 +14,7 @@ import type {
   QemuLauncher,
   RunDirectory,
 } from '../../../src/ports/qemu/launch.ts';
+import type { QemuLaunch } from '../../../src/ports/qemu/launch-data.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 import { attempt } from '../../../src/util/steps.ts';
 import { simDiskHost } from '../disk/host.ts';
@@ -57,7 +58,7 @@ class SimLauncher implements QemuLauncher {
     this.#guests.killIfAlive(reference, done);
   }
 
-  reserve(options: IncomingOptions, done: Completion<DestinationSlot>): void {
+  reserve(options: IncomingOptions<QemuLaunch>, done: Completion<DestinationSlot>): void {
     this.#guests.answer(done, () => attempt(() => new SimSlot(this.#guests, options)));
   }
 

@@ -1,7 +1,7 @@
 /** The `DestinationSlot` port on a simulated host. */
 
 import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
-import { readDestinationParameters } from '../../../src/hypervisors/qemu/launch/destination-parameters.ts';
+import { destinationParametersOf } from '../../../src/hypervisors/qemu/launch/destination-parameters.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { DigestKey } from '../../../src/ports/memory.ts';
 import type {
@@ -9,6 +9,7 @@ import type {
   DiskDeduplicationOffer,
   LaunchedQemu,
 } from '../../../src/ports/qemu/launch.ts';
+import type { QemuLaunch } from '../../../src/ports/qemu/launch-data.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../src/ports/vmm/feeder.ts';
 import type { MigrationSettings } from '../../../src/ports/vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../../../src/ports/vmm/ram.ts';
@@ -23,6 +24,7 @@ import { simPageHost } from '../page-host.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { recordQemu } from '../qemu/run-directory.ts';
 import { simQemuGuest } from '../source/guest.ts';
+import { SHARED_RAM_ARGUMENT } from '../source/launch.ts';
 import { simRamDigests } from '../source/memory.ts';
 import { injectDestinationFaults } from './faults.ts';
 import { SimFeeder } from './feeder.ts';
@@ -39,7 +41,7 @@ export class SimSlot implements DestinationSlot {
   readonly mayFillRamBeforeLaunch: boolean;
   readonly hasRamFromEarlierAttempt: boolean;
   readonly #guests: HostGuests;
-  readonly #options: IncomingOptions;
+  readonly #options: IncomingOptions<QemuLaunch>;
   readonly #diskFiles: readonly string[];
   readonly #settings: MigrationSettings | null;
   readonly #ram: SimRamFile | null;
@@ -49,16 +51,16 @@ export class SimSlot implements DestinationSlot {
   /** The RAM was mapped before the first QEMU started. */
   #isEarly = false;
 
-  constructor(guests: HostGuests, options: IncomingOptions) {
+  constructor(guests: HostGuests, options: IncomingOptions<QemuLaunch>) {
     const { description, former } = options;
-    const parameters = readDestinationParameters(description.launch);
+    const parameters = destinationParametersOf(description.launch);
     const formerRam = former === undefined ? null : (guests.find(former.reference)?.ram ?? null);
     this.#guests = guests;
     this.#options = options;
     this.#settings = parameters.settings;
     this.#diskFiles = parameters.vm.drives.flatMap(({ medium }) => medium?.file ?? []);
-    this.isDirectOffered = parameters.isDirectOffered;
-    this.keepsRamOnQemuExit = description.launch['hasSharedRam'] === true;
+    this.isDirectOffered = parameters.memory === 'direct';
+    this.keepsRamOnQemuExit = parameters.args.includes(SHARED_RAM_ARGUMENT);
     this.mayFillRamBeforeLaunch = this.keepsRamOnQemuExit && guests.world.fillsEarly === true;
     this.hasRamFromEarlierAttempt = formerRam !== null;
     this.#ram = formerRam ?? (this.keepsRamOnQemuExit ? new SimRamFile(this.#pageCount) : null);

@@ -7,6 +7,7 @@ import { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
 import { GuestDisks } from '../../../src/hypervisors/vmm/disks/guest-disks.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector } from '../../../src/ports/qemu/guest.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import { parseOpenImages } from '../../../src/protocols/vmm/open-images.ts';
 import { throwIfAlreadyMigrating } from '../../../src/protocols/vmm/source/prepare.ts';
 import { parseMigrationInfo } from '../../../src/protocols/vmm/status.ts';
@@ -19,7 +20,7 @@ import type { HostGuests } from '../host-guests.ts';
 import { SimQemuProcess } from '../qemu/process.ts';
 import type { SimQemu } from '../qemu/qemu.ts';
 import { runRecordsOf } from '../qemu/run-directory.ts';
-import { BARE_LAUNCH } from './launch.ts';
+import { BARE_LAUNCH, SHARED_RAM_ARGUMENT } from './launch.ts';
 import { simSourceMemory } from './memory.ts';
 import { checkReclaims } from './true-reclaims.ts';
 
@@ -32,7 +33,7 @@ export function simQemuGuest(guests: HostGuests, qemu: SimQemu): QemuGuest {
     pageBytes: PAGE_BYTES,
     memoryBytes: qemu.memory.pageCount * PAGE_BYTES,
     machine: { type: 'simulated' },
-    launch: { hasSharedRam: qemu.ram !== null },
+    launch: EMPTY_LAUNCH,
   };
   const guest = new QemuGuest({
     process,
@@ -78,21 +79,18 @@ function inspectorOf(
   description: GuestDescription,
 ): QemuInspector {
   const { clock } = guests.host;
-  const { name, launch, memoryBytes } = description;
+  const { name, memoryBytes } = description;
   const ask = <T>(done: Completion<T>, read: (answer: unknown) => T): void =>
     process.execute('query-migrate', {}, (query) =>
       done(query.ok ? attempt(() => read(query.value)) : query),
     );
+  const args = process.qemu.ram === null ? [] : [SHARED_RAM_ARGUMENT];
   const obstacle = process.qemu.ram === null ? 'its RAM is not in a shared file' : null;
   return {
     readNeeds: (known, done) => ask(done, () => known),
     probeRam: (done) => ask(done, () => ({ obstacle, sharedBytes: memoryBytes })),
     describeLaunch: (options, done) =>
-      runSteps(
-        clock,
-        describeDrives(guests, process, { ...BARE_LAUNCH, ...launch }, options),
-        done,
-      ),
+      runSteps(clock, describeDrives(guests, process, { ...BARE_LAUNCH, args }, options), done),
     checkSource: (_options, _isZeroCopy, done) =>
       ask(done, (answer) => throwIfAlreadyMigrating(name, parseMigrationInfo(answer))),
     checkLaunchUnchanged: (described, done) =>

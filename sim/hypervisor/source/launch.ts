@@ -1,6 +1,7 @@
-import type { Confinement } from '../../../src/hypervisors/qemu/confinement/confinement.ts';
-import type { LiveVmDefinition } from '../../../src/hypervisors/vmm/definition.ts';
-import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../src/ports/qemu/launch-data.ts';
+import type { Confinement } from '../../../src/ports/qemu/process-setup.ts';
+import type { LiveVmDefinition } from '../../../src/ports/vmm/definition.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 
 export const UNCONFINED: Confinement = {
   account: null,
@@ -19,8 +20,12 @@ export const BARE_MACHINE: LiveVmDefinition = {
   drives: [],
 };
 
+/** The only argument of a simulated QEMU, if its RAM is in a shared file. */
+export const SHARED_RAM_ARGUMENT = '-shared-ram';
+
 /** The launch data of a QEMU without devices, with every part that a destination requires. */
-export const BARE_LAUNCH: GuestDescription['launch'] = {
+export const BARE_LAUNCH: QemuLaunch = {
+  ...EMPTY_LAUNCH,
   args: [],
   memory: 'stream',
   folder: '/',
@@ -33,5 +38,7 @@ export const BARE_LAUNCH: GuestDescription['launch'] = {
   cpu: null,
   ramBlocks: {},
   tpm: null,
+  runTime: [],
+  bitmaps: [],
   settings: { capabilities: {}, parameters: {} },
 };

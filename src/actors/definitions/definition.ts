@@ -12,9 +12,9 @@ import {
   OptionSettings,
   readCommandLine,
 } from '../../hypervisors/vmm/command-line.ts';
-import { fileFingerprintSchema } from '../../hypervisors/vmm/disks/contents/content.ts';
 import { ramParts } from '../../hypervisors/vmm/ram-arguments.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
+import { fileFingerprintSchema } from '../../ports/file-content.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
 import { VM_DEFINITION_PREFIX } from '../../ports/ownership/types.ts';
 import type { BackingFileFingerprint, StoredSpec, VmSpec } from '../../ports/vms.ts';

@@ -25,12 +25,12 @@ export function preflight(
   done: Completion<void>,
 ): void {
   const { guest, parameters } = options;
-  const { verify, disks = [], launchJson, allowPostcopy } = parameters;
+  const { verify, disks = [], launch, allowPostcopy } = parameters;
   if (guest === null) return done(failed(sourceGoneError(parameters.guestName)));
   const check = (): void =>
     preflightGuestAndStorage(
       guest,
-      { verify, disks, launchJson, allowPostcopy, isRepeat: isCutoverRecheck },
+      { verify, disks, launch, allowPostcopy, isRepeat: isCutoverRecheck },
       done,
     );
   if (isCutoverRecheck) check();
@@ -95,14 +95,14 @@ export function applyConvergenceMeasure(
 
 /** Completes the freeze only once the destination has the VM's shared volumes, as far as it can tell. */
 export function checkVolumesAfterFreeze(
-  { volumes, guest, to, parameters: { launchJson } }: SourceSessionOptions,
+  { volumes, guest, to, parameters: { launch } }: SourceSessionOptions,
   warnings: ReceivedWarnings,
   done: Completion<void>,
 ): Completion<void> {
   return (freezeOutcome) => {
     if (!freezeOutcome.ok || !volumes) return done(freezeOutcome);
     const writes = guest?.handover?.writes;
-    volumes.checkVolumesAtSwitchover({ to, launchJson, writes }, (checked) => {
+    volumes.checkVolumesAtSwitchover({ to, launch, writes }, (checked) => {
       if (checked.ok) warnings.addOwn(checked.value);
       done(checked.ok ? freezeOutcome : checked);
     });

@@ -5,6 +5,7 @@
 import type { MigrateOptions } from '../../api.ts';
 import { ABILITIES_BY_GUEST_KIND, type GuestKind } from '../../ports/guest-kinds.ts';
 import type { Guest, GuestDescription, MigrationRequestOptions } from '../../ports/hypervisor.ts';
+import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import {
   JSON_FIELD_BYTES_MAX,
   type MigrationParameters,
@@ -14,6 +15,7 @@ import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
+import { encodeLaunch } from './wire-launch.ts';
 
 export interface MigrationHostSettings {
   readonly volumes?: HostVolumes | undefined;
@@ -61,8 +63,7 @@ function* disksAllowPostcopy(
   { disks = [], launch }: GuestDescription,
 ): Steps<boolean> {
   if (disks.length > 0 || handover === undefined) return disks.length === 0;
-  const parameters = { launchJson: JSON.stringify(launch), allowPostcopy: true };
-  return (yield* tryCall((done) => handover.check(parameters, done))).ok;
+  return (yield* tryCall((done) => handover.check({ launch, allowPostcopy: true }, done))).ok;
 }
 
 export function buildMigrationParameters(
@@ -77,7 +78,7 @@ export function buildMigrationParameters(
   // skipped.
   if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
   const isPostcopyDefault = host.allowPostcopy === true && !description.skipsDefaultPostcopy;
-  const launchJson = JSON.stringify(launch);
+  const launchJson = encodeLaunch(kind, launch);
   if (launchJson.length > JSON_FIELD_BYTES_MAX)
     return failed(launchConfigTooLargeError(description, launchJson));
   return succeeded({
@@ -87,7 +88,7 @@ export function buildMigrationParameters(
     memoryBytes,
     pageBytes,
     machine,
-    launchJson,
+    launch,
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
     resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
     verify: options.verify ?? 'after',
@@ -120,8 +121,7 @@ export function guestDescriptionOf(
     memoryBytes: parameters.memoryBytes,
     pageBytes: parameters.pageBytes,
     machine: parameters.machine,
-    // `launchJson` was validated when the source's request was decoded.
-    launch: JSON.parse(parameters.launchJson) as GuestDescription['launch'],
+    launch: parameters.launch,
     ...(parameters.disks && {
       disks: parameters.disks,
       logged: volumes?.registry.loggedVolumesFor(parameters.guestName),
@@ -182,7 +182,7 @@ export const PLACEHOLDER_PARAMETERS: Omit<
   memoryBytes: PAGE_BYTES,
   pageBytes: PAGE_BYTES,
   machine: {},
-  launchJson: '{}',
+  launch: EMPTY_LAUNCH,
   maxDowntimeMs: DEFAULT_MAX_DOWNTIME_MS,
   resumeGraceMs: 0,
   verify: 'off',

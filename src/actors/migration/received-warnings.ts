@@ -1,5 +1,6 @@
 /** The source's view of what both hosts have remarked on a migration or a dry run. */
 import type { dwcp } from '#wire';
+import type { Launch } from '../../ports/vmm/launch-data.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 
@@ -8,8 +9,8 @@ export class ReceivedWarnings {
   /** Null until the destination has answered. */
   #destinationWarnings: MigrationWarnings | null = null;
 
-  constructor(launchJson: string) {
-    this.#sourceWarnings = [...sanitizeWarnings(JSON.parse(launchJson)).warnings];
+  constructor(launch: Launch) {
+    this.#sourceWarnings = [...sanitizeWarnings(launch).warnings];
   }
 
   /** For what the source finds only at the switchover. */

@@ -10,21 +10,24 @@ import type {
   FreezeRecord,
   GuestRecord,
   IncomingMigrationRecord,
+  MigrationParameters,
   MigrationRecord,
   OutgoingMigrationRecord,
 } from '../../protocols/migration/types.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { fieldsOf } from '../../protocols/vmm/answers.ts';
+import { DwcpError, outcomeOf } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { mainIssueOf, PARSE_OPTIONS } from '../../util/input/validate.ts';
 import { pickKnownMigrateOptions, validateMigrateOptions } from '../options/accept.ts';
 import {
   type Fields,
   upgradeFreezeRecord,
-  upgradeLaunchJson,
   upgradeOutgoingRecord,
+  withOutdatedLaunch,
 } from './record-upgrades.ts';
 import { encodeParameters } from './wire.ts';
-import { decodeParameters } from './wire-decode.ts';
+import { decodeParametersWithoutLaunch } from './wire-decode.ts';
+import { parseLaunch } from './wire-launch.ts';
 
 const count = z.int().min(0);
 
@@ -38,7 +41,7 @@ const reference = z.looseObject({
 });
 
 /** A migration's parameters, which are then validated as if a peer had sent them. */
-const terms = z.looseObject({ migrationId: z.string() });
+const terms = z.looseObject({ migrationId: z.string(), launchJson: z.string().default('{}') });
 const incomingSchema = z.object({ from: z.string(), terms, reference });
 const outgoingSchema = z.object({
   to: z.string(),
@@ -100,19 +103,22 @@ function toStoredValue(record: MigrationRecord): object {
 
 export function decodeIncoming(record: StoredRecord): IncomingMigrationRecord {
   const { from, terms, reference } = parse(incomingSchema, record);
-  return { from, parameters: decodeParameters(terms.migrationId, terms), reference };
+  return { from, parameters: decodeStoredParameters(terms), reference };
 }
 
 export function decodeOutgoing(record: StoredRecord): OutgoingMigrationRecord {
   const { to, terms, reference, asked } = parse(outgoingSchema, record, upgradeOutgoingRecord);
-  const parameters = decodeParameters(terms.migrationId, terms);
-  const launchJson = upgradeLaunchJson(parameters.launchJson, { reference });
-  return {
-    to,
-    parameters: { ...parameters, launchJson },
-    reference,
-    asked: validateMigrateOptions(asked),
-  };
+  const parameters = decodeStoredParameters(terms);
+  return { to, parameters, reference, asked: validateMigrateOptions(asked) };
+}
+
+function decodeStoredParameters(stored: z.output<typeof terms>): MigrationParameters {
+  const parameters = decodeParametersWithoutLaunch(stored.migrationId, stored);
+  const { guestKind, disks } = parameters;
+  const fields = fieldsOf(readJson(stored.launchJson));
+  const launch = outcomeOf(() => parseLaunch(guestKind, fields, disks));
+  if (launch.ok) return { ...parameters, launch: launch.value };
+  return withOutdatedLaunch(parameters, fields);
 }
 
 export function decodeFreezeRecord(record: StoredRecord): FreezeRecord {

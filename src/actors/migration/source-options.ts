@@ -1,7 +1,7 @@
 /** What the node passes to the session of an outgoing migration. */
 
 import type { MigrationReceipt } from '../../api.ts';
-import type { Guest, GuestDescription, OutgoingOptions } from '../../ports/hypervisor.ts';
+import type { Guest, OutgoingOptions } from '../../ports/hypervisor.ts';
 import type { SourceMigrationSpec } from '../../protocols/migration/source/types.ts';
 import type { SourceResult } from '../../protocols/migration/source.ts';
 import type { MigrationParameters } from '../../protocols/migration/types.ts';
@@ -62,6 +62,6 @@ export function buildOutgoingOptions(
     mayPostcopy: parameters.allowPostcopy,
     verifies: parameters.verify !== 'off',
     profile: asked?.profile ?? 'v3',
-    launch: JSON.parse(parameters.launchJson) as GuestDescription['launch'],
+    launch: parameters.launch,
   };
 }

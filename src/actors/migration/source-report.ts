@@ -60,7 +60,7 @@ export class SourceReportBuilder {
     this.#options = options;
     this.#machine = machine;
     this.#startedAtUs = nowUs;
-    this.receivedWarnings = new ReceivedWarnings(options.parameters.launchJson);
+    this.receivedWarnings = new ReceivedWarnings(options.parameters.launch);
   }
 
   onOpened(outgoing: OutgoingMigration): void {

@@ -7,7 +7,7 @@ import type { dwcp } from '#wire';
 import type { OutgoingMigration, RoundReport } from '../../ports/hypervisor.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { VmHistory } from '../../ports/ownership/history.ts';
-import { attemptNumberOf, parametersForAttempt } from '../../protocols/migration/page-space.ts';
+import { parametersForAttempt } from '../../protocols/migration/page-space.ts';
 import { ReturnPathReceiver } from '../../protocols/migration/return-log.ts';
 import type { OperationWithoutResult } from '../../protocols/migration/source/types.ts';
 import {
@@ -417,7 +417,7 @@ export class SourceSession {
     const { guest } = this.#options;
     const parameters = parametersForAttempt(
       this.#options.parameters,
-      attemptNumberOf(negotiatedOptions.endpoint),
+      negotiatedOptions.endpoint.attempt ?? 0,
     );
     const link = this.#effectRunner.link;
     const onOpened = context.completion<OutgoingMigration>((outcome) => ({

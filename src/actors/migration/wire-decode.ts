@@ -6,10 +6,10 @@
 import { z } from 'zod';
 import { dwcp } from '#wire';
 import { GUEST_KINDS } from '../../ports/guest-kinds.ts';
-import type { IncomingEndpoint } from '../../ports/hypervisor.ts';
 import { DIGEST_KEY_BYTES, PAGE_HASH_BYTES } from '../../ports/memory.ts';
+import { DISKS_MAX } from '../../ports/vmm/disk-parameters.ts';
+import { endpointSchema } from '../../ports/vmm/endpoint.ts';
 import { mayDifferFalsely } from '../../protocols/compat/migration.ts';
-import { DISKS_MAX } from '../../protocols/migration/page-space.ts';
 import {
   JSON_FIELD_BYTES_MAX,
   type MigrationMessage,
@@ -25,12 +25,14 @@ import {
   outcomeOf,
   succeeded,
 } from '../../util/errors.ts';
+import { describeInvalid } from '../../util/input/invalid.ts';
 import { readJson } from '../../util/input/json.ts';
 import { described, guestName } from '../../util/input/schemas.ts';
 import { describeIssue, mainIssueOf, PARSE_OPTIONS } from '../../util/input/validate.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { decodeDigests, hasDigestAbilities } from './digest-wire.ts';
 import { VERIFY_MODES } from './wire.ts';
+import { parseLaunch } from './wire-launch.ts';
 
 const MACHINE_PROPERTIES_MAX = 256;
 const LISTED_MISMATCH_PAGES_MAX = 64;
@@ -56,7 +58,6 @@ const parametersSchema = z.object({
     .record(z.string(), z.string())
     .refine((machine) => Object.keys(machine).length <= MACHINE_PROPERTIES_MAX)
     .default({}),
-  launchJson: z.string().refine(isJsonField).default('{}'),
   maxDowntimeMs: wholeNumber,
   // Capped, so that an unreachable source ties up this host's memory for at most an hour.
   resumeGraceMs: wholeNumber.transform((ms) => Math.min(RESUME_GRACE_MS_MAX, ms)),
@@ -182,8 +183,20 @@ function decodeReceivedPageHashes(held: dwcp.HeldPages): MigrationMessage {
   return { type: 'heldPages', firstPage: requireWholeNumber(held.firstPage, 'firstPage'), hashes };
 }
 
+export function decodeParameters(
+  migrationId: string,
+  request: dwcp.IPrepareRequest,
+): MigrationParameters {
+  const parameters = decodeParametersWithoutLaunch(migrationId, request);
+  const launch = readJsonField(request.launchJson ?? '{}', 'launchJson');
+  return { ...parameters, launch: parseLaunch(parameters.guestKind, launch, parameters.disks) };
+}
+
 /** `request` comes from a peer, or from a stored record, which may lack the fields of later releases. */
-export function decodeParameters(migrationId: string, request: unknown): MigrationParameters {
+export function decodeParametersWithoutLaunch(
+  migrationId: string,
+  request: unknown,
+): Omit<MigrationParameters, 'launch'> {
   const parsed = parametersSchema.safeParse(request, PARSE_OPTIONS);
   if (!parsed.success) {
     const issue = mainIssueOf(parsed.error);
@@ -205,8 +218,10 @@ function decodePrepareReply(reply: dwcp.PrepareReply): MigrationMessage {
     const error = decodePeerError(reply.errorCode, reply.errorMessage, reply.errorHint);
     return { type: 'prepareReply', outcome: failed(error) };
   }
-  requireValidMessage(isJsonField(reply.endpointJson), 'a bad JSON field');
-  const endpoint: IncomingEndpoint = JSON.parse(reply.endpointJson);
+  const endpoint = endpointSchema.parse(
+    readJsonField(reply.endpointJson, 'endpointJson'),
+    PARSE_OPTIONS,
+  );
   return {
     type: 'prepareReply',
     outcome: succeeded(endpoint),
@@ -246,9 +261,10 @@ function decodePeerError(code: string, message: string, hint: string): DwcpError
   );
 }
 
-function isJsonField(text: string): boolean {
+function readJsonField(text: string, name: string): object {
   const value = text.length <= JSON_FIELD_BYTES_MAX ? readJson(text) : null;
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
+  if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value;
+  throw invalidMessageError(describeInvalid(name, text));
 }
 
 function requireWholeNumber(number: number, name: string): number {

@@ -7,6 +7,7 @@ import type { MigrationMessage, MigrationParameters } from '../../protocols/migr
 import { unreachable } from '../../util/assert.ts';
 import type { Outcome } from '../../util/errors.ts';
 import { DIGEST_ABILITIES, encodeDigests } from './digest-wire.ts';
+import { encodeLaunch } from './wire-launch.ts';
 
 /** In the order of the values of `dwcp.VerifyMode`. */
 export const VERIFY_MODES = ['after', 'strict', 'off'] as const;
@@ -112,6 +113,10 @@ function errorFields(outcome: Outcome<unknown>): dwcp.IRechecked {
   return { errorCode: code, errorMessage: message, errorHint: hint };
 }
 
-export function encodeParameters(parameters: MigrationParameters): dwcp.IPrepareRequest {
-  return { disks: [], ...parameters, verify: VERIFY_MODES.indexOf(parameters.verify) };
+export function encodeParameters({
+  launch,
+  ...parameters
+}: MigrationParameters): dwcp.IPrepareRequest {
+  const launchJson = encodeLaunch(parameters.guestKind, launch);
+  return { disks: [], ...parameters, launchJson, verify: VERIFY_MODES.indexOf(parameters.verify) };
 }

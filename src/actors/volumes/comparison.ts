@@ -10,9 +10,13 @@ import {
   digestsSchema,
   namedVolumeSchema,
   SAMPLES_MAX,
-  VOLUMES_MAX,
 } from '../../hypervisors/vmm/volumes/schemas.ts';
-import type { BlockSamples, IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
+import {
+  type BlockSamples,
+  type IdentifiedVolume,
+  VOLUMES_MAX,
+  type VolumeInspector,
+} from '../../ports/volumes.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { compareVolumeIdentity, VERDICTS, type Verdict } from '../../protocols/volumes/identity.ts';
 import { differingPositions } from '../../protocols/volumes/last-writes.ts';

@@ -1,8 +1,6 @@
 /** A source's checks of the volumes that its VM leaves in place, or copies. */
 
-import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
 import { identifyVolumes, readVolumeSamples } from '../../hypervisors/vmm/volumes/inspect.ts';
-import { SOURCE_VOLUMES_KEY } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type {
   GuestDescription,
   MigrationRequestOptions,
@@ -10,8 +8,8 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
+import type { Launch } from '../../ports/vmm/launch-data.ts';
 import type { IdentifiedVolume, SourceVolume, VolumeInspector } from '../../ports/volumes.ts';
-import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import { displayName, isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
 import { mayLackWrites } from '../../protocols/volumes/last-writes.ts';
@@ -28,10 +26,6 @@ export interface MigrationRoute {
 }
 
 export type SharedVolume = Pick<VolumeQuery, 'file' | 'identity' | 'isProven'>;
-
-/** The keys in the launch data, which a restarted source has too. */
-const PROVEN_VOLUMES_KEY = 'provenVolumes';
-const UNPROVEN_VOLUMES_KEY = 'unprovenVolumes';
 
 /** Describes the VM for a migration. Throws if a shared path is another volume at the destination. */
 export function* describeWithVolumes(
@@ -50,7 +44,7 @@ export function* describeWithVolumes(
   );
   // Only now, because the hypervisor has the better words for a VM that cannot be asked.
   if (!readResult.ok) throw readResult.error;
-  const { copied, shared } = readDiskParameters(description);
+  const { copied, shared } = description.launch.disks;
   const isCopied = (file: string): boolean => copied.some((disk) => disk.file === file);
   const claimedSharedFiles = images
     .filter(({ drive }) => drive !== TPM_DRIVE)
@@ -65,30 +59,25 @@ export function* describeWithVolumes(
     .filter(
       ({ file, identity }) => !isCopied(file) && !isCephImage(file) && mayLackWrites(identity),
     )
-    .map(({ file, identity }) => ({ file, identity, isProven: true }));
+    .map(({ file, identity }) => ({ file, identity }));
   const launch = {
     ...description.launch,
-    ...(images.length > 0 && { hasWritableDisks: true }),
-    ...(copied.length > 0 && {
-      [SOURCE_VOLUMES_KEY]: yield* describeSourceVolumes(route.host, copied, images),
-    }),
-    ...(provenVolumes.length > 0 && { [PROVEN_VOLUMES_KEY]: provenVolumes }),
-    ...(unprovenVolumes.length > 0 && { [UNPROVEN_VOLUMES_KEY]: unprovenVolumes }),
-    ...(warnings.length > 0 && {
-      warnings: [...warnings, ...sanitizeWarnings(description.launch).warnings],
-    }),
+    hasWritableDisks: description.launch.hasWritableDisks || images.length > 0,
+    sourceVolumes:
+      copied.length > 0 ? yield* describeSourceVolumes(route.host, copied, images) : [],
+    provenVolumes,
+    unprovenVolumes,
+    warnings: [...warnings, ...description.launch.warnings],
   };
   return { ...description, launch };
 }
 
 /** The volumes to compare once the VM has flushed its last write. */
-export function parseSharedVolumes(launchJson: string): readonly SharedVolume[] {
-  // This runs in the downtime, and a domain's launch data can be large.
-  const hasVolumes = [UNPROVEN_VOLUMES_KEY, PROVEN_VOLUMES_KEY].some((key) =>
-    launchJson.includes(key),
-  );
-  const launch = hasVolumes ? JSON.parse(launchJson) : {};
-  return [...(launch[UNPROVEN_VOLUMES_KEY] ?? []), ...(launch[PROVEN_VOLUMES_KEY] ?? [])];
+export function sharedVolumesOf({
+  provenVolumes,
+  unprovenVolumes,
+}: Launch): readonly SharedVolume[] {
+  return [...unprovenVolumes, ...provenVolumes.map((volume) => ({ ...volume, isProven: true }))];
 }
 
 /** Asks without a probe first, so that none is left beside a file that is plainly local. */

@@ -11,22 +11,19 @@ import {
   isVolumeUnchanged,
   readVolumeSamples,
 } from '../../hypervisors/vmm/volumes/inspect.ts';
-import {
-  blockSamplesSchema,
-  namedVolumeSchema,
-  VOLUMES_MAX,
-} from '../../hypervisors/vmm/volumes/schemas.ts';
+import { blockSamplesSchema, namedVolumeSchema } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
-import type {
-  BlockSamples,
-  FoundVolume,
-  IdentifiedVolume,
-  LoggedVolumes,
-  UsedVolume,
-  VolumeInspector,
+import {
+  type BlockSamples,
+  type FoundVolume,
+  type IdentifiedVolume,
+  type LoggedVolumes,
+  type UsedVolume,
+  VOLUMES_MAX,
+  type VolumeInspector,
 } from '../../ports/volumes.ts';
 import { isCephImage } from '../../protocols/vmm/disks/ceph-names.ts';
 import {

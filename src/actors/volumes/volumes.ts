@@ -1,6 +1,5 @@
 /** Everything that a node does with the identities of volumes, for every kind of VM. */
 
-import { readDiskParameters } from '../../hypervisors/vmm/disk-parameters.ts';
 import { forAllDisksSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
 import { identifyVolumes } from '../../hypervisors/vmm/volumes/inspect.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -11,6 +10,7 @@ import type {
   VmmGuest,
 } from '../../ports/hypervisor.ts';
 import type { Random } from '../../ports/random.ts';
+import type { Launch } from '../../ports/vmm/launch-data.ts';
 import type { StoredSpec } from '../../ports/vms.ts';
 import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { WriteWatch } from '../../ports/write-watch.ts';
@@ -35,7 +35,7 @@ import {
   describeWithVolumes,
   findSharedVolumes,
   type MigrationRoute,
-  parseSharedVolumes,
+  sharedVolumesOf,
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
 import {
@@ -64,7 +64,7 @@ export interface VolumesDependencies extends ShelfDependencies {
 
 interface Switchover {
   readonly to: string;
-  readonly launchJson: string;
+  readonly launch: Launch;
   readonly writes: WriteWatch | undefined;
 }
 
@@ -106,10 +106,10 @@ export class HostVolumes {
    * there is nothing to compare.
    */
   checkVolumesAtSwitchover(
-    { to, launchJson, writes }: Switchover,
+    { to, launch, writes }: Switchover,
     done: Completion<readonly string[]>,
   ): void {
-    const volumes = parseSharedVolumes(launchJson);
+    const volumes = sharedVolumesOf(launch);
     if (volumes.length === 0) return done(succeeded([]));
     const timeoutError = (): DwcpError => {
       const files = volumes.map(({ file }) => file).join(', ');
@@ -144,7 +144,7 @@ export class HostVolumes {
     if (!options.overwriteDisks) return description;
     const { self, view } = this.#dependencies;
     const migration = { vm: description.name, to, hosts: [self, ...view.links.keys()] };
-    const { copied } = readDiskParameters(description);
+    const { copied } = description.launch.disks;
     yield* refuseTargetVolumesInUse(this.#askHosts.bind(this), migration, copied);
     return description;
   }

@@ -1,14 +1,13 @@
 /** The admission check for a domain. Each function throws a refusal, or returns warnings. */
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Need, NeedsCheckOccasion, UnmetNeed } from '../../ports/vmm/needs.ts';
-import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
 import { hostNeedsOfDomain, needsAtCutover } from '../../protocols/libvirt/needs.ts';
 import { find, parseXml } from '../../protocols/libvirt/xml.ts';
 import { checkUnmetNeeds } from '../../protocols/vmm/admission.ts';
 import { call, type Steps } from '../../util/steps.ts';
-import { readDiskParameters } from '../vmm/disk-parameters.ts';
 import type { Domain } from './domain.ts';
 
 type Host = Pick<LibvirtDriverHost, 'findUnmetNeeds'>;
@@ -21,12 +20,11 @@ export function checkHostNeedsAtStart(host: Host, domain: XmlElement): Steps<rea
 export function checkHostNeedsAtArrival(
   host: Host,
   live: XmlElement,
-  description: GuestDescription,
+  { launch: { cookie, disks } }: GuestDescription<DomainLaunch>,
   occasion: NeedsCheckOccasion,
 ): Steps<readonly string[]> {
-  const { cookie } = readDomainLaunch(description.launch);
   const cpu = cookie === '' ? undefined : find(parseXml(cookie, "the source's cookie"), 'cpu');
-  const copied = readDiskParameters(description).copied.map(({ file }) => file);
+  const copied = disks.copied.map(({ file }) => file);
   return checkHostNeeds(host, hostNeedsOfDomain(live, { copiedFiles: copied, cpu }), occasion);
 }
 

@@ -19,11 +19,12 @@ import {
   type Snapshot,
 } from '../../ports/libvirt/daemon.ts';
 import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
+import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import type { RamBlock } from '../../ports/vmm/ram.ts';
 import { writesToStorage } from '../../protocols/libvirt/definition.ts';
-import { acceptsDirectPath } from '../../protocols/libvirt/direct/parameters.ts';
-import { cookieText, type DomainLaunch } from '../../protocols/libvirt/launch.ts';
+import { cookieText } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { withMemoryLayout } from '../../protocols/vmm/memory-blocks.ts';
 import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
@@ -31,6 +32,7 @@ import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
+import { pickDiskDescription } from '../vmm/disk-parameters.ts';
 import { QemuStorageHandover } from '../vmm/handover/handover.ts';
 import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
 import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
@@ -81,7 +83,7 @@ export class DomainGuest implements Guest {
     this.#domain = domain;
     this.reference = domain.reference;
     const sizes = { memoryBytes, pageBytes: PAGE_BYTES };
-    this.description = { kind: 'libvirt', name, ...sizes, machine: {}, launch: {} };
+    this.description = { kind: 'libvirt', name, ...sizes, machine: {}, launch: EMPTY_LAUNCH };
     const { host, pid } = domain;
     const { clock } = host;
     const { storage } = domain.process;
@@ -179,7 +181,7 @@ export class DomainGuest implements Guest {
     );
   }
 
-  openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
+  openOutgoing(options: OutgoingOptions<DomainLaunch>, done: Completion<OutgoingMigration>): void {
     this.#runSerialized(this.#openOutgoing(options), done);
   }
 
@@ -328,7 +330,7 @@ export class DomainGuest implements Guest {
     }
   }
 
-  *#describe(options: MigrationRequestOptions): Steps<GuestDescription> {
+  *#describe(options: MigrationRequestOptions): Steps<GuestDescription<DomainLaunch>> {
     const domain = this.#domain;
     const { id } = domain;
     // Begin would wait for the job, and keep an abort waiting.
@@ -341,16 +343,10 @@ export class DomainGuest implements Guest {
     this.#xmlAtLastDescribe = { xml, liveXml };
     const definition = yield* this.#readXml(DEFINITION_XML_FLAGS);
     const declaredShared = domain.record.sharedDisks ?? [];
-    const domainLaunch = {
-      uuid: id.uuid,
-      xml,
-      definition,
-      cookie: cookieText(cookie),
-      declaredShared,
-    };
     const live = parseXml(xml);
     const ram = yield* this.#memory.describe(live, options);
-    const { launch, disks } = yield* this.#disks.describe(live, declaredShared, options);
+    const storage = yield* this.#disks.describe(live, declaredShared, options);
+    const disks = storage.disks.copied.map(pickDiskDescription);
     const copied = disks.map(({ name }) => name);
     const metadata = yield* metadataLaunchFields(domain, snapshots, copied);
     const blocks = yield* call<readonly RamBlock[]>((done) =>
@@ -359,10 +355,14 @@ export class DomainGuest implements Guest {
     const description = {
       ...this.description,
       launch: {
-        ...launch,
+        ...storage,
         ...ram.launch,
         ...metadata,
-        ...(domainLaunch satisfies DomainLaunch),
+        uuid: id.uuid,
+        xml,
+        definition,
+        cookie: cookieText(cookie),
+        declaredShared,
         hasWritableDisks: writesToStorage(live),
       },
       ...(disks.length === 0 ? {} : { disks }),
@@ -370,27 +370,27 @@ export class DomainGuest implements Guest {
     return withMemoryLayout(description, blocks, ram.memoryBytes);
   }
 
-  *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
+  *#openOutgoing(options: OutgoingOptions<DomainLaunch>): Steps<OutgoingMigration> {
     const domain = this.#domain;
     // The log has just accepted this migration, which proves that this host owns the VM.
     yield* this.#finishOrUndoMigration(false);
     if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
-    domain.updateRecord({ sharedImages: sharedImagesOf(options) });
+    domain.updateRecord({ sharedImages: sharedImagesOf(options.launch) });
     this.#isMigrating = true;
     const last = this.#xmlAtLastDescribe;
     const vm: SourceDomain = {
       domain,
-      liveXmlAtDescribe:
-        last !== null && last.xml === options.launch?.['xml'] ? last.liveXml : null,
+      liveXmlAtDescribe: last !== null && last.xml === options.launch.xml ? last.liveXml : null,
       streamReason: this.memory?.reason ?? NO_DIRECT_PATH_REASON,
       reclaim: (done) => this.unfreeze(done),
       destroySource: (done) => this.destroySource(done),
     };
     const openDeviceMigration: DeviceStateMigrationOpener = (openCarrier, done) =>
       domain.run(DomainOutgoing.open(vm, options, openCarrier), done);
-    const memory: Steps<OutgoingMigration> = acceptsDirectPath(options.endpoint)
-      ? this.#memory.openDirect(options, openDeviceMigration)
-      : DomainOutgoing.open(vm, options);
+    const memory: Steps<OutgoingMigration> =
+      options.endpoint.memory === 'direct'
+        ? this.#memory.openDirect(options, openDeviceMigration)
+        : DomainOutgoing.open(vm, options);
     try {
       return yield* call<OutgoingMigration>((done) =>
         this.#disks.openOutgoing(options, (opened) => domain.run(memory, opened), done),

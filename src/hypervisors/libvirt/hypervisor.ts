@@ -10,9 +10,10 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { DomainId, LibvirtConnection } from '../../ports/libvirt/daemon.ts';
 import type { DomainRecord, DomainReference, LibvirtDriverHost } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
-import { baseMemoryBytes, readDomainLaunch } from '../../protocols/libvirt/launch.ts';
+import { baseMemoryBytes } from '../../protocols/libvirt/launch.ts';
 import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
@@ -98,11 +99,14 @@ export class LibvirtHypervisor implements Hypervisor {
     return !hasMigrated.ok || hasMigrated.value;
   }
 
-  prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+  prepareIncoming(options: IncomingOptions<DomainLaunch>, done: Completion<IncomingGuest>): void {
     runSteps(this.#host.clock, this.#prepare(options), done);
   }
 
-  checkIncoming(description: GuestDescription, done: Completion<MigrationWarnings | null>): void {
+  checkIncoming(
+    description: GuestDescription<DomainLaunch>,
+    done: Completion<MigrationWarnings | null>,
+  ): void {
     runSteps(this.#host.clock, this.#check(description), done);
   }
 
@@ -148,7 +152,7 @@ export class LibvirtHypervisor implements Hypervisor {
     }
   }
 
-  *#prepare(options: IncomingOptions): Steps<IncomingGuest> {
+  *#prepare(options: IncomingOptions<DomainLaunch>): Steps<IncomingGuest> {
     const { live, definition } = yield* this.#admitIncomingXml(options.description);
     const snapshots = yield* validateSnapshots(this.#host, options.description);
     yield* checkHostNeedsAtArrival(this.#host, live, options.description, 'migration');
@@ -162,7 +166,7 @@ export class LibvirtHypervisor implements Hypervisor {
     );
   }
 
-  *#check(description: GuestDescription): Steps<MigrationWarnings | null> {
+  *#check(description: GuestDescription<DomainLaunch>): Steps<MigrationWarnings | null> {
     const { live, definition } = yield* this.#admitIncomingXml(description);
     yield* validateSnapshots(this.#host, description);
     const { warnings } = this.#ramAllocator.choose({ liveDomain: live, definition }, description);
@@ -190,8 +194,8 @@ export class LibvirtHypervisor implements Hypervisor {
     };
   }
 
-  *#admitIncomingXml({ name, launch }: GuestDescription): Steps<AdmittedDomain> {
-    const { uuid, xml, definition } = readDomainLaunch(launch);
+  *#admitIncomingXml({ name, launch }: GuestDescription<DomainLaunch>): Steps<AdmittedDomain> {
+    const { uuid, xml, definition } = launch;
     if (this.#host.hook.problem) throw this.#host.hook.problem;
     refuseIfDomainActive(this.#host, name);
     const parse = (text: string): XmlElement => {

@@ -20,6 +20,7 @@ import {
   type Snapshot,
 } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost, StreamSocket } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { Digests, DigestTable } from '../../ports/memory.ts';
 import type { ByteReceiveEvent, SharedStorageOffer } from '../../ports/transport.ts';
@@ -28,14 +29,8 @@ import type { RamDigests } from '../../ports/vmm/ram.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { emulatedTpms, withPersistentTpm } from '../../protocols/libvirt/definition.ts';
 import { withMigrationId } from '../../protocols/libvirt/hook.ts';
-import {
-  baseMemoryBytes,
-  cookieText,
-  filterCookie,
-  readDomainLaunch,
-} from '../../protocols/libvirt/launch.ts';
+import { baseMemoryBytes, cookieText, filterCookie } from '../../protocols/libvirt/launch.ts';
 import { formatXml } from '../../protocols/libvirt/xml.ts';
-import { encodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
 import { ReturnPathFilter } from '../../protocols/vmm/return-path.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
@@ -72,7 +67,7 @@ interface PreparedDomain {
 
 export function* prepareDomain(
   host: LibvirtDriverHost,
-  options: IncomingOptions,
+  options: IncomingOptions<DomainLaunch>,
   {
     definition,
     snapshots,
@@ -80,7 +75,7 @@ export function* prepareDomain(
   { liveDomain, sharedRamChange, warnings }: RamChoiceWithWarnings,
 ): Steps<DomainIncoming> {
   const { name, launch } = options.description;
-  const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = readDomainLaunch(launch);
+  const { uuid, cookie: sourceCookie, declaredShared: sharedDisks } = launch;
   const cookie = filterCookie(sourceCookie);
   // Another domain of this name may have started while the disks were being prepared.
   refuseIfDomainActive(host, name);
@@ -92,7 +87,7 @@ export function* prepareDomain(
     outgoing: undefined,
     pid: undefined,
     sharedDisks,
-    sharedImages: sharedImagesOf(options.description),
+    sharedImages: sharedImagesOf(launch),
   });
   let socket: StreamSocket | null = null;
   let memory: ArrivingMemory | null = null;
@@ -112,7 +107,7 @@ export function* prepareDomain(
     const replyCookie = yield* call<Uint8Array>((done) =>
       job.connection.prepareMigration(phase, done),
     );
-    yield* applyReceivedMetadata(host, options.description, snapshots);
+    yield* applyReceivedMetadata(host, launch, snapshots);
     const qemu = host.findQemu(name, uuid);
     if (qemu === null || job.connectionLossError !== null) throw jobLostError(name);
     const domain = new Domain(host, buildDomainReference(id, qemu, baseMemoryBytes(liveDomain)));
@@ -125,7 +120,7 @@ export function* prepareDomain(
       socket,
       memory,
       cookie: cookieText(replyCookie),
-      files: uncopiedFiles(liveDomain, options.description),
+      files: uncopiedFiles(liveDomain, launch),
       warnings,
     });
   } catch (error) {
@@ -172,7 +167,7 @@ export class DomainIncoming implements IncomingGuest {
   readonly warnings: MigrationWarnings;
   readonly #domain: Domain;
   readonly #guest: DomainGuest;
-  readonly #options: IncomingOptions;
+  readonly #options: IncomingOptions<DomainLaunch>;
   readonly #socket: StreamSocket;
   readonly #memory: ArrivingMemory | null;
   readonly #streamFeeder: MigrationStreamFeeder;
@@ -189,7 +184,7 @@ export class DomainIncoming implements IncomingGuest {
   /** Throws when the link is closed. */
   constructor(
     domain: Domain,
-    options: IncomingOptions,
+    options: IncomingOptions<DomainLaunch>,
     { socket, memory, cookie, files, warnings }: PreparedDomain,
   ) {
     const { streams } = domain.host;
@@ -215,14 +210,11 @@ export class DomainIncoming implements IncomingGuest {
       : streams.openStreamFeeder(feederOptions, domain.pid);
     const takesPages = this.#streamFeeder.acceptsSeparatePages === true;
     const offer = memory
-      ? ({ path: 'direct', isEmpty: memory.wasRamUntouched, holdsPages: false } as const)
-      : ({ path: 'stream', takesPages, reason: warnings.streamReason ?? null } as const);
+      ? ({ memory: 'direct', isEmpty: memory.wasRamUntouched } as const)
+      : { takesPages, reason: warnings.streamReason };
     this.#diskDeduplicationOffer = offerDisksForDeduplication(options, files);
     this.#diskDeduplicationOffer.allow(files);
-    this.endpoint = {
-      ...encodeQemuEndpoint({ memory: offer, keptDisks: this.#diskDeduplicationOffer.secrets }),
-      cookie,
-    };
+    this.endpoint = { ...offer, keptDisks: this.#diskDeduplicationOffer.secrets, cookie };
     if (domain.job !== null) domain.job.onLost = () => this.#fail(jobLostError(domain.id.name));
     this.#watchQemu();
   }

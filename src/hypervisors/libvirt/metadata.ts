@@ -1,8 +1,6 @@
-/** What travels with a domain besides its XML: snapshots, checkpoints and Open vSwitch port data. */
-import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
-import type { LibvirtDriverHost, SwitchPortData } from '../../ports/libvirt/host.ts';
-import { readDomainLaunch, readPortData } from '../../protocols/libvirt/launch.ts';
+import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch, SwitchPortData } from '../../ports/libvirt/launch-data.ts';
 import { checkSnapshotSurvivesCopy, memoryFileOf } from '../../protocols/libvirt/snapshots.ts';
 import { WarningCollector } from '../../protocols/migration/warnings.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
@@ -10,12 +8,12 @@ import { call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
 import { packSnapshots } from './snapshots.ts';
 
-/** Returns the keys to add to the launch data. `copiedDiskNames` are the names of the disks that are copied. */
+/** `copiedDiskNames` are the names of the disks that are copied. */
 export function* metadataLaunchFields(
   { host, id, record }: Domain,
   snapshots: readonly Snapshot[],
   copiedDiskNames: readonly string[],
-): Steps<GuestDescription['launch']> {
+): Steps<Pick<DomainLaunch, 'snapshots' | 'portData' | 'warnings'>> {
   const warnings = new WarningCollector();
   for (const snapshot of snapshots) {
     checkSnapshotSurvivesCopy(snapshot, copiedDiskNames);
@@ -30,7 +28,7 @@ export function* metadataLaunchFields(
       'the domain arrives as its XML describes it: if you changed it with "virsh qemu-monitor-command", repeat that at the destination',
     );
   const portData = yield* portDataOf(host, id.uuid, warnings);
-  return { snapshots: packSnapshots(snapshots), portData, ...warnings.fieldsForLaunchData };
+  return { snapshots: packSnapshots(snapshots), portData, warnings: warnings.warningsForLaunch };
 }
 
 function* portDataOf(
@@ -48,13 +46,11 @@ function* portDataOf(
 /** Call it after Prepare, which creates the ports. */
 export function* applyReceivedMetadata(
   host: LibvirtDriverHost,
-  description: GuestDescription,
+  { uuid, portData }: DomainLaunch,
   snapshots: readonly Snapshot[],
 ): Steps<void> {
-  const { uuid } = readDomainLaunch(description.launch);
   if (snapshots.length === 0) host.snapshots.remove(uuid);
   else yield* call<void>((done) => host.snapshots.write(uuid, snapshots, done));
   const { switchPorts } = host;
-  const data = readPortData(description.launch);
-  if (switchPorts && data) yield* call<void>((done) => switchPorts.write(uuid, data, done));
+  if (switchPorts && portData) yield* call<void>((done) => switchPorts.write(uuid, portData, done));
 }

@@ -11,6 +11,7 @@ import type {
 } from '../../ports/hypervisor.ts';
 import type { BeginMigrationResult } from '../../ports/libvirt/daemon.ts';
 import type { StreamSocket } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { Digests } from '../../ports/memory.ts';
 import type { CarrierOptions, MigrationStreamCarrier } from '../../ports/vmm/carrier.ts';
 import type { RamDigestsWithCoverage, RamRescan } from '../../ports/vmm/ram.ts';
@@ -18,11 +19,7 @@ import type { ReturnPathSource, StreamedMemory } from '../../ports/vmm/stream.ts
 import { findDomainChange } from '../../protocols/libvirt/changes.ts';
 import { definitionChecksum, withPersistentTpmXml } from '../../protocols/libvirt/definition.ts';
 import { type DomainDisk, disksOf } from '../../protocols/libvirt/disks/domain-disks.ts';
-import {
-  filteredCookieOf,
-  readDomainLaunch,
-  redirectsSpiceViewers,
-} from '../../protocols/libvirt/launch.ts';
+import { filteredCookieOf, redirectsSpiceViewers } from '../../protocols/libvirt/launch.ts';
 import {
   DomainSource,
   type DomainSourceEffect,
@@ -32,8 +29,6 @@ import {
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { fieldsOf, listOf, numberOrNull } from '../../protocols/vmm/answers.ts';
 import { lateFileError } from '../../protocols/vmm/disks/late-snapshots.ts';
-import { decodeQemuEndpoint } from '../../protocols/vmm/endpoint.ts';
-import { readMemoryBlocks } from '../../protocols/vmm/memory-blocks.ts';
 import type { Request } from '../../protocols/vmm/source/requests.ts';
 import { streamProgress } from '../../protocols/vmm/source/stream-progress.ts';
 import { DIRECT_DOWNTIME_LIMIT_MS } from '../../protocols/vmm/source/unshared-ram.ts';
@@ -83,7 +78,7 @@ export class DomainOutgoing implements OutgoingMigration {
   readonly stream: StreamedMemory;
   readonly returnPath: ReturnPathSource = this;
   readonly #vm: SourceDomain;
-  readonly #options: OutgoingOptions;
+  readonly #options: OutgoingOptions<DomainLaunch>;
   readonly #resources: MigrationResources;
   readonly #streamCarrier: MigrationStreamCarrier;
   readonly #stopUsingOfferedDisks: () => void;
@@ -99,24 +94,23 @@ export class DomainOutgoing implements OutgoingMigration {
    */
   static *open(
     vm: SourceDomain,
-    options: OutgoingOptions,
+    options: OutgoingOptions<DomainLaunch>,
     openCustomCarrier?: (options: CarrierOptions) => MigrationStreamCarrier,
   ): Steps<DomainOutgoing> {
     const { domain } = vm;
     const { streams } = domain.host;
     const cookie = filteredCookieOf(options.endpoint);
     const job = yield* beginMigrationJob(vm, options);
-    const xml = parseXml(readDomainLaunch(options.launch).xml);
-    const files = uncopiedFiles(xml, options);
+    const xml = parseXml(options.launch.xml);
+    const files = uncopiedFiles(xml, options.launch);
     const digests = openCustomCarrier
       ? null
       : yield* call<RamDigestsWithCoverage>((done) => streams.openDigests(domain, options, done));
     const rescan = digests
       ? digests.rescan
       : yield* call<RamRescan | undefined>((done) => streams.planVideoRescan(domain, done));
-    const offer = decodeQemuEndpoint(options.endpoint).memory;
     const sendsSeparatePages =
-      openCustomCarrier === undefined && offer.path === 'stream' && offer.takesPages;
+      openCustomCarrier === undefined && options.endpoint.takesPages === true;
     if (options.verifies && !sendsSeparatePages) refuseUndetectableMissedWrites(digests);
     const openCarrier = (carrierOptions: CarrierOptions): MigrationStreamCarrier => {
       if (sendsSeparatePages)
@@ -142,20 +136,23 @@ export class DomainOutgoing implements OutgoingMigration {
     }
   }
 
-  private constructor(vm: SourceDomain, options: OutgoingOptions, resources: MigrationResources) {
+  private constructor(
+    vm: SourceDomain,
+    options: OutgoingOptions<DomainLaunch>,
+    resources: MigrationResources,
+  ) {
     const { domain } = vm;
     const { clock } = domain.host;
-    const { link, transferId, epoch, profile } = options;
-    const offer = decodeQemuEndpoint(options.endpoint).memory;
+    const { link, transferId, epoch, profile, endpoint } = options;
     this.stream = {
-      reason: (offer.path === 'stream' ? offer.reason : null) ?? vm.streamReason,
+      reason: endpoint.reason ?? vm.streamReason,
       comparesBefore: !resources.sendsSeparatePages,
       uncompared: resources.digests?.coverageWarning ?? null,
     };
     this.#vm = vm;
     this.#options = options;
     this.#resources = resources;
-    const limitMs = offer.path === 'direct' ? DIRECT_DOWNTIME_LIMIT_MS : options.maxDowntimeMs;
+    const limitMs = endpoint.memory === 'direct' ? DIRECT_DOWNTIME_LIMIT_MS : options.maxDowntimeMs;
     this.#machine = new DomainSource(domain.id.name, limitMs, resources.disks);
     this.#runner = new StateMachineRunner({
       machine: { step: (input) => this.#machine.step({ ...input, nowUs: clock.nowUs() }) },
@@ -169,7 +166,7 @@ export class DomainOutgoing implements OutgoingMigration {
     const carrierOptions = { link, transferId, epoch, profile, listenPath, onWritten: () => {} };
     this.#streamCarrier = resources.openCarrier({
       ...carrierOptions,
-      ramBlocks: readMemoryBlocks(options.launch),
+      ramBlocks: options.launch.memoryBlocks,
       rescan: resources.rescan,
       onFailure,
     });
@@ -251,7 +248,7 @@ export class DomainOutgoing implements OutgoingMigration {
   *#failIfEdited(): Steps<void> {
     const { domain, liveXmlAtDescribe } = this.#vm;
     const { id } = domain;
-    const described = readDomainLaunch(this.#options.launch).definition;
+    const described = this.#options.launch.definition;
     const current = yield* call<string>((done) =>
       domain.ask((libvirt, next) => libvirt.xml(id, DEFINITION_XML_FLAGS, next), done),
     );
@@ -323,20 +320,22 @@ export class DomainOutgoing implements OutgoingMigration {
   }
 }
 
-function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<MigrationJob> {
+function* beginMigrationJob(
+  vm: SourceDomain,
+  options: OutgoingOptions<DomainLaunch>,
+): Steps<MigrationJob> {
   const { domain, liveXmlAtDescribe } = vm;
   const { host, id } = domain;
   const settings = yield* call((done) => domain.execute('query-migrate-parameters', {}, done));
   const downtimeLimitMs =
     numberOrNull(fieldsOf(settings)['downtime-limit']) ?? QEMU_DEFAULT_DOWNTIME_MS;
-  const described = readDomainLaunch(options.launch);
   const outgoing = {
     wasRunning: false,
     downtimeLimitMs,
-    definitionChecksum: definitionChecksum(described.definition),
+    definitionChecksum: definitionChecksum(options.launch.definition),
   };
   const snapshots = yield* readSnapshots(domain);
-  if (!matchesDescribedSnapshots(snapshots, options.launch ?? {}))
+  if (!matchesDescribedSnapshots(snapshots, options.launch))
     throw domainChangedError(id.name, 'its snapshots or checkpoints differ');
   const job = yield* MigrationJob.open(host, id, { outgoing });
   domain.job = job;
@@ -344,7 +343,7 @@ function* beginMigrationJob(vm: SourceDomain, options: OutgoingOptions): Steps<M
   const { xml } = yield* call<BeginMigrationResult>((done) =>
     job.connection.beginMigration(id, SOURCE_MIGRATE_FLAGS, done),
   );
-  const change = findDomainChange(described.xml, xml, liveXmlAtDescribe);
+  const change = findDomainChange(options.launch.xml, xml, liveXmlAtDescribe);
   if (change === null) return job;
   throw domainChangedError(id.name, `its XML differs at ${change}`);
 }

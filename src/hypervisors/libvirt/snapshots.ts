@@ -8,8 +8,8 @@ import { brotliCompressSync, brotliDecompressSync, constants } from 'node:zlib';
 import type { GuestDescription } from '../../ports/hypervisor.ts';
 import type { DomainId, Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
-import { readDomainLaunch } from '../../protocols/libvirt/launch.ts';
 import {
   invalidSnapshotsError,
   refusalOfSnapshot,
@@ -20,8 +20,6 @@ import { DwcpError } from '../../util/errors.ts';
 import { readJson } from '../../util/input/json.ts';
 import { attempt, call, type Steps, tryCall } from '../../util/steps.ts';
 import type { Domain } from './domain.ts';
-
-type LaunchData = GuestDescription['launch'];
 
 const SNAPSHOTS_JSON_BYTES_MAX = 8 << 20;
 /** Half of what launch data may have. Snapshots repeat the domain's XML, so hundreds fit. */
@@ -89,7 +87,7 @@ export function packSnapshots(snapshots: readonly Snapshot[]): string | undefine
 /** Compares only names: libvirt may reorder and reformat what it is given back. */
 export function matchesDescribedSnapshots(
   snapshots: readonly Snapshot[],
-  launch: LaunchData,
+  launch: DomainLaunch,
 ): boolean {
   const comparisonKeyOf = (all: readonly Snapshot[]): string =>
     all
@@ -104,9 +102,9 @@ export function matchesDescribedSnapshots(
 /** The destination's check. */
 export function* validateSnapshots(
   host: LibvirtDriverHost,
-  { name, launch }: GuestDescription,
+  { name, launch }: GuestDescription<DomainLaunch>,
 ): Steps<readonly Snapshot[]> {
-  const id = { name, uuid: readDomainLaunch(launch).uuid };
+  const id = { name, uuid: launch.uuid };
   const accepted: Snapshot[] = [];
   for (const unvalidatedSnapshot of unpackSnapshots(launch)) {
     const domains: XmlElement[] = [];
@@ -120,10 +118,10 @@ export function* validateSnapshots(
   return accepted;
 }
 
-function unpackSnapshots({ snapshots }: LaunchData): readonly unknown[] {
+function unpackSnapshots({ snapshots }: DomainLaunch): readonly unknown[] {
   if (snapshots === undefined) return [];
   const limit = { maxOutputLength: SNAPSHOTS_JSON_BYTES_MAX };
-  const json = attempt(() => brotliDecompressSync(Buffer.from(String(snapshots), 'base64'), limit));
+  const json = attempt(() => brotliDecompressSync(Buffer.from(snapshots, 'base64'), limit));
   const unvalidatedSnapshots = json.ok && readJson(json.value.toString());
   if (Array.isArray(unvalidatedSnapshots)) return unvalidatedSnapshots;
   throw invalidSnapshotsError();

@@ -15,6 +15,7 @@ import type {
   WorkloadReport,
 } from '../../ports/hypervisor.ts';
 import type { MemoryProcess } from '../../ports/memory-process.ts';
+import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt } from '../../util/steps.ts';
@@ -40,7 +41,7 @@ export class MemoryGuest implements Guest {
       memoryBytes: process.sizeBytes,
       pageBytes: PAGE_BYTES,
       machine: { architecture: process.architecture },
-      launch: {},
+      launch: EMPTY_LAUNCH,
     };
     process.onProcessExit(() => this.#handleExit());
   }

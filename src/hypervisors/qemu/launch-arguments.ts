@@ -3,6 +3,7 @@
  * let a source run programs on the destination. `startup/allowed-files.ts` checks the paths.
  */
 
+import { ARGUMENT_BYTES_MAX, ARGUMENTS_MAX } from '../../ports/qemu/launch-data.ts';
 import { DwcpError } from '../../util/errors.ts';
 import {
   type CommandOption,
@@ -11,9 +12,6 @@ import {
   writeCommandLine,
 } from '../vmm/command-line.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
-
-const ARGUMENTS_MAX = 512;
-const ARGUMENT_BYTES_MAX = 4096;
 
 /** Options tied to one process. The destination's agent adds those that the destination QEMU needs. */
 const PER_PROCESS_OPTIONS: ReadonlySet<string> = new Set([
@@ -76,7 +74,7 @@ export function chardevMonitorOf({
   return { chardev, isControl: type === 'monitor-qmp' };
 }
 
-/** The source's side of `checkArguments`. Throws `ERR_DWCP_LIMIT` for what no destination accepts. */
+/** Throws `ERR_DWCP_LIMIT` for what no destination accepts. */
 export function requireArgumentLimits(args: readonly string[]): readonly string[] {
   const refuse = (what: string, hint: string): never => {
     throw new DwcpError('ERR_DWCP_LIMIT', `the VM's command line has ${what}`, {
@@ -98,21 +96,6 @@ export function requireArgumentLimits(args: readonly string[]): readonly string[
   );
 }
 
-/** Throws `ERR_DWCP_PROTOCOL` unless the arguments are a list of strings within the size limits. */
-export function checkArguments(args: unknown): readonly string[] {
-  if (!Array.isArray(args) || args.length > ARGUMENTS_MAX) {
-    throw invalidArgumentsError(
-      `launch arguments must be a list of at most ${ARGUMENTS_MAX} strings`,
-    );
-  }
-  return args.map((arg: unknown) => {
-    if (typeof arg === 'string' && arg.length <= ARGUMENT_BYTES_MAX && !arg.includes('\0')) {
-      return arg;
-    }
-    throw invalidArgumentsError('a launch argument is not a string, or is too long');
-  });
-}
-
 /** Throws `ERR_DWCP_PROTOCOL` for a per-process option or a value that would start a program. */
 export function checkPeerArguments(args: readonly string[]): readonly string[] {
   for (const [at, arg] of args.entries()) {
@@ -120,9 +103,10 @@ export function checkPeerArguments(args: readonly string[]): readonly string[] {
     const isMonitor = chardevMonitorOf(option) !== null;
     if (!PER_PROCESS_OPTIONS.has(optionName(arg)) && !RUNS_PROGRAM_PATTERN.test(arg) && !isMonitor)
       continue;
-    throw invalidArgumentsError(
-      `the destination does not accept the argument "${arg.slice(0, 80)}" from another host`,
-    );
+    const what = `refusing the command line for the destination QEMU: the destination does not accept the argument "${arg.slice(0, 80)}" from another host`;
+    throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
+      hint: 'Restart the VM at its source without that argument, then migrate again.',
+    });
   }
   return args;
 }
@@ -130,14 +114,4 @@ export function checkPeerArguments(args: readonly string[]): readonly string[] {
 /** QEMU accepts both `-option` and `--option`. An argument without a dash is a value. */
 function optionName(arg: string): string {
   return arg.startsWith('-') ? arg.replace(/^--?/, '') : '';
-}
-
-function invalidArgumentsError(what: string): DwcpError {
-  return new DwcpError(
-    'ERR_DWCP_PROTOCOL',
-    `refusing the command line for the destination QEMU: ${what}`,
-    {
-      hint: 'Restart the VM at its source without that argument, then migrate again.',
-    },
-  );
 }

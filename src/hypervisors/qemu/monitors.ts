@@ -5,8 +5,7 @@
  */
 
 import { join } from 'node:path';
-import { z } from 'zod';
-import type { Parsed } from '../../util/input/json.ts';
+import { MONITORS_MAX, type Monitor } from '../../ports/qemu/process-setup.ts';
 import { expandShortSymlink } from '../host/short-path.ts';
 import { storage } from '../storage/storage.ts';
 import { type CommandOption, OptionSettings } from '../vmm/command-line.ts';
@@ -16,22 +15,7 @@ import { RUN_DIRECTORY_PLACEHOLDER } from '../vmm/run-directory.ts';
 import { listeningPath } from './chardevs.ts';
 import { chardevMonitorOf } from './launch-arguments.ts';
 
-export type Monitor = Parsed<typeof monitorSchema>;
-
-const monitorSchema = z.object({
-  /**
-   * The socket path. It may start with `@RUN@`, a placeholder for the VM's run directory on each
-   * host.
-   */
-  path: z.string().max(4096),
-  /** True for a QMP monitor, false for a human monitor (HMP). */
-  isControl: z.boolean(),
-});
-
 const MONITOR_OPTIONS = ['qmp', 'qmp-pretty', 'monitor'];
-const MONITORS_MAX = 16;
-export const monitorsSchema = z.array(monitorSchema).max(MONITORS_MAX);
-
 /** The unix-socket monitors of a command line, except the agent's socket `agentSocketPath`. */
 export function readMonitors(
   options: readonly CommandOption[],

@@ -8,8 +8,9 @@ import { z } from 'zod';
 import type { GuestReference } from '../../ports/hypervisor.ts';
 import type { SavedMigrationSettings } from '../../ports/qemu/guest.ts';
 import type { RunDirectory } from '../../ports/qemu/launch.ts';
+import { monitorsSchema } from '../../ports/qemu/process-setup.ts';
 import type { RecordFiles } from '../../ports/storage.ts';
-import type { PauseCause } from '../../ports/vmm/process.ts';
+import { type PauseCause, settingsSchema } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
 import type { Parsed } from '../../util/input/json.ts';
 import { PARSE_OPTIONS } from '../../util/input/validate.ts';
@@ -22,8 +23,6 @@ import {
 } from '../host/record-file.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../host/records.ts';
 import { guestsDirectory } from '../vmm/run-directory.ts';
-import { monitorsSchema } from './monitors.ts';
-import { settingsSchema } from './settings-schema.ts';
 
 /** What a restarted agent must know about a VM, and could not ask a frozen QEMU. */
 export type QemuRecord = Parsed<typeof recordSchema>;

@@ -1,12 +1,12 @@
 /** Queries for the current configuration of a running QEMU. */
 import { resolve } from 'node:path';
+import type {
+  DeviceDefinition,
+  DriveDefinition,
+  LiveVmDefinition,
+} from '../../ports/vmm/definition.ts';
 import { parseBackingChain } from '../../protocols/vmm/disks/backing-chain.ts';
-import {
-  type DeviceDefinition,
-  type DriveDefinition,
-  type LiveVmDefinition,
-  unwrapSizeLimitedPath,
-} from './definition.ts';
+import { unwrapSizeLimitedPath } from './definition.ts';
 import type { QmpClient } from './qmp.ts';
 
 interface BlockInfo {

@@ -4,6 +4,7 @@ import type { GuestDescription } from '../hypervisor.ts';
 import type { DiskHost, ProcessDisks } from '../vmm/disk-host.ts';
 import type { TargetImage } from '../vmm/disk-images.ts';
 import type { DiskParameters } from '../vmm/disk-parameters.ts';
+import type { LaunchFiles } from '../vmm/launch-data.ts';
 import type { DiskSpace } from '../warnings.ts';
 
 export interface DomainDiskHost extends DiskHost {
@@ -21,7 +22,7 @@ export interface ReadOnlyFileComparer {
   /** Hashes in the background, so that a later `describe` need not wait for that. */
   prefetchBootFileHashes(pid: number): void;
   /**
-   * `blocks` is QEMU's answer to `query-block`. Completes with the keys to add to the launch data.
+   * `blocks` is QEMU's answer to `query-block`.
    * Fails if the name of an image no longer leads to the file that QEMU has open.
    */
   describe(
@@ -31,7 +32,7 @@ export interface ReadOnlyFileComparer {
       readonly parameters: DiskParameters;
       readonly declared: readonly string[];
     },
-    done: Completion<GuestDescription['launch']>,
+    done: Completion<LaunchFiles>,
   ): void;
   /** Fails if a file differs on this host. Completes with the description to use. */
   compare(description: GuestDescription, done: Completion<GuestDescription>): void;

@@ -20,6 +20,7 @@ import type {
 } from '../vmm/ram.ts';
 import type { DomainId, LibvirtDaemon, ProcessId, Snapshot } from './daemon.ts';
 import type { DomainDiskHost } from './disks.ts';
+import type { SwitchPortData } from './launch-data.ts';
 import type { DomainRam } from './memory.ts';
 import type { XmlElement } from './xml.ts';
 
@@ -163,9 +164,6 @@ export interface SnapshotStore {
   write(uuid: string, snapshots: readonly Snapshot[], done: Completion<void>): void;
   remove(uuid: string): void;
 }
-
-/** What a controller has stored with each Open vSwitch port of a domain, by MAC address. */
-export type SwitchPortData = Readonly<Record<string, string>>;
 
 export interface SwitchPorts {
   read(uuid: string, done: Completion<SwitchPortData>): void;

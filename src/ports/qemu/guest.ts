@@ -5,7 +5,6 @@
 
 import type { Completion } from '../../util/errors.ts';
 import type {
-  GuestDescription,
   GuestNeeds,
   MigrationRequestOptions,
   OutgoingOptions,
@@ -22,7 +21,7 @@ import type {
   SourceDigestOptions,
   TrackedRam,
 } from '../vmm/ram.ts';
-import type { LaunchDataAndDisks } from '../vmm/source-disks.ts';
+import type { InspectedLaunch, QemuLaunch } from './launch-data.ts';
 
 /**
  * QEMU's migration settings from before dwcp changed them, kept so that they can be restored.
@@ -55,14 +54,15 @@ export interface QemuInspector {
   probeRam(done: Completion<RamProbeResult>): void;
   /** Begins slow reads whose results `describeLaunch` will find cached. Absent in simulations. */
   prefetchBootFileHashes?(): void;
-  describeLaunch(options: MigrationRequestOptions, done: Completion<LaunchDataAndDisks>): void;
+  describeLaunch(options: MigrationRequestOptions, done: Completion<InspectedLaunch>): void;
   /** Checks that the VM can migrate, and fails for any obstacle that the source can foresee. */
-  checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void;
-  /** Fails when the VM differs from the one that `launch` describes. */
-  checkLaunchUnchanged(
-    launch: GuestDescription['launch'] | undefined,
+  checkSource(
+    options: PreflightOptions<QemuLaunch>,
+    isDirect: boolean,
     done: Completion<void>,
   ): void;
+  /** Fails when the VM differs from the one that `launch` describes. */
+  checkLaunchUnchanged(launch: QemuLaunch, done: Completion<void>): void;
   /** The paths of the files that QEMU has open. It needs no answer from QEMU, which may be frozen. */
   openFiles(): readonly string[];
   commandLine(): readonly string[];
@@ -106,5 +106,8 @@ export interface SourceMemory {
    * equal one of their blocks be sent as references. Completes with an idempotent function that
    * stops this.
    */
-  enableSharedDiskReferences(options: OutgoingOptions, done: Completion<() => void>): void;
+  enableSharedDiskReferences(
+    options: OutgoingOptions<QemuLaunch>,
+    done: Completion<() => void>,
+  ): void;
 }

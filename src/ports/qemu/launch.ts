@@ -16,6 +16,7 @@ import type { MigrationStreamFeeder, QemuFeederOptions } from '../vmm/feeder.ts'
 import type { QemuProcess } from '../vmm/process.ts';
 import type { DestinationRam, RamDigests } from '../vmm/ram.ts';
 import type { MigrationWarnings } from '../warnings.ts';
+import type { QemuLaunch } from './launch-data.ts';
 
 export interface QemuLauncher {
   /**
@@ -25,11 +26,11 @@ export interface QemuLauncher {
   attach(reference: GuestReference, done: Completion<Guest | null>): void;
   kill(reference: GuestReference, done: Completion<void>): void;
   /**
-   * Validates the incoming VM's launch data, and reserves RAM and a run directory for it. If the
+   * Checks the incoming VM's command line, and reserves RAM and a run directory for it. If the
    * QEMU of an earlier attempt (`options.former`) is still alive, its RAM is reused. Fails with a
    * preflight error if this host cannot accept the VM.
    */
-  reserve(options: IncomingOptions, done: Completion<DestinationSlot>): void;
+  reserve(options: IncomingOptions<QemuLaunch>, done: Completion<DestinationSlot>): void;
   /**
    * Marks the QEMU's run directory so that the QEMU is never killed as an orphan. Write errors are
    * ignored.

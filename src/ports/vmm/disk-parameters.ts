@@ -1,87 +1,106 @@
 /** What the two hosts of a migration tell each other about disks. The field names are on the wire. */
-import type { DiskDescription } from '../hypervisor.ts';
+import { z } from 'zod';
+import type { Parsed } from '../../util/input/json.ts';
 
-export interface DiskParameters {
-  readonly copied: readonly CopiedDisk[];
-  /**
-   * Disks that are treated as shared for this migration only, although the VM does not declare them
-   * shared.
-   */
-  readonly shared: readonly SharedDisk[];
-}
+export const DISKS_MAX = 16;
+export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
+/** The largest disk that can be copied, 16 TiB. Its blocks of 4 KiB have 32-bit numbers on the wire. */
+export const DISK_BYTES_MAX = 2 ** 44;
+export const BACKING_FILES_MAX = 8;
+export const DISK_SECRET_BYTES = 24;
 
-export interface CopiedDisk extends DiskDescription {
+export const absolutePathSchema = z.string().startsWith('/').max(4096);
+const byteCountSchema = z.int().nonnegative();
+const formatSchema = z.string().refine((name) => COPIED_FORMATS.some((each) => each === name));
+
+export type ImageLayer = Parsed<typeof imageLayerSchema>;
+const imageLayerSchema = z.object({ file: z.string(), format: z.string() });
+
+export type BackingLayer = Parsed<typeof backingLayerSchema>;
+const backingLayerSchema = z.object({
+  file: absolutePathSchema,
+  format: formatSchema,
+  likeness: z.string(),
+});
+
+/** A `DiskDescription`, with what the drivers need to copy the disk. */
+export type CopiedDisk = Parsed<typeof copiedDiskSchema>;
+const copiedDiskSchema = z.object({
+  name: z.string(),
+  format: formatSchema,
+  sizeBytes: byteCountSchema.max(DISK_BYTES_MAX),
+  usedBytes: byteCountSchema,
   /** The path at the source. */
-  readonly file: string;
-  /**
-   * The name of QEMU's block node through which every write passes, for attaching dirty bitmaps.
-   */
-  readonly nodeName: string;
+  file: absolutePathSchema,
+  /** The name of QEMU's block node through which every write passes, for attaching dirty bitmaps. */
+  nodeName: z.string(),
   /** The part of `usedBytes` that is in `file` itself, and not in its backing files. */
-  readonly topBytes: number;
+  topBytes: byteCountSchema,
   /** The image's cluster size, or null for a raw image. */
-  readonly clusterBytes: number | null;
+  clusterBytes: byteCountSchema.nullable(),
   /**
    * A hash of samples of a read-only medium, by which the destination can find its own copy. Null
    * for a writable disk.
    */
-  readonly likeness: string | null;
+  likeness: z.string().nullable(),
   /** The backing files, nearest first. */
-  readonly bases: readonly BackingLayer[];
+  bases: z.array(backingLayerSchema).max(BACKING_FILES_MAX),
   /**
    * QEMU's dirty bitmap has recorded every write to the disk since the start of this ownership
    * epoch of the VM. Null if there is no such bitmap.
    */
-  readonly recordedEpoch: number | null;
+  recordedEpoch: z.number().nullable(),
   /** Where the operator wants the image; null leaves that to the destination. */
-  readonly target: string | null;
+  target: absolutePathSchema.nullable(),
   /** The operator allows overwriting the contents of `target`. */
-  readonly mayOverwrite: boolean;
+  mayOverwrite: z.boolean(),
   /**
    * For the source itself: the image and its backing files as QEMU has them open. Absent if `file`
    * and its header lead to the same files.
    */
-  readonly layers?: readonly ImageLayer[] | undefined;
-}
+  layers: z.array(imageLayerSchema).optional(),
+});
 
-export interface ImageLayer {
-  readonly file: string;
-  readonly format: string;
-}
-
-export interface BackingLayer extends ImageLayer {
-  readonly likeness: string;
-}
-
-export interface SharedDisk {
-  readonly file: string;
+export type SharedDisk = Parsed<typeof sharedDiskSchema>;
+const sharedDiskSchema = z.object({
+  file: z.string(),
   /**
    * The file's inode, with which the destination checks that it sees the same file. Null if the
    * operator declared the disk shared, or its identity has proven that.
    */
-  readonly inode: string | null;
-}
+  inode: z.string().nullable(),
+});
 
-/**
- * The contents of a target image before the first block arrives.
- * - `zeros`: nothing.
- * - `departure`: the disk as it was when the VM left this host, one epoch ago.
- * - `unknown`: any data, so the destination must send the hashes of its blocks (a survey).
- * - `medium`: the destination's own copy of a read-only medium, which is hashed but never written.
- */
-export type TargetImageContent = 'zeros' | 'departure' | 'unknown' | 'medium';
+export type DiskParameters = Parsed<typeof diskParametersSchema>;
+export const diskParametersSchema = z.object({
+  copied: z.array(copiedDiskSchema).max(DISKS_MAX),
+  /** Disks that are treated as shared for this migration only, although the VM does not declare them shared. */
+  shared: z.array(sharedDiskSchema),
+});
 
-export interface DiskOffer {
-  readonly file: string;
-  readonly holds: TargetImageContent;
+/** A hash key in hex, which keeps a guest from crafting collisions. */
+export const secretSchema = z
+  .string()
+  .regex(/^[0-9a-f]*$/)
+  .length(2 * DISK_SECRET_BYTES);
+
+export type TargetImageContent = DiskOffer['holds'];
+
+export type DiskOffer = Parsed<typeof diskOfferSchema>;
+export const diskOfferSchema = z.object({
+  file: absolutePathSchema,
   /**
-   * The destination first hashes the whole target, and the source sends no block until it has those
-   * hashes.
+   * The contents of the target image before the first block arrives.
+   * - `zeros`: nothing.
+   * - `departure`: the disk as it was when the VM left this host, one epoch ago.
+   * - `unknown`: any data, so the destination must send the hashes of its blocks (a survey).
+   * - `medium`: the destination's own copy of a read-only medium, which is hashed but never written.
    */
-  readonly isSurveyed: boolean;
-  /** The hash key (`DISK_SECRET_BYTES`, in hex), which keeps a guest from crafting collisions. */
-  readonly secret: string;
-}
+  holds: z.enum(['zeros', 'departure', 'unknown', 'medium']),
+  /** The destination first hashes the whole target, and the source sends no block until it has those hashes. */
+  isSurveyed: z.boolean(),
+  secret: secretSchema,
+});
 
 /** A disk to copy, with the destination's description of the image that will receive it. */
 export interface OutgoingDisk {

@@ -3,19 +3,27 @@
  * with a QMP socket and signals, and the simulator with a model of QEMU.
  */
 
+import { z } from 'zod';
 import type { Completion, DwcpError } from '../../util/errors.ts';
+import type { Parsed } from '../../util/input/json.ts';
 import type { GuestReference } from '../hypervisor.ts';
 import type { HandoverStorageControl } from '../storage-handover.ts';
 
 export type QmpArguments = Readonly<Record<string, unknown>>;
 
-export type QmpParameterValue = string | number | boolean;
+const SETTING_COUNT_MAX = 256;
+const isWithinSettingsMax = (values: object): boolean =>
+  Object.keys(values).length <= SETTING_COUNT_MAX;
 
-export interface MigrationSettings {
-  readonly capabilities: Readonly<Record<string, boolean>>;
+export type QmpParameterValue = Parsed<typeof parameterValueSchema>;
+const parameterValueSchema = z.union([z.string().max(4096), z.number(), z.boolean()]);
+
+export type MigrationSettings = Parsed<typeof settingsSchema>;
+export const settingsSchema = z.object({
+  capabilities: z.record(z.string(), z.boolean()).refine(isWithinSettingsMax),
   /** Only numbers, switches and texts. QEMU cannot unset a parameter that is a list. */
-  readonly parameters: Readonly<Record<string, QmpParameterValue>>;
-}
+  parameters: z.record(z.string(), parameterValueSchema).refine(isWithinSettingsMax),
+});
 
 export interface QmpEvent {
   readonly name: string;

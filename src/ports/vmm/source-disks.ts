@@ -1,22 +1,7 @@
 /** The disks of a VM, as the source of a migration describes and sends them. */
 
 import type { Completion } from '../../util/errors.ts';
-import type {
-  DiskDescription,
-  GuestDescription,
-  OutgoingMigration,
-  OutgoingOptions,
-} from '../hypervisor.ts';
-
-export interface LaunchDataAndDisks {
-  /**
-   * The data from which the destination starts its QEMU. The fields `memory` and `settings` are
-   * added later.
-   */
-  readonly launch: GuestDescription['launch'];
-  /** The disks to copy. */
-  readonly disks: readonly DiskDescription[];
-}
+import type { OutgoingMigration, OutgoingOptions } from '../hypervisor.ts';
 
 export interface SourceDisks {
   /**

@@ -2,7 +2,8 @@
  * Numbers all pages of a VM in one range for verification: first its memory, then each disk that
  * migrates with it. Like memory, each disk is sent in rounds, over a transfer of its own.
  */
-import type { DiskDescription, IncomingEndpoint } from '../../ports/hypervisor.ts';
+import type { DiskDescription } from '../../ports/hypervisor.ts';
+import { DISKS_MAX } from '../../ports/vmm/disk-parameters.ts';
 import { assert } from '../../util/assert.ts';
 import type { MigrationParameters } from './types.ts';
 
@@ -11,8 +12,6 @@ import type { MigrationParameters } from './types.ts';
  * are used for memory and for QEMU's own stream.
  */
 const DISK_TRANSFER_ID_BASE = 2 * 2 ** 48;
-export const DISKS_MAX = 16;
-
 export interface PageRegion {
   /** Null for the range that covers the VM's memory. */
   readonly disk: DiskDescription | null;
@@ -73,11 +72,6 @@ export function parametersForAttempt(
     ...parameters,
     transferId: (parameters.transferId + (attempt % 256) * 2 ** 40) % 2 ** 48,
   };
-}
-
-/** The attempt that a destination's reply names. The first attempt is not named. */
-export function attemptNumberOf({ attempt }: IncomingEndpoint): number {
-  return typeof attempt === 'number' && Number.isSafeInteger(attempt) ? Math.max(0, attempt) : 0;
 }
 
 export function diskTransferId(transferId: number, index: number): number {

@@ -24,6 +24,7 @@ import type {
   OwnershipCommand,
   VmOwnership,
 } from '../../ports/ownership/types.ts';
+import type { Launch } from '../../ports/vmm/launch-data.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
 import type { DifferenceMark } from './difference.ts';
 
@@ -75,7 +76,7 @@ export interface MigrationParameters {
   readonly memoryBytes: number;
   readonly pageBytes: number;
   readonly machine: Readonly<Record<string, string>>;
-  readonly launchJson: string;
+  readonly launch: Launch;
   readonly maxDowntimeMs: number;
   /** How long a broken link may stay down while the VM runs; 0 aborts at once. */
   readonly resumeGraceMs: number;
@@ -85,8 +86,8 @@ export interface MigrationParameters {
    */
   readonly allowPostcopy: boolean;
   /**
-   * The random key for this migration's page digests. Absent in a dry run, and in a record from
-   * before 0.2.0, whose migration is aborted.
+   * The random key for this migration's page digests. Absent in a dry run, and in a record that
+   * is too old to continue from, whose migration is aborted.
    */
   readonly digestKey?: string;
   /** The disks that move with the VM; absent: none. */

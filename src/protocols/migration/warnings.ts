@@ -8,8 +8,6 @@ import type { MigrationWarnings } from '../../ports/warnings.ts';
 export const WARNINGS_MAX = 16;
 export const WARNING_LENGTH_MAX = 400;
 
-type LaunchData = Readonly<Record<string, unknown>>;
-
 /** The warnings of one host. */
 export class WarningCollector {
   readonly #warnings = new Set<string>();
@@ -25,10 +23,9 @@ export class WarningCollector {
     this.#resultNoteByTopic.set(topic, text);
   }
 
-  /** Source: the keys to add to the launch data. */
-  get fieldsForLaunchData(): LaunchData {
-    const warnings = sanitizeAndLimitTexts([...this.#warnings]);
-    return warnings.length > 0 ? { warnings } : {};
+  /** Source: what to put in the launch data. */
+  get warningsForLaunch(): readonly string[] {
+    return sanitizeAndLimitTexts([...this.#warnings]);
   }
 
   /** Destination: what to tell the source. Null if there is nothing. */

@@ -3,7 +3,7 @@ import type { z } from 'zod';
 /** The type of what a schema accepts, with nothing in it writable. */
 export type Parsed<Schema extends z.ZodType> = DeepReadonly<z.output<Schema>>;
 
-type DeepReadonly<T> = { readonly [K in keyof T]: DeepReadonly<T[K]> };
+type DeepReadonly<T> = unknown extends T ? T : { readonly [K in keyof T]: DeepReadonly<T[K]> };
 
 /** Returns null if the text is not valid JSON. */
 export function readJson(json: string | Uint8Array): unknown {

@@ -7,13 +7,20 @@ import { encodeMessage } from '../../../src/actors/migration/wire.ts';
 import type { DryRunMessage } from '../../../src/actors/node/messages.ts';
 import { DryRuns } from '../../../src/actors/node/migrations/dry-run.ts';
 import { NodeView } from '../../../src/actors/view/view.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { asReceived } from '../../../src/util/protobuf.ts';
 
 /** Checks a migration from a to b that the guest and the destination accept. Returns the error code, or `ok`. */
 function check(logged: object, view = new NodeView()): string {
   const guest = {
-    description: { kind: 'memory', name: 'vm', memoryBytes: 4096, machine: {}, launch: {} },
+    description: {
+      kind: 'memory',
+      name: 'vm',
+      memoryBytes: 4096,
+      machine: {},
+      launch: EMPTY_LAUNCH,
+    },
     preflight: (_: unknown, done: Completion<void>) => done(succeeded(undefined)),
     workload: (done: Completion<null>) => done(succeeded(null)),
   };

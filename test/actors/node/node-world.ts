@@ -1,4 +1,5 @@
 /** Nodes with simulated ports, whose links carry encoded envelopes. For tests of the node actor. */
+
 import assert from 'node:assert/strict';
 import { dwcp } from '#wire';
 import { createNactHost } from '../../../src/actors/host/nact-host.ts';
@@ -13,11 +14,13 @@ import type { Clock } from '../../../src/ports/clock.ts';
 import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import { systemRandom } from '../../../src/system/random.ts';
 import { type Completion, DwcpError } from '../../../src/util/errors.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { MemoryStorage } from '../../storage/memory-storage.ts';
+import { asCopiedDisk } from '../../util/copied-disk.ts';
 import { InstantOwnership } from './instant-ownership.ts';
 import { SimulatedHypervisor } from './simulated-hypervisor.ts';
 
@@ -161,7 +164,9 @@ export async function launch(
   const disks = Array.from({ length: diskCount }, (_, at) => {
     return { name: `d${at}`, format: 'raw', sizeBytes: 4096, usedBytes: 0 };
   });
-  const guest = diskCount ? { ...plain, description: { ...plain.description, disks } } : plain;
+  const launchData = { ...EMPTY_LAUNCH, disks: { copied: disks.map(asCopiedDisk), shared: [] } };
+  const description = { ...plain.description, disks, launch: launchData };
+  const guest = diskCount ? { ...plain, description } : plain;
   await ask<string>(node, (done) => ({ type: 'adopt', guest, epoch: 1, done }));
 }
 

@@ -15,6 +15,7 @@ import type {
   RoundReport,
 } from '../../../src/ports/hypervisor.ts';
 import { PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
 import { type Completion, succeeded } from '../../../src/util/errors.ts';
 
@@ -53,7 +54,7 @@ export class SimulatedHypervisor implements Hypervisor {
       memoryBytes,
       pageBytes: 4096,
       machine: {},
-      launch: {},
+      launch: EMPTY_LAUNCH,
     } as const;
     return this.#guest(this.#make(description, `/run/${name}`, 'running'));
   }
@@ -74,7 +75,7 @@ export class SimulatedHypervisor implements Hypervisor {
     const { description, migrationId } = options;
     const copy = this.#make(description, `/run/${description.name}-${migrationId}`, 'paused');
     this.#answer(done, {
-      endpoint: { simulated: true },
+      endpoint: {},
       reference: copy.reference,
       loaded: (loaded) => this.#answer(loaded, undefined),
       digests: (firstPage, pageCount, answered) =>

@@ -21,9 +21,13 @@ import type { Qmp } from '../../../src/hypervisors/vmm/qmp.ts';
 import { DiskImage } from '../../../src/native.ts';
 import type { DigestRun, Digests } from '../../../src/ports/memory.ts';
 import type { SourceImage } from '../../../src/ports/vmm/disk-host.ts';
-import type { CopiedDisk, TargetImageContent } from '../../../src/ports/vmm/disk-parameters.ts';
+import {
+  type CopiedDisk,
+  DISK_BYTES_MAX,
+  type TargetImageContent,
+} from '../../../src/ports/vmm/disk-parameters.ts';
 import { forEachDifference, totalPageCount } from '../../../src/protocols/migration/digest-runs.ts';
-import { blockCountOf, DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
+import { blockCountOf } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { toPromise } from '../../../src/util/promised.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import { DIGEST_KEY, type Pair, pairUp } from '../../transports/bulk-pair.ts';

@@ -15,8 +15,8 @@ import {
   type DiskPageSelection,
   openDiskReader,
 } from '../../../src/native.ts';
+import { DISK_BYTES_MAX } from '../../../src/ports/vmm/disk-parameters.ts';
 import { addBitmapArguments } from '../../../src/protocols/vmm/disks/bitmaps.ts';
-import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { kill } from '../../hypervisors/kill.ts';
 import { pairUp } from '../../transports/bulk-pair.ts';
 import { until } from '../../util/until.ts';

@@ -5,8 +5,8 @@ import { test } from 'node:test';
 import { dwcp } from '#wire';
 import { decodeDigests, encodeDigests } from '../../../src/actors/migration/digest-wire.ts';
 import { type Digests, PAGE_DIGEST_BYTES } from '../../../src/ports/memory.ts';
+import { DISK_BYTES_MAX } from '../../../src/ports/vmm/disk-parameters.ts';
 import { perPageDigestRun } from '../../../src/protocols/migration/digest-runs.ts';
-import { DISK_BYTES_MAX } from '../../../src/protocols/vmm/disks/copied-disks.ts';
 import { MigrationWorld } from '../../protocols/migration-world/migration-world.ts';
 
 const MEMORY_PAGES = 1000;

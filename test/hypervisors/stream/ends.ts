@@ -5,6 +5,7 @@ import { QemuFeeder } from '../../../src/hypervisors/vmm/stream/feeder.ts';
 import { PageCarrier } from '../../../src/hypervisors/vmm/stream/page-carrier.ts';
 import type { IncomingOptions } from '../../../src/ports/hypervisor.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import type { RamBlock, RamRescan } from '../../../src/ports/vmm/ram.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { DIGEST_KEY, pairUp } from '../../transports/bulk-pair.ts';
@@ -35,7 +36,10 @@ export function openFeeder(
   verify: IncomingOptions['verify'] = 'after',
 ): Destination {
   const events: string[] = [];
-  const description = { memoryBytes: ramPages * PAGE_BYTES, launch: { memoryBlocks } };
+  const description = {
+    memoryBytes: ramPages * PAGE_BYTES,
+    launch: { ...EMPTY_LAUNCH, memoryBlocks: memoryBlocks ?? [] },
+  };
   const incoming = { ...TRANSFER, link, description, verify, onReturnPathBytes: () => {} };
   const feeder = new QemuFeeder(
     {

@@ -3,14 +3,11 @@ import { test } from 'node:test';
 import { IncomingRamAllocator } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
 import { hasKsmMergedPages } from '../../../src/hypervisors/libvirt/real/ram.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
+import type { DomainLaunch, RamParameters } from '../../../src/ports/libvirt/launch-data.ts';
 import type { DestinationRamOffer } from '../../../src/ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../src/ports/libvirt/xml.ts';
 import { chooseArrivalRam } from '../../../src/protocols/libvirt/direct/arrival-ram.ts';
 import { usesBackingDirectory } from '../../../src/protocols/libvirt/direct/backing.ts';
-import {
-  type RamParameters,
-  readRamParameters,
-} from '../../../src/protocols/libvirt/direct/parameters.ts';
 import { parseXml } from '../../../src/protocols/libvirt/xml.ts';
 import { call } from '../../../src/util/steps.ts';
 
@@ -43,7 +40,7 @@ function outcome(given: Case): string {
   const { liveDomain, sharedRamChange, reason } = chooseArrivalRam({
     liveDomain: domain(given.live),
     definition: domain(given.definition),
-    source: readRamParameters({ ...PRIVATE_RAM, ...given }),
+    source: { ...PRIVATE_RAM, ...given },
     destination: { ...OFFER, ...given },
   });
   assert.equal(usesBackingDirectory(liveDomain), reason === null);
@@ -105,13 +102,13 @@ test('the RAM of an incoming domain whose QEMU is starting counts against free s
     },
   });
   const admitted = { liveDomain: domain(), definition: domain() };
-  const described = (name: string): GuestDescription => ({
+  const described = (name: string): GuestDescription<DomainLaunch> => ({
     kind: 'libvirt',
     name,
     memoryBytes: GIB,
     pageBytes: 4096,
     machine: {},
-    launch: { ...PRIVATE_RAM },
+    launch: PRIVATE_RAM as DomainLaunch,
   });
   const starting = (name: string) =>
     arrivals.withReservedRam(admitted, described(name), () => call(() => {}));
@@ -134,11 +131,4 @@ test('the host-wide KSM count is used only if the kernel reports none for the pr
   assert.equal(merged({ pages_sharing: '9\n', ksm_merging_pages: '0\n' }), false);
   assert.equal(merged({ ksm_merging_pages: '2\n' }), true);
   assert.equal(merged({ ksm_merging_pages: '0\n', ksm_stat: 'ksm_zero_pages 7\n' }), true);
-});
-
-test("a description of a domain's RAM that lacks a part is refused", () => {
-  for (const part of Object.keys(PRIVATE_RAM)) {
-    const read = () => readRamParameters({ ...PRIVATE_RAM, [part]: undefined });
-    assert.throws(read, { code: 'ERR_DWCP_PROTOCOL' }, part);
-  }
 });

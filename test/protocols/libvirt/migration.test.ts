@@ -5,7 +5,6 @@ import { disksOf } from '../../../src/protocols/libvirt/disks/domain-disks.ts';
 import {
   cookieText,
   filterCookie,
-  readDomainLaunch,
   redirectsSpiceViewers,
 } from '../../../src/protocols/libvirt/launch.ts';
 import { MigrationRollback } from '../../../src/protocols/libvirt/migration-rollback.ts';
@@ -168,7 +167,6 @@ test("the domain XML and addresses are stripped from a peer's migration cookie",
   const allowed = cookieText(filterCookie(cookie));
   assert.match(allowed, /<name>web/);
   assert.doesNotMatch(allowed, /domain|graphics/);
-  assert.throws(() => readDomainLaunch({ uuid: '../x' }), /invalid description/);
 });
 
 test('a filtered migration cookie redirects SPICE viewers only if its address and port are valid', () => {

@@ -6,6 +6,7 @@
  */
 
 import type { OwnershipCommand, VmOwnership } from '../../../src/ports/ownership/types.ts';
+import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
 import type {
   DestinationEffect,
   DestinationInput,
@@ -72,7 +73,7 @@ export class MigrationWorld {
       memoryBytes: options.pageCount * 4096,
       pageBytes: 4096,
       machine: {},
-      launchJson: '{}',
+      launch: EMPTY_LAUNCH,
       maxDowntimeMs: 300,
       resumeGraceMs: 300_000,
       verify: options.verify,

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { endpointSchema } from '../../../src/ports/vmm/endpoint.ts';
 import { chooseDestinationDataPath } from '../../../src/protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../src/protocols/qemu/destination/orphans.ts';
-import { decodeQemuEndpoint, encodeQemuEndpoint } from '../../../src/protocols/vmm/endpoint.ts';
 
 test('the destination chooses the fastest data path that both sides support', () => {
   const choose = (changes: object): string => {
@@ -19,24 +19,9 @@ test('the destination chooses the fastest data path that both sides support', ()
   assert.equal(choose({ isDirectOffered: false }), 'stream');
 });
 
-test("the destination's data path offer is encoded with the field names of earlier releases", () => {
-  const keptDisks = { '/a': '00' };
-  for (const wire of [
-    { keptDisks, memory: 'direct', isEmpty: true },
-    { keptDisks, memory: 'direct', isEmpty: false, holdsPages: true },
-    { keptDisks, takesPages: true },
-    { keptDisks, reason: 'because' },
-  ]) {
-    assert.deepEqual(encodeQemuEndpoint(decodeQemuEndpoint(wire)), wire);
-  }
-});
-
 test("a malformed data path offer from the destination falls back to QEMU's unmodified migration stream", () => {
   const wire = { memory: 1, takesPages: 'yes', reason: '\u001b[2J', keptDisks: { '/a': 1 } };
-  assert.deepEqual(decodeQemuEndpoint(wire), {
-    memory: { path: 'stream', takesPages: false, reason: null },
-    keptDisks: {},
-  });
+  assert.equal(JSON.stringify(endpointSchema.parse(wire)), '{"keptDisks":{}}');
 });
 
 test('neither a recorded VM nor a released VM is treated as an orphan', () => {

@@ -3,7 +3,6 @@
  * migration, but nothing is proposed to the log and no memory is sent.
  */
 
-import { z } from 'zod';
 import type { dwcp } from '#wire';
 import type { Guest, WorkloadReport } from '../../../ports/hypervisor.ts';
 import type { MoveCheck } from '../../../ports/migration.ts';
@@ -35,9 +34,6 @@ export const DRY_RUNS_MAX = 16;
  */
 const DRY_RUN_TIMEOUT_US = 25_000_000;
 const LINK_POLL_US = 100_000;
-
-const diskSpaceSchema = z.object({ neededBytes: z.number().min(0), roomBytes: z.number().min(0) });
-const qemuStreamReasonSchema = z.string().regex(/^[ -~]{1,200}$/);
 
 interface DryRun extends DryRunCommand {
   readonly id: string;
@@ -90,24 +86,22 @@ export class DryRuns {
     // connections that carry memory have a problem, such as a firewall that blocks their port.
     const linkProblem = this.#nodeOptions.view.linkProblemByPeer.get(peer);
     if (linkProblem !== undefined) return this.#end(run, failed(linkProblem), context);
-    const receivedWarnings = new ReceivedWarnings(run.sourceCheck.parameters.launchJson);
+    const receivedWarnings = new ReceivedWarnings(run.sourceCheck.parameters.launch);
     receivedWarnings.receiveReport(envelope);
     const { warnings, notes } = receivedWarnings;
-    const wouldWait = outcome.value['isFull'] === true || this.#dependencies.admission.isFull();
-    const diskSpace = diskSpaceSchema.safeParse(outcome.value['diskSpace']).data;
+    const { isFull = false, diskSpace, streamReason = null } = outcome.value;
+    const wouldWait = isFull || this.#dependencies.admission.isFull();
     const advisories = {
       wouldWait,
       warnings: [...warnings, ...(run.guest.handover?.warnings ?? [])],
       ...(diskSpace && { diskSpace }),
       ...(notes.length > 0 && { notes }),
     };
-    const destinationQemuStreamReason =
-      qemuStreamReasonSchema.safeParse(outcome.value['streamReason']).data ?? null;
-    if (destinationQemuStreamReason !== null && run.options.hold) {
-      const why = [destinationQemuStreamReason, ...notes].join('; ');
+    if (streamReason !== null && run.options.hold) {
+      const why = [streamReason, ...notes].join('; ');
       return this.#end(run, failed(cannotHoldMigrationError(run.guestName, why)), context);
     }
-    const estimate = this.#buildResult(run, run.sourceCheck, destinationQemuStreamReason);
+    const estimate = this.#buildResult(run, run.sourceCheck, streamReason);
     if (estimate.memory === 'direct')
       advisories.warnings.push(...slowDirtyScanWarnings(run.guest, run.sourceCheck.parameters));
     this.#end(run, succeeded({ ...estimate, ...advisories }), context);

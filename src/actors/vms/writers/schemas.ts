@@ -1,6 +1,6 @@
 /** Validates what other hosts say about writers, in their answers and in the log. */
 import { z } from 'zod';
-import { volumeIdentitySchema } from '../../../hypervisors/vmm/volumes/schemas.ts';
+import { volumeIdentitySchema } from '../../../ports/volumes.ts';
 import type { Writer, WrittenVolume } from '../../../ports/writers.ts';
 import { amount, name, text } from '../../schemas.ts';
 

@@ -3,6 +3,7 @@
 import type { GuestDescription, IncomingOptions } from '../../../ports/hypervisor.ts';
 import { type DomainId, type LibvirtConnection, XML_FLAGS } from '../../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../../ports/libvirt/host.ts';
+import type { DomainLaunch } from '../../../ports/libvirt/launch-data.ts';
 import type { DestinationRamOffer, DomainRam } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -17,7 +18,6 @@ import {
   totalMemoryBytes,
   usesBackingDirectory,
 } from '../../../protocols/libvirt/direct/backing.ts';
-import { readRamParameters } from '../../../protocols/libvirt/direct/parameters.ts';
 import { parseXml } from '../../../protocols/libvirt/xml.ts';
 import { attempt, call, type Steps } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
@@ -42,8 +42,10 @@ export class IncomingRamAllocator {
   }
 
   /** Throws if the domain needs RAM that this host lacks. */
-  choose(admittedXml: AdmittedXml, { launch }: GuestDescription): RamChoiceWithWarnings {
-    const source = readRamParameters(launch);
+  choose(
+    admittedXml: AdmittedXml,
+    { launch: source }: GuestDescription<DomainLaunch>,
+  ): RamChoiceWithWarnings {
     const chosen = chooseArrivalRam({
       ...admittedXml,
       source,
@@ -62,7 +64,7 @@ export class IncomingRamAllocator {
   /** Chooses the RAM, and reserves its space while `start` starts the QEMU. */
   *withReservedRam<T>(
     admittedXml: AdmittedXml,
-    description: GuestDescription,
+    description: GuestDescription<DomainLaunch>,
     start: (ram: RamChoiceWithWarnings) => Steps<T>,
   ): Steps<T> {
     const chosen = this.choose(admittedXml, description);
@@ -115,10 +117,10 @@ export function tryReceiveRamDirectly(
   ram: DomainRam,
   pid: number,
   domain: XmlElement,
-  options: IncomingOptions,
+  options: IncomingOptions<DomainLaunch>,
 ): ArrivingMemory | null {
   const { launch, memoryBytes } = options.description;
-  const { ramLayout } = readRamParameters(launch);
+  const { ramLayout } = launch;
   if (ramLayout === null || memoryDeviceObstacle(domain) !== null) return null;
   const shared = ram.find(pid);
   if (shared?.layout !== ramLayout || shared.sizeBytes !== memoryBytes) return null;

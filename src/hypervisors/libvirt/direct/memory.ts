@@ -6,12 +6,12 @@ import type {
   OutgoingMigration,
   OutgoingOptions,
 } from '../../../ports/hypervisor.ts';
+import type { RamParameters } from '../../../ports/libvirt/launch-data.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import {
   checkMayAddSharedRam,
   memoryDeviceObstacle,
 } from '../../../protocols/libvirt/direct/backing.ts';
-import type { RamParameters } from '../../../protocols/libvirt/direct/parameters.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { checkNestingAtStart, nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';

@@ -22,7 +22,6 @@ import {
   type DirectInput,
   type DirectRequestTag,
 } from '../../../protocols/libvirt/direct/source.ts';
-import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import type { Request } from '../../../protocols/vmm/source/requests.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { assert } from '../../../util/assert.ts';
@@ -64,7 +63,6 @@ export class DirectDomainOutgoing implements OutgoingMigration {
   ) {
     const { ram, clock, process } = dependencies;
     const { name, pid } = process.reference;
-    const offer = decodeQemuEndpoint(options.endpoint).memory;
     const trackedRam = ram.trackWrites(pid);
     this.#dependencies = dependencies;
     this.#options = options;
@@ -74,7 +72,7 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         ...trackedRam,
         guestName: name,
         host: ram.host,
-        isDestinationRamZeroed: offer.path === 'direct' && offer.isEmpty,
+        isDestinationRamZeroed: options.endpoint.isEmpty === true,
         settle: (done) => this.#drainDisks(done),
       },
       {

@@ -17,7 +17,7 @@ import { checkImagesCurrent } from '../../../protocols/vmm/disks/records.ts';
 import { isDeviceLargerThanDisk } from '../../../protocols/vmm/disks/targets.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
-import { needsDestinationCheck, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { needsDestinationCheck } from '../../vmm/disk-parameters.ts';
 import { decide } from '../../vmm/disks/decide.ts';
 import type { IncomingRamReceiver } from '../../vmm/disks/incoming.ts';
 import {
@@ -46,11 +46,11 @@ export function* receiveDisks(
   const { host, clock } = dependencies;
   const { contents, reserved } = host;
   const sourceDescription = options.description;
-  yield* checkDiskParameters(dependencies, readDiskParameters(sourceDescription));
+  yield* checkDiskParameters(dependencies, sourceDescription.launch.disks);
   const description = contents
     ? yield* call<GuestDescription>((done) => contents.compare(sourceDescription, done))
     : sourceDescription;
-  const diskParameters = readDiskParameters(description);
+  const diskParameters = description.launch.disks;
   if (!needsDestinationCheck(diskParameters)) return yield* prepare((domain) => domain);
   const prepareMemory: PreparationDependencies['prepareMemory'] = (images, done) =>
     runSteps(
@@ -76,7 +76,7 @@ export function* dryRunReceiveDisks(
   description: GuestDescription,
 ): Steps<DiskSpace | null> {
   const { checkTargetImages } = dependencies.host;
-  yield* checkDiskParameters(dependencies, readDiskParameters(description));
+  yield* checkDiskParameters(dependencies, description.launch.disks);
   return checkTargetImages
     ? yield* call<DiskSpace | null>((done) => checkTargetImages(description, done))
     : null;

@@ -12,9 +12,10 @@ import type {
 import type { DomainDiskHost } from '../../../ports/libvirt/disks.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
+import { EMPTY_LAUNCH, type Launch, type LaunchFiles } from '../../../ports/vmm/launch-data.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
-import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import {
   checkNoCheckpointLost,
   refuseLeftBehind,
@@ -33,8 +34,6 @@ import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { isDeclaredShared } from '../../../protocols/volumes/declared.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps } from '../../../util/steps.ts';
-import type { DriveDefinition } from '../../vmm/definition.ts';
-import { NO_DISKS, pickDiskDescription, readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { findDisks } from '../../vmm/disks/find-disks.ts';
 import { GuestDisks } from '../../vmm/disks/guest-disks.ts';
 import { parseDrives } from '../../vmm/inventory.ts';
@@ -64,18 +63,18 @@ export class DomainDisks extends GuestDisks {
   }
 
   /**
-   * Chooses the disks to copy, and returns them with the keys to add to the launch data. Throws if a
+   * Chooses the disks to copy, and returns launch data that describes only them. Throws if a
    * disk cannot migrate. `sharedPaths` are the files and directories that the operator declared shared.
    */
   *describe(
     domain: XmlElement,
     sharedPaths: readonly string[],
     options: DiskCopyOptions,
-  ): Steps<LaunchDataAndDisks> {
+  ): Steps<Launch> {
     const { host, monitor, pid } = this.#dependencies;
     const disks = disksOf(domain);
     const hasPerDiskChoices = Object.keys(options.diskChoices ?? {}).length > 0;
-    if (disks.length === 0 && !hasPerDiskChoices) return { launch: { disks: NO_DISKS }, disks: [] };
+    if (disks.length === 0 && !hasPerDiskChoices) return EMPTY_LAUNCH;
     const declared = declaredSharedFiles(domain, sharedPaths);
     const { requireImagesAnswer } = host.disksOf(pid);
     if (requireImagesAnswer) yield* call(requireImagesAnswer);
@@ -95,13 +94,10 @@ export class DomainDisks extends GuestDisks {
     const { contents } = host;
     const files =
       contents &&
-      (yield* call<GuestDescription['launch']>((done) =>
+      (yield* call<LaunchFiles>((done) =>
         contents.describe({ pid, blocks, parameters: diskParameters, declared }, done),
       ));
-    return {
-      launch: { ...files, disks: diskParameters },
-      disks: diskParameters.copied.map(pickDiskDescription),
-    };
+    return { ...EMPTY_LAUNCH, ...files, disks: diskParameters };
   }
 
   override openOutgoing(
@@ -130,8 +126,8 @@ export function writableImagesOf(
   });
 }
 
-export function sharedImagesOf(migration: GuestDescription | OutgoingOptions): readonly string[] {
-  return readDiskParameters(migration).shared.map(({ file }) => file);
+export function sharedImagesOf({ disks }: Launch): readonly string[] {
+  return disks.shared.map(({ file }) => file);
 }
 
 function declaredSharedFiles(

@@ -1,8 +1,9 @@
 /** The check that the destination will have every disk that a VM writes to. */
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { workingDirectoryOf } from '../../process/find.ts';
-import { type DriveDefinition, deviceIdOf } from '../../vmm/definition.ts';
+import { deviceIdOf } from '../../vmm/definition.ts';
 import {
   findLostFiles,
   imageChainOf,

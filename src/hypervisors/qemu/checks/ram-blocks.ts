@@ -1,20 +1,13 @@
-/**
- * The sizes of QEMU's RAM blocks. Firmware and option ROMs are RAM blocks as large as their files,
- * and QEMU refuses to load a block of another size. When dwcp copies the VM's RAM itself, QEMU
- * would notice a mismatch only after all memory was copied.
- */
-import { z } from 'zod';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { listRamBlocks } from '../../vmm/stream/ram-blocks.ts';
 
-/** The size in bytes of each of QEMU's RAM blocks, by name. */
-export type RamBlockSizes = Readonly<Record<string, number>>;
+type RamBlockSizes = QemuLaunch['ramBlocks'];
 
 const RAM_BLOCKS_MAX = 256;
 /** ACPI tables, which the destination resizes as it loads them. */
 const RESIZABLE_BLOCK_PREFIX = '/rom@etc/';
-export const ramBlocksSchema: z.ZodType<RamBlockSizes> = z.record(z.string(), z.number());
 
 export async function readRamBlocks(qmp: QmpClient): Promise<RamBlockSizes> {
   const sizes = (await listRamBlocks(qmp)).map(({ name, sizeBytes }) => [name, sizeBytes] as const);

@@ -1,19 +1,13 @@
 /** The reasons why a running QEMU cannot be the source of a migration, whatever the destination. */
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
-import type {
-  GuestDescription,
-  GuestReference,
-  PreflightOptions,
-} from '../../../ports/hypervisor.ts';
-import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
+import type { GuestReference, PreflightOptions } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import { throwIfAlreadyMigrating } from '../../../protocols/vmm/source/prepare.ts';
 import { type MigrationInfo, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { workingDirectoryOf } from '../../process/find.ts';
 import { checkRamIsReadable } from '../../vmm/digests/ram-digests.ts';
-import { readDiskParameters } from '../../vmm/disk-parameters.ts';
-import { parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { refuseIfStreamCrashesQemu } from '../../vmm/stream/emulation-faults.ts';
@@ -41,11 +35,13 @@ export interface SourceVmToCheck {
  * Throws if the VM cannot migrate from this host. Both a real migration and a dry run (`--check`)
  * call it, so every problem that the source can foresee should be checked here.
  */
-export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions): Promise<void> {
-  const { verify, disks = [], launchJson = '{}' } = options;
+export async function checkSource(
+  vm: SourceVmToCheck,
+  options: PreflightOptions<QemuLaunch>,
+): Promise<void> {
+  const { verify, launch } = options;
   const { qmp, runDirectory } = vm;
   const { name, pid } = vm.reference;
-  const launch = JSON.parse(launchJson) as GuestDescription['launch'];
   const [migration, drives] = await Promise.all([
     qmp.ask('query-migrate'),
     readDrives(qmp, workingDirectoryOf(pid)),
@@ -55,9 +51,9 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
   checkMigratable(name, parseMigrationInfo(migration));
   refuseContainerizedQemu(name, pid, runDirectory);
   await refuseIfStreamCrashesQemu(qmp, vm);
-  if (verify !== 'off' && !vm.isDirect && readMemoryBlocks(launch).length === 0)
+  if (verify !== 'off' && !vm.isDirect && launch.memoryBlocks.length === 0)
     await checkRamIsReadable(pid, vm.memoryBytes);
-  const { copied, shared } = readDiskParameters({ disks, launch });
+  const { copied, shared } = launch.disks;
   const copiedAndSharedFiles = [...copied, ...shared].map(({ file }) => file);
   // Only the open files show a snapshot that is taken just before the freeze.
   if (copiedAndSharedFiles.length > 0) await refuseHiddenOpenFiles(name, pid);
@@ -65,7 +61,7 @@ export async function checkSource(vm: SourceVmToCheck, options: PreflightOptions
     drives,
     new Set([...vm.sharedDisks, ...copiedAndSharedFiles]),
     pid,
-    parseLostFiles(launch),
+    launch.lostFiles,
   );
   await checkRelativeDiskPaths(qmp, pid);
   await refuseRunningBlockJobs(qmp);

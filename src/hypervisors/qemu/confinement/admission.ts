@@ -1,17 +1,16 @@
 /** Decides which account a VM from another host gets on this one. */
+import type { Confinement } from '../../../ports/qemu/process-setup.ts';
+import type { Account, NamedId } from '../../../ports/vmm/account.ts';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import {
-  type Account,
   accountNamed,
   formatNamedId,
   type GetentDatabase,
   lookUpEntries,
-  type NamedId,
   resolveAccountNames,
 } from '../../vmm/host/account.ts';
-import type { Confinement } from './confinement.ts';
 
 /**
  * Returns the account to which QEMU must drop, or null if it keeps the agent's. Rejects with

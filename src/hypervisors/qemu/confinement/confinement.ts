@@ -1,31 +1,10 @@
 /** What limits a QEMU on its host: its account, its root directory and its sandbox. */
 
-import { z } from 'zod';
+import type { Confinement } from '../../../ports/qemu/process-setup.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { Parsed } from '../../../util/input/json.ts';
 import { commandLine, linkTargetOf, readTextIfPresent } from '../../process/find.ts';
 import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import { accountNamed, accountOf, accountSchema, effectiveIdsOf } from '../../vmm/host/account.ts';
-
-export type Confinement = Parsed<typeof confinementSchema>;
-
-export const confinementSchema = z.object({
-  /** Null for root. */
-  account: accountSchema.nullable(),
-  /** The account is that of the source's agent, whose number may differ between hosts. */
-  isAgentsAccount: z.boolean(),
-  /** The directory of `chroot=`. */
-  root: z
-    .string()
-    .regex(/^\/[^\0]{0,4095}$/)
-    .nullable(),
-  /** The only setting of `-sandbox` that is stricter than dwcp's own sandbox. */
-  deniesResourceControl: z.boolean(),
-  /** `elevateprivileges=deny`, which a QEMU that drops to its account cannot have. */
-  deniesElevation: z.boolean(),
-  /** Unknown for a VM that has not started yet, or whose source runs 0.3.0. */
-  umask: z.number().int().optional(),
-});
+import { accountNamed, accountOf, effectiveIdsOf } from '../../vmm/host/account.ts';
 
 const CONFINEMENT_OPTIONS: ReadonlySet<string> = new Set([
   'run-with',

@@ -1,13 +1,5 @@
-/**
- * The CPU that a guest sees. The model name is not enough: QEMU drops features that the host lacks
- * with only a warning, and `host` and `max` differ from host to host.
- */
-
-import { z } from 'zod';
-import type { Parsed } from '../../../util/input/json.ts';
+import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-
-export type GuestCpu = Parsed<typeof guestCpuSchema>;
 
 /** A CPU model's properties, as `query-cpu-model-expansion` gives them. */
 export type CpuProperties = Readonly<Record<string, unknown>>;
@@ -26,25 +18,6 @@ const CPU_IDENTITY_PROPERTIES = [
  * and only some QEMU releases report them.
  */
 const TOPOLOGY_FEATURES: ReadonlySet<string> = new Set(['ht', 'cmp-legacy']);
-const FEATURES_MAX = 2048;
-
-const cpuNameSchema = z.string().regex(/^\w[\w.-]{0,63}$/);
-export const guestCpuSchema = z.object({
-  /** The CPU model's name as QEMU's `-cpu` option takes it, such as `host`. */
-  model: cpuNameSchema,
-  /** The CPU's type name as QEMU's `-global` option takes it, such as `host-x86_64-cpu`. */
-  type: z.string(),
-  /** QEMU's names of the features that the guest has, sorted. */
-  features: z.array(cpuNameSchema).max(FEATURES_MAX),
-  /** Vendor, family, model, stepping, brand and CPUID levels, under QEMU's property names. */
-  identity: z.record(z.string(), z.union([z.string().regex(/^[^\0]{0,64}$/), z.number()])),
-  /**
-   * The physical address width, if the guest inherits it from its host. Null if the arguments set
-   * the width.
-   */
-  hostAddressBits: z.number().int().min(32).max(64).nullable(),
-});
-
 /**
  * Reads the CPU that a running guest sees, or returns null if the guest is not x86. QEMU's model
  * expansion already reflects the `-cpu` and `-global` options, so there is no need to query each

@@ -1,9 +1,10 @@
 /** The CPU features that this host can give a guest, and those that a guest needs, in the terms that placement compares. */
 import { execFile } from 'node:child_process';
 import type { CpuNeeds } from '../../../ports/hypervisor.ts';
+import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import { readTextOrEmpty } from '../../process/find.ts';
-import { type CpuProperties, enabledFeatures, type GuestCpu } from './guest-cpu.ts';
+import { type CpuProperties, enabledFeatures } from './guest-cpu.ts';
 
 const PROBE_TIMEOUT_MS = 30_000;
 const ADDRESS_BITS_MIN = 32;

@@ -3,10 +3,10 @@
  * next use. Extra features are hidden, because a guest that began to use them could not migrate
  * back.
  */
+import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { OptionSettings, readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import type { GuestCpu } from './guest-cpu.ts';
 
 /** Throws `ERR_DWCP_INCOMPATIBLE` when the destination's CPU, `destinationCpu`, lacks anything of the source's. */
 export function refuseMissingCpuFeatures(

@@ -4,6 +4,8 @@
  */
 
 import { dirname } from 'node:path';
+import type { Account } from '../../../ports/vmm/account.ts';
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
@@ -16,14 +18,8 @@ import {
   readCommandLine,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import type { DriveDefinition } from '../../vmm/definition.ts';
 import { awaitDecision, realImageStore } from '../../vmm/disks/real-images.ts';
-import {
-  type Account,
-  effectiveIdsOf,
-  findUnwritableFiles,
-  formatNamedId,
-} from '../../vmm/host/account.ts';
+import { effectiveIdsOf, findUnwritableFiles, formatNamedId } from '../../vmm/host/account.ts';
 import { readDrives } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { cannotAccessDataDirectory, isChrooted } from '../confinement/confinement.ts';

@@ -3,9 +3,9 @@
  * source's.
  */
 
-import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
-import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import {
   FILE_DRIVERS,
   filePathOfImageName,
@@ -17,14 +17,10 @@ import {
   readCommandLine,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
 import { configuredNodes, nodeSettings, withoutUnusedNodes } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 import { DROP_CACHE_KEY } from '../launch/page-cache.ts';
-import { checkArguments } from '../launch-arguments.ts';
-
-type LaunchData = GuestDescription['launch'];
 
 const BACKING_KEY_PATTERN = /(?:^|\.)backing(?:\.|$)/;
 /** The keys that name a node's file, or the node below it. */
@@ -36,16 +32,12 @@ const FILE_KEY_PATTERN = /^(?:(?:file|image)\.)*(?:file|image|filename)$/;
  * the definition catches any path missed in the arguments.
  */
 export function withLocalImagePaths(
-  launch: LaunchData,
+  launch: QemuLaunch,
   images: readonly DestinationImage[],
-): LaunchData {
-  const vm = asDefinition(launch['vm']);
-  if (vm === null)
-    throw protocolViolation('the source sent disks without the definition of their VM');
-  const originalOptions = readCommandLine(checkArguments(launch['args']));
-  const workingDirectory = typeof launch['folder'] === 'string' ? launch['folder'] : '/';
-  const pathOf = (name: string): string =>
-    resolveImagePath(filePathOfImageName(name), workingDirectory);
+): QemuLaunch {
+  const { vm, args, folder } = launch;
+  const originalOptions = readCommandLine(args);
+  const pathOf = (name: string): string => resolveImagePath(filePathOfImageName(name), folder);
   const isBelowBlockFilter = ({ sourceFile }: DestinationImage): boolean =>
     vm.drives.some(({ medium }) => {
       if (medium === null || pathOf(medium.file) !== sourceFile) return false;

@@ -1,9 +1,9 @@
 /** A disk with `share-rw=on` may have other writers, whom its copy would leave behind. */
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { cannotCopyError } from '../../../protocols/vmm/disks/selection.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
-import type { DriveDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 export async function refuseCopyOfShareableDisks(

@@ -10,13 +10,14 @@ import type {
   IncomingOptions,
 } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, IncomingQemu, QemuLauncher } from '../../../ports/qemu/launch.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { DiskHost } from '../../../ports/vmm/disk-host.ts';
 import type { DestinationImage, TargetImage } from '../../../ports/vmm/disk-images.ts';
 import { canReceiveBeforeLaunch } from '../../../protocols/qemu/destination/data-path.ts';
 import { isOrphan } from '../../../protocols/qemu/destination/orphans.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps } from '../../../util/steps.ts';
-import { needsDestinationCheck, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { needsDestinationCheck } from '../../vmm/disk-parameters.ts';
 import { prepareWithDisks } from '../../vmm/disks/prepare-incoming.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
 import { type IncomingDependencies, QemuIncoming } from '../incoming/incoming.ts';
@@ -39,8 +40,8 @@ export interface QemuHypervisorDependencies {
    * Absent if all hosts have the same files.
    */
   readonly compareReadOnlyFiles?: (
-    vm: GuestDescription,
-    done: Completion<GuestDescription>,
+    vm: GuestDescription<QemuLaunch>,
+    done: Completion<GuestDescription<QemuLaunch>>,
   ) => void;
   readonly checkIncoming: Hypervisor['checkIncoming'];
 }
@@ -65,7 +66,7 @@ export class QemuHypervisor implements Hypervisor {
     this.#dependencies.launcher.kill(reference, done);
   }
 
-  prepareIncoming(options: IncomingOptions, done: Completion<IncomingGuest>): void {
+  prepareIncoming(options: IncomingOptions<QemuLaunch>, done: Completion<IncomingGuest>): void {
     const { compareReadOnlyFiles } = this.#dependencies;
     if (compareReadOnlyFiles === undefined) return this.#prepare(options, done);
     compareReadOnlyFiles(options.description, (compared) =>
@@ -75,12 +76,10 @@ export class QemuHypervisor implements Hypervisor {
     );
   }
 
-  #prepare(options: IncomingOptions, done: Completion<IncomingGuest>): void {
-    const { launcher, clock, disks: host } = this.#dependencies;
-    const diskParameters = attempt(() => readDiskParameters(options.description));
-    if (!diskParameters.ok) return launcher.defer(() => done(diskParameters));
-    if (!needsDestinationCheck(diskParameters.value))
-      return this.#prepareIncomingMemory(false, options, done);
+  #prepare(options: IncomingOptions<QemuLaunch>, done: Completion<IncomingGuest>): void {
+    const { clock, disks: host } = this.#dependencies;
+    const { disks } = options.description.launch;
+    if (!needsDestinationCheck(disks)) return this.#prepareIncomingMemory(false, options, done);
     const prepareMemory = (
       images: readonly DestinationImage[],
       ready: Completion<IncomingQemu>,
@@ -94,7 +93,7 @@ export class QemuHypervisor implements Hypervisor {
       {
         host,
         clock,
-        parameters: diskParameters.value,
+        parameters: disks,
         options,
         reservedTargets: this.#reservedTargets,
         prepareMemory,
@@ -105,7 +104,7 @@ export class QemuHypervisor implements Hypervisor {
 
   #prepareIncomingMemory(
     hasDisks: boolean,
-    options: IncomingOptions,
+    options: IncomingOptions<QemuLaunch>,
     done: Completion<IncomingQemu>,
   ): void {
     // Reserve RAM before the QEMU of an earlier attempt is killed. The reservation takes over that
@@ -118,7 +117,7 @@ export class QemuHypervisor implements Hypervisor {
   #receiveInto(
     slot: DestinationSlot,
     hasDisks: boolean,
-    options: IncomingOptions,
+    options: IncomingOptions<QemuLaunch>,
     done: Completion<IncomingQemu>,
   ): void {
     const { launcher, clock } = this.#dependencies;

@@ -1,6 +1,7 @@
 /** QEMU VMs, either started by dwcp or adopted through their QMP socket. */
 
 import { z } from 'zod';
+import type { GuestDescription } from '../../../ports/guest-description.ts';
 import type {
   Guest,
   GuestHandle,
@@ -8,8 +9,12 @@ import type {
   Hypervisor,
   QemuToManage,
 } from '../../../ports/hypervisor.ts';
-import type { NetworkSettings, QemuBinary } from '../../../ports/vmm/host.ts';
-import { DEFAULT_DIRECT_UNDER_KVM } from '../../../ports/vmm/host.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import {
+  DEFAULT_DIRECT_UNDER_KVM,
+  type NetworkSettings,
+  type QemuBinary,
+} from '../../../ports/vmm/host.ts';
 import { systemClock } from '../../../system/clock.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { commandArgument, path } from '../../../util/input/schemas.ts';
@@ -224,13 +229,13 @@ export function qemuHypervisor(
     compareReadOnlyFiles: (description, done) =>
       completeFromPromise(async () => {
         await admitIncomingVmFiles(host, description);
-        await requireHostNeedsMet(filesNeededOnArrival(description), 'migration');
+        await requireHostNeedsMet(filesNeededOnArrival(description.launch), 'migration');
         const compared = await requireSameFiles(description, HASH_TIMEOUT_MS.migration);
         // The check for free memory follows, and looks at every VM of the host.
         await awaitOwnEventLoopTurn();
         return compared;
       }, done),
-    checkIncoming: (description, done, mayPostcopy = false) =>
+    checkIncoming: (description: GuestDescription<QemuLaunch>, done, mayPostcopy = false) =>
       completeFromPromise(
         () => checkDestination(host, description, mayPostcopy, [...reserved]),
         done,

@@ -9,15 +9,15 @@ import type {
   MigrationRequestOptions,
 } from '../../../ports/hypervisor.ts';
 import type { RamProbeResult } from '../../../ports/qemu/guest.ts';
+import type { InspectedLaunch, QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
-import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { cannotHoldMigrationError } from '../../../protocols/migration/unholdable.ts';
-import { dataPathLaunchField } from '../../../protocols/qemu/launch-memory.ts';
 import { withMemoryLayout } from '../../../protocols/vmm/memory-blocks.ts';
 import { chooseDataPath } from '../../../protocols/vmm/source/data-path.ts';
 import { nestingObstacle } from '../../../protocols/vmm/source/nesting.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, type Steps, startCall } from '../../../util/steps.ts';
+import { pickDiskDescription } from '../../vmm/disk-parameters.ts';
 import { qmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
 import type { InspectedDataPathFacts } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
@@ -69,7 +69,7 @@ export class GuestDescriber {
     this.#dependencies.inspector.prefetchBootFileHashes?.();
   }
 
-  *describe(options: MigrationRequestOptions): Steps<GuestDescription> {
+  *describe(options: MigrationRequestOptions): Steps<GuestDescription<QemuLaunch>> {
     const { inspector, description, process } = this.#dependencies;
     const { mayPostcopy = false, mayGoDirect: mayUseDirectPath } = options;
     // Each of these waits for QEMU, /proc and files in turn, so they overlap well.
@@ -77,9 +77,7 @@ export class GuestDescriber {
     const originalSettings = startCall<MigrationSettings>((done) =>
       this.#settings.readOriginalSettings(done),
     );
-    const { launch, disks } = yield* call<LaunchDataAndDisks>((done) =>
-      inspector.describeLaunch(options, done),
-    );
+    const launch = yield* call<InspectedLaunch>((done) => inspector.describeLaunch(options, done));
     const settings = yield* originalSettings;
     const ram = yield* probe;
     const obstacle = ram.obstacle ?? (yield* qmpSequenceSteps(process, nestingObstacle()));
@@ -93,9 +91,10 @@ export class GuestDescriber {
     const { dataPath, reason } = chooseDataPath({ ...found, mayPostcopy, prepared: null }).memory;
     this.#dataPathFacts = { ...found, isDirectMemoryFlagOn: () => cachedDirectPathFlag ?? true };
     if (options.hold && reason !== null) throw cannotHoldMigrationError(description.name, reason);
+    const disks = launch.disks.copied.map(pickDiskDescription);
     const described = {
       ...description,
-      launch: { ...launch, settings, ...dataPathLaunchField(dataPath) },
+      launch: { ...launch, settings, memory: dataPath },
       ...(disks.length > 0 ? { disks } : {}),
     };
     const blocks = ram.blocks ?? [];

@@ -19,9 +19,9 @@ import type {
   WorkloadReport,
 } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { MigrationSettings, QemuProcess } from '../../../ports/vmm/process.ts';
 import type { PostcopyGuest } from '../../../ports/vmm/stream.ts';
-import { readOfferedDataPath } from '../../../protocols/qemu/launch-memory.ts';
 import {
   type RunStateEffect,
   type RunStateInput,
@@ -167,7 +167,7 @@ export class QemuGuest implements Guest {
     return this.#dependencies.memory.lastScanMs?.() ?? 0;
   }
 
-  preflight(options: PreflightOptions, done: Completion<void>): void {
+  preflight(options: PreflightOptions<QemuLaunch>, done: Completion<void>): void {
     this.#run(this.#preflight(options), done);
   }
 
@@ -217,7 +217,7 @@ export class QemuGuest implements Guest {
     });
   }
 
-  openOutgoing(options: OutgoingOptions, done: Completion<OutgoingMigration>): void {
+  openOutgoing(options: OutgoingOptions<QemuLaunch>, done: Completion<OutgoingMigration>): void {
     this.#run(this.#openOutgoing(options), done);
   }
 
@@ -291,20 +291,17 @@ export class QemuGuest implements Guest {
     if (status === 'suspended') yield* qmpSequenceSteps(this.process, runCommand('system_wakeup'));
   }
 
-  *#preflight(options: PreflightOptions): Steps<void> {
+  *#preflight(options: PreflightOptions<QemuLaunch>): Steps<void> {
     const { inspector, disks } = this.#dependencies;
-    const { allowPostcopy, launchJson, isRepeat } = options;
-    const isDirect = allowPostcopy !== true && this.#offersDirectPath(launchJson);
+    const { allowPostcopy, launch, isRepeat } = options;
+    const isDirect = allowPostcopy !== true && launch.memory === 'direct';
     const runStateCheck = startQmpSequenceSteps(
       this.process,
       checkMigratableRunState(this.reference.name),
     );
     yield* call<void>((done) => inspector.checkSource(options, isDirect, done));
     yield* runStateCheck;
-    if (isRepeat)
-      yield* call<void>((done) =>
-        inspector.checkLaunchUnchanged(JSON.parse(launchJson ?? '{}'), done),
-      );
+    if (isRepeat) yield* call<void>((done) => inspector.checkLaunchUnchanged(launch, done));
     else if (options.disks?.length)
       yield* call<void>((done) =>
         this.settings.runUnlessMigrating((onProbed) => disks.probeNbdServer(onProbed), done),
@@ -353,7 +350,7 @@ export class QemuGuest implements Guest {
     return this;
   }
 
-  *#openOutgoing(options: OutgoingOptions): Steps<OutgoingMigration> {
+  *#openOutgoing(options: OutgoingOptions<QemuLaunch>): Steps<OutgoingMigration> {
     // An adoption that a slow disk delays must not take effect after the next owner's.
     yield* tryCall<void>((done) => this.#adoptTpmState(done));
     if (this.#runState.isResumingAfterMigration) {
@@ -394,11 +391,6 @@ export class QemuGuest implements Guest {
     yield* this.settings.restore();
     this.#dependencies.files.release();
     this.detach();
-  }
-
-  #offersDirectPath(launchJson = '{}'): boolean {
-    const launch = JSON.parse(launchJson) as GuestDescription['launch'];
-    return (readOfferedDataPath(launch) ?? this.memory?.dataPath) === 'direct';
   }
 
   #recordOwnPauseCause(imagesMarked: Outcome<void> = succeeded(undefined)): Outcome<void> {

@@ -2,18 +2,14 @@
 
 import { constants } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
-import { z } from 'zod';
+import type { SourcePermissions } from '../../../ports/qemu/process-setup.ts';
+import type { Account } from '../../../ports/vmm/account.ts';
 import { DEFAULT_ALLOWED_DIRECTORIES, type QemuAllowed } from '../../../ports/vmm/host.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { Parsed } from '../../../util/input/json.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { storage } from '../../storage/storage.ts';
-import type { Account } from '../../vmm/host/account.ts';
 
 export type Permissions = SourcePermissions[string];
-
-/** The permissions that a VM's files, and the directories above them, have at the source. */
-export type SourcePermissions = Parsed<typeof permissionsSchema>;
 
 export interface FileOwnershipPolicy {
   readonly permissions: SourcePermissions;
@@ -21,10 +17,6 @@ export interface FileOwnershipPolicy {
   readonly account: Account | null;
 }
 
-export const permissionsSchema = z.record(
-  z.string(),
-  z.object({ uid: z.number().int(), gid: z.number().int(), mode: z.number().int() }),
-);
 const DEFAULT_DIRECTORY_MODE = 0o755;
 const GROUP_OTHER_SEARCH_BITS = 0o011;
 export const GROUP_AND_OTHER_BITS: number = 0o077;

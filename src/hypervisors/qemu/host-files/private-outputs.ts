@@ -1,8 +1,8 @@
 /** Keeps the files that a VM writes as private on this host as they were at its source. */
 
 import { constants } from 'node:fs';
+import type { SourcePermissions } from '../../../ports/qemu/process-setup.ts';
 import { nullUnlessHung, storage } from '../../storage/storage.ts';
-import type { SourcePermissions } from './directories.ts';
 
 const SHARED_READ_WRITE_BITS = 0o066;
 

@@ -10,7 +10,6 @@ import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vm
 import type { RamDigests } from '../../../ports/vmm/ram.ts';
 import { protocolViolation } from '../../../protocols/migration/errors.ts';
 import type { DestinationDataPath } from '../../../protocols/qemu/destination/data-path.ts';
-import { encodeQemuEndpoint, type QemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { type Completion, DwcpError, succeeded } from '../../../util/errors.ts';
 import { attempt } from '../../../util/steps.ts';
 import { ArrivingMemory } from '../../vmm/direct/arriving.ts';
@@ -62,27 +61,24 @@ export class IncomingTransfers {
       throw error;
     }
     this.#sharedDisksOffer = sharedDisksOffer;
-    this.endpoint = encodeQemuEndpoint({
-      memory: this.#buildMemoryOffer(dependencies),
+    this.endpoint = {
+      ...this.#buildMemoryOffer(dependencies),
       keptDisks: sharedDisksOffer.secrets,
-    });
+    };
   }
 
-  #buildMemoryOffer({
-    path: { reason },
-    qemuSocketPath,
-  }: TransferDependencies): QemuEndpoint['memory'] {
+  #buildMemoryOffer({ path: { reason }, qemuSocketPath }: TransferDependencies): IncomingEndpoint {
     if (this.#arrivingMemory !== null) {
       const isEmpty = this.#arrivingMemory.wasRamAllZeros;
       const hasEarlierAttemptPages = this.#slot.hasRamFromEarlierAttempt && !isEmpty;
       return {
-        path: 'direct',
+        memory: 'direct',
         isEmpty,
         holdsPages: hasEarlierAttemptPages,
         isStarting: qemuSocketPath === null,
       };
     }
-    return { path: 'stream', takesPages: this.feeder.acceptsSeparatePages === true, reason };
+    return { takesPages: this.feeder.acceptsSeparatePages, reason: reason ?? undefined };
   }
 
   /** As `ArrivingMemory.finishReceiving`. The feeder of a stream does that by itself. */

@@ -1,10 +1,10 @@
 /** The `-blockdev` options for the nodes that a VM uses now. Nodes orphaned by a snapshot or an unplug are dropped. */
 
+import type { MediumDefinition } from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isDevice } from '../../storage/image-files.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { MediumDefinition } from '../../vmm/definition.ts';
 
 /**
  * Returns the options with exactly the `-blockdev` nodes that the VM's devices use now. `media`

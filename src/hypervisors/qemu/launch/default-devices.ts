@@ -2,8 +2,8 @@
  * QEMU adds a CD-ROM drive and a NIC unless the command line has one of its own. So the options of
  * hot-plugged and unplugged devices would change which default devices the destination gets.
  */
+import type { LiveVmDefinition } from '../../../ports/vmm/definition.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { DEFAULT_NETWORK } from '../runtime/port-forwards.ts';
 import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';
 

@@ -3,6 +3,11 @@
  * time. A change that no argument can express is refused, and named, before anything is copied.
  */
 
+import type {
+  DeviceDefinition,
+  LiveVmDefinition,
+  MediumDefinition,
+} from '../../../ports/vmm/definition.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import {
   type CommandOption,
@@ -10,7 +15,6 @@ import {
   readCommandLine,
   writeCommandLine,
 } from '../../vmm/command-line.ts';
-import type { DeviceDefinition, LiveVmDefinition, MediumDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { withRunTimeOptions } from '../runtime/run-time.ts';
 import { isNamedInOptions, runningVm } from '../runtime/running-vm.ts';

@@ -1,81 +1,28 @@
-/** The launch settings of a destination QEMU, validated because they come from a peer. */
+/** What a destination makes of a VM's launch data, and whether the QEMU that it started matches it. */
 
-import { z } from 'zod';
-import { protocolViolation } from '../../../protocols/migration/errors.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import type { LiveVmDefinition } from '../../../ports/vmm/definition.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { PARSE_OPTIONS } from '../../../util/input/validate.ts';
 import { readCommandLine, writeCommandLine } from '../../vmm/command-line.ts';
-import {
-  definitionSchema,
-  differenceBetween,
-  type LiveVmDefinition,
-} from '../../vmm/definition.ts';
-import { type RamBlockSizes, ramBlocksSchema } from '../checks/ram-blocks.ts';
-import { type Confinement, confinementSchema } from '../confinement/confinement.ts';
-import { type GuestCpu, guestCpuSchema } from '../cpu/guest-cpu.ts';
-import { permissionsSchema, type SourcePermissions } from '../host-files/directories.ts';
-import { checkArguments, checkPeerArguments } from '../launch-arguments.ts';
-import { type Monitor, monitorsSchema } from '../monitors.ts';
-import { parseAttachments, type TapAttachment } from '../network/attachment.ts';
+import { differenceBetween } from '../../vmm/definition.ts';
+import { checkPeerArguments } from '../launch-arguments.ts';
 import { withPortableTaps } from '../network/tap-options.ts';
-import { type MigrationSettings, settingsSchema } from '../settings-schema.ts';
-import { type TpmParameters, tpmParametersSchema } from '../tpm/parameters.ts';
 
-export interface DestinationParameters {
-  readonly args: readonly string[];
-  /** The source asks that dwcp copy the RAM itself, outside QEMU's migration stream. */
-  readonly isDirectOffered: boolean;
-  /** The directory against which relative paths resolve. */
+export interface DestinationParameters extends QemuLaunch {
   readonly workingDirectory: string;
-  readonly sharedDisks: readonly string[];
-  readonly monitors: readonly Monitor[];
-  readonly confinement: Confinement;
   readonly pidFile: string | null;
-  readonly permissions: SourcePermissions;
-  readonly taps: readonly TapAttachment[];
-  readonly vm: LiveVmDefinition;
-  /** The CPU that the guest sees on the source. Null for a guest that is not x86. */
-  readonly cpu: GuestCpu | null;
-  readonly ramBlocks: RamBlockSizes;
-  readonly tpm: TpmParameters | null;
-  /** The source QEMU's own migration settings, to be restored here after the migration. */
-  readonly settings: MigrationSettings;
 }
 
-const launchSchema = z.object({
-  memory: z.enum(['direct', 'stream']),
-  folder: z.string(),
-  sharedDisks: z.array(z.string()),
-  monitors: monitorsSchema,
-  confinement: confinementSchema,
-  pidFile: z.string().nullish(),
-  permissions: permissionsSchema,
-  vm: definitionSchema,
-  cpu: guestCpuSchema.nullable(),
-  ramBlocks: ramBlocksSchema,
-  tpm: tpmParametersSchema.nullable(),
-  settings: settingsSchema,
-});
-
-/** Throws `ERR_DWCP_PROTOCOL` if a part is missing or malformed, because its check would be skipped. */
-export function readDestinationParameters(
-  launch: Readonly<Record<string, unknown>>,
-): DestinationParameters {
-  const checked = launchSchema.safeParse(launch, PARSE_OPTIONS);
-  if (!checked.success) {
-    const part = String(checked.error.issues[0]?.path[0]);
-    throw protocolViolation(`the source's description of the VM has no valid "${part}"`);
-  }
-  const { memory, folder, pidFile, ...parameters } = checked.data;
+/** Throws `ERR_DWCP_PROTOCOL` for an argument that this host does not accept from another. */
+export function destinationParametersOf(launch: QemuLaunch): DestinationParameters {
+  const { args, folder, pidFile } = launch;
   // The network scripts are dropped, because this host sets the taps up itself.
-  const options = withPortableTaps(readCommandLine(checkArguments(launch['args'])));
+  const options = withPortableTaps(readCommandLine(args));
   return {
-    ...parameters,
+    ...launch,
     args: checkPeerArguments(writeCommandLine(options)),
-    isDirectOffered: memory === 'direct',
     workingDirectory: folder,
     pidFile: pidFile?.startsWith('/') ? pidFile : null,
-    taps: parseAttachments(launch),
   };
 }
 

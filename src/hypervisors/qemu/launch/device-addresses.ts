@@ -3,8 +3,9 @@
  * free one, so after an unplug the remaining devices would shift on the destination and no longer
  * match the guest's state.
  */
+import type { LiveVmDefinition } from '../../../ports/vmm/definition.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import { deviceIdOf, type LiveVmDefinition } from '../../vmm/definition.ts';
+import { deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { qomPathsByDeviceOption } from './device-paths.ts';
 import { readDeviceSettings } from './plugged-devices.ts';

@@ -1,6 +1,6 @@
 /** The paths of command-line devices in QEMU's object tree: by id, or else numbered in order of creation. */
+import type { LiveVmDefinition } from '../../../ports/vmm/definition.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { driveSettings } from './drive-names.ts';
 
 /**

@@ -1,7 +1,11 @@
 /** The drive options of a command line, updated to the current media: a snapshot's overlay, another disc, or none. */
+import type {
+  DriveDefinition,
+  LiveVmDefinition,
+  MediumDefinition,
+} from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { DriveDefinition, LiveVmDefinition, MediumDefinition } from '../../vmm/definition.ts';
 import { resolveImagePath } from '../../vmm/inventory.ts';
 import { stillOpensMedium } from './block-nodes.ts';
 import { DriveNamer, driveSettings, interfaceSettingsOf } from './drive-names.ts';

@@ -2,8 +2,8 @@
  * Preserves the VM generation id. A `vmgenid` device generates a new id at each start, which would
  * tell the guest that it was cloned or restored.
  */
+import type { LiveVmDefinition } from '../../../ports/vmm/definition.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 
 const VMGENID_DRIVER = 'vmgenid';

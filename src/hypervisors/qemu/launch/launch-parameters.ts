@@ -1,14 +1,11 @@
-/**
- * Everything that a source tells its destination about a VM. `readDestinationParameters` validates it on
- * arrival.
- */
+/** Describes a running QEMU's command line, devices and process for its destination. */
 
 import { resolve } from 'node:path';
-import { QEMU_LAUNCH_FOR_0_3_0 } from '../../../protocols/compat/migration.ts';
+import type { InspectedLaunch } from '../../../ports/qemu/launch-data.ts';
+import { EMPTY_LAUNCH } from '../../../ports/vmm/launch-data.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import { readDefinition, resolveImagePath } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { readRamBlocks } from '../checks/ram-blocks.ts';
@@ -28,15 +25,11 @@ import type { NetworkBackend } from './networks.ts';
 const UNSEEN_CHANGES_WARNING =
   "the VM has a monitor besides dwcp's: QEMU does not report set-action, set_link on some NICs, or an NBD server without exports, so repeat any of those at the destination";
 
-/**
- * The VM's configuration as sent to the destination. The caller adds the CPU, the taps and the
- * lists of copied and shared disks.
- */
-export interface LaunchParameters extends Readonly<Record<string, unknown>> {
-  readonly args: readonly string[];
-  readonly vm: LiveVmDefinition;
-  readonly sharedDisks: readonly string[];
-}
+/** The caller adds the CPU, the TPM, the taps, the disks and what a monitor has changed. */
+export type LaunchParameters = Omit<
+  InspectedLaunch,
+  'cpu' | 'tpm' | 'attachments' | 'runTime' | 'bitmaps'
+>;
 
 /** The VM's record, with its configuration files expanded into `args`. */
 export interface RecordWithNetworks extends QemuRecord {
@@ -83,6 +76,7 @@ export async function describeLaunch(
   for (const warning of lockedConsoleWarnings(args)) warnings.warn(warning);
   const shared = sharedDisks.map((disk) => resolveImagePath(disk, workingDirectory));
   return {
+    ...EMPTY_LAUNCH,
     args: requireArgumentLimits(portableArguments(await withCurrentVncEndpoints(qmp, args), null)),
     sharedDisks: shared,
     folder: workingDirectory,
@@ -94,7 +88,6 @@ export async function describeLaunch(
       files.flatMap((file) => (file ? resolve(workingDirectory, file) : [])),
     ),
     ramBlocks,
-    ...QEMU_LAUNCH_FOR_0_3_0,
-    ...(mayWriteExternalStorage(args) && { hasWritableDisks: true }),
+    hasWritableDisks: mayWriteExternalStorage(args),
   };
 }

@@ -1,9 +1,10 @@
 /** Command-line options for hot-plugged devices, rebuilt from their properties in QEMU. */
 
+import type { DeviceDefinition } from '../../../ports/vmm/definition.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';
-import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
+import { deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { memoryBackendOption } from './plugged-memory.ts';
 

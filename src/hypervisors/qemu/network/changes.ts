@@ -1,18 +1,17 @@
 /** Notices a tap that changed after the destination copied its settings. Both checks throw `ERR_DWCP_GUEST_STATE`. */
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import type { TapAttachment } from '../../../ports/qemu/taps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
-import { parseAttachments, type TapAttachment } from './attachment.ts';
 import { readAttachments } from './read-attachments.ts';
-
-type LaunchData = Readonly<Record<string, unknown>>;
 
 /** Compares everything. It runs programs, so it suits a held migration's cutover, before the VM is paused. */
 export async function checkTapsUnchanged(
   vm: string,
-  launch: LaunchData,
+  launch: QemuLaunch,
   pid: number,
 ): Promise<void> {
   const described = attachmentsWithTapName(launch);
@@ -27,7 +26,7 @@ export async function checkTapsUnchanged(
 }
 
 /** Compares the bridge, MTU and isolation in sysfs, which is quick enough while the VM is paused. */
-export function checkTapsInSysfs(vm: string, launch: LaunchData): void {
+export function checkTapsInSysfs(vm: string, launch: QemuLaunch): void {
   for (const attachment of attachmentsWithTapName(launch)) {
     const { name, address, mtu, bridge } = attachment;
     const directory = `/sys/class/net/${name}`;
@@ -42,10 +41,8 @@ export function checkTapsInSysfs(vm: string, launch: LaunchData): void {
   }
 }
 
-function attachmentsWithTapName(launch: LaunchData): readonly TapAttachment[] {
-  const { attachments } = launch;
-  if (!Array.isArray(attachments) || attachments.length === 0) return [];
-  return parseAttachments(launch).filter(({ name }) => name !== null);
+function attachmentsWithTapName({ attachments }: QemuLaunch): readonly TapAttachment[] {
+  return attachments.filter(({ name }) => name !== null);
 }
 
 function tapChangedError(vm: string, { id, name }: TapAttachment): DwcpError {

@@ -1,5 +1,6 @@
 /** Gives an interface the settings of its attachment. Only the interface is changed, never its bridge. */
 import { writeFileSync } from 'node:fs';
+import type { BridgePort, LinkFlag, TapAttachment } from '../../../ports/qemu/taps.ts';
 import {
   type Command,
   type IpLink,
@@ -10,7 +11,6 @@ import {
   type VlanRange,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
-import type { BridgePort, LinkFlag, TapAttachment } from './attachment.ts';
 import { incompatibleNetworkError } from './plan.ts';
 import { portSettingsOf } from './read-attachments.ts';
 

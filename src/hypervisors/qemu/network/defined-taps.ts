@@ -3,6 +3,12 @@
  * dwcp's own, which say what a script would otherwise do. QEMU never sees them.
  */
 
+import {
+  attachmentSchema,
+  BRIDGE_PORT_FLAGS,
+  type BridgePort,
+  type TapAttachment,
+} from '../../../ports/qemu/taps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import {
   type CommandOption,
@@ -11,15 +17,7 @@ import {
   writeCommandLine,
 } from '../../vmm/command-line.ts';
 import type { VlanRange } from '../../vmm/host/iproute.ts';
-import {
-  attachmentSchema,
-  BRIDGE_PORT_FLAGS,
-  type BridgePort,
-  defaultBridgePort,
-  HOOK_ALIAS_PREFIX,
-  type TapAttachment,
-  unconnectedAttachment,
-} from './attachment.ts';
+import { defaultBridgePort, HOOK_ALIAS_PREFIX, unconnectedAttachment } from './attachment.ts';
 import { rewriteTaps, type TapOption, tapOptions, withPortableTaps } from './tap-options.ts';
 
 export interface ArgsAndTapAttachments {

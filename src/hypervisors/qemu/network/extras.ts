@@ -1,4 +1,11 @@
 /** Finds the state on a tap that dwcp cannot recreate on another host. */
+import {
+  BRIDGE_PORT_FLAGS,
+  MACVTAP_MODES,
+  TAP_EXTRAS_MAX,
+  TEXT_LENGTH_MAX,
+  type UnsupportedTapState,
+} from '../../../ports/qemu/taps.ts';
 import { readTextOrEmpty } from '../../process/find.ts';
 import {
   batchedOutputOf,
@@ -8,14 +15,7 @@ import {
   linkKindOf,
   queryIprouteJson,
 } from '../../vmm/host/iproute.ts';
-import {
-  BRIDGE_PORT_FLAGS,
-  HOOK_ALIAS_PREFIX,
-  MACVTAP_MODES,
-  TAP_EXTRAS_MAX,
-  TEXT_LENGTH_MAX,
-  type UnsupportedTapState,
-} from './attachment.ts';
+import { HOOK_ALIAS_PREFIX } from './attachment.ts';
 
 const FIREWALL_DUMP_COMMANDS: readonly (readonly string[])[] = [
   ['nft', 'list', 'ruleset'],

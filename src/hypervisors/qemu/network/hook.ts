@@ -1,11 +1,8 @@
 /** The operator's network hook, which connects what dwcp cannot. A peer chooses neither the program nor its arguments. */
 
+import type { TapAttachment, UnsupportedTapState } from '../../../ports/qemu/taps.ts';
 import { type Command, type IpLink, runProgram } from '../../vmm/host/iproute.ts';
-import {
-  formatUnsupportedTapState,
-  type TapAttachment,
-  type UnsupportedTapState,
-} from './attachment.ts';
+import { formatUnsupportedTapState } from './attachment.ts';
 import { readUnsupportedTapState } from './extras.ts';
 import { incompatibleNetworkError } from './plan.ts';
 

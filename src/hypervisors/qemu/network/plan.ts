@@ -1,4 +1,5 @@
 /** Decides how this host gives a VM a tap, or why it cannot. Changes nothing. */
+import type { BridgePort, Macvtap, TapAttachment } from '../../../ports/qemu/taps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import {
   findLinkByName,
@@ -10,7 +11,6 @@ import {
   vlanFilterProtocolOf,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
-import type { BridgePort, Macvtap, TapAttachment } from './attachment.ts';
 
 export interface HostNetwork {
   readonly links: readonly IpLink[];

@@ -1,5 +1,12 @@
 /** Reads from the kernel how a running QEMU's taps are connected, whoever set them up. */
 
+import {
+  BRIDGE_PORT_FLAGS,
+  type BridgePort,
+  LINK_FLAGS,
+  NUMERIC_PORT_SETTINGS,
+  type TapAttachment,
+} from '../../../ports/qemu/taps.ts';
 import { linkTargetOf } from '../../process/find.ts';
 import type { OptionSettings } from '../../vmm/command-line.ts';
 import {
@@ -14,15 +21,7 @@ import {
   vlanFilterProtocolOf,
   vlansOf,
 } from '../../vmm/host/iproute.ts';
-import {
-  BRIDGE_PORT_FLAGS,
-  type BridgePort,
-  defaultBridgePort,
-  LINK_FLAGS,
-  NUMERIC_PORT_SETTINGS,
-  type TapAttachment,
-  unconnectedAttachment,
-} from './attachment.ts';
+import { defaultBridgePort, unconnectedAttachment } from './attachment.ts';
 import { macvtapOf, readUnsupportedTapState } from './extras.ts';
 import { interfaceNamesByFd } from './open-interfaces.ts';
 

@@ -1,6 +1,7 @@
 /** What a source tells the operator about a VM's taps. */
+import type { TapAttachment } from '../../../ports/qemu/taps.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { DWCP_MACVTAP_NAME_PATTERN, type TapAttachment } from './attachment.ts';
+import { DWCP_MACVTAP_NAME_PATTERN } from './attachment.ts';
 
 export function warnAboutTaps(
   attachments: readonly TapAttachment[],

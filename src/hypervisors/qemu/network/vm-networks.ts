@@ -3,6 +3,11 @@
  * so QEMU needs no privilege and runs no script.
  */
 
+import {
+  INTERFACE_NAME_PATTERN,
+  QUEUES_MAX,
+  type TapAttachment,
+} from '../../../ports/qemu/taps.ts';
 import { DEFAULT_NETWORK, type NetworkSettings } from '../../../ports/vmm/host.ts';
 import type { InterfaceNeed } from '../../../ports/vmm/needs.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
@@ -17,12 +22,7 @@ import {
   readVlans,
   runIproute,
 } from '../../vmm/host/iproute.ts';
-import {
-  INTERFACE_NAME_PATTERN,
-  QUEUES_MAX,
-  type TapAttachment,
-  unconnectedAttachment,
-} from './attachment.ts';
+import { unconnectedAttachment } from './attachment.ts';
 import { commandsOnVmArrival, configureInterface } from './configure.ts';
 import { type OpenedTapQueues, TapDeviceOpener } from './devices.ts';
 import { NetworkHook } from './hook.ts';

@@ -1,6 +1,8 @@
 /** A `QemuGuest` on a real QEMU process. */
 import type { GuestDescription, GuestReference } from '../../../ports/hypervisor.ts';
+import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import { DEFAULT_DIRECT_UNDER_KVM, type QemuBinary } from '../../../ports/vmm/host.ts';
+import { EMPTY_LAUNCH } from '../../../ports/vmm/launch-data.ts';
 import { systemClock } from '../../../system/clock.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
@@ -13,7 +15,6 @@ import type { Qmp, QmpClient } from '../../vmm/qmp.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { cannotAccessDataDirectory } from '../confinement/confinement.ts';
 import { readConsoleUrls } from '../consoles/listening.ts';
-import type { GuestCpu } from '../cpu/guest-cpu.ts';
 import { hostPageBytes } from '../direct/huge-pages.ts';
 import { QemuGuest } from '../guest/guest.ts';
 import { destinationSocketsOf } from '../host-files/destination-sockets.ts';
@@ -67,7 +68,7 @@ export class RealQemuGuest extends QemuGuest {
       memoryBytes: record.memoryBytes,
       pageBytes: PAGE_BYTES,
       machine: record.machine,
-      launch: { args: record.args, sharedDisks: record.sharedDisks },
+      launch: EMPTY_LAUNCH,
     };
     const clock = systemClock();
     const dataDir = dataDirectoryOf(runDirectory);

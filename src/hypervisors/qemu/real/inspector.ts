@@ -3,16 +3,16 @@
  */
 
 import type {
-  GuestDescription,
   GuestNeeds,
   MigrationRequestOptions,
   PreflightOptions,
 } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
+import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import type { QemuInspector, RamProbeResult } from '../../../ports/qemu/guest.ts';
+import type { InspectedLaunch, QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { ImagePathContext } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
-import type { LaunchDataAndDisks } from '../../../ports/vmm/source-disks.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { parseOpenImages } from '../../../protocols/vmm/open-images.ts';
 import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
@@ -25,10 +25,10 @@ import { valueIfPresent } from '../../host/record-file.ts';
 import { commandLine, openFileNamesOf, workingDirectoryOf } from '../../process/find.ts';
 import { isHang } from '../../storage/storage.ts';
 import { acceleratorOf } from '../../vmm/accelerator.ts';
-import { asDefinition, differenceBetween } from '../../vmm/definition.ts';
+import { differenceBetween } from '../../vmm/definition.ts';
 import { findDirectPathObstacle } from '../../vmm/direct/obstacle.ts';
 import { findRam } from '../../vmm/direct/ram-files.ts';
-import { NO_DISKS, pickDiskDescription } from '../../vmm/disk-parameters.ts';
+import { NO_DISKS } from '../../vmm/disk-parameters.ts';
 import {
   type FdPathByLostFile,
   findLostFiles,
@@ -44,7 +44,7 @@ import type { QmpClient } from '../../vmm/qmp.ts';
 import { findMemoryBlocks } from '../../vmm/stream/ram-blocks.ts';
 import { checkSource } from '../checks/source.ts';
 import { inlineConfigFiles } from '../config-files.ts';
-import { type GuestCpu, readGuestCpu } from '../cpu/guest-cpu.ts';
+import { readGuestCpu } from '../cpu/guest-cpu.ts';
 import { cpuNeeds } from '../cpu/host-cpu.ts';
 import { checkImagesReopenable } from '../disks/confined-images.ts';
 import { refuseCopyOfShareableDisks } from '../disks/shareable.ts';
@@ -59,12 +59,11 @@ import { checkTapsInSysfs } from '../network/changes.ts';
 import { readAttachments } from '../network/read-attachments.ts';
 import { warnAboutTaps } from '../network/source-warnings.ts';
 import type { RealQemuProcess } from '../process.ts';
-import type { QemuRecord } from '../run-directory.ts';
-import { RunDirectoryRecords } from '../run-directory.ts';
+import { type QemuRecord, RunDirectoryRecords } from '../run-directory.ts';
 import { queryBlockDevices } from '../runtime/blocks.ts';
 import { describeRunTimeState } from '../runtime/run-time.ts';
 import { runningVm } from '../runtime/running-vm.ts';
-import { describeChangeSince, type WatchedVmConfig } from '../runtime/watch.ts';
+import { describeChangeSince } from '../runtime/watch.ts';
 import { describeTpm } from '../tpm/parameters.ts';
 import { readTpmRecord, tpmRecordChangeStamp, tpmStateOf } from '../tpm/record.ts';
 import { BlockDeviceWatch } from './block-watch.ts';
@@ -123,7 +122,7 @@ export class RealQemuInspector implements QemuInspector {
     );
   }
 
-  describeLaunch(options: MigrationRequestOptions, done: Completion<LaunchDataAndDisks>): void {
+  describeLaunch(options: MigrationRequestOptions, done: Completion<InspectedLaunch>): void {
     this.#runWithLostFileCaution(async () => {
       const qmp = await this.#sharedQmpSnapshot();
       const warnings = new WarningCollector();
@@ -131,14 +130,14 @@ export class RealQemuInspector implements QemuInspector {
       const args = await inlineConfigFiles(record.args, workingDirectoryOf(this.#pid));
       const networks = readNetworkBackends(qmp);
       // The first waits mostly for QEMU and for files, and the second for other programs.
-      const [{ launch, disks }, attachments] = await Promise.all([
+      const [launch, attachments] = await Promise.all([
         this.#describe(qmp, { ...record, args, networks }, options, warnings),
         networks.then((resolvedNetworks) =>
           readAttachments(tapsInCreationOrder(resolvedNetworks, args), this.#pid),
         ),
       ]);
       warnAboutTaps(attachments, warnings);
-      return { launch: { ...launch, attachments, ...warnings.fieldsForLaunchData }, disks };
+      return { ...launch, attachments, warnings: warnings.warningsForLaunch };
     }, done);
   }
 
@@ -147,7 +146,7 @@ export class RealQemuInspector implements QemuInspector {
     source: RecordWithNetworks,
     options: MigrationRequestOptions,
     warnings: WarningCollector,
-  ): Promise<LaunchDataAndDisks> {
+  ): Promise<Omit<InspectedLaunch, 'attachments'>> {
     const { reference, runDirectory } = this.#process;
     const tpm = await describeTpm(reference.name, this.#pid, runDirectory, this.#record.args);
     const [launch, cpu] = await Promise.all([
@@ -175,13 +174,14 @@ export class RealQemuInspector implements QemuInspector {
       describeNamedFiles({ ...inputs, workingDirectory: workingDirectoryOf(this.#pid) }, warnings),
     ]);
     const args = options.sharedRam ? withSharedRam(launch.args, this.#pid) : launch.args;
-    return {
-      launch: { ...launch, args, tpm, cpu, disks, ...files, ...runTimeState },
-      disks: disks.copied.map(pickDiskDescription),
-    };
+    return { ...launch, args, tpm, cpu, disks, ...files, ...runTimeState };
   }
 
-  checkSource(options: PreflightOptions, isDirect: boolean, done: Completion<void>): void {
+  checkSource(
+    options: PreflightOptions<QemuLaunch>,
+    isDirect: boolean,
+    done: Completion<void>,
+  ): void {
     this.#runWithLostFileCaution(async () => {
       const { reference, runDirectory } = this.#process;
       const qmp = memoizingQmpClient(await this.#process.qmp());
@@ -199,21 +199,17 @@ export class RealQemuInspector implements QemuInspector {
    * Fails if drives, devices or settings changed since the VM was described. Media can be changed and
    * snapshots taken at any time, and QEMU forbids hot-plugging only while its own migration runs.
    */
-  checkLaunchUnchanged(
-    launch: GuestDescription['launch'] | undefined,
-    done: Completion<void>,
-  ): void {
+  checkLaunchUnchanged(launch: QemuLaunch, done: Completion<void>): void {
     completeFromPromise(async () => {
-      const vm = asDefinition(launch?.['vm']);
-      if (vm === null) return;
-      checkTapsInSysfs(this.#process.reference.name, launch ?? {});
+      const { vm, watched } = launch;
+      checkTapsInSysfs(this.#process.reference.name, launch);
       const qmp = await this.#process.qmp();
       const workingDirectory = workingDirectoryOf(this.#pid);
       const blocks = queryBlockDevices(qmp);
       const [drives, devices, change] = await Promise.all([
         blocks.then((answer) => parseDrives(answer, workingDirectory)),
         readDevices(qmp),
-        describeChangeSince(launch?.['watched'] as WatchedVmConfig | undefined, qmp, blocks),
+        describeChangeSince(watched, qmp, blocks),
       ]);
       const difference = differenceBetween({ ...vm, drives, devices }, vm) ?? change;
       if (difference === null) return;

@@ -10,7 +10,7 @@ import { completeFromPromise } from '../../../util/promised.ts';
 import { nativePageOperations } from '../../pages/operations.ts';
 import { findRam, trackRam } from '../../vmm/direct/ram-files.ts';
 import { estimateFinalScanMs } from '../../vmm/direct/scan-time.ts';
-import { readDiskOffers, readDiskParameters } from '../../vmm/disk-parameters.ts';
+import { outgoingDisksOf } from '../../vmm/disk-parameters.ts';
 import { deduplicateWithOfferedDisks } from '../../vmm/disks/references.ts';
 import type { Qmp } from '../../vmm/qmp.ts';
 import { openByteCarrier } from '../../vmm/stream/byte-carrier.ts';
@@ -37,10 +37,11 @@ export function sourceMemory(process: RealQemuProcess, memoryBytes: number): Sou
     openByteCarrier,
     enableSharedDiskReferences: (options, done) =>
       completeFromPromise(async () => {
-        readDiskOffers(options.endpoint, readDiskParameters(options));
+        // Throws unless the destination has checked the shared disks.
+        outgoingDisksOf(options);
         return deduplicateWithOfferedDisks(
           options,
-          uncopiedFiles(options),
+          uncopiedFiles(options.launch),
           options.memoryBytes ?? memoryBytes,
         );
       }, done),

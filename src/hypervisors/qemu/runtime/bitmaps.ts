@@ -2,9 +2,9 @@
  * Decides how each of a backup tool's dirty bitmaps arrives. QEMU stores a persistent one in its
  * image, where the destination finds it if the image is shared. The others go in QEMU's stream.
  */
+import type { CarriedBitmaps } from '../../../ports/qemu/launch-data.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import type { CarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { CommandOption } from '../../vmm/command-line.ts';

@@ -1,10 +1,9 @@
 /** Brings a source's run-time settings to the destination QEMU, and names those that differ. */
 
 import { isDeepStrictEqual } from 'node:util';
-import { z } from 'zod';
+import type { SourceSettings } from '../../../ports/qemu/launch-data.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { PARSE_OPTIONS } from '../../../util/input/validate.ts';
 import { readDevices } from '../../vmm/inventory.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
@@ -17,25 +16,6 @@ import {
   type RunTimeSetting,
   writeThresholdSettings,
 } from './settings.ts';
-
-const schema = z
-  .array(z.object({ name: z.string(), value: z.unknown(), isVital: z.boolean().optional() }))
-  .max(4096);
-
-export type SourceSettings = readonly {
-  readonly name: string;
-  readonly value?: unknown;
-  readonly isVital?: boolean | undefined;
-}[];
-
-/** Throws `ERR_DWCP_PROTOCOL` if they are malformed. */
-export function asSourceSettings(value: unknown): SourceSettings {
-  const checked = schema.safeParse(value, PARSE_OPTIONS);
-  if (checked.success) return checked.data;
-  throw new DwcpError('ERR_DWCP_PROTOCOL', "the source sent the VM's settings in an unknown form", {
-    hint: 'Check that both hosts run compatible releases of dwcp.',
-  });
-}
 
 async function readSettings(qmp: QmpClient): Promise<readonly RunTimeSetting[]> {
   const [blocks, nodes, objects, devices, slotSettings] = await Promise.all([

@@ -2,24 +2,22 @@
  * Everything that was changed through a monitor since the VM started. What an option can express
  * goes onto the destination's command line. The rest is set there by QMP, or named.
  */
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import type { LiveVmDefinition } from '../../../ports/vmm/definition.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
-import { parseCarriedBitmaps } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { type CommandOption, readCommandLine } from '../../vmm/command-line.ts';
-import type { LiveVmDefinition } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { checkBitmapDisks, chooseBitmapsToMigrate } from './bitmaps.ts';
 import { queryBlockDevices } from './blocks.ts';
 import { withCurrentChardevs } from './chardevs.ts';
-import { applySourceSettings, asSourceSettings, describeSettings } from './compare.ts';
+import { applySourceSettings, describeSettings } from './compare.ts';
 import { withCurrentObjects } from './objects.ts';
 import { readUserNetworks, withCurrentForwards } from './port-forwards.ts';
 import type { RunningVm } from './running-vm.ts';
 import { reportUnmigratedFeatures } from './unmigrated-features.ts';
 import { readWatchedVmConfig } from './watch.ts';
 import { withWriteCache } from './write-cache.ts';
-
-type LaunchData = Readonly<Record<string, unknown>>;
 
 /** `options` has the VM's devices and drives as they are now, and `configured` as they were at first. */
 export async function withRunTimeOptions(
@@ -41,7 +39,7 @@ export async function describeRunTimeState(
   source: RunningVm,
   { vm, args }: { readonly vm: LiveVmDefinition; readonly args: readonly string[] },
   copied: readonly CopiedDisk[],
-): Promise<LaunchData> {
+): Promise<Pick<QemuLaunch, 'watched' | 'runTime' | 'bitmaps'>> {
   const { qmp, warnings } = source;
   const options = readCommandLine(args);
   const mergedBackingFiles = vm.drives.flatMap(({ medium }) =>
@@ -62,10 +60,10 @@ export async function describeRunTimeState(
  */
 export async function applyRunTimeState(
   qmp: QmpClient,
-  launch: LaunchData,
+  launch: QemuLaunch,
   warnings: WarningCollector,
   qmpSnapshot: QmpClient = qmp,
 ): Promise<void> {
-  await applySourceSettings(qmp, asSourceSettings(launch['runTime']), warnings, qmpSnapshot);
-  await checkBitmapDisks(qmp, parseCarriedBitmaps(launch));
+  await applySourceSettings(qmp, launch.runTime, warnings, qmpSnapshot);
+  await checkBitmapDisks(qmp, launch.bitmaps);
 }

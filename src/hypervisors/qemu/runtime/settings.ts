@@ -3,10 +3,11 @@
  * in the same way. A source sends only names and values, and the destination chooses the commands.
  */
 
+import type { DeviceDefinition } from '../../../ports/vmm/definition.ts';
 import { DWCP_WRITE_THRESHOLD } from '../../../protocols/vmm/handover/written-blocks.ts';
 import { nullIfQemuRefused } from '../../../protocols/vmm/machine.ts';
 import { command, type QmpCommand } from '../../../protocols/vmm/qmp-sequence.ts';
-import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
+import { deviceIdOf } from '../../vmm/definition.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 import { driveName, type QmpBlockInfo, type QmpBlockNode } from './blocks.ts';
 import type { QemuObject } from './objects.ts';

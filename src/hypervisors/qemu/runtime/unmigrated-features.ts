@@ -1,4 +1,5 @@
 /** Names what a source QEMU has and no destination can be given: a refusal, or else a warning. */
+import type { DeviceDefinition } from '../../../ports/vmm/definition.ts';
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { FILE_DRIVERS } from '../../../protocols/vmm/disks/image-names.ts';
 import {
@@ -8,7 +9,7 @@ import {
 } from '../../../protocols/vmm/disks/late-snapshots.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { type CommandOption, OptionSettings } from '../../vmm/command-line.ts';
-import { type DeviceDefinition, deviceIdOf } from '../../vmm/definition.ts';
+import { deviceIdOf } from '../../vmm/definition.ts';
 import { chardevMonitorOf } from '../launch-arguments.ts';
 import { queryBlockDevices, queryBlockNodes } from './blocks.ts';
 import { readObjects } from './objects.ts';

@@ -4,6 +4,7 @@
  * them together.
  */
 import { isDeepStrictEqual } from 'node:util';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import { isDwcpName } from '../../../protocols/vmm/disks/bitmaps.ts';
 import { spareOverlaysOf } from '../../../protocols/vmm/disks/late-snapshots.ts';
 import { qomChildrenOf } from '../../vmm/inventory.ts';
@@ -14,7 +15,7 @@ import { readObjects } from './objects.ts';
 import { readUserNetworks, type UserNetwork } from './port-forwards.ts';
 import { driveIoSettings, isIoLimiterOrFilter, objectSettings } from './settings.ts';
 
-export type WatchedVmConfig = Readonly<Record<string, unknown>>;
+type WatchedVmConfig = NonNullable<QemuLaunch['watched']>;
 
 const USER_NETWORK_KEY = 'the user network';
 

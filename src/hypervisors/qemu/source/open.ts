@@ -4,13 +4,10 @@
  */
 
 import type { OutgoingMigration, OutgoingOptions } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import type { RamDigestsWithCoverage, TrackedRam } from '../../../ports/vmm/ram.ts';
-import {
-  enableBitmapMigration,
-  parseCarriedBitmaps,
-} from '../../../protocols/qemu/source/carried-bitmaps.ts';
-import { decodeQemuEndpoint, type StreamPathOffer } from '../../../protocols/vmm/endpoint.ts';
+import { enableBitmapMigration } from '../../../protocols/qemu/source/carried-bitmaps.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { needsSwitchoverAck, UNLIMITED_DOWNTIME_MS } from '../../../protocols/vmm/settings.ts';
 import {
@@ -57,7 +54,7 @@ interface OpenOutgoingContext
 export function* openOutgoing(
   vm: SourceVm,
   inspectedSource: InspectedSource,
-  options: OutgoingOptions,
+  options: OutgoingOptions<QemuLaunch>,
 ): Steps<OutgoingMigration> {
   const memory = openMemoryTransfer(vm, inspectedSource, options);
   if (!hasDisks(options)) return yield* memory;
@@ -75,10 +72,10 @@ function hasDisks({ disks = [] }: OutgoingOptions): boolean {
 function* openMemoryTransfer(
   vm: SourceVm,
   { settings, ...inspectedSource }: InspectedSource,
-  options: OutgoingOptions,
+  options: OutgoingOptions<QemuLaunch>,
 ): Steps<OutgoingMigration> {
   const { name } = vm.description;
-  const offer = decodeQemuEndpoint(options.endpoint).memory;
+  const { endpoint } = options;
   const pendingNoMigrationCheck = startQmpSequenceSteps(vm.process, checkNoMigration(name));
   const stopDeduplication = yield* call<() => void>((done) =>
     vm.memory.enableSharedDiskReferences(options, done),
@@ -86,8 +83,8 @@ function* openMemoryTransfer(
   try {
     yield* pendingNoMigrationCheck;
     const context = { vm, options, settings, stopDeduplication, hasDisks: hasDisks(options) };
-    if (offer.path === 'direct') return yield* openDirect(context, offer.isEmpty);
-    return yield* openStream(context, inspectedSource, offer);
+    if (endpoint.memory === 'direct') return yield* openDirect(context, endpoint.isEmpty === true);
+    return yield* openStream(context, inspectedSource);
   } catch (error) {
     stopDeduplication();
     throw error;
@@ -97,7 +94,6 @@ function* openMemoryTransfer(
 function* openStream(
   context: OpenOutgoingContext,
   inspectedSource: InspectedDataPathFacts,
-  offer: StreamPathOffer,
 ): Steps<StreamOutgoing> {
   const { vm, options, settings, hasDisks } = context;
   const { mayThrottle = false, mayPostcopy = false, startOverReason } = options;
@@ -112,7 +108,7 @@ function* openStream(
   const path = chooseDataPath({
     ...inspectedSource,
     mayPostcopy,
-    prepared: { offer, startOverReason },
+    prepared: { offer: options.endpoint, startOverReason },
   });
   if (options.verifies && path.route !== 'pages') refuseUndetectableMissedWrites(digests);
   const controlsSwitchover = path.route === 'pages';
@@ -120,7 +116,7 @@ function* openStream(
   yield* qmpSequenceSteps(vm.process, prepareStreamMigration(settings, features));
   yield* qmpSequenceSteps(
     vm.process,
-    enableBitmapMigration(settings, parseCarriedBitmaps(options.launch), false),
+    enableBitmapMigration(settings, options.launch.bitmaps, false),
   );
   const dependencies = yield* checkAndRecordRunState(
     context,
@@ -146,7 +142,7 @@ function* openDirect(
     const mayRunNestedGuest = yield* nestedGuestCheck;
     yield* qmpSequenceSteps(
       process,
-      enableBitmapMigration(context.settings, parseCarriedBitmaps(context.options.launch), true),
+      enableBitmapMigration(context.settings, context.options.launch.bitmaps, true),
     );
     dependencies = {
       ...(yield* checkAndRecordRunState(context, false)),
@@ -157,7 +153,7 @@ function* openDirect(
     throw error;
   }
   // With dirty bitmaps QEMU's limit no longer stands for a time, and may not be lowered.
-  const hasBitmaps = parseCarriedBitmaps(context.options.launch).length > 0;
+  const hasBitmaps = context.options.launch.bitmaps.length > 0;
   const limits = hasBitmaps ? { maxDowntimeMs: UNLIMITED_DOWNTIME_MS } : context.options;
   return new DirectOutgoing(
     { ...dependencies, limits },

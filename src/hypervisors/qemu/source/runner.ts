@@ -6,6 +6,7 @@
 import type { Clock } from '../../../ports/clock.ts';
 import type { GuestDescription, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { GuestFiles, QemuInspector, SourceMemory } from '../../../ports/qemu/guest.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { SourceDisks } from '../../../ports/vmm/source-disks.ts';
 import { lateFileError } from '../../../protocols/vmm/disks/late-snapshots.ts';
@@ -32,7 +33,7 @@ export interface SourceVm {
 
 export interface SourceDependencies {
   readonly vm: SourceVm;
-  readonly options: OutgoingOptions;
+  readonly options: OutgoingOptions<QemuLaunch>;
   readonly socketPath: string;
   readonly isPausedByOperator: boolean;
   /** The VM runs, and QEMU will not begin the switchover until somebody pauses it. */

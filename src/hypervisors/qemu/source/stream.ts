@@ -23,7 +23,6 @@ import {
   type StreamTag,
 } from '../../../protocols/qemu/source/stream.ts';
 import type { StreamTransportEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
-import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { isStartOverMessage } from '../../../protocols/vmm/return-path.ts';
 import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
@@ -147,7 +146,7 @@ export class StreamOutgoing implements OutgoingMigration {
     const { rescan } = this.#digests;
     if (route === 'pages') {
       const { digestKey } = options;
-      const ramBlocks = readMemoryBlocks(this.#dependencies.options.launch);
+      const ramBlocks = this.#dependencies.options.launch.memoryBlocks;
       return vm.memory.openPageCarrier({ ...carrierOptions, ramBlocks, rescan }, digestKey);
     }
     const window = options.mayPostcopy ? { windowBytes: POSTCOPY_UNACKED_WINDOW_BYTES } : {};

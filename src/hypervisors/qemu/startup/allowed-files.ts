@@ -1,6 +1,7 @@
 /** Holds a VM from another host to `qemu.allow.paths`, before anything opens or creates its files. */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import { isInsideDirectories, refusal } from '../../../protocols/vmm/allow-list.ts';
 import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import {
@@ -12,8 +13,6 @@ import {
   refuseOnUnreadableFile,
 } from '../../vmm/allowed-paths.ts';
 import { readCommandLine } from '../../vmm/command-line.ts';
-import { readDiskParameters } from '../../vmm/disk-parameters.ts';
-import { parseNamedReadOnlyFiles } from '../../vmm/disks/contents/named-files.ts';
 import { ImageRecords } from '../../vmm/disks/images/records.ts';
 import { RUN_DIRECTORY_PLACEHOLDER } from '../../vmm/run-directory.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
@@ -23,7 +22,7 @@ import {
   type NamedPath,
   pathsInArguments,
 } from '../host-files/named-paths.ts';
-import { readDestinationParameters } from '../launch/destination-parameters.ts';
+import { destinationParametersOf } from '../launch/destination-parameters.ts';
 import { monitorLinkPaths } from '../monitors.ts';
 import type { QemuHostSettings } from './destination.ts';
 import { completeInheritedPaths, readInheritedPaths } from './inherited-paths.ts';
@@ -69,7 +68,7 @@ export async function checkDefinedVmFilesAllowed(
 
 export async function checkIncomingVmFilesAllowed(
   host: Host,
-  description: GuestDescription,
+  description: GuestDescription<QemuLaunch>,
 ): Promise<void> {
   const vm = description.name;
   const allowList = allowListOf(host, vm);
@@ -83,7 +82,7 @@ export async function checkIncomingVmFilesAllowed(
 /** The check of a real migration. Unlike a dry run's, it may complete the host's inherited list. */
 export async function admitIncomingVmFiles(
   host: Host,
-  description: GuestDescription,
+  description: GuestDescription<QemuLaunch>,
 ): Promise<void> {
   await completeInheritedPaths(host.dataDir, description.name, async () => {
     const { directory, paths } = await pathsOfIncomingVm(description);
@@ -107,12 +106,12 @@ function allowListOf({ dataDir, qemu }: Host, vm: string): AllowList | null {
 }
 
 /** Relative paths resolve against `directory`. */
-async function pathsOfIncomingVm(description: GuestDescription): Promise<{
+async function pathsOfIncomingVm(description: GuestDescription<QemuLaunch>): Promise<{
   readonly directory: string;
   readonly paths: readonly NamedPath[];
 }> {
   const { launch } = description;
-  const { copied, shared } = readDiskParameters(description);
+  const { copied, shared } = description.launch.disks;
   // A copied disk is used at its target. dwcp chooses the default one, so that needs no permission.
   const images = copied.map(({ file, format, target }) => ({
     sourceFile: file,
@@ -122,7 +121,7 @@ async function pathsOfIncomingVm(description: GuestDescription): Promise<{
     limitBytes: null,
     backingFiles: [],
   }));
-  const parameters = readDestinationParameters(
+  const parameters = destinationParametersOf(
     images.length === 0 ? launch : withLocalImagePaths(launch, images),
   );
   const directory = (await storage.exists(parameters.workingDirectory))
@@ -137,7 +136,7 @@ async function pathsOfIncomingVm(description: GuestDescription): Promise<{
   ];
   // These are compared with the source's, and used in place of a copy.
   const readOnlyFiles = [
-    ...parseNamedReadOnlyFiles(launch),
+    ...launch.namedFiles,
     ...copied.flatMap(({ bases }) => bases),
     ...copied.filter(({ likeness }) => likeness !== null),
   ];

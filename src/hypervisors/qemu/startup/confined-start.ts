@@ -4,18 +4,15 @@
  */
 
 import { execFile } from 'node:child_process';
+import type { Confinement } from '../../../ports/qemu/process-setup.ts';
+import type { Account } from '../../../ports/vmm/account.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
-import {
-  ACCOUNT_HELPER_PATH,
-  type Account,
-  effectiveIdsOf,
-  formatNamedId,
-} from '../../vmm/host/account.ts';
+import { ACCOUNT_HELPER_PATH, effectiveIdsOf, formatNamedId } from '../../vmm/host/account.ts';
 import { launchQemu, type RunningQemu } from '../../vmm/launch.ts';
-import { type Confinement, umaskOf } from '../confinement/confinement.ts';
+import { umaskOf } from '../confinement/confinement.ts';
 import { withoutImageReopening } from '../disks/confined-images.ts';
 import { GROUP_AND_OTHER_BITS } from '../host-files/directories.ts';
 

@@ -4,11 +4,11 @@
  */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { QemuBinary, QemuSettings } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { workingDirectoryOf } from '../../process/find.ts';
-import type { DriveDefinition } from '../../vmm/definition.ts';
 import { warnIfFirmwareDiffers } from '../../vmm/disks/contents/same-files.ts';
 import type { HostMemorySettings } from '../../vmm/host/free-memory.ts';
 import { requireHostNeedsMet } from '../../vmm/host/needs.ts';
@@ -32,8 +32,7 @@ import {
   requireSameDefinition,
 } from '../launch/destination-parameters.ts';
 import { monitorArguments } from '../monitors.ts';
-import type { ArgsAndDescriptors } from '../network/vm-networks.ts';
-import { VmNetworks } from '../network/vm-networks.ts';
+import { type ArgsAndDescriptors, VmNetworks } from '../network/vm-networks.ts';
 import type { RealQemuGuest } from '../real/guest.ts';
 import { applyRunTimeState } from '../runtime/run-time.ts';
 import { withArrivingTpm } from '../tpm/arrival.ts';
@@ -108,12 +107,7 @@ export class DestinationQemu {
     if (parameters.cpu !== null && cpu !== null)
       refuseMissingCpuFeatures(name, parameters.cpu, cpu);
     checkRamBlocks(name, parameters.ramBlocks, blocks);
-    await applyRunTimeState(
-      await guest.qmp(),
-      description.launch,
-      this.#dependencies.warnings,
-      snapshot,
-    );
+    await applyRunTimeState(await guest.qmp(), parameters, this.#dependencies.warnings, snapshot);
     if (parameters.cpu === null || cpu === null) return managed;
     if (this.#cpuMaskArgs.length > 0) {
       refuseDifferentCpuFeatures(name, parameters.cpu, cpu);
@@ -189,7 +183,7 @@ export class DestinationQemu {
     const networks = new VmNetworks({
       ...this.#dependencies,
       vm: description.name,
-      attachments: parameters.taps,
+      attachments: parameters.attachments,
     });
     this.#networks = networks;
     const launch = async (argsAndDescriptors: ArgsAndDescriptors): Promise<RunningQemu> => {

@@ -6,8 +6,8 @@
 import { truncateSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { DestinationImage } from '../../../ports/vmm/disk-images.ts';
-import { readDiskParameters } from '../../vmm/disk-parameters.ts';
 import { type ImageHost, Qcow2Server } from '../../vmm/disks/images/qcow2-server.ts';
 import { withLocalImagePaths } from '../disks/placed-images.ts';
 
@@ -18,10 +18,10 @@ import { withLocalImagePaths } from '../disks/placed-images.ts';
  */
 export async function withDryRunImages(
   host: ImageHost,
-  description: GuestDescription,
+  description: GuestDescription<QemuLaunch>,
   directory: string,
-): Promise<GuestDescription['launch']> {
-  const { copied } = readDiskParameters(description);
+): Promise<QemuLaunch> {
+  const { copied } = description.launch.disks;
   if (copied.length === 0) return description.launch;
   const imageResults = await Promise.allSettled(
     copied.map(async (disk, index): Promise<DestinationImage> => {

@@ -1,6 +1,7 @@
 /** The destination's part of a dry run. Only QEMU knows which files and devices a VM needs, so one is started and killed. */
 
 import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { TargetImage } from '../../../ports/vmm/disk-images.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
 import type { MigrationWarnings } from '../../../ports/warnings.ts';
@@ -15,7 +16,7 @@ import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
 import { supportsDryRun } from '../host-files/dry-run-arguments.ts';
 import { startDestination, type WaitingQemu } from '../incoming/start.ts';
-import { readDestinationParameters } from '../launch/destination-parameters.ts';
+import { destinationParametersOf } from '../launch/destination-parameters.ts';
 import { checkIncomingVmFilesAllowed } from './allowed-files.ts';
 import type { QemuHostSettings } from './destination.ts';
 import { withDryRunImages } from './dry-run-images.ts';
@@ -32,21 +33,21 @@ const QUIT_TIMEOUT_MS = 3_000;
  */
 export async function checkDestination(
   host: QemuHostSettings,
-  description: GuestDescription,
+  description: GuestDescription<QemuLaunch>,
   mayPostcopy: boolean,
   reservedTargets: readonly TargetImage[] = [],
 ): Promise<MigrationWarnings | null> {
   await awaitOwnEventLoopTurn();
   await checkIncomingVmFilesAllowed(host, description);
-  const { args } = readDestinationParameters(description.launch);
+  const { args } = destinationParametersOf(description.launch);
   const refusal = memoryShortageError(description.name, ramParts(args, null), host);
   if (refusal !== null) throw refusal;
-  await requireHostNeedsMet(filesNeededOnArrival(description), 'check');
+  await requireHostNeedsMet(filesNeededOnArrival(description.launch), 'check');
   const diskSpace = await checkTargets(host.dataDir, description, reservedTargets);
   const runDirectory = makeRunDirectory(host.dataDir);
   let openedSlot: RealDestinationSlot | null = null;
   try {
-    const parameters = readDestinationParameters(
+    const parameters = destinationParametersOf(
       await withDryRunImages(host, description, runDirectory),
     );
     const warnings = new WarningCollector();

@@ -4,14 +4,15 @@
  */
 
 import { dirname, isAbsolute, resolve } from 'node:path';
+import type { Confinement, SourcePermissions } from '../../../ports/qemu/process-setup.ts';
+import type { Account } from '../../../ports/vmm/account.ts';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { storage } from '../../storage/storage.ts';
-import { type Account, formatNamedId } from '../../vmm/host/account.ts';
+import { formatNamedId } from '../../vmm/host/account.ts';
 import type { RunningQemu } from '../../vmm/launch.ts';
 import { dataDirectoryOf } from '../../vmm/run-directory.ts';
 import { admitAccount } from '../confinement/admission.ts';
-import type { Confinement } from '../confinement/confinement.ts';
 import { filesCreatedByQemu, outputFilesOf } from '../host-files/created-files.ts';
 import {
   chownToVmUser,
@@ -20,7 +21,6 @@ import {
   isInAllowedDirectory,
   makeSearchable,
   requireDirectoryAvailable,
-  type SourcePermissions,
 } from '../host-files/directories.ts';
 import { dryRunArguments } from '../host-files/dry-run-arguments.ts';
 import { narrowExistingOutputs, umaskForOutputs } from '../host-files/private-outputs.ts';

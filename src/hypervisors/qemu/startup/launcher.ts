@@ -7,6 +7,7 @@ import { rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Guest, GuestReference, IncomingOptions } from '../../../ports/hypervisor.ts';
 import type { DestinationSlot, QemuLauncher, RunDirectory } from '../../../ports/qemu/launch.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { completeFromPromise } from '../../../util/promised.ts';
@@ -15,7 +16,7 @@ import { isAlive, kill } from '../../process/control.ts';
 import { memoryShortageError } from '../../vmm/host/free-memory.ts';
 import { ramParts } from '../../vmm/ram-arguments.ts';
 import { makeRunDirectory, removeRunDirectory } from '../../vmm/run-directory.ts';
-import { readDestinationParameters } from '../launch/destination-parameters.ts';
+import { destinationParametersOf } from '../launch/destination-parameters.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { QemuRunDirectories } from '../run-directory.ts';
 import type { QemuHostSettings } from './destination.ts';
@@ -53,15 +54,15 @@ export class RealLauncher implements QemuLauncher {
     kill(reference, done);
   }
 
-  reserve(options: IncomingOptions, done: Completion<DestinationSlot>): void {
+  reserve(options: IncomingOptions<QemuLaunch>, done: Completion<DestinationSlot>): void {
     completeFromPromise(() => this.#reserve(options), done);
   }
 
-  async #reserve(options: IncomingOptions): Promise<DestinationSlot> {
+  async #reserve(options: IncomingOptions<QemuLaunch>): Promise<DestinationSlot> {
     const { description, mayPostcopy = false, onProgress } = options;
     const former = options.former?.reference ?? null;
     const host = this.#host;
-    const parameters = readDestinationParameters(description.launch);
+    const parameters = destinationParametersOf(description.launch);
     const warnings = new WarningCollector();
     const files = await allowedPidAndMonitorFiles(
       description.name,

@@ -5,6 +5,7 @@
 
 import { join } from 'node:path';
 import type { GuestReference } from '../../../ports/hypervisor.ts';
+import type { Monitor } from '../../../ports/qemu/process-setup.ts';
 import type { QemuBinary } from '../../../ports/vmm/host.ts';
 import type { OnProgress } from '../../../ports/vmm/progress.ts';
 import { toPromise } from '../../../util/promised.ts';
@@ -14,7 +15,6 @@ import { pidsWithArgument } from '../../process/find.ts';
 import { earlyExitError, openQmp, qmpArgument } from '../../vmm/launch.ts';
 import { memoizingQmpClient } from '../../vmm/memoizing-qmp.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
-import type { Monitor } from '../monitors.ts';
 import { describeMachine } from '../preflight.ts';
 import { RealQemuGuest } from '../real/guest.ts';
 import { RunDirectoryRecords } from '../run-directory.ts';

@@ -1,12 +1,10 @@
-/** The files that a plain QEMU VM needs of the host that runs it. */
-import type { GuestDescription } from '../../../ports/hypervisor.ts';
+import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { FileNeed } from '../../../ports/vmm/needs.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { workingDirectoryOf } from '../../process/find.ts';
 import { type CommandOption, OptionSettings, readCommandLine } from '../../vmm/command-line.ts';
-import { asDefinition, type DriveDefinition } from '../../vmm/definition.ts';
-import { readDiskParameters } from '../../vmm/disk-parameters.ts';
-import { imageChainOf, isFirmware, parseLostFiles } from '../../vmm/disks/contents/lost-files.ts';
+import { imageChainOf, isFirmware } from '../../vmm/disks/contents/lost-files.ts';
 import { nodeSettings } from '../launch/block-nodes.ts';
 import { driveSettings } from '../launch/drive-names.ts';
 
@@ -17,14 +15,10 @@ export function filesToBoot(args: readonly string[]): readonly FileNeed[] {
 }
 
 /** Leaves out what is copied, and what the source has lost, for which there is better advice. */
-export function filesNeededOnArrival(description: GuestDescription): readonly FileNeed[] {
-  const { launch } = description;
-  const copied = readDiskParameters(description).copied.map(({ file }) =>
-    filePathOfImageName(file),
-  );
-  const excludedPaths = [...copied, ...parseLostFiles(launch)];
-  const drives = asDefinition(launch['vm'])?.drives ?? [];
-  return drives
+export function filesNeededOnArrival({ disks, lostFiles, vm }: QemuLaunch): readonly FileNeed[] {
+  const copied = disks.copied.map(({ file }) => filePathOfImageName(file));
+  const excludedPaths = [...copied, ...lostFiles];
+  return vm.drives
     .flatMap((drive) =>
       fileNeedIfLocal(fileUseOf(drive), drive.medium && filePathOfImageName(drive.medium.file)),
     )

@@ -85,7 +85,7 @@ export class RealDestinationSlot implements DestinationSlot {
       ...dependencies,
       ram,
     });
-    this.isDirectOffered = parameters.isDirectOffered;
+    this.isDirectOffered = parameters.memory === 'direct';
     this.keepsRamOnQemuExit = ram.outlivesQemu;
     this.mayFillRamBeforeLaunch = mayFillRamBeforeStart(parameters, ram.files);
     this.hasRamFromEarlierAttempt = ram.reusesPreviousRam;
@@ -174,7 +174,7 @@ export class RealDestinationSlot implements DestinationSlot {
   offerSharedDisks(options: IncomingOptions): DiskDeduplicationOffer {
     this.#sharedDisksOffer = offerDisksForDeduplication(
       options,
-      uncopiedFiles(options.description),
+      uncopiedFiles(this.#dependencies.parameters),
     );
     if (this.#currentQemu !== null) this.#allowSharedDiskReads();
     return this.#sharedDisksOffer;

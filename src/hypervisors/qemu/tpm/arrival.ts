@@ -2,6 +2,7 @@
 
 import { constants } from 'node:fs';
 import { resolve } from 'node:path';
+import { TPM_VERSIONS, type TpmParameters } from '../../../ports/qemu/tpm.ts';
 import type { QemuAllowed } from '../../../ports/vmm/host.ts';
 import type { WarningCollector } from '../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../util/errors.ts';
@@ -10,10 +11,9 @@ import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import { createMissingDirectories, requireDirectoryAvailable } from '../host-files/directories.ts';
 import { refusePassthroughTpm, tpmSocketOf } from './arguments.ts';
 import { allSwtpms, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
-import type { TpmParameters } from './parameters.ts';
 import { tpmStateOf } from './record.ts';
 import { type QemuNeedingTpm, startSwtpm, swtpmBinary } from './start-swtpm.ts';
-import { TPM_VERSIONS, TpmState } from './state.ts';
+import { TpmState } from './state.ts';
 
 export interface TpmArrivalOptions extends QemuNeedingTpm {
   /** Null if the source could not inspect its emulator. */

@@ -1,6 +1,7 @@
 /** Gives a VM that dwcp starts its swtpm, with the state in the directory of the TPM's socket. */
 
 import { dirname, join, resolve } from 'node:path';
+import { TPM_VERSIONS } from '../../../ports/qemu/tpm.ts';
 import { missingStateError } from '../../../protocols/vms/lost-state.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { isListening } from '../../process/find.ts';
@@ -9,7 +10,7 @@ import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, swtpmsListeningAt } from './find-swtpm.ts';
 import { tpmStateOf } from './record.ts';
 import { type QemuNeedingTpm, startSwtpm, swtpmBinary } from './start-swtpm.ts';
-import { TPM_VERSIONS, TpmState } from './state.ts';
+import { TpmState } from './state.ts';
 
 interface TpmBootPlan {
   readonly binary: string;

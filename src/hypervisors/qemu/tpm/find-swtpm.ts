@@ -5,6 +5,7 @@
 
 import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
+import { ENCRYPTION_KEY_OPTIONS, type TpmVersion } from '../../../ports/qemu/tpm.ts';
 import { type ProcessIdentity, readStartTicks } from '../../process/control.ts';
 import {
   allPids,
@@ -15,10 +16,6 @@ import {
 } from '../../process/find.ts';
 import { storage } from '../../storage/storage.ts';
 import { OptionSettings } from '../../vmm/command-line.ts';
-import type { TpmVersion } from './state.ts';
-
-/** The options with which swtpm encrypts its state: on disk, and for a migration. */
-export const ENCRYPTION_KEY_OPTIONS = ['key', 'migration-key'] as const;
 
 export interface SwtpmSettings {
   readonly version: TpmVersion;

@@ -3,6 +3,7 @@
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
+import { ENCRYPTION_KEY_OPTIONS, TPM_VERSIONS } from '../../../ports/qemu/tpm.ts';
 import type { Parsed } from '../../../util/input/json.ts';
 import { type RecordRead, readRecordFile, valueIfPresent } from '../../host/record-file.ts';
 import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host/records.ts';
@@ -10,14 +11,8 @@ import { kill } from '../../process/control.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { isHang, pathExists, storage } from '../../storage/storage.ts';
 import { tpmSocketOf } from './arguments.ts';
-import {
-  allSwtpms,
-  ENCRYPTION_KEY_OPTIONS,
-  realSocketPath,
-  type Swtpm,
-  swtpmsListeningAt,
-} from './find-swtpm.ts';
-import { TPM_VERSIONS, TpmState } from './state.ts';
+import { allSwtpms, realSocketPath, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
+import { TpmState } from './state.ts';
 
 export type TpmRecord = Parsed<typeof schema>;
 

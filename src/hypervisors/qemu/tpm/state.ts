@@ -12,11 +12,9 @@
 
 import { createHash, randomBytes } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
+import type { TpmVersion } from '../../../ports/qemu/tpm.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { pathExists, storage } from '../../storage/storage.ts';
-
-export const TPM_VERSIONS = ['2.0', '1.2'] as const;
-export type TpmVersion = (typeof TPM_VERSIONS)[number];
 
 const STATE_FILES = { '2.0': 'tpm2-00.permall', '1.2': 'tpm-00.permall' } as const;
 const GENERATION_NAME_PATTERN = /^dwcp-[0-9a-f]{16}$/;

@@ -11,7 +11,6 @@ import { dataDirectorySpace } from '../../../protocols/vmm/disks/space.ts';
 import { toDwcpError, toPromise } from '../../../util/promised.ts';
 import { runSteps } from '../../../util/steps.ts';
 import { storage } from '../../storage/storage.ts';
-import { readDiskParameters } from '../disk-parameters.ts';
 import { realVolumeHost } from '../volumes/host.ts';
 import { HASH_TIMEOUT_MS, requireSameFiles } from './contents/same-files.ts';
 import { chooseTargetImages, toTargetStorageError } from './prepare-incoming.ts';
@@ -25,9 +24,8 @@ export async function checkTargets(
   reservedTargets: readonly TargetImage[] = [],
   keepsSourcePaths = false,
 ): Promise<DiskSpace | null> {
-  const diskParameters = readDiskParameters(
-    await requireSameFiles(description, HASH_TIMEOUT_MS.dryRun),
-  );
+  const { launch } = await requireSameFiles(description, HASH_TIMEOUT_MS.dryRun);
+  const diskParameters = launch.disks;
   const host = { ...realImageStore(dataDir), volumes: realVolumeHost() };
   const examineSteps = examineTargets(host, diskParameters.copied, description, keepsSourcePaths);
   const targetFindings = await toPromise<TargetImageFindings>((done) =>

@@ -5,6 +5,7 @@
 
 import { resolve } from 'node:path';
 import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
+import type { DriveDefinition, MediumDefinition } from '../../../ports/vmm/definition.ts';
 import type { ImageFiles, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
 import type { DiskParameters } from '../../../ports/vmm/disk-parameters.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
@@ -21,7 +22,7 @@ import {
   type SourcePathResolver,
 } from '../../../protocols/vmm/disks/stored-image.ts';
 import { call, type Steps } from '../../../util/steps.ts';
-import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../definition.ts';
+import { deviceIdOf } from '../definition.ts';
 import { resolveImagePath } from '../inventory.ts';
 import { decideOnFiles } from './decide.ts';
 

@@ -26,7 +26,7 @@ import {
   type Steps,
   tryCall,
 } from '../../../util/steps.ts';
-import { readOutgoingDisks } from '../disk-parameters.ts';
+import { outgoingDisksOf } from '../disk-parameters.ts';
 import { runQmpSequence } from '../run-qmp-sequence.ts';
 import { DiskSender } from './disk-sender.ts';
 import { recordImagesInUse } from './image-changes.ts';
@@ -103,7 +103,7 @@ export class GuestDisks implements SourceDisks {
     openMemory: (done: Completion<OutgoingMigration>) => void,
   ): Steps<OutgoingMigration> {
     const { monitor, clock, host, processDisks } = this.#dependencies;
-    const disks = readOutgoingDisks(options);
+    const disks = outgoingDisksOf(options);
     const stopServer = (done: Completion<void>): void => this.stopNbdServer(done);
     const senders: DiskSender[] = [];
     yield* call<void>((done) => host.records.prepare(this.#dependencies.description.name, done));

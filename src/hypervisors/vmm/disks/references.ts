@@ -4,14 +4,12 @@
  */
 import type { IncomingOptions, OutgoingOptions } from '../../../ports/hypervisor.ts';
 import type { SharedStorageOffer, TransferIdentity } from '../../../ports/transport.ts';
+import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import {
   filePathOfImageName,
   formatDriverNodesOf,
 } from '../../../protocols/vmm/disks/image-names.ts';
-import { decodeQemuEndpoint } from '../../../protocols/vmm/endpoint.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
-import type { DriveDefinition } from '../definition.ts';
-import { secretSchema } from '../disk-parameters.ts';
 
 const DEDUPLICATION_FILES_MAX = 16;
 const READ_TIMEOUT_MS = 250;
@@ -44,9 +42,8 @@ export function deduplicateWithOfferedDisks(
   memoryBytes: number,
 ): () => void {
   const { storage } = options.link;
-  const offered = decodeQemuEndpoint(options.endpoint).keptDisks;
   const secrets = agentReadableFiles(files).flatMap((file) => {
-    const secret = secretSchema.safeParse(offered[file]).data;
+    const secret = options.endpoint.keptDisks?.[file];
     return secret === undefined ? [] : [[file, secret] as const];
   });
   if (storage === undefined || secrets.length === 0) return () => {};

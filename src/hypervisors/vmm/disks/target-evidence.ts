@@ -12,7 +12,6 @@ import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.t
 import type { TargetOverwriteEvidence } from '../../../protocols/volumes/overwrite.ts';
 import { call, type Steps } from '../../../util/steps.ts';
 import { findVolume, readVolumeSamples } from '../volumes/inspect.ts';
-import { parseSourceVolumes } from '../volumes/schemas.ts';
 import { decide } from './decide.ts';
 import { applyImageChanges } from './image-changes.ts';
 
@@ -34,7 +33,7 @@ export function* examineTargets(
   const { logged } = description;
   const sourceEpoch = logged?.sourceEpoch ?? Number.POSITIVE_INFINITY;
   let otherVmVolumes: readonly UsedVolume[] | undefined;
-  const sourceVolumes = parseSourceVolumes(description);
+  const { sourceVolumes } = description.launch;
   const reusableFileCandidates = copied.flatMap(listReusableFileCandidates);
   const fingerprints = yield* call<ImageFingerprints>((done) =>
     files.sample(reusableFileCandidates, done),

@@ -16,7 +16,6 @@ import {
 import { locksNotYetAcquired, requestRbdLocks } from '../../../protocols/vmm/handover/rbd.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { runSteps, type Steps, sleep, tryCall } from '../../../util/steps.ts';
-import { readDiskParameters } from '../disk-parameters.ts';
 import { qmpSequenceSteps } from '../run-qmp-sequence.ts';
 import { qmpThresholds } from './qmp-thresholds.ts';
 import { QemuWriteWatch } from './write-watch.ts';
@@ -95,13 +94,9 @@ export class QemuStorageHandover implements StorageHandover {
     this.#staleCephClientExpiryUs = clock.nowUs() + storage.cephStaleClientMs * 1000;
   }
 
-  *#plan({
-    launchJson = '{}',
-    disks = [],
-    allowPostcopy,
-  }: StorageHandoverParameters): Steps<StorageHandoverPlan> {
+  *#plan({ launch, allowPostcopy }: StorageHandoverParameters): Steps<StorageHandoverPlan> {
     const { vm, monitor, storage } = this.#dependencies;
-    const { copied } = readDiskParameters({ launch: JSON.parse(launchJson), disks });
+    const { copied } = launch.disks;
     const plan = planStorageHandover({
       vm,
       copiedFiles: copied.map(({ file }) => file),

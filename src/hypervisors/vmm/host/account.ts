@@ -3,15 +3,9 @@
 import { execFile } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { z } from 'zod';
+import { type Account, ID_MAX, type NamedId } from '../../../ports/vmm/account.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import type { Parsed } from '../../../util/input/json.ts';
 import { readTextIfPresent } from '../../process/find.ts';
-
-/** A user or a group. `name` is null for a number that the host's database lacks. */
-export type NamedId = Parsed<typeof namedIdSchema>;
-
-export type Account = Parsed<typeof accountSchema>;
 
 export interface AccountIds {
   readonly uid: number;
@@ -30,23 +24,6 @@ const execFileAsync = promisify(execFile);
 const EXEC_LIMITS = { timeout: 10_000 };
 /** The exit status of `getent` when a key is not in the database. */
 const EXIT_CODE_NOT_FOUND = 2;
-/** The next number is -1, with which `setuid` and `chown` change nothing. */
-const ID_MAX = 2 ** 32 - 2;
-
-const namedIdSchema = z.object({
-  id: z.number().int().min(0).max(ID_MAX),
-  name: z
-    .string()
-    .regex(/^[^\p{C}:]{1,256}$/u)
-    .nullable(),
-});
-export const accountSchema = z.object({
-  user: namedIdSchema,
-  group: namedIdSchema,
-  /** The supplementary groups. */
-  groups: z.array(namedIdSchema).max(1024),
-});
-
 /** The effective ids of a process. Null if it is gone. */
 export function effectiveIdsOf(pid: number): AccountIds | null {
   const status = readTextIfPresent(`/proc/${pid}/status`);

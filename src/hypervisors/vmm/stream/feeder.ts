@@ -18,7 +18,6 @@ import type { DigestTable } from '../../../ports/memory.ts';
 import type { ByteReceiveEvent, ByteReceiver, PageReceiver } from '../../../ports/transport.ts';
 import type { MigrationStreamFeeder, QemuFeederOptions } from '../../../ports/vmm/feeder.ts';
 import { damagedRamError, protocolViolation } from '../../../protocols/migration/errors.ts';
-import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { PAGE_BYTES } from '../../../util/pages.ts';
@@ -78,7 +77,7 @@ export class QemuFeeder implements MigrationStreamFeeder {
         qemuSocketPath,
         pid: this.acceptsSeparatePages ? pid() : null,
         ramPages,
-        memoryBlocks: readMemoryBlocks(description.launch),
+        memoryBlocks: description.launch.memoryBlocks,
         digestKey,
       },
       (event) => this.#runOrFailTransfer(() => this.#onTargetEvent(event)),
@@ -250,7 +249,7 @@ function firstRamPageOf(
 ): number | null {
   const bytesBeforeBlock = (end: number) =>
     blockBytes.slice(0, end).reduce((sum, bytes) => sum + bytes, 0);
-  if (bytesBeforeBlock(readMemoryBlocks(launch).length) === ramBytes) return 0;
+  if (bytesBeforeBlock(launch.memoryBlocks.length) === ramBytes) return 0;
   const at = blockBytes.indexOf(ramBytes);
   return at < 0 || at !== blockBytes.lastIndexOf(ramBytes)
     ? null

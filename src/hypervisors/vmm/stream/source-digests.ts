@@ -4,7 +4,6 @@ import type {
   RamDigestsWithCoverage,
   SourceDigestOptions,
 } from '../../../ports/vmm/ram.ts';
-import { readMemoryBlocks } from '../../../protocols/vmm/memory-blocks.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { totalSizeBytes } from '../../../util/total-size.ts';
 import { openRamDigests, type QemuRamLocation } from '../digests/ram-digests.ts';
@@ -22,7 +21,7 @@ export async function openSourceDigests(
   { digestKey: key, launch, verifies, mayPostcopy }: SourceDigestOptions,
 ): Promise<RamDigestsWithCoverage> {
   const qmp = memoizingQmpClient(monitor);
-  const names = readMemoryBlocks(launch);
+  const names = launch.memoryBlocks;
   const [sizes, hasBalloon, foundBlocks, rescan] = await Promise.all([
     qmp.ask<{ readonly 'plugged-memory'?: number }>('query-memory-size-summary'),
     qmp.ask('query-balloon').then(

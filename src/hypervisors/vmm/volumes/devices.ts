@@ -2,10 +2,10 @@
 
 import { readdir, readFile, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
+import { STORAGE_ISSUED_NAMES_MAX } from '../../../ports/volumes.ts';
 import { kernelBootId } from '../../../system/boot-id.ts';
 import { nullIfAbsentOrDenied } from '../../storage/failed-reads.ts';
 import { storage } from '../../storage/storage.ts';
-import { STORAGE_ISSUED_NAMES_MAX } from './schemas.ts';
 
 const SECTOR_BYTES = 512;
 /** Other forms are built from a model and a serial number, which virtual disks have in common. */

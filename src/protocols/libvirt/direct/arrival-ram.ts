@@ -2,6 +2,7 @@
  * The rule that decides whether a domain arrives with shared RAM. Only the running domain gains it:
  * its definition stays as it is, and says what to go back to.
  */
+import type { RamParameters } from '../../../ports/libvirt/launch-data.ts';
 import type { DestinationRamOffer } from '../../../ports/libvirt/memory.ts';
 import type { XmlElement } from '../../../ports/libvirt/xml.ts';
 import { formatBytes } from '../../../util/units.ts';
@@ -16,7 +17,6 @@ import {
   withBackingFromDefinition,
   withSharedRam,
 } from './backing.ts';
-import type { RamParameters } from './parameters.ts';
 
 const DOCTOR_HINT = 'run "dwcp doctor --libvirt" there';
 

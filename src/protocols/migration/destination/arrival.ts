@@ -67,7 +67,7 @@ export function onIncomingPrepared(state: DestinationState, outcome: Outcome<Pre
     parameters !== null &&
     (pages?.keepsPages ? survivesAgentRestart(parameters) : keepsPagesOnAgentRestart(parameters));
   state.hasSentProcessStarted = false;
-  if (endpoint['isStarting'] === true) state.guestReference = null;
+  if (endpoint.isStarting) state.guestReference = null;
   else recordIncomingMigration(state, outcome.value.reference);
   if (state.isDiscardRequested) return discardIncomingVmNow(state);
   state.isReattaching = false;

@@ -90,8 +90,8 @@ export function onPrepareReply(
     return beginAbort(state, outdatedDigestsError(), state.isReattaching);
   if (!state.isReattaching) state.enterPhase('opening', 'the destination is ready');
   state.peerHasPagesOfEarlierAttempt =
-    keepsPagesOnAgentRestart(state.options.parameters) || outcome.value['holdsPages'] === true;
-  state.isPeerProcessStarting = outcome.value['isStarting'] === true;
+    keepsPagesOnAgentRestart(state.options.parameters) || outcome.value.holdsPages === true;
+  state.isPeerProcessStarting = outcome.value.isStarting === true;
   state.peerStartSlowSinceUs = null;
   state.lacksPeerReadBack = lacksReadBack ?? false;
   recordOutgoingMigration(state);

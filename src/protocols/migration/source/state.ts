@@ -240,7 +240,8 @@ export class SourceState {
 
   constructor(options: SourceOptions) {
     this.options = options;
-    this.mayHaveWritableDisks = options.hasWritableDisks ?? describesWritableDisks(options);
+    this.mayHaveWritableDisks =
+      options.hasWritableDisks ?? options.parameters.launch.hasWritableDisks;
     this.isLinkUp = options.isLinkUp;
     this.vmHistory = options.history ?? null;
     this.isFrozenProcessGone = options.isFrozenProcessGone ?? false;
@@ -332,9 +333,4 @@ export function timeoutError(message: string): DwcpError {
   return new DwcpError('ERR_DWCP_TIMEOUT', message, {
     hint: 'Check the log of the agent on the destination, then start the migration again.',
   });
-}
-
-function describesWritableDisks({ parameters }: SourceOptions): boolean {
-  const launch: { hasWritableDisks?: boolean } = JSON.parse(parameters.launchJson);
-  return launch.hasWritableDisks === true;
 }

@@ -1,21 +1,11 @@
 /** Has QEMU's stream carry a backup tool's dirty bitmaps, and none of dwcp's own. */
+import type { CarriedBitmaps } from '../../../ports/qemu/launch-data.ts';
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { command, type QmpSequence, runCommands } from '../../vmm/qmp-sequence.ts';
 import { setCapabilitiesCommand, UNLIMITED_DOWNTIME_MS } from '../../vmm/settings.ts';
 import { STREAM_DOWNTIME_LIMIT_MS } from '../../vmm/source/prepare.ts';
 import { DIRECT_DOWNTIME_LIMIT_MS } from '../../vmm/source/unshared-ram.ts';
-
-/** The bitmaps of one block node. */
-export interface CarriedBitmaps {
-  /** The node's name at the source. */
-  readonly node: string;
-  /** The name of its drive or node at the destination. */
-  readonly alias: string;
-  readonly names: readonly string[];
-  /** Their size together. */
-  readonly bits: number;
-}
 
 /** The RAM that may remain when a round of QEMU's stream ends. */
 const ROUND_END_RAM_BYTES_MAX = 2 ** 20;
@@ -24,15 +14,6 @@ const ROUND_END_RAM_BYTES_MAX = 2 ** 20;
  * is sent. On a busy host, even the largest downtime limit then gives only about 8 MB.
  */
 const OLD_QEMU_BITMAP_BITS_MAX = 2 ** 20;
-
-/** Reads the launch data, which may be a peer's, and skips what is malformed. */
-export function parseCarriedBitmaps(
-  launch: Readonly<Record<string, unknown>> = {},
-): readonly CarriedBitmaps[] {
-  const { bitmaps } = launch;
-  if (!Array.isArray(bitmaps)) return [];
-  return bitmaps.filter((each) => typeof each?.alias === 'string' && Array.isArray(each.names));
-}
 
 /** Follows `prepareStreamMigration` or `prepareDirectPathMigration`. */
 export function* enableBitmapMigration(

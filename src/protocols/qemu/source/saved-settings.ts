@@ -1,6 +1,6 @@
 /** Which of QEMU's migration settings are saved before a migration, and put back after it. */
 import type { SavedMigrationSettings } from '../../../ports/qemu/guest.ts';
-import type { MigrationSettings } from '../../../ports/vmm/process.ts';
+import type { MigrationSettings, QmpParameterValue } from '../../../ports/vmm/process.ts';
 import { command, type QmpSequence } from '../../vmm/qmp-sequence.ts';
 import {
   ANNOUNCE_SELF_ARGUMENTS,
@@ -38,7 +38,7 @@ export function settingsToSave(
     originalSettings(currentSettings, saved),
     sourceSettings,
   );
-  const isChanged = (name: string, value: unknown): boolean =>
+  const isChanged = (name: string, value: QmpParameterValue): boolean =>
     MANAGED_PARAMETERS.has(name) || value !== currentSettings.parameters[name];
   return { capabilities, parameters: filterRecord(parameters, isChanged) };
 }

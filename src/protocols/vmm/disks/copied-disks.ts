@@ -5,11 +5,6 @@ import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { diskTransferId } from '../../migration/page-space.ts';
 
 export const BLOCK_BYTES = 4096;
-export const COPIED_FORMATS = ['raw', 'qcow2'] as const;
-/** The largest disk that can be copied, 16 TiB. Block numbers have 32 bits on the wire. */
-export const DISK_BYTES_MAX: number = 2 ** 32 * BLOCK_BYTES;
-export const BACKING_FILES_MAX = 8;
-
 export function isReadOnly({ likeness }: CopiedDisk): boolean {
   return likeness !== null;
 }

@@ -4,14 +4,20 @@
  */
 import type { MigrationRequestOptions } from '../../../ports/hypervisor.ts';
 import type { ImageFileQueries, ImageFingerprints } from '../../../ports/vmm/disk-images.ts';
-import type { CopiedDisk, ImageLayer, SharedDisk } from '../../../ports/vmm/disk-parameters.ts';
+import {
+  BACKING_FILES_MAX,
+  COPIED_FORMATS,
+  type CopiedDisk,
+  DISK_BYTES_MAX,
+  DISKS_MAX,
+  type ImageLayer,
+  type SharedDisk,
+} from '../../../ports/vmm/disk-parameters.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { formatBytes } from '../../../util/units.ts';
-import { DISKS_MAX } from '../../migration/page-space.ts';
 import type { NodeImage } from './backing-chain.ts';
 import { homeBitmapEpochOf } from './bitmaps.ts';
 import { type BlockNode, nodeRemovedError } from './block-nodes.ts';
-import { BACKING_FILES_MAX, COPIED_FORMATS, DISK_BYTES_MAX } from './copied-disks.ts';
 import { formatDriverNodesOf } from './image-names.ts';
 
 export interface Medium

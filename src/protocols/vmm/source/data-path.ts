@@ -1,6 +1,6 @@
 /** The source's choice of the data path for a VM's memory. */
 import type { MemoryPath } from '../../../ports/hypervisor.ts';
-import type { StreamPathOffer } from '../endpoint.ts';
+import type { IncomingEndpoint } from '../../../ports/vmm/endpoint.ts';
 
 export interface DataPathFacts {
   /**
@@ -18,7 +18,7 @@ export interface DataPathFacts {
 }
 
 export interface PreparedDestinationFacts {
-  readonly offer: StreamPathOffer;
+  readonly offer: IncomingEndpoint;
   /** Why an earlier copy of this migration was given up, if one was. */
   readonly startOverReason?: string | undefined;
 }

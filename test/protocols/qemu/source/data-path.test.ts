@@ -14,7 +14,7 @@ const PLAIN: DataPathFacts = {
   prepared: null,
 };
 const PREPARED: PreparedDestinationFacts = {
-  offer: { path: 'stream', takesPages: true, reason: 'its own reason' },
+  offer: { takesPages: true, reason: 'its own reason' },
 };
 
 test('each obstacle to the direct (shared RAM) path is reported, and the direct-memory feature flag is checked last', () => {
@@ -33,7 +33,7 @@ test('each obstacle to the direct (shared RAM) path is reported, and the direct-
   assert.match(reason({ isDirectMemoryFlagOn: isFlagOn, mayPostcopy: true }), /post-copy/);
   assert.match(reason({ isDirectMemoryFlagOn: () => false }), /flag direct-memory/);
   assert.equal(reason({ prepared: PREPARED }), 'its own reason');
-  const silent = { path: 'stream', takesPages: true, reason: null } as const;
+  const silent = { takesPages: true } as const;
   assert.match(reason({ prepared: { offer: silent } }), /offers no direct path/);
 });
 
@@ -42,7 +42,7 @@ test("pages are extracted from QEMU's migration stream, unless the stream must s
     chooseDataPath({ ...PLAIN, mayPostcopy, prepared: { ...PREPARED, ...prepared } }).route;
   assert.equal(route({}), 'pages');
   assert.equal(route({}, true), 'whole');
-  assert.equal(route({ offer: { path: 'stream', takesPages: false, reason: null } }), 'whole');
+  assert.equal(route({ offer: { takesPages: false } }), 'whole');
 });
 
 test('the reason says why the copy started over', () => {

@@ -5,18 +5,10 @@
 
 import { constants } from 'node:fs';
 import { setTimeout as delay } from 'node:timers/promises';
-import { z } from 'zod';
 import type { FileFingerprint } from '../../../../ports/file-content.ts';
 import { fingerprintOfImage, imageStatusOf } from '../../../storage/image-files.ts';
 import { type FileStatus, nullUnlessHung, storage, withFile } from '../../../storage/storage.ts';
 import { hashFile } from './hash-file.ts';
-
-const hashSchema = z.string().max(128);
-export const fileFingerprintSchema: z.ZodType<FileFingerprint> = z.object({
-  samples: hashSchema,
-  stamp: hashSchema.nullable(),
-  digest: hashSchema.nullable(),
-});
 
 /** `unproven`: the samples are equal, and nothing more is known. `unread`: hashing goes on. */
 export type ContentComparison = 'equal' | 'different' | 'missing' | 'unproven' | 'unread';

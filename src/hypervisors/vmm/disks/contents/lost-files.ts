@@ -4,13 +4,14 @@
  */
 
 import { basename, dirname, join } from 'node:path';
+import type { DriveDefinition, MediumDefinition } from '../../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { linkTargetOf, workingDirectoryOf } from '../../../process/find.ts';
 import { imageStatusOf, openFdPathsOf } from '../../../storage/image-files.ts';
 import { nullUnlessHung, storage } from '../../../storage/storage.ts';
-import { type DriveDefinition, deviceIdOf, type MediumDefinition } from '../../definition.ts';
+import { deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
 
 /** For each such path, the path in `/proc` of the file that QEMU has. Null if that is unknown. */
@@ -117,14 +118,6 @@ function temporaryOverlayError({ name }: DriveDefinition): DwcpError {
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, {
     hint: "Move the disk to a file with QEMU's drive-mirror. Stopping the VM discards those writes.",
   });
-}
-
-/** The key in the launch data for the files that were lost when the VM was described. */
-export const LOST_FILES_KEY = 'lostFiles';
-
-export function parseLostFiles(launch: Readonly<Record<string, unknown>>): readonly string[] {
-  const files = launch[LOST_FILES_KEY];
-  return Array.isArray(files) ? files.map(String) : [];
 }
 
 async function findDeletedDescriptor(

@@ -4,29 +4,19 @@
  */
 
 import { uptime } from 'node:os';
-import { z } from 'zod';
+import type { DriveDefinition } from '../../../../ports/vmm/definition.ts';
 import type { DiskParameters } from '../../../../ports/vmm/disk-parameters.ts';
+import type { LaunchFiles, NamedFile } from '../../../../ports/vmm/launch-data.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
-import { DwcpError } from '../../../../util/errors.ts';
-import type { Parsed } from '../../../../util/input/json.ts';
-import { PARSE_OPTIONS } from '../../../../util/input/validate.ts';
 import { readStartTicks } from '../../../process/control.ts';
 import { imageStatusOf, isNetworkFileSystem, mountIdOf } from '../../../storage/image-files.ts';
 import { storage } from '../../../storage/storage.ts';
 import { OptionSettings, readCommandLine } from '../../command-line.ts';
-import { type DriveDefinition, deviceIdOf } from '../../definition.ts';
+import { deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';
-import { fileFingerprintSchema, readFileFingerprint } from './content.ts';
-import { type FdPathByLostFile, imageChainOf, isFirmware, LOST_FILES_KEY } from './lost-files.ts';
-
-/**
- * What a difference means. `firmware` migrates in the VM's memory, so it is only worth a warning.
- * `copied` belongs to a read-only medium, which is then copied. The others are refusals.
- */
-const FILE_USES = ['backing', 'medium', 'boot', 'firmware', 'copied'] as const;
-
-export type NamedFile = Parsed<typeof namedFileSchema>;
+import { readFileFingerprint } from './content.ts';
+import { type FdPathByLostFile, imageChainOf, isFirmware } from './lost-files.ts';
 
 export interface NamedFileListingInputs {
   readonly drives: readonly DriveDefinition[];
@@ -38,44 +28,15 @@ export interface NamedFileListingInputs {
   readonly lost: FdPathByLostFile;
 }
 
-/** The key in the launch data. */
-export const NAMED_FILES_KEY = 'namedFiles';
-const NAMED_FILES_MAX = 256;
 const PROC_STAT_TICK_MS = 10;
 /** QEMU has read its kernel this long after it started. */
 const BOOT_FILES_LOADED_AFTER_MS = 500;
 const BOOT_FILE_OPTIONS = ['kernel', 'initrd', 'dtb', 'shim'];
 
-const path = z.string().startsWith('/').max(4096);
-const namedFileSchema = z.object({
-  file: path,
-  use: z.enum(FILE_USES),
-  /** The disk's name, or the QEMU option that names the file. */
-  user: z.string().max(256),
-  content: fileFingerprintSchema,
-  /** The operator says that all hosts share the file, so equal samples are enough. */
-  isDeclared: z.boolean(),
-  /** Where the source can still read a file that was removed or replaced under QEMU. */
-  openAs: path.nullable(),
-});
-const schema = z.array(namedFileSchema).max(NAMED_FILES_MAX);
-
-export function parseNamedReadOnlyFiles(
-  launch: Readonly<Record<string, unknown>>,
-): readonly NamedFile[] {
-  const { data } = schema.safeParse(launch[NAMED_FILES_KEY], PARSE_OPTIONS);
-  if (data !== undefined) return data;
-  const what = `the source sent an invalid list of the VM's read-only files, or more than ${NAMED_FILES_MAX}`;
-  throw new DwcpError('ERR_DWCP_PROTOCOL', what, {
-    hint: 'Shorten long backing chains.',
-  });
-}
-
-/** Returns the keys to add to the launch data. */
 export async function describeNamedFiles(
   inputs: NamedFileListingInputs,
   warnings: WarningCollector,
-): Promise<Readonly<Record<string, unknown>>> {
+): Promise<LaunchFiles> {
   const { sharedDisks, disks, lost } = inputs;
   const assertedSharedFiles = disks.shared.flatMap(({ file, inode }) =>
     inode === null ? file : [],
@@ -107,7 +68,7 @@ export async function describeNamedFiles(
       });
     else warnings.warn(`${file} is not compared with the destination's: the agent cannot read it`);
   }
-  return { [NAMED_FILES_KEY]: namedFiles, [LOST_FILES_KEY]: [...lost.keys()] };
+  return { namedFiles, lostFiles: [...lost.keys()] };
 }
 
 let hashQueueTail: Promise<unknown> = Promise.resolve();

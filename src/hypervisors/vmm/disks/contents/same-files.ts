@@ -1,11 +1,10 @@
 /** The destination's check that the files which a VM only reads have the source's content here. */
 import type { GuestDescription } from '../../../../ports/hypervisor.ts';
+import type { Launch, NamedFile } from '../../../../ports/vmm/launch-data.ts';
 import type { WarningCollector } from '../../../../protocols/migration/warnings.ts';
 import { DwcpError } from '../../../../util/errors.ts';
 import { shellQuote } from '../../../../util/input/name.ts';
-import { readDiskParameters } from '../../disk-parameters.ts';
 import { type ContentComparison, compareContent } from './content.ts';
-import { NAMED_FILES_KEY, type NamedFile, parseNamedReadOnlyFiles } from './named-files.ts';
 
 /** How long to wait for hashes. A source waits 60 s for its answer, and 25 s in a dry run. */
 export const HASH_TIMEOUT_MS = { migration: 45_000, dryRun: 15_000 } as const;
@@ -14,16 +13,13 @@ export const HASH_TIMEOUT_MS = { migration: 45_000, dryRun: 15_000 } as const;
  * Throws if the VM would run on other data here. Returns the description to prepare the VM from, in
  * which no medium to be copied resembles a different file of this host.
  */
-export async function requireSameFiles(
-  description: GuestDescription,
+export async function requireSameFiles<L extends Launch>(
+  description: GuestDescription<L>,
   timeoutMs: number,
-): Promise<GuestDescription> {
-  // A domain without disks names no files.
-  if (description.kind === 'libvirt' && !(NAMED_FILES_KEY in description.launch))
-    return description;
+): Promise<GuestDescription<L>> {
   const untilMs = performance.now() + timeoutMs;
   const differingDiskNames = new Set<string>();
-  for (const namedFile of parseNamedReadOnlyFiles(description.launch)) {
+  for (const namedFile of description.launch.namedFiles) {
     const { file, use, user, content, isDeclared, openAs } = namedFile;
     if (use === 'firmware') continue;
     const verdict = await compareContent(file, content, untilMs);
@@ -33,7 +29,7 @@ export async function requireSameFiles(
     else if (verdict !== 'missing' || openAs !== null) throw fileMismatchError(namedFile, verdict);
   }
   if (differingDiskNames.size === 0) return description;
-  const diskParameters = readDiskParameters(description);
+  const diskParameters = description.launch.disks;
   const copied = diskParameters.copied.map((disk) =>
     differingDiskNames.has(disk.name) ? { ...disk, likeness: '' } : disk,
   );
@@ -44,11 +40,11 @@ export async function requireSameFiles(
 }
 
 export async function warnIfFirmwareDiffers(
-  launch: GuestDescription['launch'],
+  launch: Launch,
   warnings: WarningCollector,
 ): Promise<void> {
   const untilMs = performance.now() + HASH_TIMEOUT_MS.dryRun;
-  for (const { file, use, content } of parseNamedReadOnlyFiles(launch)) {
+  for (const { file, use, content } of launch.namedFiles) {
     if (use !== 'firmware' || (await compareContent(file, content, untilMs)) !== 'different')
       continue;
     warnings.warn(

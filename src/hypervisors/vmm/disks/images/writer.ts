@@ -1,10 +1,10 @@
 /** Writes the incoming blocks of one disk to its image, on native threads. */
 import { randomBytes } from 'node:crypto';
-import { DISK_SECRET_BYTES, type DiskContentIndex } from '../../../../native.ts';
+import type { DiskContentIndex } from '../../../../native.ts';
 import type { Digests } from '../../../../ports/memory.ts';
 import type { PageReceiver } from '../../../../ports/transport.ts';
 import type { DiskTransferOptions, DiskWriter } from '../../../../ports/vmm/disk-host.ts';
-import type { CopiedDisk } from '../../../../ports/vmm/disk-parameters.ts';
+import { type CopiedDisk, DISK_SECRET_BYTES } from '../../../../ports/vmm/disk-parameters.ts';
 import { totalPageCount } from '../../../../protocols/migration/digest-runs.ts';
 import { blockCountOf } from '../../../../protocols/vmm/disks/copied-disks.ts';
 import type { Completion, DwcpError } from '../../../../util/errors.ts';

@@ -1,0 +1,28 @@
+/** What a source tells its destination about a VM's TPM. The state itself travels in QEMU's stream. */
+
+import { z } from 'zod';
+import type { Parsed } from '../../util/input/json.ts';
+import { permissionsSchema } from './process-setup.ts';
+
+export const TPM_VERSIONS = ['2.0', '1.2'] as const;
+export type TpmVersion = (typeof TPM_VERSIONS)[number];
+
+/** The options with which swtpm encrypts its state: on disk, and for a migration. */
+export const ENCRYPTION_KEY_OPTIONS = ['key', 'migration-key'] as const;
+
+/** Has no zero byte, and no segment that is empty, `.` or `..`. */
+const isNormalAbsolutePath = (path: string): boolean =>
+  path.startsWith('/') && !/\0|\/\/|\/\.\.?(?:\/|$)/.test(path);
+
+export type TpmParameters = Parsed<typeof tpmParametersSchema>;
+
+export const tpmParametersSchema = z.object({
+  version: z.enum(TPM_VERSIONS),
+  statePath: z.string().max(4096).refine(isNormalAbsolutePath).nullable(),
+  /** See `TpmState.identity`. */
+  identity: z.string().max(100).nullable(),
+  keys: z.array(z.enum(ENCRYPTION_KEY_OPTIONS)).max(ENCRYPTION_KEY_OPTIONS.length).readonly(),
+  handsOverLock: z.boolean(),
+  /** Those of the state directory, and of the directories above it. */
+  permissions: permissionsSchema,
+});
