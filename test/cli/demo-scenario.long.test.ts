@@ -131,6 +131,15 @@ describe('the demo scenario', { concurrency: true }, () => {
     });
   });
 
+  test('a VM that arrived different, and so is paused, is reported as such', async () => {
+    const cluster = clusterOf();
+    const [a, b] = [cluster.clients.get('a'), cluster.clients.get('b')];
+    assert.ok(a && b);
+    a.migrate = async () => ({ ...RECEIPT, verified: false, differentPages: 1 });
+    b.guests = async () => [];
+    await assert.rejects(runDemo(cluster, OPTIONS), { code: 'ERR_DWCP_ARRIVED_DIFFERENT' });
+  });
+
   test("the VM is started only after all agents know a leader, even if an agent's status call times out", async () => {
     const cluster = clusterOf();
     const [a, c] = [cluster.clients.get('a'), cluster.clients.get('c')];

@@ -1,8 +1,10 @@
 /** The demo's steps, and the document that reports the result. */
 import { setTimeout as delay } from 'node:timers/promises';
+import { mismatchErrorOf } from '../../actors/migration/comparison.ts';
 import type {
   GuestStatus,
   LinkMode,
+  MigrateOptions,
   MigrationProgress,
   MigrationReceipt,
   PeerStatus,
@@ -131,8 +133,8 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
   watch?.reset();
   const before = await findSoleOwner(cluster, watch);
   const committedOwnerBefore = await waitForCommittedOwner(cluster, before.node, options);
-  const receipt = await source.migrate(
-    DEMO_VM_NAME,
+  const receipt = await migrateDemoVm(
+    source,
     {
       to: 'b',
       profile: options.profile,
@@ -153,6 +155,18 @@ export async function runDemo(cluster: DemoClients, options: DemoOptions): Promi
   return options.disk ? await runWithReturnMigration(cluster, options, document) : document;
 }
 
+/** Throws if the VM arrived different, because it is then paused. */
+async function migrateDemoVm(
+  source: DemoClient,
+  options: MigrateOptions,
+  onProgress: DemoOptions['onProgress'],
+): Promise<MigrationReceipt> {
+  const receipt = await source.migrate(DEMO_VM_NAME, options, onProgress);
+  const mismatch = mismatchErrorOf(receipt);
+  if (mismatch === null) return receipt;
+  throw new DwcpError(mismatch.code, mismatch.message, { hint: SEE_LOG_HINT });
+}
+
 async function runWithReturnMigration(
   cluster: DemoClients,
   options: DemoOptions,
@@ -160,8 +174,8 @@ async function runWithReturnMigration(
 ): Promise<DemoResult> {
   options.report('migrating it back, copying only the disk blocks written since');
   const migrateOptions = { to: 'a', profile: options.profile, ...COPY_DISKS_OPTIONS } as const;
-  const { totalMs, wireBytes, verified, disks } = await clientOf(cluster, 'b').migrate(
-    DEMO_VM_NAME,
+  const { totalMs, wireBytes, verified, disks } = await migrateDemoVm(
+    clientOf(cluster, 'b'),
     { ...migrateOptions, ...verifyOptionsFor(document.mode) },
     options.onProgress,
   );
