@@ -255,7 +255,7 @@ export class DomainGuest implements Guest {
   }
 
   *#detectRamDataPath(): Steps<void> {
-    yield* this.#memory.describe(parseXml(yield* this.#readXml(0)), {});
+    yield* this.#memory.choosePath(parseXml(yield* this.#readXml(0)));
     this.#domain.host.disks.contents?.prefetchBootFileHashes(this.#domain.pid);
   }
 

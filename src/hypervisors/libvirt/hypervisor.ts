@@ -138,7 +138,9 @@ export class LibvirtHypervisor implements Hypervisor {
       if (host.records.read(name)?.pid !== qemu.pid) {
         // A frozen QEMU cannot be asked, and only a migration freezes it.
         const wasMigrating = problem !== null || host.process(qemu).isFrozen();
-        if (wasMigrating || (yield* ignoresSharedRam(libvirt, id)))
+        // Only QMP changes that setting, and asking would hide an operator's later commands.
+        const mayIgnoreRam = !wasMigrating && host.monitorTaintOf?.(id) !== 'none';
+        if (wasMigrating || (mayIgnoreRam && (yield* ignoresSharedRam(libvirt, id))))
           assumedMigrationRecord = ASSUMED_MIGRATION_RECORD;
         yield* endJob(host, name, null);
         host.records.remove(name);

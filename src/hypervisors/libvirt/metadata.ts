@@ -23,7 +23,7 @@ export function* metadataLaunchFields(
         `snapshot "${snapshot.name}" needs ${file}, which is neither copied nor declared shared`,
       );
   }
-  if (host.hasMonitorTaint?.(id.name))
+  if (host.monitorTaintOf?.(id) === 'foreign')
     warnings.warn(
       'the domain arrives as its XML describes it: if you changed it with "virsh qemu-monitor-command", repeat that at the destination',
     );

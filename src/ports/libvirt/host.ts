@@ -40,8 +40,8 @@ export interface LibvirtDriverHost {
   readonly switchPorts?: SwitchPorts;
   /** See `QemuProcess.guardIgnoreShared`. */
   readonly guardIgnoreShared?: (domain: DomainReference) => IgnoreSharedGuard;
-  /** Whether QMP commands, ours or virsh's, have tainted the running domain. Absent in simulations. */
-  readonly hasMonitorTaint?: (name: string) => boolean;
+  /** Absent in simulations. */
+  readonly monitorTaintOf?: (id: DomainId) => MonitorTaint;
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;
@@ -72,6 +72,9 @@ export interface LibvirtDriverHost {
   /** Runs `work` after the current call. Unlike a timer, it adds nothing to the downtime. */
   later(work: () => void): void;
 }
+
+/** Who sent the running domain its first QMP command through libvirt. Later ones leave no trace. */
+export type MonitorTaint = 'none' | 'own' | 'foreign' | 'unknown';
 
 export interface HookState extends Pick<DomainHook, 'problem'> {
   /**

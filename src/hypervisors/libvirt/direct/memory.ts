@@ -44,35 +44,41 @@ export class DomainDataPathSelector {
     return this.#memoryPath;
   }
 
-  *describe(domain: XmlElement, options: MigrationRequestOptions): Steps<SourceRamDescription> {
+  /** Sends no QMP command unless the RAM is shared. */
+  *choosePath(domain: XmlElement, mayGoDirect = () => true): Steps<MemoryPath> {
     const { ram, process } = this.#dependencies;
-    const { hold = false, sharedRam, mayGoDirect: mayUseDirectPath = () => true } = options;
-    if (sharedRam) checkMayAddSharedRam(domain);
-    const shared = ram.find(process.reference.pid);
-    const nestedVirtProblem = yield* qmpSequenceSteps(process, nestingObstacle());
     const obstacle =
-      shared === null
+      ram.find(process.reference.pid) === null
         ? 'its RAM is not shared'
         : (memoryDeviceObstacle(domain) ??
-          nestedVirtProblem ??
+          (yield* qmpSequenceSteps(process, nestingObstacle())) ??
           (yield* call<string | null>((done) => ram.findDirectPathObstacle(process, done))));
     const facts = {
       directPathObstacle: obstacle,
-      isDirectMemoryFlagOn: mayUseDirectPath,
+      isDirectMemoryFlagOn: mayGoDirect,
       mayPostcopy: false,
       prepared: null,
     };
     this.#memoryPath = chooseDataPath(facts).memory;
-    const { reason } = this.#memoryPath;
+    return this.#memoryPath;
+  }
+
+  *describe(domain: XmlElement, options: MigrationRequestOptions): Steps<SourceRamDescription> {
+    const { ram, process } = this.#dependencies;
+    const { hold = false, sharedRam, mayGoDirect } = options;
+    if (sharedRam) checkMayAddSharedRam(domain);
+    const { reason } = yield* this.choosePath(domain, mayGoDirect);
     if (hold && reason !== null) throw cannotHoldMigrationError(process.reference.name, reason);
-    const offeredRam = reason === null ? shared : null;
+    const offeredRam = reason === null ? ram.find(process.reference.pid) : null;
+    const isNesting =
+      reason !== null && (yield* qmpSequenceSteps(process, nestingObstacle())) !== null;
     return {
       launch: {
         ramLayout: offeredRam?.layout ?? null,
         gainsSharedRam: sharedRam === true,
         declinesSharedRam: sharedRam === false,
         isMerged: ram.hasKsmMergedPages(process.reference.pid),
-        isNesting: nestedVirtProblem !== null,
+        isNesting,
       },
       memoryBytes: offeredRam?.sizeBytes ?? null,
     };

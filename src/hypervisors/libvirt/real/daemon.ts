@@ -18,6 +18,7 @@ import { readPools } from '../../storage/libvirt-pools.ts';
 import { readDiskWrites, readExceededThreshold } from './disk-writes.ts';
 import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
 import { startJobKeeper } from './keeper.ts';
+import { noteOwnTaint } from './monitor-taint.ts';
 import { type PoolAccess, withPoolVolumeRefresh } from './pool-volumes.ts';
 import { type RpcCall, RpcChannel } from './rpc.ts';
 import { snapshotCalls } from './snapshots.ts';
@@ -108,7 +109,7 @@ const PAUSE_CAUSE_BY_REASON: Readonly<Record<number, DomainState['pausedBy']>> =
 export function libvirtDaemon(path: string): LibvirtDaemon {
   const wrap: ChannelWrapper<LibvirtConnection> = (channel, socket) =>
     withPoolVolumeRefresh(
-      createLibvirtConnection(channel, socket),
+      createLibvirtConnection(channel, socket, path),
       createPoolAccess(channel, path),
     );
   return { connect: (done) => openChannel(path, wrap, done) };
@@ -156,7 +157,11 @@ function openLibvirtSession(channel: RpcChannel, done: Completion<void>): void {
   });
 }
 
-function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtConnection {
+function createLibvirtConnection(
+  channel: RpcChannel,
+  socket: Socket,
+  path: string,
+): LibvirtConnection {
   const ask = <T>(done: Completion<T>, ...call: Parameters<typeof buildRpcCall<T>>): void =>
     channel.call(buildRpcCall(...call), done);
   let hasConnectionKeeper = false;
@@ -203,7 +208,10 @@ function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtCo
     autostart: (id, done) => ask(done, 'autostart', [domain(id)], readBoolean),
     setAutostart: (id, isOn, done) =>
       ask(done, 'setAutostart', [domain(id), int(+isOn)], ignoreReply),
-    qmp: (id, command, args, done) => channel.call(qmpCall(id, command, args), done),
+    qmp(id, command, args, done) {
+      noteOwnTaint(path, id);
+      channel.call(qmpCall(id, command, args), done);
+    },
     hasJob: (id, done) =>
       ask(done, 'jobInfo', [domain(id)], readBoolean, {
         [LIBVIRT_ERROR_CODES.noDomain]: false,

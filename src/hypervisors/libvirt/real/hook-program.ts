@@ -7,6 +7,7 @@ import { shellQuote } from '../../../util/input/name.ts';
 import { IMAGE_OWNER_SHELL_FUNCTIONS } from './hook-owners.ts';
 import { RESERVATION_SHELL_FUNCTIONS } from './hook-reservations.ts';
 import { STATE_SHELL_FUNCTIONS } from './hook-state.ts';
+import { ownTaintFileOf } from './monitor-taint.ts';
 
 export const UUID_PATTERN: RegExp = /^[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}$/;
 export const START_QUERY_PIPE_NAME = 'questions';
@@ -73,7 +74,8 @@ while IFS= read -r line; do
 done
 # Not in the data directory, whose disk may be full. A libvirtd that was killed sends no "release".
 protected=$root/run/libvirt/dwcp-$uuid.protected
-case $2 in prepare | release) end_protection ;; esac
+tainted=${ownTaintFileOf('$root', '$uuid')}
+case $2 in prepare | release) end_protection; [ ! -e "$tainted" ] || rm -f "$tainted" ;; esac
 case $managed in
   *"\${uuid:-none}"*) ;;
   *) [ "$2" = prepare ] || exit 0; admit_unguarded "$1"; exit ;;

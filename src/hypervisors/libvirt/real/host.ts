@@ -27,10 +27,11 @@ import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { keepDefinition, type WarningLogger } from './keep-aside.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
+import { monitorTaintOf } from './monitor-taint.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlChecks } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
-import { findQemu, hasMonitorTaint } from './running-domains.ts';
+import { findQemu } from './running-domains.ts';
 import { openSnapshotStore } from './snapshots.ts';
 import { realDomainStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
@@ -65,7 +66,7 @@ export function realDomainHost(
     snapshots: openSnapshotStore(join(dataDir, 'domains')),
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
     guardIgnoreShared: ({ pid, uuid }) => startIgnoreSharedGuard(pid, [uri, uuid]),
-    hasMonitorTaint: (name) => hasMonitorTaint(socket, name),
+    monitorTaintOf: (id) => monitorTaintOf(socket, id),
     streams: realDomainStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),

@@ -34,11 +34,6 @@ export function findQemu(socket: string, name: string, uuid?: string): ProcessId
   return matchesUuid ? identifyProcess(pid) : null;
 }
 
-export function hasMonitorTaint(socket: string, name: string): boolean {
-  const status = readTextIfPresent(join(stateDirectory(socket), `${name}.xml`));
-  return status.includes("<taint flag='custom-monitor'/>");
-}
-
 /** Implements `LocalLibvirt.activeDomains`. */
 export async function activeDomains(socket: string): Promise<readonly ActiveDomain[]> {
   const directory = stateDirectory(socket);

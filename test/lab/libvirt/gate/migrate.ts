@@ -50,12 +50,15 @@ export async function survivesAbortAndPause(
 
   const receipt = await migrate('a', name, { to: 'b' });
   assert.deepEqual([receipt.memory, receipt.verified], [name, true]);
+  // dwcp asks a domain with shared RAM at once, and its own taint hides that of `settings`.
+  if (name === 'stream') assert.match(receipt.warnings.join(), /qemu-monitor-command/);
   await lab.countsOn('b', name);
   await until(async () => !(await listed('a')).includes(name), 'a drops its copy');
   assert.match(await lab.host('b').virsh('dominfo', name), /Persistent: +yes/);
 
   await lab.host('b').virsh('suspend', name);
-  await migrate('b', name, { to: 'a' });
+  const back = await migrate('b', name, { to: 'a' });
+  assert.doesNotMatch(back.warnings.join(), /qemu-monitor-command/);
   assert.equal(await lab.host('a').virsh('domstate', name), 'paused');
   await lab.host('a').virsh('resume', name);
   await lab.countsOn('a', name);

@@ -18,12 +18,12 @@ export async function refusesUnknownOverlay(lab: LibvirtCluster): Promise<void> 
     return answer.return ?? assert.fail(JSON.stringify(answer));
   };
   await lab.launch('a', plan);
+  const [{ inserted }] = await monitor('query-block');
   await client.adoptDomain({ name: 'vm', sharedDisks: [image] });
   await lab.settled();
   const { migrationId } = await client.hold('vm', { to: 'b', hold: true }, () => {});
 
   await a.sh(`touch ${overlay} && chown --reference=${image} ${overlay}`);
-  const [{ inserted }] = await monitor('query-block');
   await monitor('blockdev-snapshot-sync', {
     'node-name': inserted['node-name'],
     'snapshot-node-name': 'top',
