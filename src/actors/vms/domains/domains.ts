@@ -93,7 +93,7 @@ export class HostDomains {
   }
 
   /** Every VM whose name and disks no other domain may have. */
-  managedVms(knowledge: HostKnowledge): readonly LoggedWriter[] {
+  managedVms(knowledge: HostKnowledge): Iterable<LoggedWriter> {
     return managedVms(this.#dependencies.definitions.names(), knowledge);
   }
 

@@ -12,7 +12,7 @@ import { ReconcileDomain } from '../../../protocols/vms/domains/reconcile.ts';
 import type { HostKnowledge, VmProcedureCore } from '../../../protocols/vms/procedure.ts';
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, failed, type Outcome } from '../../../util/errors.ts';
-import { type InterruptibleWork, runSlice } from '../../../util/slices.ts';
+import { type InterruptibleWork, mapInterruptibly, runSlice } from '../../../util/slices.ts';
 import { runStepsWithoutClock } from '../../../util/steps.ts';
 import type { ActorContext, SpawnOptions } from '../../host/system.ts';
 import type { WriterWatch } from '../writers/watch.ts';
@@ -77,6 +77,7 @@ class DomainWatcher {
   #remoteDomainBacklog: string[] = [];
   #roundPlanningWork: InterruptibleWork<void> | null = null;
   #xmlParsingWork: InterruptibleWork<void> | null = null;
+  #reservationWork: InterruptibleWork<{ vm: string; disks: string[] }[]> | null = null;
 
   constructor(dependencies: WatchDependencies, context: Context) {
     const { libvirt, domains } = dependencies;
@@ -114,21 +115,30 @@ class DomainWatcher {
     if (unguardedDisks === undefined) return run(new AdmitDomainStart(question, knowledge), done);
     if (writers === null || ownership.hasCaughtUp?.() === false)
       return done(failed(new DwcpError(UNDECIDED_CODE, 'the agent has not read the log yet')));
-    const vms = domains.managedVms(knowledge);
+    const vms = [...domains.managedVms(knowledge)];
     runStepsWithoutClock(writers.admitDomain({ name, uuid }, unguardedDisks, vms), done);
   }
 
-  /** What the hook goes by when no agent answers. */
-  #reserveNamesAndDisks(): void {
+  /** What the hook goes by when no agent answers. Thousands of VMs take several polls. */
+  #reserveNamesAndDisks(context: Context): void {
     const { libvirt, knowledge, domains } = this.#dependencies;
-    const vms = domains.managedVms(knowledge);
-    const disks = vms.flatMap(({ host, volumes }) =>
-      volumes.filter((each) => !each.isShareable && (each.isShared || host === knowledge.self)),
+    this.#reservationWork ??= mapInterruptibly(
+      domains.managedVms(knowledge),
+      ({ vm, host, volumes }) => ({
+        vm,
+        disks: volumes
+          .filter((each) => !each.isShareable && (each.isShared || host === knowledge.self))
+          .map(({ location }) => location),
+      }),
     );
-    libvirt.hook.reserve(
-      vms.map(({ vm }) => vm),
-      disks.map(({ location }) => location),
-    );
+    const slice = runSlice(context, this.#reservationWork);
+    if (!slice.done) return;
+    this.#reservationWork = null;
+    const [names, paths] = [
+      slice.value.map(({ vm }) => vm),
+      slice.value.flatMap(({ disks }) => disks),
+    ];
+    context.effect(() => libvirt.hook.reserve(names, paths));
   }
 
   #poll(context: Context): void {
@@ -142,7 +152,7 @@ class DomainWatcher {
     const onHookUpdated = context.completion<void>((outcome) => ({ type: 'guarded', outcome }));
     context.effect(() => domains.hookUuidList.syncWithLog(uuids, onHookUpdated));
     if (libvirt.hook.isInstalled && this.#xmlParsingWork === null)
-      context.effect(() => this.#reserveNamesAndDisks());
+      this.#reserveNamesAndDisks(context);
     if (this.#vmsLeftInRound.length > 0) return this.#reconcileNext(context);
     this.#roundPlanningWork ??= this.#planRound(domains.all().map(([vm]) => vm));
     this.#continueRoundPlanning(context);

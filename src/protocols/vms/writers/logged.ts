@@ -20,19 +20,21 @@ export function runningVms(knowledge: HostKnowledge): readonly LoggedWriter[] {
     .map(({ vm, owner }) => ({ vm, host: owner, volumes: loggedVolumesOf(vm, knowledge) }));
 }
 
-/** The VMs that run, and those of `definedVms` that are off. */
-export function managedVms(
+/** The VMs that run, and those of `definedVms` that are off. Each is read when its turn comes. */
+export function* managedVms(
   definedVms: Iterable<string>,
   knowledge: HostKnowledge,
-): readonly LoggedWriter[] {
-  const log = knowledge.log();
-  const stoppedVms = [...definedVms].flatMap((vm) => {
-    const [spec, history] = [knowledge.specOf(vm), log.histories.get(vm)];
-    if (spec === null || log.get(vm) !== null) return [];
-    const host = spec.kind === 'libvirt' ? homeHostOf(spec, history) : history?.lastOwner;
-    return { vm, host: host ?? '', volumes: loggedVolumesOf(vm, knowledge) };
-  });
-  return [...runningVms(knowledge), ...stoppedVms];
+): Iterable<LoggedWriter> {
+  const { log, specOf } = knowledge;
+  const registeredVms = log()
+    .list()
+    .map(({ vm }) => vm);
+  for (const vm of new Set([...registeredVms, ...definedVms])) {
+    const [spec, history, owner] = [specOf(vm), log().histories.get(vm), log().get(vm)?.owner];
+    if (spec === null && owner === undefined) continue;
+    const lastHost = spec?.kind === 'libvirt' ? homeHostOf(spec, history) : history?.lastOwner;
+    yield { vm, host: owner ?? lastHost ?? '', volumes: loggedVolumesOf(vm, knowledge) };
+  }
 }
 
 /** The disks of `spec`, among which those count as shared that another host provably sees. */
