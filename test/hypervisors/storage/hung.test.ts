@@ -10,7 +10,8 @@ import { UsedMounts } from '../../../src/hypervisors/host/used-mounts.ts';
 import { requireDirectoryAvailable } from '../../../src/hypervisors/qemu/host-files/directories.ts';
 import { TpmState } from '../../../src/hypervisors/qemu/tpm/state.ts';
 import { fileIdentityOf } from '../../../src/hypervisors/storage/image-files.ts';
-import { isHang, openStorage } from '../../../src/hypervisors/storage/storage.ts';
+import { Storage } from '../../../src/hypervisors/storage/operations.ts';
+import { isHang } from '../../../src/hypervisors/storage/storage.ts';
 import { checkPathAllowed } from '../../../src/hypervisors/vmm/allowed-paths.ts';
 import { findNewerOverlay } from '../../../src/hypervisors/vmm/disks/images/overlays.ts';
 import { findUnmetHostNeeds } from '../../../src/hypervisors/vmm/host/needs.ts';
@@ -49,7 +50,7 @@ const names = (path: string) => (error: unknown) => isHang(error) && error.messa
 
 test("a hang is a refusal that names the path, and takes neither libuv's pool nor a thread per call", async (t) => {
   const { healthy, hung, heal, disk } = hungStorage(t);
-  const storage = openStorage(LIMITS);
+  const storage = new Storage(LIMITS);
   const disks = Array.from({ length: 100 }, (_, at) => `${disk}${at}`);
   const refusals = disks.map((path) => assert.rejects(storage.exists(path), names(path)));
   await writeFile(join(healthy, 'log'), 'entry', { flush: true });
@@ -63,7 +64,7 @@ test("a hang is a refusal that names the path, and takes neither libuv's pool no
 
 test('a hang behind a link blocks the mount that it leads to, and not the one with the link', async (t) => {
   const { healthy, hung, disk } = hungStorage(t);
-  const storage = openStorage(LIMITS);
+  const storage = new Storage(LIMITS);
   fs.symlinkSync('server/disk', join(healthy, 'link'));
   await assert.rejects(storage.stat(join(healthy, 'link')), names(`the storage at ${hung}`));
   await assert.rejects(storage.statIfPresent(disk), names(disk));
@@ -74,7 +75,7 @@ test('a hang behind a link blocks the mount that it leads to, and not the one wi
 
 test('creating a file may take longer than looking one up', async (t) => {
   const { heal, disk } = hungStorage(t);
-  const storage = openStorage({ ...LIMITS, answerMs: 50, bulkMs: 60_000 });
+  const storage = new Storage({ ...LIMITS, answerMs: 50, bulkMs: 60_000 });
   const creation = assert.rejects(storage.createFile(disk, ''), (error) => !isHang(error));
   await assert.rejects(storage.stat(disk), isHang);
   heal();
@@ -83,9 +84,9 @@ test('creating a file may take longer than looking one up', async (t) => {
 
 test('a process ends by itself while one of its calls hangs', (t) => {
   const { disk } = hungStorage(t);
-  const module = new URL('../../../src/hypervisors/storage/storage.js', import.meta.url);
-  const program = `const { openStorage } = await import('${module}');
-    await openStorage({ answerMs: 50 }).stat('${disk}').catch(({ code }) => console.log(code));`;
+  const module = new URL('../../../src/hypervisors/storage/operations.js', import.meta.url);
+  const program = `const { Storage } = await import('${module}');
+    await new Storage({ answerMs: 50 }).stat('${disk}').catch(({ code }) => console.log(code));`;
   const args = ['--input-type=module', '--eval', program];
   const output = execFileSync(process.execPath, args, { timeout: 60_000, killSignal: 'SIGKILL' });
   assert.equal(String(output), 'ERR_DWCP_STORAGE\n');
