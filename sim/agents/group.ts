@@ -21,6 +21,7 @@ import { openRaftLog } from '../../src/storage/raft-log/open.ts';
 import { DiskStorage } from '../../src/storage/records.ts';
 import type { Completion, DwcpError } from '../../src/util/errors.ts';
 import { asReceived } from '../../src/util/protobuf.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 import { Epochs } from '../checkers/epochs.ts';
 import { GroupLog } from '../checkers/group-log.ts';
 import { LogRecovery } from '../checkers/log-recovery.ts';
@@ -93,7 +94,8 @@ export class SimGroup {
     const random = randomOf(host);
     const storage = new DiskStorage(host.disk);
     const isOver = (): boolean => host.incarnation !== incarnation;
-    recordAgentBoot({ host: host.name, storage, random, voters: this.#names }, (boot) => {
+    const booting = recordAgentBoot({ host: host.name, storage, random, voters: this.#names });
+    runStepsWithoutClock(booting, (boot) => {
       if (isOver()) return;
       if (!boot.ok) return this.#onFailure(host, boot.error);
       const identity = { group: GROUP, replica: host.index + 1 };

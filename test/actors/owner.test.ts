@@ -19,6 +19,7 @@ import { systemClock } from '../../src/system/clock.ts';
 import { systemRandom } from '../../src/system/random.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
+import { runStepsWithoutClock } from '../../src/util/steps.ts';
 import { MemoryStorage } from '../storage/memory-storage.ts';
 import { until } from '../util/until.ts';
 
@@ -72,7 +73,10 @@ const begin = (
   voters: readonly string[] = VOTERS,
 ): Promise<AgentBoot & StoredMembership> =>
   toPromise((done) =>
-    recordAgentBoot({ host: 'a', storage, random: systemRandom(), voters }, done),
+    runStepsWithoutClock(
+      recordAgentBoot({ host: 'a', storage, random: systemRandom(), voters }),
+      done,
+    ),
   );
 
 async function startOwner(storage: Storage = new MemoryStorage(setImmediate)): Promise<TestOwner> {

@@ -5,7 +5,7 @@
 
 import { z } from 'zod';
 import type { Random } from '../../ports/random.ts';
-import type { Storage } from '../../ports/storage.ts';
+import type { Storage, StoredRecord } from '../../ports/storage.ts';
 import { FORMATS } from '../../protocols/ownership/formats.ts';
 import {
   buildStartNonce,
@@ -13,15 +13,10 @@ import {
   NONCE_BYTES,
 } from '../../protocols/ownership/start-nonce.ts';
 import { FORMER_CLUSTER_KEY } from '../../storage/forget-cluster.ts';
-import {
-  type Completion,
-  type DwcpError,
-  failed,
-  outcomeOf,
-  succeeded,
-} from '../../util/errors.ts';
+import { type Completion, type DwcpError, succeeded } from '../../util/errors.ts';
 import { KEEP_OLD_DATA_DIRECTORY_HINT } from '../../util/hints.ts';
 import type { Parsed } from '../../util/input/json.ts';
+import { call, type Steps } from '../../util/steps.ts';
 import { RejoinNeededError } from './cluster-errors.ts';
 import {
   readStoredClusterState,
@@ -119,38 +114,31 @@ export interface OwnerRecordsOptions {
 }
 
 /** Durably increments the boot count. Fails if this host was removed from its cluster. */
-export function recordAgentBoot(
+export function* recordAgentBoot(
   options: OwnerRecordsOptions,
-  done: Completion<AgentBoot & StoredMembership>,
-): void {
+): Steps<AgentBoot & StoredMembership> {
   const { storage, random, host, voters } = options;
-  storage.list('owner/', (listing) => {
-    if (!listing.ok) return done(listing);
-    const storedState = outcomeOf(() =>
-      parseOwnerState(new OwnerRecordReader(listing.value), options),
+  const records = yield* call<readonly StoredRecord[]>((done) => storage.list('owner/', done));
+  const { bootCount, isDismissed, ...membership } = parseOwnerState(
+    new OwnerRecordReader(records),
+    options,
+  );
+  if (isDismissed) throw hostRemovedError(host);
+  if (membership.initialVoters === null && voters !== null && !membership.isRejoining) {
+    yield* call<void>((done) =>
+      storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord({ voters }), done),
     );
-    if (!storedState.ok) return done(storedState);
-    const { bootCount, isDismissed, ...membership } = storedState.value;
-    if (isDismissed) return done(failed(hostRemovedError(host)));
-    if (membership.initialVoters === null && voters !== null && !membership.isRejoining) {
-      return storage.put(INITIAL_VOTERS_KEY, encodeJsonRecord({ voters }), (stored) => {
-        if (stored.ok) recordAgentBoot(options, done);
-        else done(stored);
-      });
-    }
-    const nonce = buildStartNonce(
-      membership.cluster.introduction.directoryId,
-      toHex(random.bytes(NONCE_BYTES)),
-    );
-    const nextBoot = { bootCount: bootCount + 1, nonce };
-    const cluster = withAgentStart(membership.cluster, nextBoot);
-    storeDirectoryRecord(storage, cluster, (recorded) => {
-      if (!recorded.ok) return done(recorded);
-      storeBoot(storage, nextBoot, (stored) => {
-        done(stored.ok ? succeeded({ ...nextBoot, ...membership, cluster }) : stored);
-      });
-    });
-  });
+    return yield* recordAgentBoot(options);
+  }
+  const nonce = buildStartNonce(
+    membership.cluster.introduction.directoryId,
+    toHex(random.bytes(NONCE_BYTES)),
+  );
+  const nextBoot = { bootCount: bootCount + 1, nonce };
+  const cluster = withAgentStart(membership.cluster, nextBoot);
+  yield* call<void>((done) => storeDirectoryRecord(storage, cluster, done));
+  yield* call<void>((done) => storeBoot(storage, nextBoot, done));
+  return { ...nextBoot, ...membership, cluster };
 }
 
 /**

@@ -59,9 +59,7 @@ export function* openGroup(
   const refusal = handOver === undefined && engine === 'pbft' ? tooFewVotersError(voters) : null;
   if (refusal !== null) throw refusal;
   const isInitialVoter = handOver === undefined && voters.includes(dependencies.host);
-  const boot = yield* call<OpenedGroup['boot']>((done) =>
-    recordAgentBoot({ ...dependencies, voters: isInitialVoter ? voters : null }, done),
-  );
+  const boot = yield* recordAgentBoot({ ...dependencies, voters: isInitialVoter ? voters : null });
   const { initialVoters, replicaIdentity } = boot;
   const eraConfiguration = handOver ?? {
     era: 1,
