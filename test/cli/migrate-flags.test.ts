@@ -35,3 +35,7 @@ test('a malformed number is refused under the name of its flag', () => {
     message: '--throttle cannot be "1.5"',
   });
 });
+
+test('an empty --verify is refused, because the agent would take it for the default', () => {
+  assert.throws(() => parseMigrateFlags('--verify', ''), /after, strict, off/);
+});

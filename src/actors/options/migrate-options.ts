@@ -24,6 +24,7 @@ export interface OptionRow<T> {
 export const DOWNTIME_MS_MAX = 3_600_000;
 /** The latest time that a `Date` can hold. */
 const DATE_MS_MAX = 8.64e15;
+const VERIFY_CHOICES = ['after', 'strict', 'off'] as const;
 
 export const MIGRATE_OPTIONS: {
   readonly [K in keyof Required<MigrateOptions>]: OptionRow<Required<MigrateOptions>[K]>;
@@ -81,7 +82,8 @@ export const MIGRATE_OPTIONS: {
   verify: {
     flag: '--verify <mode>',
     help: 'compare memory after the switchover (after, the default), during the downtime (strict), or never (off)',
-    schema: (is) => is.keyword(['after', 'strict', 'off']),
+    choices: VERIFY_CHOICES,
+    schema: (is) => is.keyword(VERIFY_CHOICES),
   },
   sharedRam: {
     flag: '--shared-ram',
