@@ -18,7 +18,7 @@ export interface Domains {
   list(): Promise<readonly DefinedDomain[]>;
   /** The same without their disks, which take seconds to read in thousands of new definitions. */
   summaries(): Promise<readonly DomainSummary[]>;
-  /** Why a host with this one's allow list would refuse the managed domain, or null. */
+  /** Why a host with this one's allow list would refuse the managed domain, or null. It reads no file. */
   objectionTo(vm: string): DwcpError | null;
 }
 

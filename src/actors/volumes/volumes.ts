@@ -92,7 +92,6 @@ export class HostVolumes {
     runSteps(this.#volumeHost.clock, this.#checkVolumesBeforeBoot(vm, spec), done);
   }
 
-  /** `guest` must have `describe` and `images`. */
   describe(
     guest: VmmGuest,
     options: MigrationRequestOptions & { readonly to: string },
