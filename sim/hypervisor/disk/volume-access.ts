@@ -1,3 +1,7 @@
+/**
+ * What stands between the hosts and a shared volume: a write cache on each host that QEMU never
+ * flushes, or Ceph's lock, which outlives its holder.
+ */
 import type { World } from '../../world/world.ts';
 import type { SimImage } from './image.ts';
 import { SHARED_VOLUME } from './storage.ts';

@@ -1,3 +1,4 @@
+/** What travels with a domain besides its XML: snapshots, checkpoints and Open vSwitch port data. */
 import type { Snapshot } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { DomainLaunch, SwitchPortData } from '../../ports/libvirt/launch-data.ts';

@@ -1,3 +1,8 @@
+/**
+ * The sizes of QEMU's RAM blocks. Firmware and option ROMs are RAM blocks as large as their files,
+ * and QEMU refuses to load a block of another size. When dwcp copies the VM's RAM itself, QEMU
+ * would notice a mismatch only after all memory was copied.
+ */
 import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';

@@ -1,3 +1,7 @@
+/**
+ * The CPU that a guest sees. The model name is not enough: QEMU drops features that the host lacks
+ * with only a warning, and `host` and `max` differ from host to host.
+ */
 import type { GuestCpu } from '../../../ports/qemu/cpu.ts';
 import type { QmpClient } from '../../vmm/qmp.ts';
 

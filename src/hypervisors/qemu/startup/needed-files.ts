@@ -1,3 +1,4 @@
+/** The files that a plain QEMU VM needs of the host that runs it. */
 import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
 import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import type { FileNeed } from '../../../ports/vmm/needs.ts';
