@@ -1,36 +1,44 @@
 /**
- * The actor that sends requests about VMs to other hosts. Every call completes: with an answer, a
- * lost link or a timeout. The timeout starts again when the peer reports progress.
+ * Sends requests about VMs and volumes to other hosts, and serves theirs. Every call completes: with
+ * an answer, a lost link or a timeout. The timeout starts again when the peer reports progress.
  */
 
 import { dwcp } from '#wire';
+import type { Random } from '../ports/random.ts';
 import { SLOW_PROCESS_WAIT_MS_MAX } from '../ports/vmm/progress.ts';
-import {
-  type Completion,
-  DwcpError,
-  type ErrorCode,
-  failed,
-  type Outcome,
-  succeeded,
-} from '../util/errors.ts';
-import { readJson } from '../util/input/json.ts';
+import { type Completion, DwcpError, failed, type Outcome } from '../util/errors.ts';
 import { tryDecode } from '../util/protobuf.ts';
 import { callWithThrowAsFailure } from '../util/steps.ts';
-import type { ActorContext, ActorRef, SpawnOptions } from './host/system.ts';
-import type { PeerEvent } from './router.ts';
+import {
+  type AnswerSchemas,
+  type AnswerTo,
+  answerFromWire,
+  answerToWire,
+  type CallProtocol,
+  type CallRequest,
+  errorToWire,
+  requestFromWire,
+  requestToWire,
+} from './call-wire.ts';
+import type { ActorContext, ActorHost, ActorRef } from './host/system.ts';
+import { randomHex } from './ids.ts';
+import type { PeerEvent, PeerLinks } from './router.ts';
 
-interface OutgoingCall {
+interface PeerCallOptions {
+  readonly timeoutMs?: number | undefined;
+  readonly onProgress?: (() => void) | undefined;
+}
+
+interface OutgoingCall extends PeerCallOptions {
   readonly type: 'call';
   /** Random, so that an answer to a call from before an agent restart matches no current call. */
   readonly id: string;
   readonly peer: string;
-  readonly request: unknown;
-  readonly timeoutMs?: number | undefined;
+  readonly request: CallRequest;
   readonly done: Completion<unknown>;
-  readonly onProgress?: (() => void) | undefined;
 }
 
-export type PeerCallsMessage =
+type PeerCallsMessage =
   | PeerEvent
   | OutgoingCall
   | { readonly type: 'late'; readonly id: string }
@@ -40,19 +48,20 @@ export type PeerCallsMessage =
       readonly type: 'served';
       readonly id: string;
       readonly peer: string;
+      readonly request: CallRequest;
       readonly outcome: Outcome<unknown>;
     };
 
-export interface PeerCallDependencies {
-  readonly send: (peer: string, body: Uint8Array) => void;
-  /** Handles a peer's request, which has not been validated yet. */
-  readonly serve: (request: unknown, done: Completion<unknown>) => void;
+interface PeerCallDependencies<Request> {
+  readonly links: PeerLinks;
+  readonly random: Random;
+  readonly serve: (request: Request, done: Completion<unknown>) => void;
 }
 
 interface ProgressSubscriber {
   readonly peer: string;
   readonly id: string;
-  readonly vm: unknown;
+  readonly vm: string;
 }
 
 type Context = ActorContext<PeerCallsMessage>;
@@ -64,28 +73,53 @@ type Context = ActorContext<PeerCallsMessage>;
 const ANSWER_TIMEOUT_MS = 25_000;
 const PENDING_CALLS_MAX = 1_024;
 
-export function peerCallActor(
-  dependencies: PeerCallDependencies,
-): SpawnOptions<PeerCallActor, PeerCallsMessage> {
-  return {
-    name: 'vms',
-    mailboxLimit: PENDING_CALLS_MAX,
-    initialState: () => new PeerCallActor(dependencies),
-    behavior: (calls, message, context) => {
-      calls.receive(message, context);
-      return calls;
-    },
-  };
+export class PeerCalls<Request extends CallRequest, Answers extends AnswerSchemas> {
+  readonly actor: ActorRef<PeerCallsMessage>;
+  readonly #random: Random;
+
+  constructor(
+    host: ActorHost,
+    protocol: CallProtocol<Request, Answers>,
+    dependencies: PeerCallDependencies<Request>,
+  ) {
+    this.#random = dependencies.random;
+    this.actor = host.spawn<PeerCallActor<Request>, PeerCallsMessage>({
+      name: protocol.path,
+      mailboxLimit: PENDING_CALLS_MAX,
+      initialState: () => new PeerCallActor(protocol, dependencies),
+      behavior: (calls, message, context) => {
+        calls.receive(message, context);
+        return calls;
+      },
+    });
+  }
+
+  call<R extends Request>(
+    peer: string,
+    request: R,
+    onAnswer: Completion<AnswerTo<R, Answers>>,
+    options: PeerCallOptions = {},
+  ): void {
+    const id = randomHex(this.#random, 8);
+    // The actor checks the answer against its schema in `Answers`.
+    const done = onAnswer as Completion<unknown>;
+    tellOrFail(this.actor, { type: 'call', id, peer, request, done, ...options }, done);
+  }
 }
 
-class PeerCallActor {
-  readonly #dependencies: PeerCallDependencies;
+class PeerCallActor<Request extends CallRequest> {
+  readonly #protocol: CallProtocol<Request, AnswerSchemas>;
+  readonly #dependencies: PeerCallDependencies<Request>;
   readonly #pendingCalls = new Map<string, OutgoingCall & { readonly sentUs: number }>();
   /** The calls being served whose callers take reports of progress, by peer and id. */
   readonly #progressSubscribers = new Map<string, ProgressSubscriber>();
   #incomingCallCount = 0;
 
-  constructor(dependencies: PeerCallDependencies) {
+  constructor(
+    protocol: CallProtocol<Request, AnswerSchemas>,
+    dependencies: PeerCallDependencies<Request>,
+  ) {
+    this.#protocol = protocol;
     this.#dependencies = dependencies;
   }
 
@@ -105,14 +139,13 @@ class PeerCallActor {
         for (const { peer, id, vm } of this.#progressSubscribers.values())
           if (vm === message.vm) this.#send(peer, { id, isProgress: true }, context);
         return;
-      case 'served':
+      case 'served': {
+        const { id, peer, request, outcome } = message;
         this.#incomingCallCount -= 1;
-        this.#progressSubscribers.delete(`${message.peer} ${message.id}`);
-        return this.#send(
-          message.peer,
-          { id: message.id, ...answerToWire(message.outcome) },
-          context,
-        );
+        this.#progressSubscribers.delete(`${peer} ${id}`);
+        const version = this.#dependencies.links.protocolVersionOf(peer);
+        return this.#send(peer, { id, ...answerToWire(request, outcome, version) }, context);
+      }
     }
   }
 
@@ -123,7 +156,8 @@ class PeerCallActor {
     this.#pendingCalls.set(id, { ...call, sentUs: context.nowUs() });
     restartAnswerTimer(call, context);
     const progressFlag = onProgress && { takesProgress: true };
-    this.#send(peer, { id, requestJson: JSON.stringify(request), ...progressFlag }, context);
+    const version = this.#dependencies.links.protocolVersionOf(peer);
+    this.#send(peer, { id, ...requestToWire(request, version), ...progressFlag }, context);
   }
 
   #onCallProgress(call: OutgoingCall & { readonly sentUs: number }, context: Context): void {
@@ -137,27 +171,27 @@ class PeerCallActor {
   #onMessage(peer: string, body: Uint8Array, context: Context): void {
     const wire = tryDecode(dwcp.VmCall, body);
     if (wire === null) return;
-    const { id, requestJson } = wire;
-    if (requestJson === '') {
-      const call = this.#pendingCalls.get(id);
-      if (call?.peer !== peer) return;
-      if (wire.isProgress) this.#onCallProgress(call, context);
-      else this.#end(call, answerFromWire(wire), context);
-    } else if (this.#incomingCallCount < PENDING_CALLS_MAX) {
-      this.#incomingCallCount += 1;
-      const request = readJson(requestJson);
-      if (wire.takesProgress)
-        this.#progressSubscribers.set(`${peer} ${id}`, { peer, id, vm: Object(request).vm });
-      const done = context.completion<unknown>((outcome) => ({
-        type: 'served',
-        id,
-        peer,
-        outcome,
-      }));
-      context.effect(() =>
-        callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer), done),
-      );
-    }
+    const request = requestFromWire(this.#protocol, wire);
+    if (request !== null) return this.#onRequest(peer, wire, request, context);
+    const call = this.#pendingCalls.get(wire.id);
+    if (call?.peer !== peer) return;
+    if (wire.isProgress) this.#onCallProgress(call, context);
+    else this.#end(call, answerFromWire(this.#protocol, call, wire), context);
+  }
+
+  #onRequest(peer: string, wire: dwcp.VmCall, checked: Outcome<Request>, context: Context): void {
+    const { id, takesProgress } = wire;
+    if (this.#incomingCallCount >= PENDING_CALLS_MAX) return;
+    if (!checked.ok) return this.#send(peer, { id, ...errorToWire(checked.error) }, context);
+    const request = checked.value;
+    this.#incomingCallCount += 1;
+    if (takesProgress && request.vm !== undefined)
+      this.#progressSubscribers.set(`${peer} ${id}`, { peer, id, vm: request.vm });
+    const served = { type: 'served', id, peer, request } as const;
+    const done = context.completion<unknown>((outcome) => ({ ...served, outcome }));
+    context.effect(() =>
+      callWithThrowAsFailure((answer) => this.#dependencies.serve(request, answer), done),
+    );
   }
 
   #failUnansweredCalls(shouldFail: (call: OutgoingCall) => boolean, context: Context): void {
@@ -173,7 +207,9 @@ class PeerCallActor {
   }
 
   #send(peer: string, wire: dwcp.IVmCall, context: Context): void {
-    context.effect(() => this.#dependencies.send(peer, dwcp.VmCall.encode(wire).finish()));
+    const { path } = this.#protocol;
+    const body = dwcp.VmCall.encode(wire).finish();
+    context.effect(() => this.#dependencies.links.send(peer, { from: path, to: path, body }));
   }
 }
 
@@ -199,19 +235,4 @@ export function tooManyCallsError(): DwcpError {
 /** Fails `done` if the actor refuses the message. */
 export function tellOrFail<M>(actor: ActorRef<M>, message: M, done: Completion<never>): void {
   if (actor.tell(message) !== 'accepted') done(failed(tooManyCallsError()));
-}
-
-function answerToWire(outcome: Outcome<unknown>): dwcp.IVmCall {
-  if (outcome.ok) return { answerJson: JSON.stringify(outcome.value ?? null) };
-  const { code, message, hint } = outcome.error;
-  return { errorCode: code, errorMessage: message, errorHint: hint };
-}
-
-function answerFromWire(wire: dwcp.VmCall): Outcome<unknown> {
-  const { answerJson, errorCode, errorMessage, errorHint: hint } = wire;
-  if (errorCode === '') return succeeded(readJson(answerJson));
-  const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
-    ? (errorCode as ErrorCode)
-    : 'ERR_DWCP_PROTOCOL';
-  return failed(new DwcpError(code, errorMessage, hint === '' ? {} : { hint }));
 }

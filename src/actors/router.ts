@@ -6,7 +6,7 @@
 import type { dwcp } from '#wire';
 import { assert } from '../util/assert.ts';
 import type { ActorRef, TellResult } from './host/system.ts';
-import type { LinkCommand, LinkReport } from './link/reports.ts';
+import type { LinkReport } from './link/reports.ts';
 
 /**
  * What a protocol's actor receives about its peers: their envelopes, and links going up or down.
@@ -43,7 +43,7 @@ export class Router implements ActorRef<LinkReport> {
 
   tell(report: LinkReport): TellResult {
     if (report.type === 'envelope') return this.#dispatch(report);
-    if (report.type === 'linkUp') this.#links.set(report.peer, report.link);
+    if (report.type === 'linkUp') this.#links.set(report);
     if (report.type === 'linkDown') this.#links.delete(report.peer);
     if (report.type === 'linkUp' || report.type === 'linkDown') {
       for (const { ref } of this.#routes.values()) if (ref !== this.#node) ref.tell(report);
@@ -75,12 +75,18 @@ function routePrefixOf({ to: path }: dwcp.Envelope): string {
   return end < 0 ? path : path.slice(0, end);
 }
 
+type LinkUp = Extract<LinkReport, { type: 'linkUp' }>;
+
 /** The links that are currently up, by peer name. */
 export class PeerLinks {
-  readonly #links = new Map<string, ActorRef<LinkCommand>>();
+  readonly #links = new Map<string, LinkUp>();
 
-  set(peer: string, link: ActorRef<LinkCommand>): void {
-    this.#links.set(peer, link);
+  set(report: LinkUp): void {
+    this.#links.set(report.peer, report);
+  }
+
+  protocolVersionOf(peer: string): number | undefined {
+    return this.#links.get(peer)?.protocolVersion;
   }
 
   isUp(peer: string): boolean {
@@ -93,6 +99,6 @@ export class PeerLinks {
 
   /** The envelope is dropped if the link to `peer` is down. */
   send(peer: string, envelope: dwcp.IEnvelope): void {
-    this.#links.get(peer)?.tell({ type: 'send', envelope });
+    this.#links.get(peer)?.link.tell({ type: 'send', envelope });
   }
 }

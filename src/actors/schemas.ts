@@ -12,6 +12,11 @@ export const vmNameSchema = name.refine(isGuestName);
 
 export const amount = z.number().min(0).max(Number.MAX_SAFE_INTEGER);
 
+/** A field that may be absent. In a decoded protobuf message it is null then. */
+export function optional<T>(schema: z.ZodType<T>): z.ZodOptional<z.ZodType<T | undefined>> {
+  return z.preprocess((value) => value ?? undefined, schema.optional()).optional();
+}
+
 /**
  * Validates `input` against the schema. Throws `ERR_DWCP_USAGE`, naming `what` and the first invalid
  * field.

@@ -77,6 +77,7 @@ test("a replica's message is sent while the link is up, and dropped while the li
     bulk: {} as never,
     link,
     peerRestarted: false,
+    protocolVersion: 2,
   } as const;
   router.tell(up);
   links.send('b', { raftMessage: {} });

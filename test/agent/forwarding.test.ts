@@ -23,14 +23,15 @@ for (const options of [{ hint: 'Free some memory.' }, {}]) {
     const actors = { vms: {} } as NodeActors;
     actorsByNode.set(node, actors);
     new MigrationForwarder(node);
-    const serve = (request: unknown): Promise<unknown> =>
-      toPromise((done) => actors.vms.serveForwardedAdminRequest(request, done));
-    const message = adminMethods.migrate
-      .requestSerialize({ guest: 'web', to: 'b' })
-      .toString('base64');
-    const key = await serve({ method: 'migrate', message, operator: 'root' });
+    const serve = (method: string, message: Uint8Array): Promise<Uint8Array> => {
+      const request = { type: 'admin', method, message, operator: 'root' } as const;
+      return toPromise((done) => actors.vms.serveForwardedAdminRequest(request, done));
+    };
+    const message = adminMethods.migrate.requestSerialize({ guest: 'web', to: 'b' });
+    await assert.rejects(serve('stopVm', message), /a forwarded request: Invalid option/);
+    const key = await serve('migrate', message);
     await nextTurn();
-    await assert.rejects(serve({ method: 'follow', message: key, operator: 'root' }), (thrown) => {
+    await assert.rejects(serve('follow', key), (thrown) => {
       assert.deepEqual(thrown, error);
       assert.notEqual(thrown, error);
       return true;
@@ -72,8 +73,8 @@ test('a migration is not passed on to a source of 0.3.0 that would ignore one of
     peers: () => [{ id: 'b', connected: true }],
   } as unknown as DwcpNode;
   const asked: string[] = [];
-  const call = (_: string, { admin }: { admin: { method: string } }, done: Completion<never>) => {
-    asked.push(admin.method);
+  const call = (_: string, { method }: { method: string }, done: Completion<never>) => {
+    asked.push(method);
     done(failed(new DwcpError('ERR_DWCP_USAGE', 'a forwarded request: method: Invalid option')));
   };
   actorsByNode.set(node, { calls: new PendingCalls(), vms: { call } } as unknown as NodeActors);

@@ -1,5 +1,6 @@
 /** Three real agents of 0.3.0 are upgraded to this checkout one by one, while their VMs run. */
 import assert from 'node:assert/strict';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
@@ -23,6 +24,12 @@ const VMS: Readonly<Record<string, readonly [VmSpec, string]>> = {
 };
 const NUMBERS = { parse: Number };
 const PATIENT = { timeoutMs: 60_000 };
+
+function withSharedDisk(file: string): VmSpec {
+  const machine = GUEST.map((arg) => arg.replace('@RUN@/serial', '@RUN@/unwatched-serial'));
+  const args = [...machine, '-drive', `if=virtio,format=raw,file=${file}`];
+  return { kind: 'qemu', args, sharedDisks: [file], localDisks: [] };
+}
 
 test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate in both directions', async (t) => {
   const old = previousRelease();
@@ -61,6 +68,12 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
     }
     await Promise.all(watches.map((watch) => countsOn(watch, 3)));
   };
+  /** Starts a VM with a shared disk on `first`, and migrates and stops it. Another host is asked each time. */
+  const runThrough = async (first: Host, second: Host): Promise<void> => {
+    assert.equal(await group.ask(second, (client) => client.startVm('disk', first)), first);
+    await group.ask(second, (client) => client.migrate('disk', { to: second }, () => {}));
+    assert.equal(await group.ask(first, (client) => client.stopVm('disk', true)), second);
+  };
 
   await Promise.all([group.start('host-a', old), group.start('host-b', old)]);
   const writer = await group.embed('host-c', old);
@@ -75,9 +88,14 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
     await group.ask('host-a', (client) => client.defineVm(vm, spec));
     await group.ask('host-a', (client) => client.startVm(vm, 'host-a'));
   }
+  const disk = join(group.directory, 'disk.raw');
+  writeFileSync(disk, Buffer.alloc(2 ** 20, 'data'));
+  await group.ask('host-a', (client) => client.defineVm('disk', withSharedDisk(disk)));
   await Promise.all(watches.map((watch) => watch.ready()));
 
   await upgrade('host-a');
+  await runThrough('host-a', 'host-b');
+  await runThrough('host-b', 'host-a');
   await migrateAll('host-c', 'host-b', true);
   await migrateAll('host-a', 'host-a');
   await migrateAll('host-a', 'host-c', true);

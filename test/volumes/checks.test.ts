@@ -6,13 +6,13 @@ import { dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { noAnswerError } from '../../src/actors/calls.ts';
 import type { ActorHost } from '../../src/actors/host/system.ts';
-import { answerVolumeQueries } from '../../src/actors/volumes/comparison.ts';
+import type { VolumeRequest } from '../../src/actors/volumes/requests.ts';
+import { type AskHosts, refuseTargetVolumesInUse } from '../../src/actors/volumes/target-users.ts';
 import {
-  type AskHosts,
-  answerTargetVolumeQuery,
-  refuseTargetVolumesInUse,
-} from '../../src/actors/volumes/target-users.ts';
-import { HostVolumes, type VolumesDependencies } from '../../src/actors/volumes/volumes.ts';
+  answerVolumeRequest,
+  HostVolumes,
+  type VolumesDependencies,
+} from '../../src/actors/volumes/volumes.ts';
 import { listDomainDiskFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
@@ -20,7 +20,13 @@ import type { Guest } from '../../src/ports/hypervisor.ts';
 import type { VolumeInspector } from '../../src/ports/volumes.ts';
 import { protocolViolation } from '../../src/protocols/migration/errors.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  succeeded,
+} from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
@@ -83,6 +89,18 @@ function domain(file: string, sharedDisks: readonly string[], more = ''): Domain
   return { kind: 'libvirt', uuid: 'u', xml, sharedDisks, host: 'a', epoch: 0, isSaved: false };
 }
 
+function askHosts(faults: Readonly<Record<string, DwcpError>> = {}): AskHosts {
+  return function* (hosts: readonly string[], request: VolumeRequest) {
+    const answers = new Map<string, Outcome<unknown>>();
+    for (const host of hosts) {
+      const fault = faults[host];
+      if (fault) answers.set(host, failed(fault));
+      else answers.set(host, succeeded(yield* answerVolumeRequest(hostOf(host), request)));
+    }
+    return answers;
+  } as AskHosts;
+}
+
 /** A log in which VMs run on a, and whose documents every host sees at once. */
 function startCluster() {
   const { documents, format } = new OwnershipMachine();
@@ -104,8 +122,12 @@ function startCluster() {
     documents.overwrite(put.key, put.text);
     done(succeeded({ ok: true }));
   };
-  const tell = (call: { peer: string; request: unknown; done: Completion<unknown> }): string => {
-    runSteps(real.clock, answerVolumeQueries(hostOf(call.peer), call.request), call.done);
+  const tell = (call: {
+    peer: string;
+    request: VolumeRequest;
+    done: Completion<unknown>;
+  }): string => {
+    runSteps(real.clock, answerVolumeRequest(hostOf(call.peer), call.request), call.done);
     return 'accepted';
   };
   const warnings: string[] = [];
@@ -197,15 +219,9 @@ test('the disk of a domain that was never adopted is not overwritten', async () 
   write('b/etc/libvirt/qemu/broken.xml', '<domain');
   write('b/etc/libvirt/qemu/old.xml', xmlOf('old', '/old.raw'));
   write('b/old.raw', 'data');
-  const ask: AskHosts = function* (hosts, question) {
-    const answers = new Map<string, unknown>();
-    for (const host of hosts)
-      answers.set(host, yield* answerTargetVolumeQuery(hostOf(host), question));
-    return answers;
-  };
   const overwrite = (target: string, vm = 'web'): Promise<void> => {
     const disk = copiedDisk({ target, mayOverwrite: true });
-    return run(refuseTargetVolumesInUse(ask, { vm, to: 'b', hosts: ['a', 'b'] }, [disk]));
+    return run(refuseTargetVolumesInUse(askHosts(), { vm, to: 'b', hosts: ['a', 'b'] }, [disk]));
   };
   await assert.rejects(
     overwrite('/dev/sdc1'),
@@ -219,16 +235,8 @@ test('the disk of a domain that was never adopted is not overwritten', async () 
 test("no target disk is overwritten while a host cannot read its domains' disks", async () => {
   write('c/etc/libvirt/qemu/db.xml', xmlOf('db', '/loop'));
   fs.symlinkSync('loop', join(root, 'c/loop'));
-  const overwrite = (faulty?: string, fault: unknown = noAnswerError('it')): Promise<void> => {
-    const ask: AskHosts = function* (hosts, question) {
-      const answers = new Map<string, unknown>();
-      for (const host of hosts) {
-        const reply =
-          host === faulty ? fault : yield* answerTargetVolumeQuery(hostOf(host), question);
-        answers.set(host, reply);
-      }
-      return answers;
-    };
+  const overwrite = (faulty?: string, fault = noAnswerError('it')): Promise<void> => {
+    const ask = askHosts(faulty ? { [faulty]: fault } : {});
     const disk = copiedDisk({ target: '/dev/sdb', mayOverwrite: true });
     return run(refuseTargetVolumesInUse(ask, { vm: 'web', to: 'b', hosts: ['b', 'c'] }, [disk]));
   };
@@ -238,7 +246,6 @@ test("no target disk is overwritten while a host cannot read its domains' disks"
   for (const host of ['b', 'c']) {
     await assert.rejects(overwrite(host), /does not answer/);
     await assert.rejects(overwrite(host, protocolViolation('a bad question')), /a bad question/);
-    await assert.rejects(overwrite(host, { vm: 7 }), /its answer is malformed/);
   }
   fs.symlinkSync('loop.xml', join(root, 'c/etc/libvirt/qemu/loop.xml'));
   assert.throws(() => hostOf('c').domainFiles?.(), { code: 'ERR_DWCP_STORAGE' });

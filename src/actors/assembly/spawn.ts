@@ -36,7 +36,8 @@ import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
 import { VmAdopter } from '../vms/adoption.ts';
 import { VmSubsystem } from '../vms/spawn.ts';
-import { HostVolumes, VOLUMES_PATH_PREFIX } from '../volumes/volumes.ts';
+import { VOLUME_CALLS } from '../volumes/requests.ts';
+import { HostVolumes } from '../volumes/volumes.ts';
 import { linksOptions } from './link-options.ts';
 import { type LoadedNodeState, loadNodeState } from './load-state.ts';
 import { withHostRecord } from './members.ts';
@@ -148,7 +149,7 @@ function spawnActors(
   const report = new Router(node, links).register('migration', node, 'wait');
   for (const [prefix, ref] of Object.entries(onDemandLinks.routes))
     report.register(prefix, ref, 'lose');
-  if (volumes) report.register(VOLUMES_PATH_PREFIX, volumes.calls, 'lose');
+  if (volumes) report.register(VOLUME_CALLS.path, volumes.calls.actor, 'lose');
   const { protocols = BASE_PROTOCOLS } = options;
   for (const { routePrefix, spawn } of protocols) {
     const send = (peer: string, body: Uint8Array): void =>

@@ -327,9 +327,9 @@ export class Link {
     this.#dialler.resetBackoff();
     this.#reportQueue.forgetProblems();
     this.#handshakeFactory.recordPeerIncarnation(agreement);
-    const { peerRestarted } = agreement;
+    const { peerRestarted, version: protocolVersion } = agreement;
     const linkUpFields = { peer: this.#peer, bulk, link: context.self, peerRestarted };
-    this.#reportQueue.tell({ type: 'linkUp', ...linkUpFields }, context);
+    this.#reportQueue.tell({ type: 'linkUp', ...linkUpFields, protocolVersion }, context);
     const earlyEnvelopes = session.earlyEnvelopes;
     session.earlyEnvelopes = [];
     for (const envelope of earlyEnvelopes) this.#reportEnvelope(session, envelope, context);

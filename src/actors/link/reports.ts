@@ -21,6 +21,7 @@ export type LinkReport =
       readonly link: ActorRef<LinkCommand>;
       /** True when the peer's process changed since the last link, so its volatile state is gone. */
       readonly peerRestarted: boolean;
+      readonly protocolVersion: number;
     }
   /** `isRefusal`: the peer was reached, but an identity check failed. */
   | {

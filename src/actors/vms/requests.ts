@@ -1,13 +1,33 @@
-/** Validates a peer's request about a VM. */
+/** What a peer may ask about a VM, and what it may answer. */
 
 import { z } from 'zod';
 import type { FenceProof, FindWritersRequest, VmRequest } from '../../protocols/vms/procedure.ts';
-import { type Outcome, outcomeOf } from '../../util/errors.ts';
-import { nodeId } from '../../util/input/schemas.ts';
-import { amount, name, validate, vmNameSchema } from '../schemas.ts';
-import { writtenVolumesSchema } from './writers/schemas.ts';
+import { nodeId, operatorName } from '../../util/input/schemas.ts';
+import type { AnswerTo } from '../call-wire.ts';
+import { amount, name, optional, vmNameSchema } from '../schemas.ts';
+import { writersSchema, writtenVolumesSchema } from './writers/schemas.ts';
 
-const requestSchema: z.ZodType<VmRequest | FindWritersRequest> = z.discriminatedUnion('type', [
+/** An operator's request, which one agent passes on to another. */
+export type ForwardedRequest = z.output<typeof forwardedRequestSchema>;
+export type VmCallRequest = VmRequest | FindWritersRequest | ForwardedRequest;
+export type VmAnswerTo<R extends VmCallRequest> = AnswerTo<R, typeof VM_CALLS.answerSchemas>;
+
+/** It must fit into one frame, also in the base64 of 0.3.0. */
+export const FORWARDED_MESSAGE_BYTES_MAX = 675_000;
+
+const forwardedMessageSchema = z.custom<Uint8Array>(
+  (bytes) => bytes instanceof Uint8Array && bytes.length <= FORWARDED_MESSAGE_BYTES_MAX,
+);
+
+const forwardedRequestSchema = z.object({
+  type: z.literal('admin'),
+  method: name,
+  message: forwardedMessageSchema,
+  operator: operatorName,
+});
+
+const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
+  forwardedRequestSchema,
   z.object({
     type: z.enum(['giveUp', 'restart', 'inherit', 'fence', 'dropCopies', 'follow']),
     vm: vmNameSchema,
@@ -22,16 +42,16 @@ const requestSchema: z.ZodType<VmRequest | FindWritersRequest> = z.discriminated
     vm: vmNameSchema,
     uuid: z.guid(),
     adopter: name,
-    copy: z.object({ checksum: amount, mayHaveStaleFiles: z.boolean() }).optional(),
+    copy: optional(z.object({ checksum: amount, mayHaveStaleFiles: z.boolean() })),
   }),
   z.object({
     type: z.literal('findWriters'),
     vm: vmNameSchema,
     starter: name,
     disks: writtenVolumesSchema,
-    takesWriters: z.literal(true).optional(),
+    wantsRefusal: z.boolean().optional(),
   }),
-  z.object({ type: z.literal('alreadyOff'), vm: vmNameSchema, epoch: amount.optional() }),
+  z.object({ type: z.literal('alreadyOff'), vm: vmNameSchema, epoch: optional(amount) }),
   z.object({
     type: z.literal('vouch'),
     vm: vmNameSchema,
@@ -41,30 +61,28 @@ const requestSchema: z.ZodType<VmRequest | FindWritersRequest> = z.discriminated
     type: z.literal('stop'),
     vm: vmNameSchema,
     force: z.boolean(),
-    epoch: amount.optional(),
+    epoch: optional(amount),
   }),
 ]);
 
-export function parseVmRequest(input: unknown): Outcome<VmRequest | FindWritersRequest> {
-  return outcomeOf(() =>
-    validate(requestSchema, input, 'a request about a VM', 'Update all agents.'),
-  );
-}
-
-/** Whether the answer waits for a process to start or to exit. */
-export function isStartOrStopRequest(request: object): request is VmRequest {
-  return ['start', 'restart', 'inherit', 'stop'].includes(Object(request).type);
-}
-
-const fenceProofSchema = z.object({
+const fenceProofSchema: z.ZodType<FenceProof> = z.object({
   owner: name,
   epoch: amount.int(),
-  bootCount: amount.optional(),
+  bootCount: optional(amount),
 });
 
-export function parseFenceProof(answer: unknown): Outcome<FenceProof> {
-  return outcomeOf(() => {
-    const proof = validate(fenceProofSchema, answer, 'a proof of fencing', 'Update all agents.');
-    return { ...proof, bootCount: proof.bootCount };
-  });
+export const VM_CALLS = {
+  path: 'vms',
+  requestSchema,
+  answerSchemas: {
+    admit: z.boolean(),
+    fence: fenceProofSchema,
+    findWriters: writersSchema,
+    admin: forwardedMessageSchema,
+  },
+};
+
+/** Whether the answer waits for a process to start or to exit. */
+export function isStartOrStopRequest(request: VmCallRequest): request is VmRequest {
+  return ['start', 'restart', 'inherit', 'stop'].includes(request.type);
 }

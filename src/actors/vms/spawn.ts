@@ -22,7 +22,6 @@ import { shutdownWaitMs } from '../../protocols/vms/host-fencer.ts';
 import type {
   BootAction,
   FenceProof,
-  FindWritersRequest,
   HostKnowledge,
   VmInput,
   VmProcedureCore,
@@ -34,7 +33,7 @@ import { loggedWriterRefusal } from '../../protocols/vms/writers/verdict.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
-import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
+import { noAnswerError, PeerCalls, tellOrFail } from '../calls.ts';
 import { changeRejectedError } from '../consensus/change-errors.ts';
 import { Shelf } from '../consensus/shelf.ts';
 import {
@@ -43,7 +42,6 @@ import {
   savedHistoryOf,
 } from '../definitions/definition.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
-import { randomHex } from '../ids.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
 import type { StartChecks } from './adoption.ts';
 import { askAllHosts } from './ask-all.ts';
@@ -65,7 +63,13 @@ import {
   type ProceduresMessage,
   vmProcedureActor,
 } from './procedures.ts';
-import { isStartOrStopRequest, parseFenceProof, parseVmRequest } from './requests.ts';
+import {
+  type ForwardedRequest,
+  isStartOrStopRequest,
+  VM_CALLS,
+  type VmAnswerTo,
+  type VmCallRequest,
+} from './requests.ts';
 import { type RestartMessage, restartActor } from './restarts.ts';
 import { type OnSlowStart, SlowProcessTracker } from './slow-processes.ts';
 import { spawnFencing } from './spawn-fencing.ts';
@@ -82,7 +86,6 @@ export interface VmsDependencies
   readonly peers: { readonly own: HostPort | null };
 }
 
-const ROUTE_PREFIX = 'vms';
 const DONE_INPUT: VmInput = { type: 'done' };
 
 export class VmSubsystem implements StartChecks {
@@ -92,22 +95,22 @@ export class VmSubsystem implements StartChecks {
   readonly listings: VmDefinitionReader;
   readonly shutdown: ActorRef<ShutdownMessage>;
   /** Serves the operators' requests that other agents pass on. An agent replaces it. */
-  serveForwardedAdminRequest: (request: unknown, done: Completion<unknown>) => void = (_, done) =>
+  serveForwardedAdminRequest = (_: ForwardedRequest, done: Completion<Uint8Array>): void =>
     done(failed(embeddedHostError(this.#dependencies.self)));
   readonly #dependencies: VmsDependencies;
   readonly #definitions: Shelf<Definition>;
   readonly #procedures: ActorRef<ProceduresMessage>;
-  readonly #peerCalls: ActorRef<PeerCallsMessage>;
+  readonly #peerCalls: PeerCalls<VmCallRequest, typeof VM_CALLS.answerSchemas>;
   readonly #fencing: ActorRef<FencingMessage>;
   readonly #restartActor: ActorRef<RestartMessage> | null;
   readonly #slowProcessTracker: SlowProcessTracker;
 
   constructor(host: ActorHost, dependencies: VmsDependencies) {
-    const { ownership, links, router, ports, endReports, warn } = dependencies;
+    const { ownership, router, ports, endReports, warn } = dependencies;
     this.#dependencies = dependencies;
     this.#definitions = new Shelf(dependencies, DEFINITION_DOCUMENT_KIND);
     this.#slowProcessTracker = new SlowProcessTracker(dependencies, (vm) => {
-      this.#peerCalls.tell({ type: 'progress', vm });
+      this.#peerCalls.actor.tell({ type: 'progress', vm });
       this.#stopWaitingForSlowVm(vm);
     });
     this.domains = new HostDomains({
@@ -125,13 +128,11 @@ export class VmSubsystem implements StartChecks {
         audit: (vm, message) => warn({ audit: 'fencing', vm }, message),
       }),
     );
-    this.#peerCalls = host.spawn(
-      peerCallActor({
-        send: (peer, body) => links.send(peer, { from: ROUTE_PREFIX, to: ROUTE_PREFIX, body }),
-        serve: (request, done) => this.#servePeer(request, done),
-      }),
-    );
-    router.register(ROUTE_PREFIX, this.#peerCalls, 'lose');
+    this.#peerCalls = new PeerCalls(host, VM_CALLS, {
+      ...dependencies,
+      serve: (request, done) => this.#servePeer(request, done),
+    });
+    router.register(VM_CALLS.path, this.#peerCalls.actor, 'lose');
     const { knowledge, domains } = this;
     const run = this.run.bind(this);
     this.writers = spawnWriters(host, {
@@ -230,16 +231,13 @@ export class VmSubsystem implements StartChecks {
       ownership.propose(command, LOCAL_LOG_APPLY_TIMEOUT_MS, () => {});
   }
 
-  #servePeer(payload: unknown, done: Completion<unknown>): void {
-    const { admin } = Object(payload) as { readonly admin?: unknown };
-    if (admin !== undefined) return this.serveForwardedAdminRequest(admin, done);
-    const request = parseVmRequest(payload);
-    if (!request.ok) return done(request);
-    const refusal = untrustedPeerRefusal(request.value, this.knowledge);
+  #servePeer(request: VmCallRequest, done: Completion<unknown>): void {
+    if (request.type === 'admin') return this.serveForwardedAdminRequest(request, done);
+    const refusal = untrustedPeerRefusal(request, this.knowledge);
     if (refusal !== null) return done(failed(refusal));
-    if (request.value.type === 'findWriters')
-      runSteps(this.#dependencies.clock, this.writers.finder.answer(request.value), done);
-    else this.run(procedureFor(request.value, this.knowledge), done);
+    if (request.type === 'findWriters')
+      runSteps(this.#dependencies.clock, this.writers.finder.answer(request), done);
+    else this.run(procedureFor(request, this.knowledge), done);
   }
 
   #perform(
@@ -283,23 +281,15 @@ export class VmSubsystem implements StartChecks {
         const onProof = mapToInput<FenceProof>(answer, (proof) => ({ type: 'fenced', proof }));
         if (action.by === undefined)
           return tellOrFail(this.#fencing, { type: 'prove', vm, asker: onProof }, answer);
-        return this.#sendRequest(action.by, { type: 'fence', vm }, (proof) =>
-          onProof(proof.ok ? parseFenceProof(proof.value) : proof),
-        );
+        return this.#sendRequest(action.by, { type: 'fence', vm }, onProof);
       }
-      case 'admit':
-        return this.#sendRequest(
-          action.host,
-          { type: 'admit', vm, stateIsLost: action.stateIsLost },
-          (payload) =>
-            answer(
-              succeeded(
-                payload.ok
-                  ? admittedInput(payload.value === true)
-                  : { type: 'refused', error: payload.error },
-              ),
-            ),
-        );
+      case 'admit': {
+        const request = { type: 'admit', vm, stateIsLost: action.stateIsLost } as const;
+        return this.#sendRequest(action.host, request, (admitted) => {
+          if (admitted.ok) answer(succeeded(admittedInput(admitted.value)));
+          else answer(succeeded({ type: 'refused', error: admitted.error }));
+        });
+      }
       case 'check': {
         // The search for writers waits for the boot, because a failover's owner is not fenced yet.
         const problem =
@@ -495,28 +485,26 @@ export class VmSubsystem implements StartChecks {
     this.#slowProcessTracker.start(vm, spec, adopt, done);
   }
 
-  #sendRequest(peer: string, request: VmRequest, done: Completion<unknown>): void {
-    if (peer === this.#dependencies.self) this.run(procedureFor(request, this.knowledge), done);
-    else this.call(peer, request, done);
+  #sendRequest<R extends VmRequest>(
+    peer: string,
+    request: R,
+    done: Completion<VmAnswerTo<R>>,
+  ): void {
+    if (peer !== this.#dependencies.self) return this.call(peer, request, done);
+    this.run(procedureFor(request, this.knowledge), done as Completion<unknown>);
   }
 
-  call(
+  call<R extends VmCallRequest>(
     peer: string,
-    request: VmRequest | FindWritersRequest | { readonly admin: unknown },
-    done: Completion<unknown>,
+    request: R,
+    done: Completion<VmAnswerTo<R>>,
     timeoutMs?: number,
   ): void {
-    const { view, random } = this.#dependencies;
-    if (!view.links.has(peer)) return done(failed(noAnswerError(peer)));
-    const id = randomHex(random, 8);
+    if (!this.#dependencies.view.links.has(peer)) return done(failed(noAnswerError(peer)));
     const onProgress = isStartOrStopRequest(request)
       ? () => this.#stopWaitingForSlowVm(request.vm)
       : undefined;
-    tellOrFail(
-      this.#peerCalls,
-      { type: 'call', id, peer, request, timeoutMs, onProgress, done },
-      done,
-    );
+    this.#peerCalls.call(peer, request, done, { timeoutMs, onProgress });
   }
 }
 

@@ -9,8 +9,9 @@ import {
   offsetsToSample,
 } from '../../protocols/volumes/last-writes.ts';
 import { runSteps, type Steps, tryCall } from '../../util/steps.ts';
-import type { ComparedVolume, VolumeQuery } from './comparison.ts';
+import type { ComparedVolume } from './comparison.ts';
 import { type MigrationRoute, notSharedError, type SharedVolume } from './migration.ts';
+import type { VolumeQuery } from './requests.ts';
 
 /**
  * By now the VM has flushed its last write, and the destination's hooks have activated what was
@@ -100,9 +101,9 @@ function* hasOtherSamples(
 
 function* hasOtherBlocks(
   host: VolumeInspector,
-  { file, blocks, differingBlocks = [] }: ComparedVolume,
+  { file, blocks, differingBlocks }: ComparedVolume,
 ): Steps<boolean> {
-  if (blocks === undefined || differingBlocks.length === 0) return false;
+  if (blocks === undefined || !differingBlocks?.positions.length) return false;
   const later = yield* readBlockSamples(host, file, blocks.offsets);
-  return holdsOtherData(differingBlocks, blocks.digests, later?.digests);
+  return holdsOtherData(differingBlocks.positions, blocks.digests, later?.digests);
 }

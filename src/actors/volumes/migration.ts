@@ -15,7 +15,8 @@ import { TPM_DRIVE } from '../../protocols/vmm/open-images.ts';
 import { mayLackWrites } from '../../protocols/volumes/last-writes.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
-import type { ComparedVolume, VolumeQuery } from './comparison.ts';
+import type { ComparedVolume } from './comparison.ts';
+import type { VolumeQuery } from './requests.ts';
 
 /** The two hosts of a migration, as its source sees them. */
 export interface MigrationRoute {

@@ -2,70 +2,32 @@
  * Asks every host whether one of its domains has a disk that a migration is to overwrite. The log
  * knows no domain that was not adopted, nor the volumes of one that has been off since.
  */
-import { z } from 'zod';
 import { findVolume } from '../../hypervisors/vmm/volumes/inspect.ts';
-import { namedVolumeSchema } from '../../hypervisors/vmm/volumes/schemas.ts';
 import type { CopiedDisk } from '../../ports/vmm/disk-parameters.ts';
-import type {
-  DomainFile,
-  FoundVolume,
-  IdentifiedVolume,
-  VolumeInspector,
-} from '../../ports/volumes.ts';
+import type { FoundVolume, VolumeInspector } from '../../ports/volumes.ts';
 import { overlaps } from '../../protocols/volumes/identity.ts';
 import { otherTargetHint } from '../../protocols/volumes/overwrite.ts';
-import { DwcpError } from '../../util/errors.ts';
+import { DwcpError, type Outcome } from '../../util/errors.ts';
 import { type Steps, tryCall } from '../../util/steps.ts';
+import type { TargetUser, TargetVolume, VolumeAnswerTo, VolumeRequest } from './requests.ts';
 
-const pathSchema = z.string().startsWith('/').max(4096);
-const targetVolumeSchema = namedVolumeSchema.and(
-  z.object({ machine: z.string(), localId: z.string() }),
-);
-const vmUsingTargetSchema: z.ZodType<VmUsingTarget> = z.object({
-  vm: z.string().max(256),
-  file: pathSchema,
-  isUnreadable: z.boolean().optional(),
-});
-
-export const targetVolumeQuerySchema: z.ZodType<TargetVolumeQuery> = z.union([
-  z.object({ identify: pathSchema }),
-  z.object({ userOf: targetVolumeSchema, except: z.string() }),
-]);
-
-interface TargetVolume extends IdentifiedVolume {
-  readonly machine: string;
-  /** Tells a device without an identity, but only on the same `machine`. */
-  readonly localId: string;
-}
-
-interface VmUsingTarget extends DomainFile {
-  /** The disk may or may not be the target. */
-  readonly isUnreadable?: boolean | undefined;
-}
-
-export type TargetVolumeQuery =
-  | { readonly identify: string }
-  | { readonly userOf: TargetVolume; readonly except: string };
-
-/** Returns each host's answer or `DwcpError`, without the hosts that are down. */
-export type AskHosts = (
+/** Returns each host's answer, without the hosts that are down. */
+export type AskHosts = <R extends VolumeRequest>(
   hosts: readonly string[],
-  question: TargetVolumeQuery,
-) => Steps<ReadonlyMap<string, unknown>>;
+  request: R,
+) => Steps<ReadonlyMap<string, Outcome<VolumeAnswerTo<R>>>>;
 
-export function* answerTargetVolumeQuery(
+export function* identifyTarget(host: VolumeInspector, file: string): Steps<TargetVolume | null> {
+  const found = yield* findVolume(host, file);
+  return found && { file, identity: found.identity, machine: host.machine, localId: found.localId };
+}
+
+export function* findTargetUser(
   host: VolumeInspector,
-  question: TargetVolumeQuery,
-): Steps<TargetVolume | VmUsingTarget | null> {
-  if ('identify' in question) {
-    const { identify: file } = question;
-    const found = yield* findVolume(host, file);
-    return (
-      found && { file, identity: found.identity, machine: host.machine, localId: found.localId }
-    );
-  }
-  const { userOf: target, except } = question;
-  let vmWithUnreadableDisk: VmUsingTarget | null = null;
+  target: TargetVolume,
+  except: string,
+): Steps<TargetUser | null> {
+  let vmWithUnreadableDisk: TargetUser | null = null;
   for (const user of host.domainFiles?.() ?? []) {
     if (user.vm === except) continue;
     // One domain's failing storage must not hide the others.
@@ -90,11 +52,11 @@ export function* refuseTargetVolumesInUse(
 ): Steps<void> {
   for (const disk of copied) {
     if (!disk.mayOverwrite || disk.target === null) continue;
-    const identifyReplies = yield* ask([to], { identify: disk.target });
-    const target = readReply(targetVolumeSchema, disk, to, identifyReplies.get(to));
+    const identifyReplies = yield* ask([to], { type: 'identifyTarget', file: disk.target });
+    const target = readReply(disk, to, identifyReplies.get(to));
     if (target === null) continue;
-    for (const [host, reply] of yield* ask(hosts, { userOf: target, except: vm })) {
-      const user = readReply(vmUsingTargetSchema, disk, host, reply);
+    for (const [host, reply] of yield* ask(hosts, { type: 'findTargetUser', target, except: vm })) {
+      const user = readReply(disk, host, reply);
       if (user === null) continue;
       if (user.isUnreadable)
         throw targetMayBeUsedError(disk, host, `cannot read ${user.file}, a disk of "${user.vm}"`);
@@ -104,17 +66,10 @@ export function* refuseTargetVolumesInUse(
   }
 }
 
-/** Null if the host found nothing, or is down. An error or a malformed reply rules nothing out. */
-function readReply<T>(
-  schema: z.ZodType<T>,
-  disk: CopiedDisk,
-  host: string,
-  reply: unknown,
-): T | null {
-  if (reply instanceof DwcpError) throw targetMayBeUsedError(disk, host, reply.message);
-  const checked = schema.nullish().safeParse(reply);
-  if (!checked.success) throw targetMayBeUsedError(disk, host, 'its answer is malformed');
-  return checked.data ?? null;
+/** Null if the host found nothing, or is down. An error rules nothing out. */
+function readReply<T>(disk: CopiedDisk, host: string, reply: Outcome<T> | undefined): T | null {
+  if (reply?.ok === false) throw targetMayBeUsedError(disk, host, reply.error.message);
+  return reply?.value ?? null;
 }
 
 function targetMayBeUsedError(disk: CopiedDisk, host: string, why: string): DwcpError {

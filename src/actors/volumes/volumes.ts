@@ -15,21 +15,15 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { WriteWatch } from '../../ports/write-watch.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
-import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
-import { noAnswerError, type PeerCallsMessage, peerCallActor, tellOrFail } from '../calls.ts';
+import { noAnswerError, PeerCalls } from '../calls.ts';
 import type { ShelfDependencies } from '../consensus/shelf.ts';
-import type { ActorHost, ActorRef } from '../host/system.ts';
-import { randomHex } from '../ids.ts';
+import type { ActorHost } from '../host/system.ts';
 import { linkDownError } from '../link/errors.ts';
 import type { PeerLinks } from '../router.ts';
 import type { NodeView } from '../view/view.ts';
-import {
-  answerVolumeQueries,
-  type ComparedVolume,
-  parseVolumeAnswers,
-  type VolumeQuery,
-} from './comparison.ts';
+import { answerVolumeQueries, type ComparedVolume, pairWithAnswers } from './comparison.ts';
 import { compareFlushedVolumes, peerHasBlocks, samplesChangedSince } from './last-writes.ts';
 import {
   describeWithVolumes,
@@ -39,14 +33,14 @@ import {
 } from './migration.ts';
 import { VolumeRegistry } from './registry.ts';
 import {
-  answerTargetVolumeQuery,
-  refuseTargetVolumesInUse,
-  type TargetVolumeQuery,
-  targetVolumeQuerySchema,
-} from './target-users.ts';
+  VOLUME_CALLS,
+  type VolumeAnswerTo,
+  type VolumeComparison,
+  type VolumeQuery,
+  type VolumeRequest,
+} from './requests.ts';
+import { findTargetUser, identifyTarget, refuseTargetVolumesInUse } from './target-users.ts';
 
-/** The prefix of the calls between hosts. */
-export const VOLUMES_PATH_PREFIX = 'volumes';
 /** The VM is frozen while its volumes are sampled, so storage that hangs must not hold it up. */
 const SAMPLING_TIMEOUT_US = 10_000_000;
 /** A stopped VM stays registered until its samples are logged, so that no start overtakes them. */
@@ -70,7 +64,7 @@ interface Switchover {
 
 export class HostVolumes {
   readonly registry: VolumeRegistry;
-  readonly calls: ActorRef<PeerCallsMessage>;
+  readonly calls: PeerCalls<VolumeRequest, typeof VOLUME_CALLS.answerSchemas>;
   readonly #dependencies: VolumesDependencies;
   readonly #volumeHost: VolumeInspector;
 
@@ -80,12 +74,10 @@ export class HostVolumes {
     this.registry = new VolumeRegistry(dependencies, host, (files) =>
       this.#findFilesSharedWithPeers(files),
     );
-    const actor = peerCallActor({
-      send: (peer, body) =>
-        dependencies.links.send(peer, { from: VOLUMES_PATH_PREFIX, to: VOLUMES_PATH_PREFIX, body }),
-      serve: (payload, done) => runSteps(host.clock, this.#answer(payload), done),
+    this.calls = new PeerCalls(actors, VOLUME_CALLS, {
+      ...dependencies,
+      serve: (request, done) => runSteps(host.clock, answerVolumeRequest(host, request), done),
     });
-    this.calls = actors.spawn({ ...actor, name: VOLUMES_PATH_PREFIX });
   }
 
   checkVolumesBeforeBoot(vm: string, spec: StoredSpec, done: Completion<void>): void {
@@ -127,13 +119,6 @@ export class HostVolumes {
     withTimeout(this.#volumeHost.clock, STOP_RECORD_TIMEOUT_US, steps, timeoutError, done);
   }
 
-  #answer(payload: unknown): Steps<unknown> {
-    const { data: question } = targetVolumeQuerySchema.safeParse(payload);
-    return question
-      ? answerTargetVolumeQuery(this.#volumeHost, question)
-      : answerVolumeQueries(this.#volumeHost, payload);
-  }
-
   *#describeGuestForMigration(
     guest: VmmGuest,
     options: MigrationRequestOptions & { readonly to: string },
@@ -148,27 +133,22 @@ export class HostVolumes {
     return description;
   }
 
-  *#askHosts(
+  *#askHosts<R extends VolumeRequest>(
     hosts: readonly string[],
-    request: TargetVolumeQuery,
-  ): Steps<ReadonlyMap<string, unknown>> {
+    request: R,
+  ): Steps<ReadonlyMap<string, Outcome<VolumeAnswerTo<R>>>> {
     const { self, links } = this.#dependencies;
-    const answers = new Map<string, unknown>();
-    const ask = (peer: string, done: Completion<unknown>): void => {
-      if (peer === self)
-        return withTimeout(
-          this.#volumeHost.clock,
-          PEER_ANSWER_TIMEOUT_MS * 1000,
-          this.#answer(request),
-          () => noAnswerError(self),
-          done,
-        );
-      this.#callPeer(peer, request, PEER_ANSWER_TIMEOUT_MS, done);
+    const answers = new Map<string, Outcome<VolumeAnswerTo<R>>>();
+    const timeoutMs = PEER_ANSWER_TIMEOUT_MS;
+    const ask = (peer: string, done: Completion<VolumeAnswerTo<R>>): void => {
+      if (peer !== self) return this.calls.call(peer, request, done, { timeoutMs });
+      const steps = answerVolumeRequest(this.#volumeHost, request) as Steps<VolumeAnswerTo<R>>;
+      withTimeout(this.#volumeHost.clock, timeoutMs * 1000, steps, () => noAnswerError(self), done);
     };
     const reachableHosts = hosts.filter((host) => host === self || links.isUp(host));
     const collectAnswer = (host: string, done: Completion<void>): void =>
-      ask(host, (payload) => {
-        answers.set(host, payload.ok ? payload.value : payload.error);
+      ask(host, (answer) => {
+        answers.set(host, answer);
         done(succeeded(undefined));
       });
     yield* call<void>((done) => forAllDisksSettled(reachableHosts, collectAnswer, done));
@@ -242,23 +222,26 @@ export class HostVolumes {
 
   *#compareWithPeer(
     peer: string,
-    request: readonly VolumeQuery[],
+    volumes: readonly VolumeQuery[],
     timeoutMs?: number,
   ): Steps<readonly ComparedVolume[]> {
-    if (request.length === 0) return [];
+    if (volumes.length === 0) return [];
     if (!this.#dependencies.links.isUp(peer)) throw linkDownError(peer);
-    const payload = yield* call((done) => this.#callPeer(peer, request, timeoutMs, done));
-    return parseVolumeAnswers(request, payload);
+    const answers = yield* call<readonly VolumeComparison[]>((done) =>
+      this.calls.call(peer, { type: 'compareVolumes', volumes }, done, { timeoutMs }),
+    );
+    return pairWithAnswers(volumes, answers);
   }
+}
 
-  #callPeer(
-    peer: string,
-    request: unknown,
-    timeoutMs: number | undefined,
-    done: Completion<unknown>,
-  ): void {
-    const id = randomHex(this.#dependencies.random, 8);
-    tellOrFail(this.calls, { type: 'call', id, peer, request, timeoutMs, done }, done);
+export function answerVolumeRequest(host: VolumeInspector, request: VolumeRequest): Steps<unknown> {
+  switch (request.type) {
+    case 'compareVolumes':
+      return answerVolumeQueries(host, request.volumes);
+    case 'identifyTarget':
+      return identifyTarget(host, request.file);
+    case 'findTargetUser':
+      return findTargetUser(host, request.target, request.except);
   }
 }
 

@@ -11,10 +11,10 @@ import { MIGRATE_OPTIONS } from '../../actors/options/migrate-options.ts';
 import { checkRules } from '../../actors/placement/spawn.ts';
 import { validate } from '../../actors/schemas.ts';
 import { toProblem } from '../../actors/view/view.ts';
+import { FORWARDED_MESSAGE_BYTES_MAX, type ForwardedRequest } from '../../actors/vms/requests.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GuestStatus, MigrationProgress, MigrationReceipt, Problem } from '../../api.ts';
 import { DwcpError, type ErrorCode } from '../../util/errors.ts';
-import { operatorName } from '../../util/input/schemas.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
 import { type FollowedMigration, followCutover } from './follow-cutover.ts';
 import { refuseIgnoredOptions } from './known-options.ts';
@@ -55,14 +55,7 @@ const LOCAL_HANDLERS: {
     node.setMigrationBandwidth(migrationId, bytesPerSec),
 };
 
-/** Requests and answers are messages of `admin.proto` in base64, and must fit into one frame. */
-const MESSAGE_CHARS_MAX = 900_000;
-const base64MessageSchema = z.base64().max(MESSAGE_CHARS_MAX);
-const requestSchema = z.object({
-  method: z.enum(FORWARDED_METHODS),
-  message: base64MessageSchema,
-  operator: operatorName,
-});
+const methodSchema = z.enum(FORWARDED_METHODS);
 
 const REMOTE_PROGRESS_POLL_INTERVAL_MS = 200;
 const FOLLOWED_MIGRATIONS_MAX = 256;
@@ -233,25 +226,22 @@ export class MigrationForwarder {
     const hasLink = node.peers().some(({ id, connected }) => id === host && connected);
     if (!hasLink && method !== 'listGuests') await node.placement.moves();
     const { vms, calls } = actorsOf(node);
-    const admin = { method, message: toBoundedBase64(request), operator };
-    const answer = await calls.begin((done) => vms.call(host, { admin }, done));
-    const hint = `Run the command on ${host}.`;
-    return Buffer.from(
-      validate(base64MessageSchema, answer, `the answer of ${host}`, hint),
-      'base64',
-    );
+    const forwarded = { type: 'admin', method, message: bounded(request), operator } as const;
+    return Buffer.from(await calls.begin<Uint8Array>((done) => vms.call(host, forwarded, done)));
   }
 
-  async #serveForwardedRequest(payload: unknown): Promise<string> {
-    const request = validate(requestSchema, payload, 'a forwarded request', 'Update all agents.');
-    const { method, operator } = request;
+  async #serveForwardedRequest(request: ForwardedRequest): Promise<Uint8Array> {
+    const method = validate(
+      methodSchema,
+      request.method,
+      'a forwarded request',
+      'Update all agents.',
+    );
     if (!READ_METHODS.some((each) => each === method) && !this.#isForwardingEnabled) {
       const what = `"${this.#node.id}" takes no requests from other hosts under pbft`;
       throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Run the command there.' });
     }
-    return toBoundedBase64(
-      await this.#answer(method, Buffer.from(request.message, 'base64'), operator),
-    );
+    return bounded(await this.#answer(method, Buffer.from(request.message), request.operator));
   }
 
   async #answer(method: ForwardedMethod, request: Buffer, operator: string): Promise<Uint8Array> {
@@ -311,9 +301,8 @@ function errorOf({ code, message, hint }: Problem): DwcpError {
   return new DwcpError(code as ErrorCode, message, hint === null ? {} : { hint });
 }
 
-function toBoundedBase64(bytes: Uint8Array): string {
-  const text = Buffer.from(bytes).toString('base64');
-  if (text.length <= MESSAGE_CHARS_MAX) return text;
+function bounded(message: Uint8Array): Uint8Array {
+  if (message.length <= FORWARDED_MESSAGE_BYTES_MAX) return message;
   throw new DwcpError('ERR_DWCP_LIMIT', 'the message is too large to pass between agents', {
     hint: 'Run the command on the host that has the VM.',
   });

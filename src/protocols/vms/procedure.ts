@@ -102,8 +102,8 @@ export interface FindWritersRequest {
   readonly vm: string;
   readonly starter: string;
   readonly disks: readonly WrittenVolume[];
-  /** Absent from 0.3.0, which wants a refusal instead of a list. */
-  readonly takesWriters?: true | undefined;
+  /** The request comes from 0.3.0, which ignores a list. */
+  readonly wantsRefusal?: boolean | undefined;
 }
 
 /** A request from one host to another, as sent over the link. */
@@ -158,7 +158,7 @@ export interface FenceProof {
    * How often the owner's agent had started when it was powered off. A higher count later means
    * that it is back.
    */
-  readonly bootCount: number | undefined;
+  readonly bootCount?: number | undefined;
 }
 
 export interface BootAction {

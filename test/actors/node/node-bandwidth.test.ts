@@ -36,7 +36,7 @@ function wire(defaultBytesPerSec: number = 0): Wire {
         return 'accepted';
       },
     };
-    links.onLinkUp({ type: 'linkUp', peer, bulk, link, peerRestarted: false });
+    links.onLinkUp({ type: 'linkUp', peer, bulk, link, peerRestarted: false, protocolVersion: 2 });
     table.apply(peer);
   };
   return { view, table, rates, operators, up };
@@ -138,7 +138,14 @@ test('a link that comes up for a pending migration is told the transfer size exa
   const link: ActorRef<LinkCommand> = { path: '/link-b', incarnation: 1, tell };
   links.announceTransferSize('b', 2 ** 30);
   const bulk = {} as BulkLink;
-  links.onLinkUp({ type: 'linkUp', peer: 'b', bulk, link, peerRestarted: false });
+  links.onLinkUp({
+    type: 'linkUp',
+    peer: 'b',
+    bulk,
+    link,
+    peerRestarted: false,
+    protocolVersion: 2,
+  });
   links.sendPendingTransferSize('b');
   links.sendPendingTransferSize('b');
   assert.deepEqual(told, [{ type: 'willSend', bytes: 2 ** 30 }]);

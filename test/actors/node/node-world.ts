@@ -116,7 +116,14 @@ export function connect(
         return state;
       },
     });
-    from.actor.tell({ type: 'linkUp', peer, bulk: BULK, link, peerRestarted: true });
+    from.actor.tell({
+      type: 'linkUp',
+      peer,
+      bulk: BULK,
+      link,
+      peerRestarted: true,
+      protocolVersion: 2,
+    });
   };
   attach(left, 'b', right, 'a');
   attach(right, 'a', left, 'b');

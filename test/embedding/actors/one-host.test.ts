@@ -139,7 +139,7 @@ test("messages to a remote actor wait while the link's mailbox is full, and are 
     return 'accepted' as const;
   };
   const link = { path: '/link', incarnation: 1, tell };
-  const up = { peer: 'b', link, bulk: null as never, peerRestarted: false };
+  const up = { peer: 'b', link, bulk: null as never, peerRestarted: false, protocolVersion: 2 };
   router.tell({ type: 'linkUp', ...up });
   for (const token of [1, 2, 3]) actor(counter, 'b').tell({ token });
   isFull = false;

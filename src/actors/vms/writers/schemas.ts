@@ -2,7 +2,7 @@
 import { z } from 'zod';
 import { volumeIdentitySchema } from '../../../ports/volumes.ts';
 import type { Writer, WrittenVolume } from '../../../ports/writers.ts';
-import { amount, name, text } from '../../schemas.ts';
+import { amount, name, optional, text } from '../../schemas.ts';
 
 const WRITTEN_VOLUMES_MAX = 1_024;
 
@@ -14,8 +14,8 @@ export const writtenVolumesSchema: z.ZodType<readonly WrittenVolume[]> = z
       servers: z.array(name).max(64),
       isShared: z.boolean(),
       isShareable: z.boolean(),
-      realPath: text.optional(),
-      identity: volumeIdentitySchema.optional(),
+      realPath: optional(text),
+      identity: optional(volumeIdentitySchema),
     }),
   )
   .max(WRITTEN_VOLUMES_MAX);
@@ -23,11 +23,11 @@ export const writtenVolumesSchema: z.ZodType<readonly WrittenVolume[]> = z
 export const writersSchema: z.ZodType<readonly Writer[]> = z
   .array(
     z.object({
-      vm: text.optional(),
-      domain: z.object({ name: text, uuid: text }).optional(),
-      pid: amount.optional(),
-      startTicks: amount.optional(),
-      program: text.optional(),
+      vm: optional(text),
+      domain: optional(z.object({ name: text, uuid: text })),
+      pid: optional(amount),
+      startTicks: optional(amount),
+      program: optional(text),
       volumes: writtenVolumesSchema,
       isUncertain: z.boolean().optional(),
     }),

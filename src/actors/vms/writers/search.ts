@@ -22,7 +22,6 @@ import { type Completion, failed, succeeded } from '../../../util/errors.ts';
 import { call, type Steps, startCall } from '../../../util/steps.ts';
 import type { Shelf } from '../../consensus/shelf.ts';
 import type { LocalProcess, LocalWriters, LocalWritersDependencies } from './local.ts';
-import { writersSchema } from './schemas.ts';
 
 export interface WriterFinderDependencies extends LocalWritersDependencies {
   readonly local: LocalWriters;
@@ -31,7 +30,7 @@ export interface WriterFinderDependencies extends LocalWritersDependencies {
   readonly call: (
     peer: string,
     request: FindWritersRequest,
-    done: Completion<unknown>,
+    done: Completion<readonly Writer[]>,
     timeoutMs: number,
   ) => void;
 }
@@ -91,11 +90,11 @@ export class WriterFinder {
     const writers = yield* this.#findHere(vm, volumes);
     const here = writers.map((writer) => ({ ...writer, host: knowledge.self }));
     const refusal = conflictRefusal({ vm, purpose: 'start', volumes }, here, starter);
-    if (refusal !== null && !request.takesWriters) throw refusal;
+    if (refusal !== null && request.wantsRefusal) throw refusal;
     // A libvirtd that hangs must not hide the writers.
     if (refusal === null)
       yield* call<void>((done) => run(new RefuseSavedMemory(vm, knowledge), done));
-    return writersSchema.parse(writers);
+    return writers;
   }
 
   *#search(search: WriterSearch, isOwn?: (process: LocalProcess) => boolean): Steps<void> {
@@ -130,7 +129,7 @@ export class WriterFinder {
     return hosts.flatMap(({ host }) => (host === knowledge.self ? [] : host));
   }
 
-  /** A host of 0.3.0 answers with a refusal or with null. */
+  /** A host of 0.3.0 names a writer in a refusal. */
   #askPeer(
     search: WriterSearch,
     answers: HostAnswer[],
@@ -139,14 +138,13 @@ export class WriterFinder {
   ): void {
     const { knowledge, reports, call: callPeer } = this.#dependencies;
     const question = { vm: search.vm, starter: knowledge.self, disks: search.volumes };
-    const onAnswer: Completion<unknown> = (answer) => {
+    const onAnswer: Completion<readonly Writer[]> = (answer) => {
       if (!answer.ok && answer.error.code === VOLUME_IN_USE_CODE) return done(failed(answer.error));
-      const writers = answer.ok ? writersSchema.safeParse(answer.value ?? []).data : undefined;
-      answers.push({ host, isSilent: !writers, writers: writers ?? reports.get(host) ?? [] });
+      const writers = answer.ok ? answer.value : (reports.get(host) ?? []);
+      answers.push({ host, isSilent: !answer.ok, writers });
       done(succeeded(undefined));
     };
-    const request = { type: 'findWriters', ...question, takesWriters: true } as const;
-    callPeer(host, request, onAnswer, ANSWER_TIMEOUT_MS);
+    callPeer(host, { type: 'findWriters', ...question }, onAnswer, ANSWER_TIMEOUT_MS);
   }
 
   *#findHere(

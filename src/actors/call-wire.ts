@@ -1,0 +1,93 @@
+/** Encodes the calls of `proto/calls.proto`. A peer's request or answer is checked here. */
+
+import type { z } from 'zod';
+import type { dwcp } from '#wire';
+import * as jsonCalls from '../protocols/compat/json-calls.ts';
+import { protocolViolation } from '../protocols/migration/errors.ts';
+import {
+  DwcpError,
+  type ErrorCode,
+  failed,
+  type Outcome,
+  outcomeOf,
+  succeeded,
+} from '../util/errors.ts';
+import { validate } from './schemas.ts';
+
+type CallType = NonNullable<dwcp.CallRequest['type']>;
+
+export interface CallRequest {
+  readonly type: CallType;
+  readonly vm?: string;
+}
+
+/** A call that is not listed only succeeds or fails. */
+export type AnswerSchemas = { readonly [Type in CallType]?: z.ZodType };
+
+export type AnswerTo<R extends CallRequest, Answers> = R['type'] extends keyof Answers
+  ? z.output<Answers[R['type']]>
+  : unknown;
+
+export interface CallProtocol<Request extends CallRequest, Answers extends AnswerSchemas> {
+  /** Of the actor on each host. */
+  readonly path: string;
+  readonly requestSchema: z.ZodType<Request>;
+  readonly answerSchemas: Answers;
+}
+
+export function requestToWire(request: CallRequest, version: number | undefined): dwcp.IVmCall {
+  if (version === jsonCalls.PROTOCOL_VERSION) return jsonCalls.writeRequest(request);
+  return { request: { [request.type]: request } };
+}
+
+/** Null if the message is no request. */
+export function requestFromWire<Request extends CallRequest>(
+  { path, requestSchema }: CallProtocol<Request, AnswerSchemas>,
+  { request, requestJson }: dwcp.VmCall,
+): Outcome<Request> | null {
+  if (request === null && requestJson === '') return null;
+  const fields = request ? taggedFieldsOf(request) : jsonCalls.readRequest(requestJson);
+  return outcomeOf(() =>
+    validate(requestSchema, fields, `a request about ${path}`, 'Update all agents.'),
+  );
+}
+
+/** A spread would lose the defaults of absent fields. */
+function taggedFieldsOf(request: dwcp.CallRequest): unknown {
+  const { type } = request;
+  return type ? Object.assign(request[type] ?? {}, { type }) : {};
+}
+
+export function answerToWire(
+  { type }: CallRequest,
+  outcome: Outcome<unknown>,
+  version: number | undefined,
+): dwcp.IVmCall {
+  if (!outcome.ok) return errorToWire(outcome.error);
+  if (version === jsonCalls.PROTOCOL_VERSION) return jsonCalls.writeAnswer(type, outcome.value);
+  return { answer: { [type]: outcome.value } };
+}
+
+export function errorToWire({ code, message, hint }: DwcpError): dwcp.IVmCall {
+  return { errorCode: code, errorMessage: message, errorHint: hint };
+}
+
+export function answerFromWire(
+  { answerSchemas }: CallProtocol<CallRequest, AnswerSchemas>,
+  { peer, request: { type } }: { readonly peer: string; readonly request: CallRequest },
+  wire: dwcp.VmCall,
+): Outcome<unknown> {
+  if (wire.errorCode !== '') return failed(errorFromWire(wire));
+  const { answer, answerJson } = wire;
+  const value = answer ? Reflect.get(answer, type) : jsonCalls.readAnswer(type, answerJson);
+  const checked = answerSchemas[type]?.safeParse(value);
+  if (checked === undefined || checked.success) return succeeded(checked?.data);
+  return failed(protocolViolation(`the answer of ${peer} to the request ${type} is malformed`));
+}
+
+function errorFromWire({ errorCode, errorMessage, errorHint: hint }: dwcp.VmCall): DwcpError {
+  const code = /^ERR_DWCP_[A-Z_]+$/.test(errorCode)
+    ? (errorCode as ErrorCode)
+    : 'ERR_DWCP_PROTOCOL';
+  return new DwcpError(code, errorMessage, hint === '' ? {} : { hint });
+}
