@@ -86,7 +86,7 @@ void ContentFiller::Run() {
 // The guest may still run, so each page is copied first. The copy is hashed and stored. Holes are
 // skipped, because reading them would allocate memory.
 void ContentFiller::Store(Region& region) {
-  alignas(4096) uint8_t copy[kPageBytes];
+  alignas(kPageBytes) uint8_t copy[kPageBytes];
   for (uint64_t page = 0, count = 0; (page = NextData(region, page)) < region.page_count();
        page++) {
     if (count++ % kPagesPerCheck == 0 && stopping()) return;

@@ -7,6 +7,7 @@
 #include "codec/payload_codec.h"
 #include "codec/records.h"
 #include "engine/frame.h"
+#include "memory/page_kernels.h"
 
 namespace dwcp {
 
@@ -19,7 +20,7 @@ class PageDecoder {
   uint8_t* page() { return page_; }
 
  private:
-  alignas(64) uint8_t page_[4096];
+  alignas(64) uint8_t page_[kPageBytes];
   size_t capacity_ = 0;
   std::unique_ptr<uint8_t[]> payload_;
   Decompressor decompressor_;

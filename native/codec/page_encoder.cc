@@ -11,7 +11,7 @@
 namespace dwcp {
 
 void PageEncoder::Free::operator()(uint8_t* bytes) const {
-  ::operator delete (bytes, std::align_val_t{4096});
+  ::operator delete (bytes, std::align_val_t{kPageBytes});
 }
 
 void PageEncoder::Begin(MapEntry* map, uint32_t chunk_bytes, const EncodeContext& context) {
@@ -20,7 +20,7 @@ void PageEncoder::Begin(MapEntry* map, uint32_t chunk_bytes, const EncodeContext
   chunk_bytes_ = chunk_bytes;
   result_ = EncodedPages{};
   if (capacity_ >= chunk_bytes) return;
-  payload_.reset(static_cast<uint8_t*>(::operator new (chunk_bytes, std::align_val_t{4096})));
+  payload_.reset(static_cast<uint8_t*>(::operator new (chunk_bytes, std::align_val_t{kPageBytes})));
   rival_.reset();
   capacity_ = chunk_bytes;
 }

@@ -59,8 +59,7 @@ void ImageFile::Clear(uint64_t first, uint64_t end) {
   const auto bytes = static_cast<off_t>(BytesOf(first, end - first));
   (void)fallocate(fd_, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, OffsetOf(first), bytes);
   // Not every file system or device supports punching holes.
-  static constexpr uint8_t kZeros[kPageBytes] = {};
-  while ((first = FindData(first, end)) < end) Write(first++, 1, kZeros);
+  while ((first = FindData(first, end)) < end) Write(first++, 1, kZeroPage);
 }
 
 uint64_t ImageFile::FindData(uint64_t first, uint64_t end) {

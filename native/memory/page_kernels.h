@@ -7,12 +7,14 @@
 
 namespace dwcp {
 
+constexpr size_t kPageBytes = 4096;
+
 // CRC32C (Castagnoli) of each 2 KiB half of a page: low word first half, high word second half.
 // It detects damage on the wire, and serves as a hint in lookups. It never proves that two pages
 // are equal: see page_digester.h.
 using PageCrc = uint64_t;
 
-alignas(64) inline constexpr uint8_t kZeroPage[4096] = {};
+alignas(64) inline constexpr uint8_t kZeroPage[kPageBytes] = {};
 
 bool IsZeroPage(const void* page);
 PageCrc CrcOfPage(const void* page);

@@ -10,10 +10,9 @@
 #include <vector>
 
 #include "memory/bus_guard.h"
+#include "memory/page_kernels.h"
 
 namespace dwcp {
-
-constexpr size_t kPageBytes = 4096;
 
 class PageQueue;
 

@@ -3,7 +3,6 @@
 #include <fcntl.h>
 #include <poll.h>
 #include <pthread.h>
-#include <sys/eventfd.h>
 #include <sys/socket.h>
 
 #include <chrono>
@@ -72,7 +71,7 @@ Pump::Pump(int read_fd, int write_fd, std::shared_ptr<PageCache> cache, OnBroken
     : cache_(std::move(cache)), on_broken_(std::move(on_broken)), transcoder_(cache_.get()) {
   from_program_.fd = Checked(fcntl(read_fd, F_DUPFD_CLOEXEC, 3), "dup");
   to_program_.fd = Checked(fcntl(write_fd, F_DUPFD_CLOEXEC, 3), "dup");
-  stop_.fd = Checked(eventfd(0, EFD_CLOEXEC), "eventfd");
+  if (stop_.fd() < 0) throw std::system_error(EMFILE, std::generic_category(), "eventfd");
   const std::array<int, 2> pair = SocketPair();
   peer_.fd = pair[0];
   carried_.fd = pair[1];
@@ -82,7 +81,7 @@ Pump::Pump(int read_fd, int write_fd, std::shared_ptr<PageCache> cache, OnBroken
 }
 
 Pump::~Pump() {
-  eventfd_write(stop_.fd, 1);
+  stop_.Signal();
   thread_.join();
 }
 
@@ -110,7 +109,7 @@ bool Pump::Turn() {
   pollfd ready[] = {Interest(from_program_.fd, program_capacity, {}),
                     Interest(to_program_.fd, 0, ours.to_program),
                     Interest(peer_.fd, peer_capacity, ours.to_peer),
-                    {stop_.fd, POLLIN, 0}};
+                    {stop_.fd(), POLLIN, 0}};
   Require(ready[0].fd >= 0 || ready[1].fd >= 0 || ready[2].fd >= 0,
           "the peer relay disconnected in the middle of the stream");
   const int wait_ms = ours.awaits_time() ? kBrakedWaitMs : -1;

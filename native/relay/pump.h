@@ -10,6 +10,7 @@
 #include <string>
 #include <thread>
 
+#include "memory/wakeup.h"
 #include "relay/transcoder.h"
 
 namespace dwcp::relay {
@@ -51,7 +52,8 @@ class Pump {
   std::shared_ptr<PageCache> cache_;
   OnBroken on_broken_;
   Transcoder transcoder_;
-  Descriptor from_program_, to_program_, peer_, carried_, stop_;
+  Descriptor from_program_, to_program_, peer_, carried_;
+  Wakeup stop_;
   bool peer_ended_ = false, program_shut_ = false;
   std::mutex mutex_;
   PumpCounters counters_;

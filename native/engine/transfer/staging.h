@@ -90,8 +90,9 @@ struct Buffer {
   // so a resent chunk has identical bytes.
   void Encrypt(const std::shared_ptr<Encryptor>& by) {
     DWCP_CHECK(encryptor == nullptr, "a chunk is encrypted only once");
-    DWCP_CHECK(payload_kind == PayloadKind::kAnything || sources.size() * 4096 == payload_bytes,
-               "plaintext never lies where a socket may read it");
+    DWCP_CHECK(
+        payload_kind == PayloadKind::kAnything || sources.size() * kPageBytes == payload_bytes,
+        "plaintext never lies where a socket may read it");
     encryptor = by;
     EncryptBody();
     sources.clear();
@@ -160,12 +161,12 @@ struct Buffer {
   }
   static uint8_t* Allocate(PayloadKind payload_kind, size_t bytes) {
     if (payload_kind == PayloadKind::kAnything)
-      return static_cast<uint8_t*>(::operator new (bytes, std::align_val_t{4096}));
+      return static_cast<uint8_t*>(::operator new (bytes, std::align_val_t{kPageBytes}));
     return MapSplicedMemory(bytes);
   }
   static void Deallocate(PayloadKind payload_kind, uint8_t* memory, size_t bytes) {
     if (payload_kind == PayloadKind::kAnything)
-      return ::operator delete (memory, std::align_val_t{4096});
+      return ::operator delete (memory, std::align_val_t{kPageBytes});
     munmap(memory, bytes);
   }
 };
