@@ -4,10 +4,10 @@ import type { GuestStatus } from '../../api.ts';
 import type { GuestNeeds } from '../../ports/hypervisor.ts';
 import type { HostLimits } from '../../ports/placement.ts';
 import type { QemuCapabilities, QemuCapabilityProbe } from '../../ports/vmm/host.ts';
+import { VM_FROZEN_SUFFIX } from '../../protocols/compat/vm-facts.ts';
 import { LIBVIRT_MACHINE_PROPERTY } from '../../protocols/libvirt/definition.ts';
 import type { HostFacts, VmFacts } from '../../protocols/placement/cluster.ts';
 import type { PlanTable } from '../../protocols/placement/plans/plan-table.ts';
-import { VM_FROZEN_SUFFIX } from '../../protocols/vms/errors.ts';
 import type { NodeView } from '../view/view.ts';
 import type { HostCapacity } from './capacity-gauge.ts';
 import { heldMigrationBytesByVm, startingVms, sumBytes } from './capacity-gauge.ts';
@@ -87,7 +87,8 @@ function vmFacts(
   description: Readonly<Record<string, string>>,
 ): VmFacts {
   const isMovable = state === 'running' || state === 'paused';
-  const frozen = state === 'fenced' || state === 'outcomeUnknown' ? VM_FROZEN_SUFFIX : '';
+  const isFrozen = migrationId !== null && (state === 'fenced' || state === 'outcomeUnknown');
+  const frozen = isFrozen ? VM_FROZEN_SUFFIX : '';
   const obstacle = isMovable ? null : `the VM is in the state ${state}`;
   return {
     name,
@@ -95,6 +96,7 @@ function vmFacts(
     cpus: Number(/ x (\d+)$/.exec(description['cpu'] ?? '')?.[1] ?? 1),
     dirtyBytesPerSec: workload?.dirtyBytesPerSec ?? 0,
     held: migrationId === null ? obstacle : `the VM is in migration ${migrationId}${frozen}`,
+    ...(isFrozen && { isFrozen }),
     machine: {
       ...requiredHostProperties(description, host),
       ...(isDomain && LIBVIRT_MACHINE_PROPERTY),

@@ -11,6 +11,7 @@ import {
   type PlanGoal,
   RATE_ESTIMATE_SOURCES,
 } from '../../ports/placement.ts';
+import { flagsInReason } from '../../protocols/compat/vm-facts.ts';
 import type { HostFacts, MigrationFacts } from '../../protocols/placement/cluster.ts';
 import { amount, name, text } from '../schemas.ts';
 import { cpuFromWire } from './cpu-bits.ts';
@@ -112,6 +113,8 @@ const vmFactsSchema = z.object({
   held: textOrNull,
   machine: z.record(text, text),
   canCheck: z.boolean().optional(),
+  isStarting: z.boolean().optional(),
+  isFrozen: z.boolean().optional(),
   cpuKind: text,
   // Protobuf decodes missing bytes as an empty array, not as a Uint8Array.
   cpuFeatureBits: z.instanceof(Uint8Array).catch(new Uint8Array()),
@@ -149,9 +152,12 @@ const wireHostReplySchema = z.object({
 export const hostReplySchema: z.ZodType<Omit<HostFacts, 'name'>> = wireHostReplySchema.transform(
   (host) => ({
     ...host,
-    vms: host.vms.map(({ cpuKind, cpuFeatureBits, canCheck, ...vm }) => ({
+    vms: host.vms.map(({ cpuKind, cpuFeatureBits, canCheck, isStarting, isFrozen, ...vm }) => ({
       ...vm,
       ...(canCheck && { canCheck }),
+      ...(isStarting && { isStarting }),
+      ...(isFrozen && { isFrozen }),
+      ...flagsInReason(vm.held),
       ...cpuFromWire({ cpuKind, cpuFeatureBits }, host.cpuFeatures),
     })),
   }),

@@ -2,7 +2,8 @@
 
 import type { SlowProcessReport } from '../../ports/vmm/progress.ts';
 import type { StoredSpec, VmHostServices } from '../../ports/vms.ts';
-import { stillStartingError, VM_STARTING_REASON } from '../../protocols/vms/errors.ts';
+import { VM_STARTING_REASON } from '../../protocols/compat/vm-facts.ts';
+import { stillStartingError } from '../../protocols/vms/errors.ts';
 import { type Completion, failed } from '../../util/errors.ts';
 import { attempt } from '../../util/steps.ts';
 import { vmFactsOfSpec } from '../definitions/definition.ts';
@@ -42,7 +43,10 @@ export class SlowProcessTracker {
       isMarkedStarting = true;
       const facts = attempt(() => vmFactsOfSpec(vm, spec));
       if (facts.ok)
-        slowStartingVms.set(vm, { pid, facts: { ...facts.value, held: VM_STARTING_REASON } });
+        slowStartingVms.set(vm, {
+          pid,
+          facts: { ...facts.value, held: VM_STARTING_REASON, isStarting: true },
+        });
     };
     const onProgress: OnSlowStart = (slowProcess) => {
       markStarting(slowProcess?.pid ?? null);

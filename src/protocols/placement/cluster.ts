@@ -66,6 +66,10 @@ export interface VmFacts {
   readonly dirtyBytesPerSec: number;
   /** A human-readable reason why the VM cannot migrate now; null if it can. */
   readonly held: string | null;
+  /** Its host reports it before it runs. */
+  readonly isStarting?: boolean;
+  /** This copy is the source of a migration, and frozen for switchover. */
+  readonly isFrozen?: boolean;
   readonly machine: Readonly<Record<string, string>>;
   /**
    * The CPU features that the VM needs, limited to those that its current host reports. Absent when

@@ -10,12 +10,7 @@ import {
 } from '../placement/cluster.ts';
 import { smallestConflictingRuleSet } from '../placement/conflict.ts';
 import { rankHostsForStart } from '../placement/verdicts.ts';
-import {
-  hostDrainedError,
-  hostShuttingDownError,
-  VM_FROZEN_SUFFIX,
-  VM_STARTING_REASON,
-} from './errors.ts';
+import { hostDrainedError, hostShuttingDownError } from './errors.ts';
 import type { HostKnowledge } from './procedure.ts';
 
 export interface HostPreference {
@@ -51,7 +46,7 @@ export function secondCopyRefusal(
 }
 
 function isFrozenOn({ vms }: HostFacts, vm: string): boolean {
-  return vms.some(({ name, held }) => name === vm && held?.endsWith(VM_FROZEN_SUFFIX));
+  return vms.some(({ name, isFrozen }) => name === vm && isFrozen);
 }
 
 function frozenCopyError(vm: string, host: string): DwcpError {
@@ -62,7 +57,7 @@ function frozenCopyError(vm: string, host: string): DwcpError {
 }
 
 export function isStartingOn({ vms }: HostFacts, vm: string): boolean {
-  return vms.some(({ name, held }) => name === vm && held === VM_STARTING_REASON);
+  return vms.some(({ name, isStarting }) => name === vm && isStarting);
 }
 
 /**

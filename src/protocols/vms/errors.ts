@@ -14,12 +14,6 @@ export function managedByLibvirtError(vm: string): DwcpError {
   });
 }
 
-/** The `held` of a VM that a host reports before it runs. Other hosts recognise it by this text. */
-export const VM_STARTING_REASON = 'the VM is starting';
-
-/** Ends the `held` of a migration's frozen source. Other hosts recognise it by this text. */
-export const VM_FROZEN_SUFFIX = ', and frozen for switchover';
-
 export function stillStartingError(vm: string, host: string, pid: number | null = null): DwcpError {
   const kill = pid === null ? '' : ` To make its start fail now, kill process ${pid} on ${host}.`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', `"${vm}" is still starting on "${host}"`, {
