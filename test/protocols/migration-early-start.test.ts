@@ -48,6 +48,15 @@ test('a destination that refuses after the first round fails the migration with 
   assert.ok(world.isSettled);
 });
 
+test("a cancelled migration's error says that the VM keeps running, unless it has exited", () => {
+  const reason = new DwcpError('ERR_DWCP_GUEST_FAILED', 'a process failed');
+  const world = waiting();
+  world.stepSource({ type: 'cancel', reason });
+  assert.match(world.source.failure?.hint ?? '', /keeps running at the source/);
+  world.stepSource({ type: 'cancel', reason, hasVmExited: true });
+  assert.equal(world.source.failure, reason);
+});
+
 test('the migration is aborted if the destination QEMU never starts', () => {
   const world = waiting();
   world.fireTimers();

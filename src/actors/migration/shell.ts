@@ -34,6 +34,7 @@ export type SessionCommand =
   | {
       readonly type: 'cancel';
       readonly reason?: DwcpError | undefined;
+      readonly hasVmExited?: boolean;
       readonly done: Completion<void>;
     }
   /** Only for the source of a migration. */

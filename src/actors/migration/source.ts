@@ -187,13 +187,13 @@ export class SourceSession {
     this.#finish({ type: 'stayed', error: outcome.error }, context);
   }
 
-  #cancel({ reason, done }: SessionCommand & { type: 'cancel' }, context: Context): void {
+  #cancel({ done, ...input }: SessionCommand & { type: 'cancel' }, context: Context): void {
     if (this.#machine.isPastNoReturn) {
       return context.effect(() =>
         done(failed(tooLateToCancelError(this.#options.parameters.migrationId))),
       );
     }
-    this.#step({ type: 'cancel', reason }, context);
+    this.#step(input, context);
     context.effect(() => done(succeeded(undefined)));
   }
 

@@ -21,7 +21,7 @@ import type { ManagedGuest } from './managed-guest.ts';
 import type { GuestDescribed, MigrateCommand, NodeContext, NodeMessage } from './messages.ts';
 import type { MigrationAdmission } from './migrations/admission.ts';
 import type { MigrationQueue } from './migrations/queue.ts';
-import { cancelSession, type SessionTable } from './migrations/sessions.ts';
+import type { SessionTable } from './migrations/sessions.ts';
 import type { NodeActorOptions } from './options.ts';
 
 export interface OperatorCommandsDependencies {
@@ -185,8 +185,10 @@ export class OperatorCommands {
   cancelMigrationIfVmExited(name: string): void {
     const { guests, sessions } = this.#dependencies;
     if (!guests.get(name)?.hasExited) return;
-    const session = sessions.sourceSessionOf(name);
-    if (session !== undefined) cancelSession(session, sourceGoneError(name));
+    const reason = sourceGoneError(name);
+    sessions
+      .sourceSessionOf(name)
+      ?.ref.tell({ type: 'cancel', reason, hasVmExited: true, done: () => {} });
   }
 
   /** Memory that arrived different is not saved, because its next start would have forgotten that. */

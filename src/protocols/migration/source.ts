@@ -252,7 +252,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'outgoingFailed':
       return onOutgoingFailed(state, input.error);
     case 'cancel':
-      return cancelMigration(state, input.reason);
+      return cancelMigration(state, input);
     case 'cutover':
       return onCutoverRequested(state);
     case 'limitChanged':

@@ -10,13 +10,16 @@ import { recordKey } from '../types.ts';
 import { buildAbortCommand } from './log.ts';
 import { deleteOutgoingRecord } from './outgoing-record.ts';
 import type { SourceState } from './state.ts';
+import type { SourceInput } from './types.ts';
 
-export function cancelMigration(state: SourceState, reason?: DwcpError): void {
+export function cancelMigration(
+  state: SourceState,
+  { reason, hasVmExited }: Extract<SourceInput, { type: 'cancel' }>,
+): void {
   const what = `the migration of "${state.options.parameters.guestName}" was cancelled`;
   abortUnlessIrreversible(state, reason ?? new DwcpError('ERR_DWCP_CANCELLED', what));
-  // The VM's process has exited, so the error must not say that it keeps running.
-  if (reason?.code === 'ERR_DWCP_GUEST_FAILED' && state.pendingAbortError !== null)
-    state.failure = state.pendingAbortError;
+  // The error must not say that the VM keeps running, even if an earlier one began the abort.
+  if (hasVmExited && state.pendingAbortError !== null) state.failure = state.pendingAbortError;
 }
 
 /**

@@ -166,7 +166,11 @@ export type SourceInput =
    */
   | { readonly type: 'outgoingFailed'; readonly error: DwcpError }
   /** `reason` replaces the usual error, if something other than an operator's cancel ends it. */
-  | { readonly type: 'cancel'; readonly reason?: DwcpError | undefined }
+  | {
+      readonly type: 'cancel';
+      readonly reason?: DwcpError | undefined;
+      readonly hasVmExited?: boolean;
+    }
   | { readonly type: 'cutover' }
   | { readonly type: 'limitChanged'; readonly bytesPerSec: number }
   | { readonly type: 'rechecked'; readonly outcome: Outcome<void> }
