@@ -1,8 +1,7 @@
-/** The bytes of one simulated file: those that reads see, and those that are on the disk. */
+/** The bytes of one simulated file: those that reads see, and those that are on the disk. A crash keeps or loses a page as a whole. */
 import type { RandomStream } from '../../src/ports/random.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 
-/** A crash keeps or loses a page as a whole. */
-export const PAGE_BYTES = 4096;
 /** One allocation for each page is slow, and a single page keeps its whole allocation alive. */
 const PAGES_PER_ALLOCATION = 16;
 

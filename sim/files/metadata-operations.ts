@@ -1,7 +1,7 @@
 /** The functions of `node:fs` that read and set attributes. Each export has Node's name. */
 import { constants, Stats } from 'node:fs';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { encodeName, integerOf, modeOf, optionsOf, pathOf, timeMsOf } from './arguments.ts';
-import { PAGE_BYTES } from './contents.ts';
 import { Errno, hasCode, Unsupported } from './errors.ts';
 import type { Kernel } from './kernel.ts';
 import { type Operation, systemCall } from './operation.ts';

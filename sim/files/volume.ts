@@ -3,8 +3,8 @@
  * faults with the node's data directory, but neither names nor space.
  */
 import { constants } from 'node:fs';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { SimHost } from '../world/world.ts';
-import { PAGE_BYTES } from './contents.ts';
 import { Errno } from './errors.ts';
 import { type Entry, Inode, Tree } from './tree.ts';
 

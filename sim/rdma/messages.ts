@@ -3,6 +3,7 @@
  * `native/engine/frame.h`.
  */
 import type { LinkAck } from '../../src/native.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
 import type { Chunk, QueuePair } from './queue-pair.ts';
 import type { RdmaRegion } from './region.ts';
 
@@ -10,7 +11,7 @@ export const CONTROL_PORT = 7_100;
 export const SMALL_BYTES = 128;
 export const PAGES_PER_CHUNK = 4;
 /** The bytes of the flow-control window that each chunk uses. */
-export const CHUNK_BYTES: number = PAGES_PER_CHUNK * 4_096;
+export const CHUNK_BYTES: number = PAGES_PER_CHUNK * PAGE_BYTES;
 
 /** The destination's queue pair for a path, and the memory key for writes over that path. */
 export interface Grant {

@@ -19,7 +19,7 @@ import {
   readStartTicks,
   thaw,
 } from '../../src/hypervisors/process/control.ts';
-import { commandLine, descriptorLinks } from '../../src/hypervisors/process/find.ts';
+import { commandLine, descriptorLinks, openFdPathsOf } from '../../src/hypervisors/process/find.ts';
 import { refuseStaleImagesInArgs } from '../../src/hypervisors/qemu/disks/images/stale.ts';
 import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import { memoryBackendOption } from '../../src/hypervisors/qemu/launch/plugged-memory.ts';
@@ -27,7 +27,7 @@ import { RunDirectoryRecords } from '../../src/hypervisors/qemu/run-directory.ts
 import { killRunProcesses } from '../../src/hypervisors/qemu/startup/managed.ts';
 import { TpmState } from '../../src/hypervisors/qemu/tpm/state.ts';
 import { nullIfAbsentOrDenied } from '../../src/hypervisors/storage/failed-reads.ts';
-import { inspectImage, openFdPathsOf } from '../../src/hypervisors/storage/image-files.ts';
+import { inspectImage } from '../../src/hypervisors/storage/image-files.ts';
 import { storage } from '../../src/hypervisors/storage/storage.ts';
 import { effectiveIdsOf } from '../../src/hypervisors/vmm/host/account.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';

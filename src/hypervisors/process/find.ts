@@ -35,12 +35,15 @@ export function isListening(path: string): boolean {
   return listeningSockets().some(({ name }) => name === path);
 }
 
+/** The `/proc` paths of a process's open files. Null if it is gone, or not ours to inspect. */
+export function openFdPathsOf(pid: number): readonly string[] | null {
+  const directory = `/proc/${pid}/fd`;
+  return readOrNull(() => readdirSync(directory))?.map((fd) => `${directory}/${fd}`) ?? null;
+}
+
 /** The link targets of a process's descriptors. Empty when the process is gone. */
 export function descriptorLinks(pid: number): readonly string[] {
-  const workingDirectory = `/proc/${pid}/fd`;
-  return (readOrNull(() => readdirSync(workingDirectory)) ?? []).map((fd) =>
-    linkTargetOf(`${workingDirectory}/${fd}`),
-  );
+  return (openFdPathsOf(pid) ?? []).map(linkTargetOf);
 }
 
 /** The names of the files and devices that a process has open. It touches none of them. */

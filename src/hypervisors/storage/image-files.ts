@@ -1,8 +1,8 @@
 /** Inspects disk image files and block devices on this host. */
 
-import { constants, readdirSync, readFileSync } from 'node:fs';
+import { constants, readFileSync } from 'node:fs';
 import { DEVICE_IDENTITY_PREFIX, type FoundImage } from '../../ports/vmm/disk-images.ts';
-import { nullIfAbsentOrDenied, readOrNull } from './failed-reads.ts';
+import { nullIfAbsentOrDenied } from './failed-reads.ts';
 import { type FileStatus, nullUnlessHung, type OpenFile, storage, withFile } from './storage.ts';
 
 const QCOW2_HEADER_LAYOUT = { magic: 0x514649fb, sizeAt: 24, snapshotsAt: 60, headerBytes: 64 };
@@ -94,12 +94,6 @@ export async function imageStatusOf(
 
 export function isNetworkFileSystem({ type }: { readonly type: number }): boolean {
   return Object.values(NETWORK_FILE_SYSTEMS).includes(type);
-}
-
-/** The `/proc` paths of a process's open files. Null if it is gone, or not ours to inspect. */
-export function openFdPathsOf(pid: number): readonly string[] | null {
-  const directory = `/proc/${pid}/fd`;
-  return readOrNull(() => readdirSync(directory))?.map((fd) => `${directory}/${fd}`) ?? null;
 }
 
 /**

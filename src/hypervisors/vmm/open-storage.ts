@@ -1,7 +1,6 @@
 /** Asks the storage of a QEMU's files before QEMU is made to, because its VM is paused while it waits. */
 import { constants } from 'node:fs';
-import { linkTargetOf, readTextOrEmpty } from '../process/find.ts';
-import { openFdPathsOf } from '../storage/image-files.ts';
+import { linkTargetOf, openFdPathsOf, readTextOrEmpty } from '../process/find.ts';
 import { requireStorageAnswers } from '../storage/storage.ts';
 
 const STORED_FILE_PATTERN = /^\/(?!(?:dev|proc|sys)\/|memfd:)/;

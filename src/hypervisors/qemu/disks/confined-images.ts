@@ -9,8 +9,8 @@ import type { DriveDefinition } from '../../../ports/vmm/definition.ts';
 import { filePathOfImageName } from '../../../protocols/vmm/disks/image-names.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { commandLine, workingDirectoryOf } from '../../process/find.ts';
-import { chownImage, openFdPathsOf } from '../../storage/image-files.ts';
+import { commandLine, openFdPathsOf, workingDirectoryOf } from '../../process/find.ts';
+import { chownImage } from '../../storage/image-files.ts';
 import { storage } from '../../storage/storage.ts';
 import {
   type CommandOption,

@@ -1,7 +1,7 @@
 /** Finds the taps and macvtaps that a process has open. */
 
 import { readdirSync } from 'node:fs';
-import { allPids, linkTargetOf, readTextOrEmpty } from '../../process/find.ts';
+import { allPids, linkTargetOf, openFdPathsOf, readTextOrEmpty } from '../../process/find.ts';
 import { storage } from '../../storage/storage.ts';
 
 /** The interface behind each descriptor of the process. Empty if the process cannot be inspected. */
@@ -27,7 +27,7 @@ export function macvtapDeviceNumber(name: string, ifindex: number): string {
 export async function devicesOpenInQemus(): Promise<ReadonlySet<string | null>> {
   const paths = allPids()
     .filter((pid) => /qemu|kvm/.test(linkTargetOf(`/proc/${pid}/exe`)))
-    .flatMap((pid) => namesIn(`/proc/${pid}/fd`).map((fd) => `/proc/${pid}/fd/${fd}`));
+    .flatMap((pid) => openFdPathsOf(pid) ?? []);
   return new Set(await Promise.all(paths.map(charDeviceNumberAt)));
 }
 

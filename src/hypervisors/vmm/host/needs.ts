@@ -11,7 +11,7 @@ import type {
 } from '../../../ports/vmm/needs.ts';
 import { checkUnmetNeeds } from '../../../protocols/vmm/admission.ts';
 import { DwcpError } from '../../../util/errors.ts';
-import { openFdPathsOf } from '../../storage/image-files.ts';
+import { openFdPathsOf } from '../../process/find.ts';
 import { isHang, storage } from '../../storage/storage.ts';
 import { descriptorsByInodeKey, inodeKeyOf } from '../disks/contents/lost-files.ts';
 import { accountNamed, findUnwritableFiles, formatNamedId } from './account.ts';

@@ -4,7 +4,7 @@
  */
 
 import { resolve } from 'node:path';
-import { openFdPathsOf } from '../../../storage/image-files.ts';
+import { openFdPathsOf } from '../../../process/find.ts';
 import { readCommandLine } from '../../../vmm/command-line.ts';
 import { ImageRecords } from '../../../vmm/disks/images/records.ts';
 import { refuseStaleImages } from '../../../vmm/disks/real-images.ts';

@@ -8,8 +8,8 @@ import type { DriveDefinition, MediumDefinition } from '../../../../ports/vmm/de
 import { filePathOfImageName } from '../../../../protocols/vmm/disks/image-names.ts';
 import { TEMPORARY_OVERLAY_PATTERN } from '../../../../protocols/vmm/open-images.ts';
 import { DwcpError } from '../../../../util/errors.ts';
-import { linkTargetOf, workingDirectoryOf } from '../../../process/find.ts';
-import { imageStatusOf, openFdPathsOf } from '../../../storage/image-files.ts';
+import { linkTargetOf, openFdPathsOf, workingDirectoryOf } from '../../../process/find.ts';
+import { imageStatusOf } from '../../../storage/image-files.ts';
 import { nullUnlessHung, storage } from '../../../storage/storage.ts';
 import { deviceIdOf } from '../../definition.ts';
 import { resolveImagePath } from '../../inventory.ts';

@@ -10,7 +10,7 @@ import type { TargetImage } from '../../../../ports/vmm/disk-images.ts';
 import { succeeded } from '../../../../util/errors.ts';
 import { completeFromPromise } from '../../../../util/promised.ts';
 import { awaitOwnEventLoopTurn } from '../../../host/own-turn.ts';
-import { openFdPathsOf } from '../../../storage/image-files.ts';
+import { openFdPathsOf } from '../../../process/find.ts';
 import { requireOpenFilesAnswer } from '../../open-storage.ts';
 import { realVolumeHost } from '../../volumes/host.ts';
 import { REAL_IMAGE_FILE_OPERATIONS } from './files.ts';
