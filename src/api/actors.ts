@@ -1,3 +1,5 @@
+/** How a program addresses the embedder's actors, and sends to them. */
+
 import type { CallOptions } from '../util/pending-calls.ts';
 
 /**

@@ -1,10 +1,17 @@
-import { type Completion, failed, type Outcome, outcomeOf, succeeded } from './errors.ts';
+import {
+  type Completion,
+  DwcpError,
+  failed,
+  type Outcome,
+  outcomeOf,
+  succeeded,
+} from './errors.ts';
 import { toDwcpError } from './promised.ts';
 
 /** The part of the clock port that steps need. */
 interface Clock {
   nowUs(): number;
-  setTimer(atUs: number, fire: () => void): unknown;
+  setTimer(atUs: number, fire: () => void): { cancel(): void };
 }
 
 export type Steps<T> = Generator<(done: Completion<unknown>) => void, T, Outcome<unknown>>;
@@ -120,4 +127,35 @@ export function callWithThrowAsFailure<T>(
     hasThrown = true;
     done(failed(toDwcpError(error)));
   }
+}
+
+/** The steps go on after the timeout, and their outcome is then ignored. */
+export function withTimeout<T>(
+  clock: Clock,
+  timeoutUs: number,
+  steps: Steps<T>,
+  timeoutError: () => DwcpError,
+  done: Completion<T>,
+): void {
+  let hasTimedOut = false;
+  const timer = clock.setTimer(clock.nowUs() + timeoutUs, () => {
+    hasTimedOut = true;
+    done(failed(timeoutError()));
+  });
+  runSteps(clock, steps, (outcome) => {
+    timer.cancel();
+    if (!hasTimedOut) done(outcome);
+  });
+}
+
+/** Waits for an operation whose outcome does not matter. */
+export function* waitAtMost(
+  clock: Clock,
+  timeoutUs: number,
+  operation: (done: Completion<void>) => void,
+): Steps<void> {
+  const timeoutError = (): DwcpError => new DwcpError('ERR_DWCP_TIMEOUT', 'no answer in time');
+  yield* tryCall<void>((done) =>
+    withTimeout(clock, timeoutUs, call(operation), timeoutError, done),
+  );
 }

@@ -2,7 +2,6 @@
 
 import { forAllDisksSettled } from '../../hypervisors/vmm/disks/fan-out.ts';
 import { identifyVolumes } from '../../hypervisors/vmm/volumes/inspect.ts';
-import type { Clock } from '../../ports/clock.ts';
 import type {
   Guest,
   GuestDescription,
@@ -15,8 +14,8 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import type { IdentifiedVolume, VolumeInspector } from '../../ports/volumes.ts';
 import type { WriteWatch } from '../../ports/write-watch.ts';
 import { wrongVolumeError } from '../../protocols/vms/boot-volumes.ts';
-import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
-import { call, runSteps, type Steps, tryCall } from '../../util/steps.ts';
+import { type Completion, DwcpError, type Outcome, succeeded } from '../../util/errors.ts';
+import { call, runSteps, type Steps, tryCall, withTimeout } from '../../util/steps.ts';
 import { noAnswerError, PeerCalls } from '../calls.ts';
 import type { ShelfDependencies } from '../consensus/shelf.ts';
 import type { ActorHost } from '../host/system.ts';
@@ -114,9 +113,15 @@ export class HostVolumes {
 
   /** Logs samples of the last writes of a VM whose process has ended. Without them a start goes unchecked. */
   recordStop(guest: Guest, done: Completion<void>): void {
-    const timeoutError = (): DwcpError => noAnswerError(this.#dependencies.self);
+    const { self, warn } = this.#dependencies;
+    const vm = guest.reference.name;
+    const timeoutError = (): DwcpError => noAnswerError(self);
     const steps = this.registry.recordLastWrites(guest);
-    withTimeout(this.#volumeHost.clock, STOP_RECORD_TIMEOUT_US, steps, timeoutError, done);
+    withTimeout(this.#volumeHost.clock, STOP_RECORD_TIMEOUT_US, steps, timeoutError, (outcome) => {
+      if (!outcome.ok)
+        warn({ vm }, `cannot record the last writes of "${vm}": ${outcome.error.message}`);
+      done(outcome);
+    });
   }
 
   *#describeGuestForMigration(
@@ -243,22 +248,4 @@ export function answerVolumeRequest(host: VolumeInspector, request: VolumeReques
     case 'findTargetUser':
       return findTargetUser(host, request.target, request.except);
   }
-}
-
-function withTimeout<T>(
-  clock: Clock,
-  timeoutUs: number,
-  steps: Steps<T>,
-  timeoutError: () => DwcpError,
-  done: Completion<T>,
-): void {
-  let hasTimedOut = false;
-  const timer = clock.setTimer(clock.nowUs() + timeoutUs, () => {
-    hasTimedOut = true;
-    done(failed(timeoutError()));
-  });
-  runSteps(clock, steps, (outcome) => {
-    timer.cancel();
-    if (!hasTimedOut) done(outcome);
-  });
 }

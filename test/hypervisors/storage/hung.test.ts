@@ -7,7 +7,10 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { requireMounts } from '../../../src/hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../../src/hypervisors/host/used-mounts.ts';
-import { requireDirectoryAvailable } from '../../../src/hypervisors/qemu/host-files/directories.ts';
+import {
+  isInAllowedDirectory,
+  requireDirectoryAvailable,
+} from '../../../src/hypervisors/qemu/host-files/directories.ts';
 import { TpmState } from '../../../src/hypervisors/qemu/tpm/state.ts';
 import { fileIdentityOf } from '../../../src/hypervisors/storage/image-files.ts';
 import { Storage } from '../../../src/hypervisors/storage/operations.ts';
@@ -107,6 +110,12 @@ test("no check of a VM's files takes hung storage for an absent file", async (t)
     () => toPromise((done) => realVolumeHost().find(disk, done)),
   ];
   for (const check of checks) await assert.rejects(async () => check(), names(hung), String(check));
+});
+
+test('a hung allowed directory does not block a path in another', async (t) => {
+  const { healthy, hung } = hungStorage(t);
+  const logs = join(healthy, 'logs');
+  assert.ok(await isInAllowedDirectory(join(logs, 'db.log'), { directories: [hung, logs] }));
 });
 
 test("the page size of a VM's RAM is found without asking hung storage, even behind a link", (t) => {

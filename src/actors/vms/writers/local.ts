@@ -18,7 +18,7 @@ import {
 } from '../../../protocols/vms/writers/processes.ts';
 import { isSameVolume } from '../../../protocols/vms/writers/same-volume.ts';
 import { type Completion, succeeded } from '../../../util/errors.ts';
-import { call, type Steps, tryCall } from '../../../util/steps.ts';
+import { call, type Steps, tryCall, waitAtMost } from '../../../util/steps.ts';
 import type { KnowledgeDependencies } from '../knowledge.ts';
 
 export interface LocalWritersDependencies extends Pick<KnowledgeDependencies, 'view' | 'ports'> {
@@ -139,25 +139,6 @@ export class LocalWriters {
       ...[...unresponsivePidByVm].map(([vm, pid]) => [pid, vm] as const),
     ]);
   }
-}
-
-/** The operation goes on after the timeout, and its outcome is ignored. */
-export function waitAtMost(
-  clock: Clock,
-  timeoutUs: number,
-  operation: (done: Completion<void>) => void,
-): Steps<void> {
-  return call((done) => {
-    let hasEnded = false;
-    const end = (): void => {
-      if (hasEnded) return;
-      hasEnded = true;
-      timer.cancel();
-      done(succeeded(undefined));
-    };
-    const timer = clock.setTimer(clock.nowUs() + timeoutUs, end);
-    operation(end);
-  });
 }
 
 function writerOf(

@@ -11,17 +11,12 @@ import { hasSameInode, hasStorageIdentity } from '../../../protocols/volumes/ide
 import { nextAlignedTickUs } from '../../../util/aligned-ticks.ts';
 import { type Completion, DwcpError, type Outcome } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { call, runSteps, type Steps } from '../../../util/steps.ts';
+import { call, runSteps, type Steps, waitAtMost } from '../../../util/steps.ts';
 import { tellOrFail } from '../../calls.ts';
 import type { DocumentKind, Shelf } from '../../consensus/shelf.ts';
 import type { ActorContext, ActorHost, ActorRef } from '../../host/system.ts';
 import type { DomainDependencies } from '../domains/domains.ts';
-import {
-  type LocalProcess,
-  type LocalWriters,
-  type LocalWritersDependencies,
-  waitAtMost,
-} from './local.ts';
+import type { LocalProcess, LocalWriters, LocalWritersDependencies } from './local.ts';
 import { writersSchema } from './schemas.ts';
 
 /** One for each host that has unmanaged writers. */

@@ -41,7 +41,10 @@ export async function isInAllowedDirectory(
   allowed: QemuAllowed = {},
 ): Promise<boolean> {
   const real = await realPath(path);
-  for (const directory of allowed.directories ?? DEFAULT_ALLOWED_DIRECTORIES) {
+  const directories = allowed.directories ?? DEFAULT_ALLOWED_DIRECTORIES;
+  // The directory that the path names comes first, because the storage of another may hang.
+  const named = directories.filter((directory) => path.startsWith(join(directory, '/')));
+  for (const directory of new Set([...named, ...directories])) {
     const allowedPrefix = join(await realPath(directory), '/');
     const isInside = `${real}/`.startsWith(allowedPrefix);
     if (isInside && !CONFIG_DIRECTORY_PATTERN.test(real.slice(allowedPrefix.length - 1)))
