@@ -182,7 +182,7 @@ class ShutdownActor {
   #onSaveEnded(vm: string, outcome: Outcome<void>, context: Context): void {
     this.#saveByVm.set(vm, outcome.ok ? 'saved' : 'failed');
     const what = outcome.ok
-      ? `"${vm}" was saved, and continues at its next start on this host`
+      ? `"${vm}" was saved, and continues once this host is back`
       : `cannot save "${vm}": ${outcome.error.message}`;
     context.effect(() => this.#dependencies.warn({ vm }, what));
   }

@@ -132,22 +132,35 @@ test('with shutdown.vms set to migrate, unpinned VMs migrate at host shutdown, b
   });
 });
 
-test('a domain that ignores its power button is saved, does not fail over, and continues after the reboot', async () => {
+test('a domain that ignores its power button is saved, as is any with ON_SHUTDOWN=suspend, does not fail over, and continues after the reboot', async () => {
   const settings = {
     shutdown: { timeoutMs: 5_000 },
     fencing: { command: FENCING_COMMAND, afterMs: 1_000 },
   };
   await withLibvirtCluster({ settings }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
+    const assertContinueAtBoot = async (...vms: readonly string[]): Promise<void> => {
+      await lab.powerOn('a');
+      for (const vm of vms) {
+        const isBack = async () => (await a.virsh('domstate', vm)) === 'running';
+        await until(isBack, `${vm} is back`, SLOWLY).catch(async (cause) => {
+          throw new Error(`${await lab.dwcp('a', 'status')}\n${await lab.journals()}`, { cause });
+        });
+        await keepsWriting(a, imageOf(vm));
+        await assertLedgers(a, { [vm]: [1, 0] });
+      }
+    };
     await virtInstall(a, 'slow', imageOf('slow'), { shutdownSec: 600 });
     await a.sh(`dwcp vm adopt --libvirt slow --shared-disk ${SHARED}`);
     await a.shutDown('poweroff');
     await statusShows(b, /"slow" cannot fail over/);
-    await a.powerOn();
-    await lab.settled();
-    await until(async () => (await a.virsh('list', '--name')) === 'slow', 'it is back', SLOWLY);
-    await keepsWriting(a, imageOf('slow'));
-    await assertLedgers(a, { slow: [1, 0] });
+    await assertContinueAtBoot('slow');
+
+    await virtInstall(a, 'obedient', imageOf('obedient'));
+    await a.sh(`dwcp vm adopt --libvirt obedient --shared-disk ${SHARED}`);
+    await a.sh('echo ON_SHUTDOWN=suspend >> /etc/default/libvirt-guests');
+    await a.shutDown('reboot');
+    await assertContinueAtBoot('slow', 'obedient');
   });
 });
 

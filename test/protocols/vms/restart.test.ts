@@ -85,6 +85,21 @@ test('a VM without autostart or fencing stays off, and is reported as down', () 
   assert.match(waitsFor(scene), /crashed on a; run "dwcp vm start x"/);
 });
 
+test('a domain that was saved when its host went down continues there without autostart', () => {
+  const saved = (ending: RunEnding, host = 'a', isSaved = true): Scene => {
+    const scene = Object.assign(ended(ending, host, 'earlier'), { hasAutostart: false });
+    const spec = { uuid: 'u', xml: '', sharedDisks: [], host, epoch: 1, isSaved };
+    scene.domains.set('x', { spec: { kind: 'libvirt', ...spec }, autostart: false });
+    return scene;
+  };
+  assert.ok(isWanted(saved('hostDown')));
+  for (const ending of ['shutDown', 'unexplained', 'stopped'] as const)
+    assert.ok(!isWanted(saved(ending)), ending);
+  assert.ok(!isWanted(saved('hostDown', 'a', false)));
+  assert.ok(!isWanted(saved('hostDown', 'b')));
+  assert.equal(waitsFor(saved('hostDown', 'b')), 'it went down with b; a restart follows');
+});
+
 test("a VM's desired state survives failed starts and a snapshot of the log", () => {
   const scene = ended('crashed');
   run(scene, 'c', false);

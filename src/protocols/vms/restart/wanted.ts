@@ -58,9 +58,15 @@ export function endedVms({ log, unloggedRunEnds }: HostKnowledge): readonly stri
 export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
   const end = lastRunEnd(vm, knowledge);
   if (end === null || end.ending === 'stopped') return false;
-  const isAutostart = end.host === knowledge.self && knowledge.hasAutostart(vm);
-  if (RESTARTABLE_ENDINGS.has(end.ending)) return isAutostart || knowledge.canFailOver(vm);
-  return isAutostart && end.bootId !== knowledge.bootId;
+  const isForThisHost = end.host === knowledge.self && isRestartedByLastHost(vm, end, knowledge);
+  if (RESTARTABLE_ENDINGS.has(end.ending)) return isForThisHost || knowledge.canFailOver(vm);
+  return isForThisHost && end.bootId !== knowledge.bootId;
+}
+
+/** A domain that was saved when its host went down was only interrupted, so it needs no autostart. */
+function isRestartedByLastHost(vm: string, { ending }: RunEnd, knowledge: HostKnowledge): boolean {
+  const isSaved = knowledge.domains.get(vm)?.spec.isSaved === true;
+  return knowledge.hasAutostart(vm) || (ending === 'hostDown' && isSaved);
 }
 
 /** Whether any host may restart the VM. Others learn that it should run only from the log. */
@@ -117,7 +123,7 @@ function describeWhyOff(
   if (cause === undefined) return null;
   const willBeRestarted =
     RESTARTABLE_ENDINGS.has(end.ending) &&
-    (knowledge.hasAutostart(vm) || knowledge.canFailOver(vm));
+    (isRestartedByLastHost(vm, end, knowledge) || knowledge.canFailOver(vm));
   const next = willBeRestarted
     ? 'a restart follows'
     : `run "${start}", or "dwcp vm stop" to leave it off`;
