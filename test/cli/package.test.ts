@@ -1,11 +1,11 @@
 /** The package's own checks. test/lab/libvirt/package.long.test.ts runs them on stock hosts. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { readdirSync } from 'node:fs';
+import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { judgePackageRemoval } from '../../src/cli/service/removal.ts';
-import { checkout } from '../tidy/source-file.ts';
+import { checkout, readSources } from '../tidy/source-file.ts';
 
 const { unmetNeeds } = await import(join(checkout, 'scripts/package/libraries.mjs'));
 
@@ -36,4 +36,26 @@ test('package removal is refused if VMs run on this host or depend on its vote f
   assert.equal(isAllowed([], ['web'], [true]), false);
   assert.equal(isAllowed([], [], [false, false]), true);
   assert.equal(judgePackageRemoval({ localVms: ['web'], cluster: null }).isAllowed, false);
+});
+
+test('a purge deletes all that the agent keeps in its data directory, except the data of VMs', () => {
+  const vmData = ['disks', 'dropped-definitions', 'qemu-guests'];
+  const keysInTheLog = ['recovery', 'vm'];
+  const recordKind = /const \w+_(?:KEY|PREFIX|DIRECTORY) = '([a-z-]+)\//g;
+  const path = /(?:join|resolve)\([\w.#]*dataDir, (?:'([\w.-]+)'|([A-Z_]+))/g;
+  const names = readSources('src', ['.ts']).flatMap(({ text }) =>
+    [...text.matchAll(recordKind), ...text.matchAll(path)].map(
+      ([, name, constant]) => name ?? new RegExp(`${constant} = '(.*)'`).exec(text)?.[1] ?? '?',
+    ),
+  );
+  assert.ok(names.includes('owner') && names.includes('origin'));
+  const script = readFileSync(join(checkout, 'scripts/package/debian/postrm'), 'utf8');
+  const purged = /for name in ([^;]*);/.exec(script)?.[1]?.split(/\s+/) ?? [];
+  const known = new Set([...purged, ...vmData, ...keysInTheLog]);
+  const forgotten = names.filter((name) => !known.has(name));
+  assert.deepEqual(
+    forgotten,
+    [],
+    'a leftover makes "dwcp init" refuse the host: list it in postrm',
+  );
 });
