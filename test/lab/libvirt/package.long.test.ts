@@ -28,6 +28,9 @@ test('the package of 0.3.0 is upgraded host by host while domains keep running a
     const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
     await Promise.all(lab.hosts.map((host) => host.install(old)));
     await lab.startAgents();
+    // A host that was set up before 0.3.0 has no log format in its configuration.
+    await c.sh("sed -i '/^log:/,+1d' /etc/dwcp/agent.yaml; systemctl restart dwcp");
+    await lab.settled();
     await Promise.all([adopt(a, 'web', WEB), adopt(c, 'db', DB)]);
     const migrate = async (from: string, to: string, isToOldHost = false): Promise<void> => {
       const output = await lab.dwcp(
@@ -54,6 +57,7 @@ test('the package of 0.3.0 is upgraded host by host while domains keep running a
     t.diagnostic(await upgrade(lab, c));
     await migrate('b', 'c');
     for (const image of [WEB, DB]) assert.equal((await keepsWriting(c, image)).boots, 1);
+    assert.match(await b.journal('-t', 'dwcp', '-o', 'cat'), /^VM "web": .* b to c completed/m);
     assert.match(await c.journal('-t', 'dwcp', '-o', 'cat'), /^\{"level":30,.*"vm":"web".*\}$/m);
     assert.match(await c.run('/usr/lib/dwcp/node', '--version'), /^v24\./);
   });
