@@ -139,8 +139,11 @@ test('raw and qcow2 disks are copied, but not a shared disk, or a backing file o
   assert.equal(disks['disc']?.file, path('disc.iso'));
   assert.deepEqual(await basesOfTop(), [path('base.raw')]);
   await calm();
+  // The VM still writes to its shared disk, which would be refused first.
+  const otherDisk = hosts.image('other.raw');
+  const ownArgs = args.map((arg) => arg.replace(path('san.raw'), otherDisk));
   await assert.rejects(
-    host('a').client.startGuest('qemu', 'copy', { args }),
+    host('a').client.startGuest('qemu', 'copy', { args: ownArgs }),
     /migrated away and took its disk .*\(epoch 2\)/,
   );
 });
