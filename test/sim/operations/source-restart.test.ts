@@ -8,6 +8,7 @@ import type { Script } from '../../../sim/operations/operator/script.ts';
 import { SECOND_US } from '../../../sim/operations/site/site.ts';
 import type { MigrateOptions, MigrationStatus } from '../../../src/api.ts';
 import type { StoredRecord } from '../../../src/ports/storage.ts';
+import { SourceState } from '../../../src/protocols/migration/source/state.ts';
 import { DiskStorage } from '../../../src/storage/records.ts';
 import type { Completion, Outcome } from '../../../src/util/errors.ts';
 import { playStory } from './story.ts';
@@ -113,11 +114,14 @@ it("a restarted source keeps a changed bandwidth limit even if the migration's r
   assert.deepEqual(limitsInPrecopy(statuses), [2 * LIMIT_BYTES_PER_SEC]);
 });
 
-it('a restarted source still throttles the VM, and raises the downtime up to its ceiling', () => {
+it('a restarted source still throttles the VM, and raises the downtime up to its ceiling', (t) => {
+  // A status is only a sample, and misses a reason that the next round soon replaces.
+  const decisions = t.mock.method(SourceState.prototype, 'logDecision').mock;
   const options = { maxDowntimeMs: 1, maxDowntimeCeilingMs: 1000, throttlePercentMax: 25 };
-  const statuses = statusesAfterRestart(options);
-  const reasons = statuses.map(({ reason }) => reason).join('\n');
-  assert.match(reasons, /throttle the vCPUs by 25 %/);
+  // The first agent dies in the first round, before it could decide anything.
+  statusesAfterRestart(options);
+  const reasons = decisions.calls.map((call) => call.arguments.join(': ')).join('\n');
+  assert.match(reasons, /^helped: throttle the vCPUs by 25 %/m);
   assert.match(reasons, /ms of downtime instead of 1 ms/);
 });
 
