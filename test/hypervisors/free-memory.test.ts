@@ -9,7 +9,7 @@ import {
   memoryShortageError,
   reserveMemory,
 } from '../../src/hypervisors/vmm/host/free-memory.ts';
-import { formatDeviceNumber } from '../../src/hypervisors/vmm/memory.ts';
+import { formatDeviceNumber, sharedFileOnServer } from '../../src/hypervisors/vmm/memory.ts';
 import { runToCompletion } from '../../src/util/slices.ts';
 
 const GIB = 2 ** 30;
@@ -111,6 +111,18 @@ test("free memory accounting finds a VM's RAM file in /proc/PID/maps, and caches
     .map((part) => Number.parseInt(part, 16));
   plant(root, 'proc/1/mountinfo', `40 1 ${major}:${minor} / /ram rw - nfs4 server:/ram rw\n`);
   assert.equal(untouchedKib(), 1024, 'a file on a server is not looked at');
+});
+
+test('a RAM file on a server is named, so that the user learns why it is not used', () => {
+  const root = host(1, []);
+  plant(root, 'proc/1/maps', '100000-200000 rw-s 00000000 00:2a 7   /ram/web\n');
+  const nameOn = (type: string, sizeBytes: number): string | undefined => {
+    plant(root, 'proc/1/mountinfo', `40 1 0:42 / /ram rw - ${type} ram rw\n`);
+    return sharedFileOnServer(1, sizeBytes, root);
+  };
+  assert.equal(nameOn('nfs4', 0x100000), '/ram/web');
+  assert.equal(nameOn('nfs4', GIB), undefined);
+  assert.equal(nameOn('tmpfs', 0x100000), undefined);
 });
 
 test('free memory accounting skips the children of pid 2 only if pid 2 is kthreadd', () => {

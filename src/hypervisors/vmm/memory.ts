@@ -73,7 +73,7 @@ export function sharedFiles(pid: number, root: string = '/'): readonly MappedFil
     const path = join(directory, 'fd', fd);
     return { path, target: linkTargetOf(path) };
   });
-  const serverDevices = serverDevicesIn(readTextOrEmpty(join(directory, 'mountinfo')));
+  const serverDevices = serverDevicesOf(directory);
   return readSharedMappings(join(directory, 'maps')).flatMap(({ name, ...mapping }) => {
     if (serverDevices.includes(mapping.device)) return [];
     // The name comes first, so that the storage of the VM's other files is not asked.
@@ -84,8 +84,22 @@ export function sharedFiles(pid: number, root: string = '/'): readonly MappedFil
   });
 }
 
+/** The name of a file of this size that `sharedFiles` leaves out because it is on a server. */
+export function sharedFileOnServer(
+  pid: number,
+  sizeBytes: number,
+  root: string = '/',
+): string | undefined {
+  const directory = join(root, 'proc', String(pid));
+  const serverDevices = serverDevicesOf(directory);
+  return readSharedMappings(join(directory, 'maps')).find(
+    (mapping) => mapping.sizeBytes === sizeBytes && serverDevices.includes(mapping.device),
+  )?.name;
+}
+
 /** The devices of the mounts that a server or a program answers for, as `/proc/PID/maps` has them. */
-function serverDevicesIn(mountInfo: string): readonly string[] {
+function serverDevicesOf(processDirectory: string): readonly string[] {
+  const mountInfo = readTextOrEmpty(join(processDirectory, 'mountinfo'));
   return [...mountInfo.matchAll(/^\d+ \d+ (\d+):(\d+) .* - (\S+)/gm)]
     .filter(([, , , type = '']) => SERVER_FILE_SYSTEM_PATTERN.test(type))
     .map(([, major, minor]) => formatMajorAndMinor(Number(major), Number(minor)));

@@ -12,7 +12,7 @@ import { nativePageOperations } from '../../pages/operations.ts';
 import { descriptorLinks, linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
 import { nullUnlessHung, storage } from '../../storage/storage.ts';
 import { qomChildrenOf } from '../inventory.ts';
-import { formatDeviceNumber, type MappedFile, sharedFiles } from '../memory.ts';
+import { formatDeviceNumber, type MappedFile, sharedFileOnServer, sharedFiles } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
 import { HUGETLBFS_MAGIC } from '../ram-arguments.ts';
 import { withoutLateStealTime } from './steal-time.ts';
@@ -76,8 +76,7 @@ export async function findRam(qmp: QmpClient, pid: number): Promise<RamFilesOrRe
         : type === MEMFD_BACKEND
           ? memfdBySize(sizeBytes, mappedFiles)
           : await fileByPath(await get<string>('mem-path'), sizeBytes, pid, mappedFiles);
-    if (file === undefined)
-      return { reason: `dwcp cannot tell which of QEMU's files holds its RAM "${id}"` };
+    if (file === undefined) return { reason: missingFileReason(id, sizeBytes, pid) };
     files.push({ ...file, id });
   }
   if (files.length === 0) return { reason: 'its RAM is not in a shared file' };
@@ -95,6 +94,13 @@ export async function alwaysStreamsMemfd(qmp: QmpClient): Promise<boolean> {
 
 function memfdUnsupportedReason(id: string): string {
   return `its RAM "${id}" is a memfd, which QEMU always sends itself since 8.1 (a migration replaces it with a shared file)`;
+}
+
+function missingFileReason(id: string, sizeBytes: number, pid: number): string {
+  const name = sharedFileOnServer(pid, sizeBytes);
+  return name === undefined
+    ? `dwcp cannot tell which of QEMU's files holds its RAM "${id}"`
+    : `its RAM "${id}" is in ${name}, on a network, cluster or FUSE file system that could hang (use a local mem-path, such as /dev/shm)`;
 }
 
 /** All of QEMU's memfds have the same name. */
