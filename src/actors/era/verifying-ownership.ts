@@ -64,12 +64,13 @@ export class VerifyingOwnership implements Ownership {
     command: OwnershipCommand,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
+    first?: OwnershipCommand,
   ): void {
     const reputation = this.reputes.find(
       ({ host }) => command.type === 'prepare' && host === command.to,
     );
     if (reputation?.isQuarantined === true) return done(failed(hostQuarantinedError(reputation)));
-    this.#inner.propose(command, timeoutMs, (outcome) => {
+    const onAnswer: typeof done = (outcome) => {
       const code = outcome.ok && !outcome.value.ok ? outcome.value.code : null;
       if (code === 'notVouched' && command.type === 'claim') {
         // The log wants vouches even for a repeated claim, although the first has used them up. Every
@@ -86,7 +87,8 @@ export class VerifyingOwnership implements Ownership {
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
       this.#waitingCommits.add({ ...command, retry: () => this.propose(command, timeoutMs, done) });
       this.#retryUnblockedCommits();
-    });
+    };
+    this.#inner.propose(command, timeoutMs, onAnswer, first);
   }
 
   wake(): void {
