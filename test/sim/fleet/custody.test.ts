@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { memoryGuestIn } from '../../../sim/hypervisor/memory-hypervisor.ts';
 import type { ClaimReceipt } from '../../../src/api.ts';
-import type { Guest } from '../../../src/ports/hypervisor.ts';
+import type { Guest, VmmGuest } from '../../../src/ports/hypervisor.ts';
 import { type Completion, type Outcome, succeeded } from '../../../src/util/errors.ts';
 import { Group, refusal } from '../agent-group.ts';
 import { FIVE, Site, THREE, VM } from './site.ts';
@@ -96,8 +96,11 @@ describe('releasing a VM', () => {
     const open = (opened: Completion<Guest>): void => {
       const process = guests.start({ kind: 'memory', vm: VM, pageCount: 64, epoch: 1 });
       process.setRunning(true);
-      const release = (done: Completion<void>): void => done(succeeded(undefined));
-      opened(succeeded(Object.assign(memoryGuestIn(guests, process), { release })));
+      const vmm = {
+        release: (done) => done(succeeded(undefined)),
+        images: (done) => done(succeeded([])),
+      } as VmmGuest;
+      opened(succeeded(Object.assign(memoryGuestIn(guests, process), { vmm })));
     };
     assert.ok(site.answer((done) => site.node('a').adoption.adopt({ name: VM, open }, done)).ok);
   }
