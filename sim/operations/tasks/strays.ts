@@ -14,8 +14,12 @@ export function* startStrayWriter(op: Operator, isSilenced: boolean = op.chance(
   const [copy] = copies.of(VM);
   const host = op.pick(op.agents);
   if (copy === undefined || host === undefined) return;
-  const writer = { pid: FIRST_PID + op.random.below(FIRST_PID), images: copy.process.block.images };
-  const { strayWriters } = storageOf(host);
+  const storage = storageOf(host);
+  // Once a migration has copied the disk to a host, no other host can open it.
+  const images = copy.process.block.images.filter((image) => storage.find(image.path) === image);
+  if (images.length === 0) return;
+  const writer = { pid: FIRST_PID + op.random.below(FIRST_PID), images };
+  const { strayWriters } = storage;
   const isReported = (at: SimHost): boolean =>
     agents
       .node(at)
