@@ -16,8 +16,8 @@ export function* hangSharedStorage(op: Operator): Script {
   const to = op.pick(op.agents.filter((other) => other !== from));
   if (from === undefined || to === undefined || op.hasLocalDisk('db')) return;
   const { powerLosses } = site.machine(to);
-  const migrate = (vm: string, host: SimHost) =>
-    op.run(host, { type: 'migrate', vm, options: { to: to.name, disks: 'auto' } });
+  const migrate = (vm: string, host: SimHost, diskChoices: Record<string, string> = {}) =>
+    op.run(host, { type: 'migrate', vm, options: { to: to.name, disks: 'auto', diskChoices } });
   storageOf(to).hangs.begin(SHARED_VOLUME, 3_600 * SECOND_US);
   yield* demand(op, 'hung-storage', 40, function* () {
     const outcome = yield* migrate('db', from);
@@ -31,10 +31,14 @@ export function* hangSharedStorage(op: Operator): Script {
   for (const vm of ['web', 'files']) {
     yield* demand(op, 'hung-storage', 40, function* () {
       const host = op.hostOf(vm);
-      const outcome = host === undefined || host === to ? null : yield* migrate(vm, host);
-      return outcome?.ok === false
-        ? `${vm} does not migrate beside hung storage: ${errorTextOf(outcome)}`
-        : null;
+      if (host === undefined || host === to) return null;
+      let outcome = yield* migrate(vm, host);
+      // An earlier fault may have left a file without its record, which dwcp does not overwrite.
+      const leftover = /written to (\S+): the file exists/.exec(errorTextOf(outcome))?.[1];
+      if (leftover !== undefined) outcome = yield* migrate(vm, host, { vda: `${leftover}.new` });
+      return outcome.ok
+        ? null
+        : `${vm} does not migrate beside hung storage: ${errorTextOf(outcome)}`;
     });
   }
   if (site.machine(to).powerLosses > powerLosses)

@@ -10,7 +10,8 @@ import {
 } from '../../../protocols/vmm/disks/targets.ts';
 import { mayBeUsedVolume, overlaps } from '../../../protocols/volumes/identity.ts';
 import type { TargetOverwriteEvidence } from '../../../protocols/volumes/overwrite.ts';
-import { call, type Steps } from '../../../util/steps.ts';
+import { call, type Steps, trySteps } from '../../../util/steps.ts';
+import { isHang } from '../../storage/failed-reads.ts';
 import { findVolume, readVolumeSamples } from '../volumes/inspect.ts';
 import { decide } from './decide.ts';
 import { applyImageChanges } from './image-changes.ts';
@@ -46,10 +47,10 @@ export function* examineTargets(
     const foundVolume = file === undefined ? null : yield* findVolume(volumes, file);
     if (file === undefined || foundVolume === null) continue;
     otherVmVolumes ??= logged === undefined ? [] : yield* logged.volumesOfOtherVms();
+    const mayLoseData = foundVolume.identity.isDevice || disk.mayOverwrite === true;
     // A return to a file that dwcp has a record of should not wait for samples.
     const needsThoroughCheck =
-      foundVolume.identity.isDevice ||
-      disk.mayOverwrite ||
+      mayLoseData ||
       (yield* decide(host, ({ records }) => records.recordsOfFiles([file]).length === 0));
     const conflictingVolume =
       otherVmVolumes.find(
@@ -57,7 +58,7 @@ export function* examineTargets(
           identity !== null && mayBeUsedVolume(foundVolume, identity, needsThoroughCheck),
       ) ??
       (needsThoroughCheck
-        ? yield* findUsedVolumeByPath(volumes, otherVmVolumes, foundVolume)
+        ? yield* findUsedVolumeByPath(volumes, otherVmVolumes, foundVolume, mayLoseData)
         : null);
     const samples = needsThoroughCheck ? yield* readVolumeSamples(volumes, file, 'thorough') : null;
     evidence.set(file, {
@@ -89,15 +90,22 @@ export function* recordVacatedDevices(host: Host, images: readonly string[]): St
   }
 }
 
+/**
+ * The target has just answered, so a volume on hung storage is another one, unless its path is a
+ * link. That doubt refuses only a target that may be overwritten.
+ */
 function* findUsedVolumeByPath(
   host: VolumeInspector,
   usedVolumes: readonly UsedVolume[],
   { localId, identity }: FoundVolume,
+  mayLoseData: boolean,
 ): Steps<UsedVolume | null> {
   for (const volume of usedVolumes.filter(
     ({ isIdentifiedByLocalPath }) => isIdentifiedByLocalPath,
   )) {
-    const other = yield* findVolume(host, volume.file);
+    const lookup = yield* trySteps(findVolume(host, volume.file));
+    if (!lookup.ok && (mayLoseData || !isHang(lookup.error))) throw lookup.error;
+    const other = lookup.ok ? lookup.value : null;
     if (other && (other.localId === localId || overlaps(other.identity, identity))) return volume;
   }
   return null;
