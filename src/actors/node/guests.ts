@@ -100,7 +100,8 @@ export class GuestTable {
    */
   flushImageReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
-    if (managed && shouldReportImages(managed, this.#options.view))
+    const isRecorded = managed !== undefined && !this.#unrecordedGuests.has(managed.guest);
+    if (isRecorded && shouldReportImages(managed, this.#options.view))
       this.#vmRunReporter.flush(managed, next, context);
     else context.effect(next);
   }
