@@ -26,9 +26,12 @@ export class WritePauses {
 
   watch(host: SimHost, { ownership }: SpawnedNode): void {
     const propose = ownership.propose.bind(ownership);
-    ownership.propose = (command, ...rest) => {
-      if (command.type === 'batch') for (const { key } of command.writes) this.#onWrite(host, key);
-      return propose(command, ...rest);
+    ownership.propose = (commands, ...rest) => {
+      const writes = commands.flatMap((command) =>
+        command.type === 'batch' ? command.writes : [],
+      );
+      for (const { key } of writes) this.#onWrite(host, key);
+      return propose(commands, ...rest);
     };
   }
 

@@ -97,7 +97,7 @@ class ClusterRun {
       if (this.#receivedRequests.has(from)) return;
       this.#receivedRequests.add(from);
       if (input.op === 'read') return this.#read(host, member, input.vm, from);
-      member.ownership.propose(input.command, TIMEOUT_MS, (outcome) => {
+      member.ownership.propose([input.command], TIMEOUT_MS, (outcome) => {
         if (outcome.ok) host.send(from, outputOf(outcome.value));
       });
     });
@@ -150,9 +150,9 @@ class ClusterRun {
     const vm = PASSING_VM;
     const known = ownership.get(vm);
     if (known === null)
-      return ownership.propose({ type: 'register', vm, host }, TIMEOUT_MS, () => {});
+      return ownership.propose([{ type: 'register', vm, host }], TIMEOUT_MS, () => {});
     const { owner, epoch } = known;
-    ownership.propose({ type: 'unregister', vm, host: owner, epoch }, TIMEOUT_MS, (outcome) => {
+    ownership.propose([{ type: 'unregister', vm, host: owner, epoch }], TIMEOUT_MS, (outcome) => {
       this.#world.sometimes('a VM was unregistered', outcome.ok && outcome.value.ok);
     });
   }

@@ -101,7 +101,7 @@ function propose(
   command: OwnershipCommand,
   timeoutMs: number | null = null,
 ): Promise<Outcome<OwnershipAnswer>> {
-  return new Promise((resolve) => ownership.propose(command, timeoutMs, resolve));
+  return new Promise((resolve) => ownership.propose([command], timeoutMs, resolve));
 }
 
 const stop = ({ host }: TestOwner): Promise<void> => new Promise((done) => host.shutdown(done));
@@ -117,6 +117,19 @@ describe('the ownership actor', () => {
     await owner.held.applyNext();
     assert.deepEqual(await answer, succeeded({ ok: true, vm: owner.ownership.get('vm1') }));
     assert.equal(owner.ownership.get('vm1')?.owner, 'a');
+    await stop(owner);
+  });
+
+  it('sends a batch at once and in order, and answers for its last command', async () => {
+    const owner = await startOwner();
+    await owner.held.applyNext();
+    const unregister = { type: 'unregister', vm: 'vm1', host: 'a', epoch: 1 } as const;
+    const answer = toPromise<OwnershipAnswer>((done) =>
+      owner.ownership.propose([register, unregister, register], null, done),
+    );
+    await until(() => owner.held.proposed.length === 3, 'the whole batch');
+    while (owner.held.proposed.length > 0) await owner.held.applyNext();
+    assert.equal((await answer).vm?.epoch, 2);
     await stop(owner);
   });
 

@@ -36,7 +36,7 @@ before(async () => {
     );
     await Promise.all(
       vms.map((vm) =>
-        toPromise((done) => ownership.propose({ type: 'register', vm, host: 'a' }, null, done)),
+        toPromise((done) => ownership.propose([{ type: 'register', vm, host: 'a' }], null, done)),
       ),
     );
   }

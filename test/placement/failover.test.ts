@@ -200,7 +200,7 @@ test('a VM does not boot if its definition was replaced while its registration w
   const { ownership } = group.node('c');
   const propose = ownership.propose.bind(ownership);
   t.mock.method(ownership, 'propose', (...args: Parameters<typeof propose>) => {
-    if (args[0].type !== 'register') return propose(...args);
+    if (args[0][0].type !== 'register') return propose(...args);
     send(node, { type: 'define', vm: 'db', spec: { ...SPEC, memoryBytes: 2 ** 21 } }, () =>
       propose(...args),
     );

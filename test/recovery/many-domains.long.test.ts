@@ -52,7 +52,7 @@ class Host {
       self: 'a',
       applied,
       ownership: {
-        propose: (command, _, done) =>
+        propose: ([command], _, done) =>
           void setImmediate(() => done(succeeded(machine.apply(command)))),
       },
       clock: { nowUs: () => (nowUs += 100), wallMs: () => 0, setTimer },

@@ -57,7 +57,7 @@ export class Group {
 
   commits(name: string, command: OwnershipCommand): void {
     let answer: Outcome<OwnershipAnswer> | null = null;
-    this.node(name).ownership.propose(command, 20_000, (outcome) => {
+    this.node(name).ownership.propose([command], 20_000, (outcome) => {
       answer = outcome;
     });
     const what = `${name} commits ${command.type}`;

@@ -51,7 +51,7 @@ class Eras extends Group {
 
   propose(name: string, command: OwnershipCommand): string {
     let answer = '';
-    this.node(name).ownership.propose(command, null, (outcome) => {
+    this.node(name).ownership.propose([command], null, (outcome) => {
       answer = outcome.ok && !outcome.value.ok ? outcome.value.code : refusal(outcome);
     });
     this.until(() => answer !== '', 'an answer');

@@ -71,7 +71,7 @@ it('recovery on a removed host passes entries that only it has to a survivor, an
   const group = clusterWithLaggingVoters();
   group
     .node('d')
-    .ownership.propose({ type: 'dismiss', host: 'c', isFenced: false }, null, () => {});
+    .ownership.propose([{ type: 'dismiss', host: 'c', isFenced: false }], null, () => {});
   group.until(() => group.node('c').log.machine.hosts.wasDismissed('c'), 'c is removed');
   recoverOn(group, 'c');
   assert.equal(group.votes('a'), 'a yes, b no, c no, d no, e no');
@@ -106,7 +106,7 @@ for (const isListed of [false, true]) {
   it(`recovery on a joining host that the log ${isListed ? 'lists' : 'does not list'} passes its log to a survivor, and the join completes`, () => {
     const group = clusterWithLaggingVoters(['f']);
     if (isListed) {
-      group.node('d').ownership.propose({ type: 'join', host: 'f' }, null, () => {});
+      group.node('d').ownership.propose([{ type: 'join', host: 'f' }], null, () => {});
       group.until(() => group.node('d').log.machine.hosts.has('f'), 'f is listed');
     }
     for (const host of ['c', 'e']) group.host(host).crash();

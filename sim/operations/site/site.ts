@@ -152,14 +152,13 @@ export class Site {
     node.view.events$.subscribe((event) => this.journal.record('event', host, { event }));
     node.ownership.onChange((vm, now) => this.journal.record('entry', host, { vm, now }));
     const propose = node.ownership.propose.bind(node.ownership);
-    node.ownership.propose = (last, timeoutMs, done, first) => {
-      const commands = first ? [first, last] : [last];
+    node.ownership.propose = (commands, timeoutMs, done) => {
       for (const command of commands) this.journal.record('proposed', host, { command });
       const onDecided: typeof done = (outcome) => {
         for (const command of commands) this.journal.record('decided', host, { command });
         done(outcome);
       };
-      propose(last, timeoutMs, onDecided, first);
+      propose(commands, timeoutMs, onDecided);
     };
     this.journal.record('agentStarted', host, { node });
   }

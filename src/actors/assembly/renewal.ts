@@ -37,7 +37,7 @@ export async function loadRenewal(
       isMember: async (host) => {
         // A copy of the log that lags could still have a removed host, or lack a new one.
         await toPromise<OwnershipAnswer>((done) =>
-          ownership.propose({ type: 'barrier', host: id }, LOG_CATCH_UP_TIMEOUT_MS, done),
+          ownership.propose([{ type: 'barrier', host: id }], LOG_CATCH_UP_TIMEOUT_MS, done),
         );
         return log.machine.hosts.get(host) !== null;
       },

@@ -239,7 +239,7 @@ class GroupChangeActor {
     const onAnswer = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'answered', outcome };
     });
-    context.effect(() => this.#options.ownership.propose(command, PROPOSAL_TIMEOUT_MS, onAnswer));
+    context.effect(() => this.#options.ownership.propose([command], PROPOSAL_TIMEOUT_MS, onAnswer));
   }
 
   #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: GroupChangeContext): void {
@@ -326,7 +326,7 @@ class GroupChangeActor {
     const host = newcomerOf(change);
     const { ownership } = this.#options;
     const withdrawCommand = { type: 'setRole', host, role: 'none', replaces: null } as const;
-    context.effect(() => ownership.propose(withdrawCommand, null, () => {}));
+    context.effect(() => ownership.propose([withdrawCommand], null, () => {}));
     const what = `"${host}" did not catch up with the cluster's log within ${seconds} s, so it was not made a voter`;
     const hint = `Run "dwcp status" on ${host} to see why, then try again.`;
     this.#end(failed(new DwcpError('ERR_DWCP_TIMEOUT', what, { hint })), context);

@@ -2,13 +2,14 @@
  * Implements `Ownership`, the interface through which the agent reads and changes who may run each
  * VM. Reads use the locally applied log, and proposals go to the owner actor.
  */
-import type { ClusterView, GroupView, Ownership } from '../../ports/group/ownership.ts';
-import type { VmHistory } from '../../ports/ownership/history.ts';
 import type {
-  OwnershipAnswer,
-  OwnershipCommand,
-  VmOwnership,
-} from '../../ports/ownership/types.ts';
+  ClusterView,
+  CommandBatch,
+  GroupView,
+  Ownership,
+} from '../../ports/group/ownership.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed } from '../../util/errors.ts';
 import type { ActorRef } from '../host/system.ts';
 import type { AppliedLog, OwnershipListener } from './applied-log.ts';
@@ -44,26 +45,24 @@ export class LogBackedOwnership implements EraOwnership {
   }
 
   propose(
-    command: OwnershipCommand,
+    commands: CommandBatch,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
-    first?: OwnershipCommand,
   ): void {
-    const refusal = this.#refusalOf(command);
+    const refusal = this.#refusalOf(commands);
     if (refusal !== null) return done(failed(refusal));
     // Check again when the answer arrives. Meanwhile this host may have found that its replicated
     // state differs from the majority's, or that a peer still belongs to an older cluster that may
     // run the same VMs. Reporting failure is safe, because no VM is started.
     const onAnswer: Completion<OwnershipAnswer> = (outcome) => {
-      const untrustedResultError = this.#divergedOrSplitClusterError(command);
+      const untrustedResultError = this.#divergedOrSplitClusterError(commands);
       done(untrustedResultError === null ? outcome : failed(untrustedResultError));
     };
     const tellResult = this.#dependencies.owner.tell({
       type: 'propose',
-      command,
+      commands,
       timeoutMs,
       done: onAnswer,
-      first,
     });
     if (tellResult === 'accepted') return;
     const code = tellResult === 'full' ? 'ERR_DWCP_LIMIT' : 'ERR_DWCP_CLOSED';
@@ -124,21 +123,21 @@ export class LogBackedOwnership implements EraOwnership {
     };
   }
 
-  #refusalOf(command: OwnershipCommand): DwcpError | null {
-    const leavesRaft =
-      command.type === 'consent' && this.#log.machine.eraVoting.era.engine === 'raft';
+  #refusalOf(commands: CommandBatch): DwcpError | null {
+    const consent = commands.find((command) => command.type === 'consent');
+    const leavesRaft = consent && this.#log.machine.eraVoting.era.engine === 'raft';
     if (leavesRaft && this.#dependencies.flags?.isOn('pbft') === false)
-      return pbftDisabledError(command.host);
-    return this.#divergedOrSplitClusterError(command);
+      return pbftDisabledError(consent.host);
+    return this.#divergedOrSplitClusterError(commands);
   }
 
   /**
    * Returns an error if this host must not act on a command's result. That is so if its replicated
-   * state differs from the majority's, or if the command starts a VM while a peer still belongs to
+   * state differs from the majority's, or if a command starts a VM while a peer still belongs to
    * an older cluster of the same hosts, which may be running that VM.
    */
-  #divergedOrSplitClusterError({ type }: OwnershipCommand): DwcpError | null {
-    const startsVm = type === 'register' || type === 'claim';
+  #divergedOrSplitClusterError(commands: CommandBatch): DwcpError | null {
+    const startsVm = commands.some(({ type }) => type === 'register' || type === 'claim');
     return (
       this.#divergenceError() ??
       (startsVm ? (this.#dependencies.gate?.refusalToStartVm() ?? null) : null)

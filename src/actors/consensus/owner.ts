@@ -6,6 +6,7 @@
  *   beginning -> (awaitingUpgrade) -> begun        any -> over
  */
 
+import type { CommandBatch } from '../../ports/group/ownership.ts';
 import type { OwnershipAnswer, OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { Storage } from '../../ports/storage.ts';
 import { decodeAnswer, encodeCommand } from '../../protocols/ownership/codec.ts';
@@ -53,10 +54,9 @@ export interface OwnerOptions {
 export type OwnerMessage =
   | {
       readonly type: 'propose';
-      readonly command: OwnershipCommand;
+      readonly commands: CommandBatch;
       readonly timeoutMs: number | null;
       readonly done: Completion<OwnershipAnswer>;
-      readonly first?: OwnershipCommand | undefined;
     }
   | { readonly type: 'wake' }
   | {
@@ -138,8 +138,6 @@ class OwnerActor {
   receive(message: OwnerMessage, context: Context): void {
     switch (message.type) {
       case 'propose':
-        if (message.first)
-          this.#propose({ ...message, command: message.first, done: () => {} }, context);
         return this.#propose(message, context);
       case 'wake':
         return context.effect(() => this.#options.replica.tell(message));
@@ -170,20 +168,28 @@ class OwnerActor {
   }
 
   #propose(message: OwnerMessage & { type: 'propose' }, context: Context): void {
-    const { command, timeoutMs, done } = message;
-    const error = this.#fatalError ?? this.#queueFullError();
+    const { commands, timeoutMs, done } = message;
+    const error = this.#fatalError ?? this.#queueFullError(commands.length);
     if (error !== null) return context.effect(() => done(failed(error)));
-    this.#lastProposalId += 1;
     const deadlineUs = timeoutMs === null ? null : context.nowUs() + timeoutMs * 1000;
-    const proposal = { id: this.#lastProposalId, command, deadlineUs, done };
-    if (this.#phase === 'begun') return this.#send(proposal, context);
-    this.#queuedProposals.set(proposal.id, proposal);
-    if (deadlineUs === null) return;
-    context.setTimer(`patience-${proposal.id}`, deadlineUs, { type: 'expired', proposal });
+    for (const [index, command] of commands.entries()) {
+      this.#lastProposalId += 1;
+      const onAnswer = index === commands.length - 1 ? done : () => {};
+      this.#sendOrQueue({ id: this.#lastProposalId, command, deadlineUs, done: onAnswer }, context);
+    }
   }
 
-  #queueFullError(): DwcpError | null {
-    if (this.#queuedProposals.size + this.#inFlightCount < PENDING_PROPOSALS_MAX) return null;
+  #sendOrQueue(proposal: Proposal, context: Context): void {
+    if (this.#phase === 'begun') return this.#send(proposal, context);
+    const { id, deadlineUs } = proposal;
+    this.#queuedProposals.set(id, proposal);
+    if (deadlineUs === null) return;
+    context.setTimer(`patience-${id}`, deadlineUs, { type: 'expired', proposal });
+  }
+
+  #queueFullError(addedCount: number): DwcpError | null {
+    const pendingCount = this.#queuedProposals.size + this.#inFlightCount;
+    if (pendingCount + addedCount <= PENDING_PROPOSALS_MAX) return null;
     return new DwcpError(
       'ERR_DWCP_LIMIT',
       `too many requests (${PENDING_PROPOSALS_MAX}) are waiting for the cluster`,

@@ -208,7 +208,7 @@ export class Shelf<T> {
   }
 
   #propose(command: DocumentCommand, done: Completion<void>): void {
-    this.#dependencies.ownership.propose(command, PROPOSAL_TIMEOUT_MS, (outcome) => {
+    this.#dependencies.ownership.propose([command], PROPOSAL_TIMEOUT_MS, (outcome) => {
       if (!outcome.ok) return done(outcome);
       const answer = outcome.value;
       done(answer.ok ? succeeded(undefined) : failed(this.#errorForRefusal(answer.code, command)));

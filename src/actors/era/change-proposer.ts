@@ -239,7 +239,7 @@ class EraChangeProposer {
 
   #propose(command: OwnershipCommand, done: Completion<void>): void {
     this.#options.ownership.propose(
-      command,
+      [command],
       PROPOSAL_TIMEOUT_MS,
       (outcome: Outcome<OwnershipAnswer>) => {
         if (!outcome.ok) return done(outcome);

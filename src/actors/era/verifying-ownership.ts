@@ -5,13 +5,14 @@
  */
 
 import type { HostRepute } from '../../ports/group/group.ts';
-import type { GroupView, Ownership, RunAttestations } from '../../ports/group/ownership.ts';
-import type { VmHistory } from '../../ports/ownership/history.ts';
 import type {
-  OwnershipAnswer,
-  OwnershipCommand,
-  VmOwnership,
-} from '../../ports/ownership/types.ts';
+  CommandBatch,
+  GroupView,
+  Ownership,
+  RunAttestations,
+} from '../../ports/group/ownership.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { OwnershipAnswer, VmOwnership } from '../../ports/ownership/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 import type { AppliedLog, OwnershipListener } from '../consensus/applied-log.ts';
@@ -61,15 +62,16 @@ export class VerifyingOwnership implements Ownership {
   }
 
   propose(
-    command: OwnershipCommand,
+    commands: CommandBatch,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
-    first?: OwnershipCommand,
   ): void {
     const reputation = this.reputes.find(
-      ({ host }) => command.type === 'prepare' && host === command.to,
+      ({ host, isQuarantined }) =>
+        isQuarantined && commands.some((each) => each.type === 'prepare' && each.to === host),
     );
-    if (reputation?.isQuarantined === true) return done(failed(hostQuarantinedError(reputation)));
+    if (reputation) return done(failed(hostQuarantinedError(reputation)));
+    const command = commands.at(-1) ?? commands[0];
     const onAnswer: typeof done = (outcome) => {
       const code = outcome.ok && !outcome.value.ok ? outcome.value.code : null;
       if (code === 'notVouched' && command.type === 'claim') {
@@ -85,10 +87,13 @@ export class VerifyingOwnership implements Ownership {
         );
       }
       if (code !== 'notFenced' || command.type !== 'commit') return done(outcome);
-      this.#waitingCommits.add({ ...command, retry: () => this.propose(command, timeoutMs, done) });
+      this.#waitingCommits.add({
+        ...command,
+        retry: () => this.propose(commands, timeoutMs, done),
+      });
       this.#retryUnblockedCommits();
     };
-    this.#inner.propose(command, timeoutMs, onAnswer, first);
+    this.#inner.propose(commands, timeoutMs, onAnswer);
   }
 
   wake(): void {
@@ -159,7 +164,7 @@ export class VerifyingOwnership implements Ownership {
     if (!this.#frozenMigrationIds.includes(inFavourOf)) return;
     this.#frozenMigrationIds = this.#frozenMigrationIds.filter((id) => id !== inFavourOf);
     this.#inner.propose(
-      { type: 'attestFreeze', vm, epoch, host: owner, inFavourOf },
+      [{ type: 'attestFreeze', vm, epoch, host: owner, inFavourOf }],
       null,
       () => {},
     );

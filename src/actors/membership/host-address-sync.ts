@@ -47,7 +47,7 @@ export class HostAddressSync {
     const address = formatAddress(own);
     if (ownHostRecord.address === address || this.#proposedAddress === address) return;
     this.#proposedAddress = address;
-    ownership.propose({ type: 'locate', host: self, address }, null, (outcome) => {
+    ownership.propose([{ type: 'locate', host: self, address }], null, (outcome) => {
       if (!outcome.ok || !outcome.value.ok) this.#proposedAddress = '';
     });
   }

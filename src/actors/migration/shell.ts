@@ -181,7 +181,9 @@ export class MigrationEffectRunner<M> {
         const done = context.completion<OwnershipAnswer>((outcome) =>
           toMessage({ type: 'proposed', token, outcome }),
         );
-        return context.effect(() => this.#dependencies.ownership.propose(command, timeoutMs, done));
+        return context.effect(() =>
+          this.#dependencies.ownership.propose([command], timeoutMs, done),
+        );
       }
       case 'proposeUntilApplied':
         return context.effect(() => this.#dependencies.proposeUntilApplied(effect.command));

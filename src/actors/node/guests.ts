@@ -250,7 +250,7 @@ export class GuestTable {
     }
     this.#proposeUntilApplied(unregister, context);
     // Wait for the log, because the caller may use the name on another host next.
-    context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, done));
+    context.effect(() => ownership.propose([unregister], RELEASE_TIMEOUT_MS, done));
   }
 
   /**

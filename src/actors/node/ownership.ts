@@ -292,7 +292,7 @@ export class NodeOwnership {
     const done = context.completion<OwnershipAnswer>((outcome) => {
       return { type: 'confirmed', guest, isRegistration, outcome };
     });
-    context.effect(() => this.#options.ownership.propose(command, null, done));
+    context.effect(() => this.#options.ownership.propose([command], null, done));
   }
 
   #applyConfirmedOwnership(vm: VmOwnership, context: NodeContext): void {
@@ -344,7 +344,7 @@ export class NodeOwnership {
       key,
       outcome,
     }));
-    context.effect(() => this.#options.ownership.propose(command, null, done));
+    context.effect(() => this.#options.ownership.propose([command], null, done));
   }
 }
 

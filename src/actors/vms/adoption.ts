@@ -142,7 +142,7 @@ export class VmAdopter {
     // would remove the new VM's log entry.
     this.#vmsBeingAdopted.add(vm);
     ownership.propose(
-      { type: 'unregister', vm, host, epoch: ownershipEntry.epoch },
+      [{ type: 'unregister', vm, host, epoch: ownershipEntry.epoch }],
       null,
       (answered) => {
         this.#vmsBeingAdopted.delete(vm);
@@ -190,7 +190,7 @@ export class VmAdopter {
         );
         return;
       case 'propose':
-        return ownership.propose(effect.command, REGISTER_TIMEOUT_MS, (outcome) =>
+        return ownership.propose([effect.command], REGISTER_TIMEOUT_MS, (outcome) =>
           step({ type: 'answered', outcome }),
         );
       case 'recordStart':
@@ -271,7 +271,7 @@ export class VmAdopter {
   #reregister(vm: string, epoch: number, done: Completion<unknown>): void {
     const { host, ownership } = this.#dependencies;
     const unregister = { type: 'unregister', vm, host, epoch } as const;
-    ownership.propose({ type: 'register', vm, host }, REGISTER_TIMEOUT_MS, done, unregister);
+    ownership.propose([unregister, { type: 'register', vm, host }], REGISTER_TIMEOUT_MS, done);
   }
 
   /**
@@ -281,7 +281,7 @@ export class VmAdopter {
   #unregister(vm: string, epoch: number): void {
     const { host, ownership, offRecords } = this.#dependencies;
     offRecords.ended(vm, epoch);
-    ownership.propose({ type: 'unregister', vm, host, epoch }, null, () => {});
+    ownership.propose([{ type: 'unregister', vm, host, epoch }], null, () => {});
   }
 }
 

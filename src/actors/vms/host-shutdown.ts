@@ -195,7 +195,7 @@ class ShutdownActor {
 
   #catchUpLog(done: Completion<unknown>): void {
     const { self, ownership } = this.#dependencies;
-    ownership.propose({ type: 'barrier', host: self }, LOG_CATCH_UP_TIMEOUT_MS, done);
+    ownership.propose([{ type: 'barrier', host: self }], LOG_CATCH_UP_TIMEOUT_MS, done);
   }
 
   #evacuate(context: Context): void {

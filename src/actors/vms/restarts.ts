@@ -106,7 +106,7 @@ class RestartActor {
     const done = context.completion<OwnershipAnswer>((answer) => {
       return { type: 'reported', vm, isDone: answer.ok && answer.value.ok };
     });
-    context.effect(() => this.#dependencies.ownership.propose(report, null, done));
+    context.effect(() => this.#dependencies.ownership.propose([report], null, done));
   }
 
   #report(vm: string, end: RunEnd, context: Context): void {
@@ -129,7 +129,7 @@ class RestartActor {
     const onProposed: Completion<unknown> = (answer) =>
       answer.ok ? endReports.remove(vm, end, done) : done(answer);
     context.effect(() =>
-      ownership.propose({ type: 'ended', vm, ...end, ending }, null, onProposed),
+      ownership.propose([{ type: 'ended', vm, ...end, ending }], null, onProposed),
     );
   }
 

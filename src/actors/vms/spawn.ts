@@ -228,7 +228,7 @@ export class VmSubsystem implements StartChecks {
     const { self: host, applied, ownership } = this.#dependencies;
     const command = { type: 'waits', vm, host, obstacle } as const;
     if (applied.machine.supportsCommand(command))
-      ownership.propose(command, LOCAL_LOG_APPLY_TIMEOUT_MS, () => {});
+      ownership.propose([command], LOCAL_LOG_APPLY_TIMEOUT_MS, () => {});
   }
 
   #servePeer(request: VmCallRequest, done: Completion<unknown>): void {
@@ -270,7 +270,7 @@ export class VmSubsystem implements StartChecks {
           ? endReports.add(vm, action.epoch, 'stopped', done)
           : answer(succeeded(DONE_INPUT));
       case 'propose':
-        return ownership.propose(action.command, action.timeoutMs, (outcome) => {
+        return ownership.propose([action.command], action.timeoutMs, (outcome) => {
           done(
             outcome.ok && !outcome.value.ok
               ? failed(changeRejectedError(outcome.value.code))

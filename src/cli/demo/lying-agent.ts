@@ -49,7 +49,7 @@ function keepClaimingOthersVms(host: string, ownership: Ownership): void {
     for (const { vm, owner, epoch } of ownership.list()) {
       if (owner === host) continue;
       ownership.propose(
-        { type: 'claim', vm, epoch, host, operator: 'liar' },
+        [{ type: 'claim', vm, epoch, host, operator: 'liar' }],
         CLAIM_TIMEOUT_MS,
         () => {},
       );

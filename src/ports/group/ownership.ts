@@ -3,23 +3,24 @@ import type { VmHistory } from '../ownership/history.ts';
 import type { OwnershipAnswer, OwnershipCommand, VmOwnership } from '../ownership/types.ts';
 import type { GroupConsensus } from './group.ts';
 
+export type CommandBatch = readonly [OwnershipCommand, ...OwnershipCommand[]];
+
 /**
  * One host's view of the replicated record of VM owners. Only a command that this host has
  * **applied** from the log can let a VM run. A read, a timeout or an error never does.
  */
 export interface Ownership {
   /**
-   * Completes when this host has applied the command. Without a quorum the proposal is retried
-   * until the timeout, and then fails with `ERR_DWCP_NO_QUORUM`; the command may still be applied
-   * later. A null timeout waits forever, which a VM frozen for switchover requires. Too many
-   * pending proposals fail with `ERR_DWCP_LIMIT`. `first` goes before the command in the same
-   * batch, so that a crash does not send one without the other. Its answer is dropped.
+   * Sends the commands together and in order, so that a crash does not send one without the others.
+   * The log decides on each by itself. Completes with the last one's answer, when this host has
+   * applied it. Without a quorum the proposal is retried until the timeout, and then fails with
+   * `ERR_DWCP_NO_QUORUM`; the commands may still be applied later. A null timeout waits forever,
+   * which a VM frozen for switchover requires. Too many pending proposals fail with `ERR_DWCP_LIMIT`.
    */
   propose(
-    command: OwnershipCommand,
+    commands: CommandBatch,
     timeoutMs: number | null,
     done: Completion<OwnershipAnswer>,
-    first?: OwnershipCommand,
   ): void;
   /**
    * Says that an urgent proposal may follow. An idle cluster then resumes its heartbeats, and replaces

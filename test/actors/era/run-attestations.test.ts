@@ -42,7 +42,7 @@ test('under PBFT, a source accepts "VM resumed" only with the destination\'s sig
       from: 'a',
       to: 'b',
     };
-    ownership.propose(prepare, null, () => {});
+    ownership.propose([prepare], null, () => {});
     const { world } = group;
     world.run(world.nowUs + 1_000_000, () =>
       FOUR.every((name) => group.node(name).ownership.get(vm)?.migration),

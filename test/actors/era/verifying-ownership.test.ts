@@ -17,7 +17,7 @@ function prepared(engine: EngineName) {
   const log = new AppliedLog({ initialVoters, engine }, () => {});
   const queue: (() => void)[] = [];
   const inner: Ownership = {
-    propose: (command, _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
+    propose: ([command], _, done) => queue.push(() => done(succeeded(log.machine.apply(command)))),
     get: (vm) => log.machine.get(vm),
     history: () => null,
     highestRetiredEpoch: () => 0,
@@ -34,7 +34,7 @@ function prepared(engine: EngineName) {
     source: new VerifyingOwnership('a', inner, log),
     commit: () =>
       new VerifyingOwnership('b', inner, log).propose(
-        { type: 'commit', ...MIGRATION, host: 'b' },
+        [{ type: 'commit', ...MIGRATION, host: 'b' }],
         null,
         (outcome) => {
           answers.push(outcome.ok && outcome.value.vm?.owner);
@@ -62,7 +62,7 @@ test("under PBFT, a migration's commit waits until the source has reported the V
 test("a commit that is waiting for the source's freeze is answered when the source aborts the migration", () => {
   const { source, commit, run } = prepared('pbft');
   commit();
-  source.propose({ type: 'abort', ...MIGRATION, host: 'a', reason: '' }, null, () => {});
+  source.propose([{ type: 'abort', ...MIGRATION, host: 'a', reason: '' }], null, () => {});
   assert.deepEqual(run(), ['a']);
 });
 
@@ -82,7 +82,7 @@ test('under PBFT, repeating a successful claim of a VM succeeds without new cons
   const { log, source, run } = prepared('pbft');
   const answers: unknown[] = [];
   const claim = (host: string, epoch: number, operator = 'ada'): void => {
-    source.propose({ type: 'claim', vm: 'vm1', epoch, host, operator }, null, (outcome) => {
+    source.propose([{ type: 'claim', vm: 'vm1', epoch, host, operator }], null, (outcome) => {
       answers.push(outcome.ok ? outcome.value.ok || outcome.value.code : outcome.error.code);
     });
     run();

@@ -12,7 +12,7 @@ test('hosts that share the in-memory ownership log see the same owner, and propo
   const told: string[] = [];
   b.onChange((vm, now) => told.push(`${vm} ${now?.owner}`));
   let answer: unknown = null;
-  a.propose(register, 1000, (outcome) => {
+  a.propose([register], 1000, (outcome) => {
     answer = outcome;
   });
   assert.equal(answer, null);
@@ -30,8 +30,8 @@ test('without a quorum, a proposal without a timeout waits and a proposal with a
   log.hasQuorum = false;
   const received: string[] = [];
   const port = log.portOf('a');
-  port.propose(register, null, ({ ok }) => received.push(`patient ${ok}`));
-  port.propose(register, 5, (outcome) => received.push(outcome.ok ? 'ok' : outcome.error.code));
+  port.propose([register], null, ({ ok }) => received.push(`patient ${ok}`));
+  port.propose([register], 5, (outcome) => received.push(outcome.ok ? 'ok' : outcome.error.code));
   run();
   assert.deepEqual(received, ['ERR_DWCP_NO_QUORUM']);
   assert.equal(port.group().leader, null);

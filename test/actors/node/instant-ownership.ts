@@ -82,8 +82,11 @@ export class InstantOwnership {
   portOf(host: string): Ownership {
     assert(this.#hosts.includes(host), `${host} is of the group`);
     return {
-      propose: (command, timeoutMs, done) => {
-        this.#defer(() => this.#run({ command, timeoutMs, done }));
+      propose: (commands, timeoutMs, done) => {
+        for (const command of commands) {
+          const onAnswer = command === commands.at(-1) ? done : () => {};
+          this.#defer(() => this.#run({ command, timeoutMs, done: onAnswer }));
+        }
       },
       wake: () => void this.wokenBy.add(host),
       get: (vm) => this.#machine.get(vm),

@@ -164,7 +164,7 @@ describe('a host that hung and returns', () => {
     for (const epoch of [1, 2, 3]) {
       site.adopts('b', 'other');
       const gone = { type: 'unregister', vm: 'other', host: 'b', epoch } as const;
-      site.answer((done) => site.node('b').ownership.propose(gone, null, done));
+      site.answer((done) => site.node('b').ownership.propose([gone], null, done));
     }
     site.boots('a');
     assert.equal(site.copies(), 'a');

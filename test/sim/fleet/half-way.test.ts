@@ -58,7 +58,7 @@ test('a non-voter that cannot reach any voter keeps its VM, and receives no new 
   group.host('a').crash();
   const answers: string[] = [];
   const { ownership } = group.node('x');
-  ownership.propose({ type: 'register', vm: 'vm2', host: 'x' }, 3_000, (outcome) =>
+  ownership.propose([{ type: 'register', vm: 'vm2', host: 'x' }], 3_000, (outcome) =>
     answers.push(refusal(outcome)),
   );
   group.until(() => answers.length > 0, 'an answer');

@@ -47,7 +47,7 @@ for (const engine of ['raft', 'pbft'] as const) {
 it('states are compared even when the log is never quiescent', () => {
   const cluster = diverged('raft');
   const { ownership } = cluster.group.node('a');
-  const busy = (): void => ownership.propose({ type: 'barrier', host: 'a' }, null, busy);
+  const busy = (): void => ownership.propose([{ type: 'barrier', host: 'a' }], null, busy);
   for (let each = 0; each < 7; each += 1) busy();
   cluster.group.until(() => cluster.view('d')?.isOutvoted === true, 'd is outvoted');
   assert.equal(cluster.log('d').divergedAt?.index, DIGEST_EVERY_ENTRIES);
@@ -61,7 +61,7 @@ it('a large state is transferred to a restarted non-voter, and is also checked f
   cluster.pass(6);
   for (let at = 0; at < 80; at += 1) {
     const put = { type: 'put', host: 'a', key: `k${at}`, revision: 0 } as const;
-    group.node('a').ownership.propose({ ...put, text: 'x'.repeat(60_000) }, null, () => {});
+    group.node('a').ownership.propose([{ ...put, text: 'x'.repeat(60_000) }], null, () => {});
   }
   const hasAll = (host: string): boolean => cluster.log(host).machine.documents.byKey.size === 80;
   group.until(() => hasAll('a'), 'a has the documents');

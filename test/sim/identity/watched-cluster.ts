@@ -64,7 +64,7 @@ export class WatchedCluster {
   register(host: string, vm: string): string {
     const answers: Outcome<OwnershipAnswer>[] = [];
     const { ownership } = this.group.node(host);
-    ownership.propose({ type: 'register', vm, host }, 3_000, (answer) => answers.push(answer));
+    ownership.propose([{ type: 'register', vm, host }], 3_000, (answer) => answers.push(answer));
     this.group.until(() => answers.length > 0, 'an answer');
     return refusal(answers[0] ?? assert.fail());
   }

@@ -147,7 +147,7 @@ describe('the checkers of the operations scenario', () => {
         host: other.name,
         operator: 'fencing',
       } as const;
-      ownership.propose(claim, null, () => {});
+      ownership.propose([claim], null, () => {});
     });
     assert.match(unfenced, /^fenced-first: .* without having fenced/);
     const hasty = finding(({ site, owner, other }) => {
@@ -193,7 +193,7 @@ describe('the checkers of the operations scenario', () => {
   it('catch a host that gives up ownership of a running VM', () => {
     const found = finding(({ site, owner, db }) => {
       const run = { vm: 'db', host: owner.name, epoch: db.process.epoch };
-      site.agents.node(owner)?.ownership.propose({ type: 'unregister', ...run }, null, () => {});
+      site.agents.node(owner)?.ownership.propose([{ type: 'unregister', ...run }], null, () => {});
     });
     assert.match(found, /^host\/gone-first: /);
   });

@@ -33,7 +33,7 @@ export class LogBarriers {
     if (this.#isProposing) return;
     this.#isProposing = true;
     this.#lastProposedBarrier += 1;
-    ownership.propose({ type: 'barrier', host: self }, BARRIER_TIMEOUT_MS, (outcome) => {
+    ownership.propose([{ type: 'barrier', host: self }], BARRIER_TIMEOUT_MS, (outcome) => {
       this.#isProposing = false;
       // A barrier that the log refuses, as it does until every initial voter has started, was applied too.
       if (!outcome.ok) return;

@@ -98,7 +98,7 @@ export class DocumentProposer {
     const { sequence, writes } = this.#queue.open();
     const command = { type: 'batch', host, bootCount: group.bootCount, sequence, writes } as const;
     const done = context.completion<OwnershipAnswer>((outcome) => ({ type: 'answered', outcome }));
-    context.effect(() => ownership.propose(command, null, done));
+    context.effect(() => ownership.propose([command], null, done));
   }
 
   #onProposalAnswer(outcome: Outcome<OwnershipAnswer>, context: Context): void {

@@ -110,7 +110,7 @@ export class LeaseProposer {
     };
     // It has no time limit, so that abandoned commands cannot pile up in the engine.
     ownership.propose(
-      { type: 'leases', host, bootCount: group.bootCount, sequence, changes },
+      [{ type: 'leases', host, bootCount: group.bootCount, sequence, changes }],
       null,
       (outcome) => void Promise.resolve(outcome.ok && outcome.value.ok).then(onAnswer),
     );

@@ -203,7 +203,7 @@ export class VmClaimRunner {
         );
         const { ownership } = options;
         this.#rememberUntilReceipt(vm, effect.command.epoch);
-        return context.effect(() => ownership.propose(effect.command, PROPOSAL_TIMEOUT_MS, done));
+        return context.effect(() => ownership.propose([effect.command], PROPOSAL_TIMEOUT_MS, done));
       }
       case 'finish':
         this.#openClaims.delete(command);

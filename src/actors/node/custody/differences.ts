@@ -60,7 +60,7 @@ export class DifferenceResolver {
     });
     // No VM has epoch 0, so this changes nothing, but its answer names the owner.
     const query = { type: 'unregister', vm, host, epoch: 0 } as const;
-    context.effect(() => ownership.propose(query, OWNER_QUERY_TIMEOUT_MS, answered));
+    context.effect(() => ownership.propose([query], OWNER_QUERY_TIMEOUT_MS, answered));
   }
 
   /** Any paused VM may be resumed, because its mark is lost if the agent dies before storing it. */

@@ -91,7 +91,7 @@ export class ReleasedVms<C extends Context> {
     });
     // No VM has epoch 0, so this changes nothing. Unlike a barrier, every release applies it.
     const query = { type: 'unregister', vm, host, epoch: 0 } as const;
-    context.effect(() => ownership.propose(query, onReleased ? RELEASE_TIMEOUT_MS : null, done));
+    context.effect(() => ownership.propose([query], onReleased ? RELEASE_TIMEOUT_MS : null, done));
   }
 
   #free(vm: string, context: C, onReleased?: () => void): void {
@@ -102,6 +102,6 @@ export class ReleasedVms<C extends Context> {
     context.effect(() => offRecords.endRelease(vm));
     this.#proposeUntilApplied(unregister, context);
     if (onReleased !== undefined)
-      context.effect(() => ownership.propose(unregister, RELEASE_TIMEOUT_MS, onReleased));
+      context.effect(() => ownership.propose([unregister], RELEASE_TIMEOUT_MS, onReleased));
   }
 }

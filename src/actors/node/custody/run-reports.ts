@@ -159,7 +159,7 @@ export class VmRunReporter {
     const answered = context.completion<unknown>(({ ok }) => {
       return { type: 'runReported', run, text: ok ? text : null };
     });
-    context.effect(() => this.#ownership.propose(report, null, answered));
+    context.effect(() => this.#ownership.propose([report], null, answered));
   }
 
   #reportStateOf({ guest }: RunningGuest): ImageReportState {
