@@ -9,6 +9,7 @@ peers:
   - { id: host-c, address: 10.0.0.3:7000 }
 
 # From here on the values are the defaults, except for dataDir, identity and admin.operators.
+# Null leaves a key of fencing, shutdown or migrations to the cluster's setting: see "dwcp config get".
 group:
   voters: []
   join: false
@@ -31,15 +32,15 @@ placement:
 
 fencing:
   command: []
-  afterMs: 120000
-  timeoutMs: 60000
-  shutdownMs: 600000
+  afterMs: null
+  timeoutMs: null
+  shutdownMs: null
   hosts: {}
-  monitorMs: 3600000
+  monitorMs: null
 
 shutdown:
-  vms: stop
-  timeoutMs: 300000
+  vms: null
+  timeoutMs: null
 
 # "dwcp keys issue host-a" writes the first three files, and "dwcp keys init" writes crl.pem.
 identity:
@@ -90,13 +91,13 @@ link:
   maxBandwidth: 0
 
 migrations:
-  concurrent: 4
-  resumeGraceMs: 300000
-  allowPostcopy: false
+  concurrent: null
+  resumeGraceMs: null
+  allowPostcopy: null
   directUnderKvm: true
   diskReferences: true
   maxCpuPercent: 0
-  maxBandwidth: 0
+  maxBandwidth: null
 
 qemu:
   binary: qemu-system-x86_64

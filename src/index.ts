@@ -119,6 +119,7 @@ export type {
   RolloutStatus,
   RolloutTerms,
 } from './ports/rollout.ts';
+export type { Setting, Settings, SettingValue } from './ports/settings.ts';
 export type {
   ShutdownOptions,
   ShutdownProgress,

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { leafPaths, parseAgentConfig } from '../../dist/src/agent/config.js';
 import { agentConfigSchema } from '../../dist/src/agent/config-schema.js';
+import { SETTINGS } from '../../dist/src/protocols/settings/table.js';
 import { PARSE_OPTIONS } from '../../dist/src/util/input/validate.js';
 
 const MINIMAL = `id: host-a
@@ -22,6 +23,9 @@ ${MINIMAL}
 Environment variables override the file: \`identity.certFile\` is \`DWCP_IDENTITY_CERT_FILE\`. Paths in \`dataDir\`, \`identity\` and
 \`flagsFile\` are relative to the file, and those in \`cache\` to the working directory. Keys that end in \`Ms\` are milliseconds.
 A limit of 0 means unlimited. Defaults and ranges are in parentheses.`;
+
+const SETTINGS_INTRODUCTION = `These are the same for the whole cluster, and change without a restart.
+The same key in a host's file overrides the setting on that host.`;
 
 const SECTIONS = {
   Host: {
@@ -93,31 +97,15 @@ const SECTIONS = {
     'placement.reserve': "Keep failover capacity for this host's VMs on other hosts.",
     'fencing.command':
       'Powers off a dead host, such as `[/etc/dwcp/power-off, "@HOST@"]`. Without it or `fencing.hosts`, no VM fails over.',
-    'fencing.afterMs':
-      'Fence a host whose agent is unreachable for this long, even if its VMs still run.',
-    'fencing.timeoutMs': 'Time limit for the command.',
-    'fencing.shutdownMs':
-      'Do not fence a host for this long after it last announced a shutdown or reboot.',
     'fencing.hosts':
       'The fence agent of each host, with its options. For these hosts it replaces the command.',
-    'fencing.monitorMs': 'Test each fence agent this often. With 0, only when its host comes up.',
-    'shutdown.vms':
-      'What happens to VMs when the host shuts down. With `migrate`, those that cannot migrate are shut down.',
-    'shutdown.timeoutMs':
-      'Time limit for the migrations, and then for each guest, which is saved or killed after it.',
   },
   Migrations: {
-    'migrations.concurrent': 'Incoming plus outgoing migrations at a time. More are queued.',
-    'migrations.resumeGraceMs':
-      'How long a migration waits for a broken link while its VM runs. 0 fails at once.',
-    'migrations.allowPostcopy':
-      'Allow post-copy as a last resort. **Losing either host during post-copy loses the VM.**',
     'migrations.directUnderKvm':
       "KVM VMs use the direct path (shared RAM). With `false` they use QEMU's migration stream, and are started with private memory.",
     'migrations.diskReferences':
       "On a slow link, the destination may [read memory pages from the VM's disks](../how-to/disks.md#memory-that-is-also-on-a-disk). `false` on either host turns that off.",
     'migrations.maxCpuPercent': 'CPU limit for sending; 100 is one core.',
-    'migrations.maxBandwidth': 'Limit for a migration without `--max-bandwidth`.',
     cache:
       'Keeps pages on disk so that they are not sent here again: `{ dir, maxBytes, secretFile }`. The pages are VM memory, **unencrypted**. Use one secret on all hosts of a tenant: `openssl rand -hex 32`, mode 600.',
     flagsFile:
@@ -163,12 +151,13 @@ const SECTIONS = {
 
 /** Returns the paragraphs of the page. */
 export function configurationPage() {
-  const described = Object.values(SECTIONS).flatMap(Object.keys);
+  const overridable = Object.keys(SETTINGS).filter((key) => SETTINGS[key].hostOption !== null);
+  const described = [...Object.values(SECTIONS).flatMap(Object.keys), ...overridable];
   const known = leafPaths().map((path) => path.join('.'));
   assert.deepEqual(
     described.sort(),
     known.sort(),
-    'SECTIONS describes exactly the keys of the schema',
+    'SECTIONS and the settings describe exactly the keys of the schema',
   );
   const defaults = parseAgentConfig(MINIMAL, {}, 'the minimal example');
   const describe = ([key, description]) => {
@@ -182,7 +171,16 @@ export function configurationPage() {
       `## ${heading}`,
       Object.entries(keys).map(describe).join('\n'),
     ]),
+    '## Settings of the cluster',
+    SETTINGS_INTRODUCTION,
+    Object.entries(SETTINGS).map(describeSetting).join('\n'),
   ];
+}
+
+function describeSetting([key, { schema, default: value, help, hostOption }]) {
+  const range = rangeIn(schema.safeParse(-1, PARSE_OPTIONS).error.issues[0].message);
+  const notes = [`\`${value}\``, range, hostOption === null && 'no host may override it'];
+  return `- \`${key}\` (${notes.filter(Boolean).join('; ')}): ${help}`;
 }
 
 /** Null for a required key, and for one that is empty by default. */
@@ -199,6 +197,10 @@ function rangeOf(key) {
   const wrong = key.split('.').reduceRight((value, name) => ({ [name]: value }), -1);
   const { issues } = agentConfigSchema.safeParse(wrong, PARSE_OPTIONS).error;
   const { message = '' } = issues.find(({ path }) => path.join('.') === key) ?? {};
+  return /listen|Port/.test(key) ? null : rangeIn(message);
+}
+
+function rangeIn(message) {
   const range = /from (\d[\w.]*) to (\d[\w.]*)/.exec(message);
-  return range === null || /listen|Port/.test(key) ? null : `${range[1]}–${range[2]}`;
+  return range === null ? null : `${range[1]}–${range[2]}`;
 }

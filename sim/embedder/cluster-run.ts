@@ -7,8 +7,8 @@ import type { SpawnedNode } from '../../src/actors/assembly/spawn.ts';
 import { RestartNeededError } from '../../src/actors/consensus/cluster-errors.ts';
 import type { PeerProtocol } from '../../src/actors/protocols.ts';
 import type { DwcpNode } from '../../src/api/node.ts';
-import { NODE_DEFAULTS } from '../../src/api.ts';
 import type { BulkTransport } from '../../src/ports/transport.ts';
+import { DEFAULT_SETTINGS } from '../../src/protocols/settings/table.ts';
 import type { DwcpError } from '../../src/util/errors.ts';
 import { SimAgents } from '../agents/agents.ts';
 import { handleProcessFaults } from '../agents/process-faults.ts';
@@ -81,7 +81,7 @@ export class ClusterRun<Fakes = void> implements MigrationWatch {
     this.#options = options;
     const writePauses = new WritePauses(world);
     const agents = new SimAgents(world, {
-      resumeGraceMs: NODE_DEFAULTS.resumeGraceMs,
+      resumeGraceMs: DEFAULT_SETTINGS['migrations.resumeGraceMs'],
       protocols: (host) => this.#assemble(host),
       vms: (host) => this.#guests.vmPorts(host, (target) => this.machines.powerCycle(target)),
       fencing: options.fencing && { ...options.fencing, ...POWER_SWITCH },

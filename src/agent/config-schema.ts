@@ -1,4 +1,7 @@
-/** The schema of an agent's configuration. Every validation error names the allowed values. */
+/**
+ * The schema of an agent's configuration. Every validation error names the allowed values. A key
+ * that overrides a setting of the cluster has no default here.
+ */
 
 import { z } from 'zod';
 import {
@@ -15,13 +18,11 @@ import {
 import { NODE_DEFAULTS } from '../api.ts';
 import { DEFAULT_CIPHER } from '../ports/encryption.ts';
 import { DEFAULT_LIBVIRT_SOCKET, LIBVIRT_FEATURES } from '../ports/libvirt/daemon.ts';
-import { DEFAULT_SHUTDOWN } from '../ports/shutdown.ts';
 import {
   DEFAULT_ALLOWED_DIRECTORIES,
   DEFAULT_DIRECT_UNDER_KVM,
   DEFAULT_NETWORK,
 } from '../ports/vmm/host.ts';
-import { NO_FENCING } from '../ports/vms.ts';
 import { address, byteAmount, flag, keyword, nodeId, path } from '../util/input/schemas.ts';
 import { WEB_UI_ACTIONS } from './web-ui/actions.ts';
 
@@ -115,17 +116,17 @@ export const agentConfigSchema = z.strictObject({
   fencing: z
     .strictObject({
       command: FENCING_OPTIONS.command.default([]),
-      afterMs: FENCING_OPTIONS.afterMs.default(NO_FENCING.afterMs),
-      timeoutMs: FENCING_OPTIONS.timeoutMs.default(NO_FENCING.timeoutMs),
-      shutdownMs: FENCING_OPTIONS.shutdownMs.default(NO_FENCING.shutdownMs),
+      afterMs: FENCING_OPTIONS.afterMs.exactOptional(),
+      timeoutMs: FENCING_OPTIONS.timeoutMs.exactOptional(),
+      shutdownMs: FENCING_OPTIONS.shutdownMs.exactOptional(),
       hosts: FENCING_OPTIONS.hosts.default({}),
-      monitorMs: FENCING_OPTIONS.monitorMs.default(NO_FENCING.monitorMs),
+      monitorMs: FENCING_OPTIONS.monitorMs.exactOptional(),
     })
     .prefault({}),
   shutdown: z
     .strictObject({
-      vms: SHUTDOWN_OPTIONS.vms.default(DEFAULT_SHUTDOWN.vms),
-      timeoutMs: SHUTDOWN_OPTIONS.timeoutMs.default(DEFAULT_SHUTDOWN.timeoutMs),
+      vms: SHUTDOWN_OPTIONS.vms.exactOptional(),
+      timeoutMs: SHUTDOWN_OPTIONS.timeoutMs.exactOptional(),
     })
     .prefault({}),
   network: z
@@ -195,15 +196,13 @@ export const agentConfigSchema = z.strictObject({
     .prefault({}),
   migrations: z
     .strictObject({
-      concurrent: NODE_OPTIONS.maxConcurrentMigrations.default(
-        NODE_DEFAULTS.maxConcurrentMigrations,
-      ),
-      resumeGraceMs: NODE_OPTIONS.resumeGraceMs.default(NODE_DEFAULTS.resumeGraceMs),
-      allowPostcopy: flag.default(false),
+      concurrent: NODE_OPTIONS.maxConcurrentMigrations.exactOptional(),
+      resumeGraceMs: NODE_OPTIONS.resumeGraceMs.exactOptional(),
+      allowPostcopy: NODE_OPTIONS.allowPostcopy.exactOptional(),
       directUnderKvm: flag.default(DEFAULT_DIRECT_UNDER_KVM),
       diskReferences: flag.default(true),
       maxCpuPercent: NODE_OPTIONS.maxCpuPercent.default(0),
-      maxBandwidth: rate.default(0),
+      maxBandwidth: NODE_OPTIONS.migrationBandwidth.exactOptional(),
     })
     .prefault({}),
   /**

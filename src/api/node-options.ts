@@ -14,7 +14,7 @@ import type { ActorDefinition } from './actor-definition.ts';
 
 /**
  * The options of `startNode`. If it fails, it rejects with a `DwcpError` and leaves nothing
- * running.
+ * running. An option that is also one of the cluster's {@link Settings} overrides it on this host.
  */
 export interface StartNodeOptions {
   /** This host's name, as in its certificate. */
@@ -125,13 +125,13 @@ export interface StartNodeOptions {
    * The limit on concurrent migrations, incoming plus outgoing; default 4. Up to 1000 more are
    * queued, and further ones fail with `ERR_DWCP_LIMIT`.
    */
-  readonly maxConcurrentMigrations?: number;
+  readonly maxConcurrentMigrations?: number | undefined;
   /**
    * How long an outgoing migration waits for a broken link to reconnect while its VM runs. Default
    * 5 minutes, at most an hour; 0 fails immediately. Once the VM is paused, the downtime limit
    * applies instead.
    */
-  readonly resumeGraceMs?: number;
+  readonly resumeGraceMs?: number | undefined;
   /**
    * With `off`, memory travels with a checksum but unencrypted to every peer that has no
    * `trustedNetwork` setting of its own. Default `on`. A link is encrypted if either side wants
@@ -143,9 +143,9 @@ export interface StartNodeOptions {
   /** Bytes per second per link, for all migrations on it; default 0, unlimited. */
   readonly maxBandwidth?: number;
   /** The default for {@link MigrateOptions.allowPostcopy}. False when absent. */
-  readonly allowPostcopy?: boolean;
+  readonly allowPostcopy?: boolean | undefined;
   /** The default bandwidth limit of a migration, in bytes per second; default 0, unlimited. */
-  readonly migrationBandwidth?: number;
+  readonly migrationBandwidth?: number | undefined;
   /** The CPU limit for sending, in percent of one core; default 0, unlimited. */
   readonly maxCpuPercent?: number;
   /**
@@ -219,16 +219,12 @@ export const NODE_DEFAULTS: {
   readonly streams: number | 'auto';
   readonly chunkBytes: number | 'auto';
   readonly windowBytes: number;
-  readonly maxConcurrentMigrations: number;
-  readonly resumeGraceMs: number;
   readonly electionMs: number;
 } = {
   linkMode: 'auto',
   streams: 'auto',
   chunkBytes: 'auto',
   windowBytes: 32 * 2 ** 20,
-  maxConcurrentMigrations: 4,
-  resumeGraceMs: 300_000,
   electionMs: 150,
 };
 

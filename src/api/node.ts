@@ -12,6 +12,7 @@ import type { MigrateOptions, MoveCheck } from '../ports/migration.ts';
 import type { Maintenance, Placement } from '../ports/placement.ts';
 import type { ClusterRecovery } from '../ports/recovery.ts';
 import type { Flags } from '../ports/rollout.ts';
+import type { Settings } from '../ports/settings.ts';
 import type { HostPort } from '../ports/transport.ts';
 import type { Vms, WaitingVm } from '../ports/vms.ts';
 import type { CallOptions } from '../util/pending-calls.ts';
@@ -162,6 +163,8 @@ export interface DwcpNode extends AsyncDisposable {
   readonly placement: Placement;
   /** Drains hosts and reopens them. */
   readonly maintenance: Maintenance;
+  /** The settings of the whole cluster. */
+  readonly settings: Settings;
   /** Feature flags and their gradual rollouts. */
   readonly flags: Flags;
   /** VM definitions, from which any host of the cluster can start a VM by name. */

@@ -11,11 +11,13 @@ import type { MigrateOptions } from '../../src/api.ts';
 import type { DiskDescription, Guest, VmmGuest } from '../../src/ports/hypervisor.ts';
 import type { QemuLaunch } from '../../src/ports/qemu/launch-data.ts';
 import type { StorageHandover } from '../../src/ports/storage-handover.ts';
+import { DEFAULT_SETTINGS } from '../../src/protocols/settings/table.ts';
 import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { runStepsWithoutClock } from '../../src/util/steps.ts';
 
-const HOST = { allowPostcopy: true, resumeGraceMs: 0 };
+const SETTINGS = { ...DEFAULT_SETTINGS, 'migrations.allowPostcopy': true };
+const HOST = { view: { settings: () => SETTINGS } };
 const COPIED_DISK = { name: 'vda', format: 'raw', sizeBytes: PAGE_BYTES, usedBytes: 0 };
 
 /** Like a QEMU with shared RAM, it takes the direct path unless post-copy is allowed. */
@@ -51,7 +53,7 @@ function planOf(guest: Guest, options: MigrateOptions = { to: 'b' }): string {
   runStepsWithoutClock(describeForMigration(guest, options, HOST), (described) => {
     assert.ok(described.ok);
     const name = { migrationId: 'm1', transferId: 1, epoch: 1 };
-    const built = buildMigrationParameters(name, described.value, options, HOST);
+    const built = buildMigrationParameters(name, described.value, options, SETTINGS);
     if (!built.ok) plan = built.error.message;
     else {
       const { launch, allowPostcopy } = built.value;

@@ -6,6 +6,7 @@ import { encodeParameters } from '../../src/actors/migration/wire.ts';
 import { decodeParameters } from '../../src/actors/migration/wire-decode.ts';
 import { encodeLaunch, parseLaunch } from '../../src/actors/migration/wire-launch.ts';
 import { requireArgumentLimits } from '../../src/hypervisors/qemu/launch-arguments.ts';
+import { DEFAULT_SETTINGS } from '../../src/protocols/settings/table.ts';
 
 function parametersWithLaunchLength(length: number): ReturnType<typeof buildMigrationParameters> {
   const launch = {
@@ -23,7 +24,7 @@ function parametersWithLaunchLength(length: number): ReturnType<typeof buildMigr
     launch,
   } as const;
   const name = { migrationId: 'm1', transferId: 1, epoch: 1 };
-  return buildMigrationParameters(name, vm, { to: 'b' }, { resumeGraceMs: 0 });
+  return buildMigrationParameters(name, vm, { to: 'b' }, DEFAULT_SETTINGS);
 }
 
 test("the source enforces the same size limit on a VM's launch data as the destination", () => {

@@ -44,13 +44,9 @@ test('a minimal file gets documented defaults', () => {
     requireTransport: false,
   });
   assert.deepEqual(config.migrations, {
-    concurrent: 4,
-    resumeGraceMs: 300_000,
-    allowPostcopy: false,
     directUnderKvm: true,
     diskReferences: true,
     maxCpuPercent: 0,
-    maxBandwidth: 0,
   });
   assert.equal(config.log.level, 'info');
 });

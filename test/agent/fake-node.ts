@@ -32,6 +32,7 @@ import { FORECASTS, MODE_CHANGE, PLAN, RECEIPT, RULES, STATUS, VERDICT } from '.
 
 export class FakeNode implements DwcpNode {
   readonly recovery = {} as DwcpNode['recovery'];
+  readonly settings = { list: () => [], set: async () => {} };
   readonly actor = {} as DwcpNode['actor'];
   readonly eachVm = {} as DwcpNode['eachVm'];
   readonly documents = {} as DwcpNode['documents'];

@@ -109,7 +109,7 @@ test('a valid roll-out is read from the log completely, and an invalid one is re
 
 test('a forecast is used only while the prediction flag is on', () => {
   const view = new NodeView();
-  const rates = new LinkRates(view, new MigrationHistory(), 0);
+  const rates = new LinkRates(view, new MigrationHistory());
   const forecast = { bytesPerSec: 7, by: 'ewma', within80: null, within90: null } as const;
   rates.forecasts = () => [{ peer: 'b', samples: 1, forecast }];
   assert.equal(rates.expectedBytesPerSec('b'), 7);

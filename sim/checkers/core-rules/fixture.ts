@@ -66,6 +66,7 @@ export class CoreFixture extends LogFixture {
       isMigrating: () => false,
       log: () => this.log,
       group: () => this.group,
+      settings: real.settings,
       deadHosts: () => this.dead,
       isLinkUpTo: (host) => !this.dead.includes(host),
       isDrained: () => false,

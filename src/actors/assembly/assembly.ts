@@ -19,8 +19,7 @@ import {
 import type { SpawnedNode } from './spawn.ts';
 import { BASE_PROTOCOLS } from './spawn.ts';
 
-export type AssemblyOptions = RunningNodeOptions &
-  Pick<StartNodeOptions, 'actors' | 'resumeGraceMs'>;
+export type AssemblyOptions = RunningNodeOptions & Pick<StartNodeOptions, 'actors'>;
 
 export interface AssemblyDependencies {
   readonly host: ActorHost;

@@ -35,6 +35,7 @@ import type { SharedState } from '../../ports/group/shared-state.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
 import type { ClusterRecovery } from '../../ports/recovery.ts';
 import type { Flags } from '../../ports/rollout.ts';
+import type { Settings } from '../../ports/settings.ts';
 import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
@@ -109,6 +110,7 @@ export class RunningNode implements DwcpNode {
   readonly address: ListeningPorts;
   readonly placement: Placement;
   readonly maintenance: Maintenance;
+  readonly settings: Settings;
   readonly flags: Flags;
   readonly recovery: ClusterRecovery;
   readonly vms: Vms;
@@ -141,6 +143,7 @@ export class RunningNode implements DwcpNode {
     // A `fault` event would go to the subscriber that threw, which could throw again.
     this.events$ = guardObservable(node.view.events$, 'events$', (error) => this.#report(error));
     this.flags = dependencies.flags.createFacade(this.#calls);
+    this.settings = node.settings.createFacade(this.#calls);
     this.#options = options;
     this.#node = { ...node, calls: this.#calls };
     actorsByNode.set(this, this.#node);

@@ -32,6 +32,7 @@ import { checkRules, type SpawnedPlacement, spawnPlacement } from '../placement/
 import type { PeerProtocol } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
+import { ClusterSettings } from '../settings/settings.ts';
 import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
 import { VmAdopter } from '../vms/adoption.ts';
@@ -55,6 +56,7 @@ export interface SpawnedNode {
   readonly ownership: Ownership;
   readonly log: AppliedLog;
   readonly placement: SpawnedPlacement;
+  readonly settings: ClusterSettings;
   readonly vms: VmSubsystem;
   readonly changes: ActorRef<GroupChangeMessage>;
   /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
@@ -112,7 +114,9 @@ function spawnActors(
     view,
     random: dependencies.random,
   };
-  const { fencing, shutdown, warn = options.log } = options;
+  const settings = new ClusterSettings(commonDependencies, options);
+  view.settings = () => settings.effective;
+  const { fencing, warn = options.log } = options;
   const volumes =
     dependencies.vms.volumes &&
     new HostVolumes(host, dependencies.vms.volumes, { ...commonDependencies, warn });
@@ -204,7 +208,6 @@ function spawnActors(
     ports: dependencies.vms,
     clock: dependencies.clock,
     fencing,
-    shutdown,
     warn,
   });
   const addressSync = new HostAddressSync({ self: options.id, log, ownership, peers });
@@ -251,6 +254,7 @@ function spawnActors(
     adoption,
     ownership,
     placement,
+    settings,
     vms,
     changes,
     members,
@@ -326,7 +330,7 @@ function spawnNodeActor(
   onDemandLinks: OnDemandLinks,
 ): Pick<SpawnedNode, 'actor'> & { readonly offRecords: VmOffRecords } {
   const { recovery, ownership } = state;
-  const { id, maxConcurrentMigrations = NODE_DEFAULTS.maxConcurrentMigrations, log } = options;
+  const { id, log } = options;
   const { isProcessAlive } = vms;
   const offRecords = new VmOffRecords(
     { host: id, storage, ownership, isProcessAlive },
@@ -341,13 +345,9 @@ function spawnNodeActor(
       wallMs,
       ...state,
       offRecords,
-      maxConcurrentMigrations,
       log,
       requestLinkIfDown: (peer) => onDemandLinks.use(peer),
-      resumeGraceMs: options.resumeGraceMs ?? NODE_DEFAULTS.resumeGraceMs,
-      allowPostcopy: options.allowPostcopy ?? false,
       maxBandwidth: options.maxBandwidth ?? 0,
-      migrationBandwidth: options.migrationBandwidth ?? 0,
       ...cpuBudget(options.maxCpuPercent ?? 0, cpuUsedUs),
     }),
   );

@@ -11,18 +11,17 @@ import {
   type MigrationParameters,
   RESUME_GRACE_MS_MAX,
 } from '../../protocols/migration/types.ts';
+import type { SettingValues } from '../../protocols/settings/table.ts';
 import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
+import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import { encodeLaunch } from './wire-launch.ts';
 
 export interface MigrationHostSettings {
   readonly volumes?: HostVolumes | undefined;
-  /** How long an outgoing migration waits for a broken link while its VM runs. */
-  readonly resumeGraceMs: number;
-  /** The default for migrations that do not set `allowPostcopy`. */
-  readonly allowPostcopy?: boolean;
+  readonly view: Pick<NodeView, 'settings'>;
 }
 
 export const DEFAULT_MAX_DOWNTIME_MS = 300;
@@ -36,7 +35,7 @@ export interface DescriptionForMigration extends GuestDescription {
 export function* describeForMigration(
   guest: Guest,
   options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect'>,
-  host: Pick<MigrationHostSettings, 'allowPostcopy' | 'volumes'>,
+  host: MigrationHostSettings,
 ): Steps<DescriptionForMigration> {
   const { vmm } = guest;
   if (!vmm) return guest.description;
@@ -49,7 +48,7 @@ export function* describeForMigration(
   const mayPostcopy =
     options.verify !== 'strict' &&
     ABILITIES_BY_GUEST_KIND[guest.description.kind].postcopy &&
-    (options.allowPostcopy ?? host.allowPostcopy ?? false);
+    (options.allowPostcopy ?? host.view.settings()['migrations.allowPostcopy']);
   const description = yield* describe(mayPostcopy);
   if (!mayPostcopy || options.allowPostcopy === true) return description;
   // Only a description tells which disks are copied, and by then it has chosen the data path.
@@ -70,14 +69,15 @@ export function buildMigrationParameters(
   name: Pick<MigrationParameters, 'migrationId' | 'transferId' | 'epoch'>,
   description: DescriptionForMigration,
   options: MigrateOptions,
-  host: Pick<MigrationHostSettings, 'allowPostcopy' | 'resumeGraceMs'>,
+  settings: SettingValues,
 ): Outcome<MigrationParameters> {
   const { kind, memoryBytes, pageBytes, machine, launch, disks = [] } = description;
   const postcopyError = postcopyRefusal(kind, options, disks.length > 0);
   // Fail only if the operator explicitly asked for post-copy. As the host's default it is simply
   // skipped.
   if (postcopyError !== null && options.allowPostcopy === true) return failed(postcopyError);
-  const isPostcopyDefault = host.allowPostcopy === true && !description.skipsDefaultPostcopy;
+  const isPostcopyDefault =
+    settings['migrations.allowPostcopy'] && !description.skipsDefaultPostcopy;
   const launchJson = encodeLaunch(kind, launch);
   if (launchJson.length > JSON_FIELD_BYTES_MAX)
     return failed(launchConfigTooLargeError(description, launchJson));
@@ -90,7 +90,7 @@ export function buildMigrationParameters(
     machine,
     launch,
     maxDowntimeMs: options.maxDowntimeMs ?? DEFAULT_MAX_DOWNTIME_MS,
-    resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : host.resumeGraceMs,
+    resumeGraceMs: options.hold ? RESUME_GRACE_MS_MAX : settings['migrations.resumeGraceMs'],
     verify: options.verify ?? 'after',
     allowPostcopy: postcopyError === null && (options.allowPostcopy ?? isPostcopyDefault),
     ...(disks.length === 0 ? {} : { disks }),

@@ -74,7 +74,6 @@ export class NodeState {
     this.#links = links;
     this.#sessions = sessions;
     const bandwidth = new BandwidthTable(options.view, links, options.maxBandwidth ?? 0);
-    const migrationBandwidth = options.migrationBandwidth ?? 0;
     this.#bandwidth = bandwidth;
     this.#linkModes = new LinkModeTable(options, links, context);
     this.#ownership = new NodeOwnership(options, guests, sessions, context);
@@ -96,7 +95,6 @@ export class NodeState {
       admission,
       bandwidth,
       links,
-      migrationBandwidth,
     });
     this.#cpuBandwidthGovernor =
       options.cpuBudget === undefined
@@ -431,7 +429,8 @@ export class NodeState {
     { record, guest }: RecoveredNodeState['outgoing'][number],
     context: NodeContext,
   ): void {
-    const limit = record.asked.maxBandwidth ?? this.#options.migrationBandwidth ?? 0;
+    const limit =
+      record.asked.maxBandwidth ?? this.#options.view.settings()['migrations.maxBandwidth'];
     this.#bandwidth.setMigrationLimit(record.parameters.migrationId, record.to, limit);
     this.#sessions.spawnSource({ ...record, guest, isResumedPrecopy: true }, context);
   }

@@ -33,7 +33,6 @@ export interface OperatorCommandsDependencies {
   readonly bandwidth: BandwidthTable;
   readonly links: LinkTable;
   /** The default bandwidth limit of a migration, in bytes per second; 0 is unlimited. */
-  readonly migrationBandwidth: number;
 }
 
 export class OperatorCommands {
@@ -69,8 +68,8 @@ export class OperatorCommands {
    * is checked again, because that may have changed in the meantime.
    */
   migrate({ migrationId, described }: GuestDescribed, context: NodeContext): void {
-    const { guests, sessions, admission, queue, bandwidth, links, migrationBandwidth } =
-      this.#dependencies;
+    const { guests, sessions, admission, queue, bandwidth, links } = this.#dependencies;
+    const settings = this.#dependencies.options.view.settings();
     const attempt = queue.activeAttempt(migrationId);
     // The migration was cancelled while the VM's configuration was being read.
     if (attempt === null) return;
@@ -89,12 +88,7 @@ export class OperatorCommands {
     const { guest, epoch } = managed;
     if (!described.ok) return queue.removeAndFail(migrationId, described.error, context);
     const name = { migrationId: attempt.id, transferId: command.transferId, epoch: epoch + 1 };
-    const builtParameters = buildMigrationParameters(
-      name,
-      described.value,
-      options,
-      this.#dependencies.options,
-    );
+    const builtParameters = buildMigrationParameters(name, described.value, options, settings);
     if (!builtParameters.ok)
       return queue.removeAndFail(migrationId, builtParameters.error, context);
     const heldMigrationLimitError = tooManyHeldMigrationsError(
@@ -117,7 +111,7 @@ export class OperatorCommands {
     bandwidth.setMigrationLimit(
       parameters.migrationId,
       to,
-      options.maxBandwidth ?? migrationBandwidth,
+      options.maxBandwidth ?? settings['migrations.maxBandwidth'],
     );
     if (isAloneOnLink) links.announceTransferSize(to, firstRoundBytesOf(parameters));
     const { reference } = guest;

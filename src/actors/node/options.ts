@@ -30,10 +30,8 @@ export interface NodeActorOptions extends MigrationHostSettings {
   /** Fails if the VM's placement rules forbid the migration. It may complete at once. */
   readonly checkRules: (vm: string, options: MigrateOptions, done: Completion<void>) => void;
   readonly endReports?: VmEndReports | null;
-  readonly maxConcurrentMigrations: number;
-  /** The default limits of a link and of a migration, in bytes per second. */
+  /** The default limit of a link, in bytes per second. */
   readonly maxBandwidth?: number;
-  readonly migrationBandwidth?: number;
   /** The CPU limit for sending; unlimited if absent. */
   readonly cpuBudget?: CpuBudget;
   /**

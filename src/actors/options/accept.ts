@@ -15,7 +15,7 @@ import {
 } from '../../api.ts';
 import { CIPHERS } from '../../ports/encryption.ts';
 import { LINK_MODES } from '../../ports/link-mode.ts';
-import { RESUME_GRACE_MS_MAX } from '../../protocols/migration/types.ts';
+import { SETTINGS } from '../../protocols/settings/table.ts';
 import { DwcpError } from '../../util/errors.ts';
 import * as schemas from '../../util/input/schemas.ts';
 import {
@@ -104,13 +104,13 @@ export const NODE_OPTIONS = {
   transport: keyword(['auto', 'tcp', 'rdma']),
   requireTransport: flag,
   windowBytes: byteAmount('a size from 1MiB to 4GiB, such as 32MiB', { min: MIB, max: 4096 * MIB }),
-  maxConcurrentMigrations: integerInRange({ min: 1, max: 64 }),
-  resumeGraceMs: integerInRange({ min: 0, max: RESUME_GRACE_MS_MAX }),
+  maxConcurrentMigrations: SETTINGS['migrations.concurrent'].schema,
+  resumeGraceMs: SETTINGS['migrations.resumeGraceMs'].schema,
   encryption: keyword(['on', 'off']),
   cipher: keyword(CIPHERS),
   maxBandwidth: bandwidth,
-  allowPostcopy: flag,
-  migrationBandwidth: bandwidth,
+  allowPostcopy: SETTINGS['migrations.allowPostcopy'].schema,
+  migrationBandwidth: SETTINGS['migrations.maxBandwidth'].schema,
   directUnderKvm: flag,
   memoryOvercommit: numberInRange({ min: 1, max: 100 }),
   diskReferences: flag,

@@ -1,13 +1,8 @@
 /** The settings of fencing, shutdown and networks, for the library and the configuration file. */
 
 import { z } from 'zod';
-import {
-  commandArgument,
-  described,
-  integerInRange,
-  keyword,
-  nodeId,
-} from '../../util/input/schemas.ts';
+import { SETTINGS } from '../../protocols/settings/table.ts';
+import { commandArgument, described, nodeId } from '../../util/input/schemas.ts';
 
 /** A program and its arguments, or nothing. */
 const command = z.array(commandArgument).refine(([program]) => program !== '');
@@ -33,15 +28,15 @@ export const FENCING_OPTIONS = {
     z.record(nodeId, fenceDevice),
     { isSecret: true },
   ),
-  monitorMs: integerInRange({ min: 0, max: 86_400_000 }),
-  afterMs: integerInRange({ min: 0, max: 86_400_000 }),
-  timeoutMs: integerInRange({ min: 1, max: 3_600_000 }),
-  shutdownMs: integerInRange({ min: 0, max: 86_400_000 }),
+  monitorMs: SETTINGS['fencing.monitorMs'].schema,
+  afterMs: SETTINGS['fencing.afterMs'].schema,
+  timeoutMs: SETTINGS['fencing.timeoutMs'].schema,
+  shutdownMs: SETTINGS['fencing.shutdownMs'].schema,
 };
 
 export const SHUTDOWN_OPTIONS = {
-  vms: keyword(['stop', 'migrate']),
-  timeoutMs: integerInRange({ min: 1_000, max: 3_600_000 }),
+  vms: SETTINGS['shutdown.vms'].schema,
+  timeoutMs: SETTINGS['shutdown.timeoutMs'].schema,
 };
 
 export const NETWORK_OPTIONS = {

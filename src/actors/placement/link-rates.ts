@@ -23,17 +23,15 @@ export class LinkRates {
   forecasts: () => readonly PeerForecast[] = () => [];
   readonly #view: NodeView;
   readonly #history: MigrationHistory;
-  readonly #migrationBandwidthLimit: number;
   /**
    * Each link's configured bandwidth limit. An entry is refreshed only when its link is idle,
    * because a placement plan temporarily changes the limit while its migrations run.
    */
   readonly #bandwidthLimitByPeer = new Map<string, number>();
 
-  constructor(view: NodeView, history: MigrationHistory, migrationBandwidth: number) {
+  constructor(view: NodeView, history: MigrationHistory) {
     this.#view = view;
     this.#history = history;
-    this.#migrationBandwidthLimit = migrationBandwidth;
   }
 
   /** The forecasts by peer; empty while the feature flag `prediction` is off. */
@@ -64,7 +62,7 @@ export class LinkRates {
       }
       const limit = lowestLimit(
         this.#bandwidthLimitByPeer.get(peer) ?? 0,
-        this.#migrationBandwidthLimit,
+        this.#view.settings()['migrations.maxBandwidth'],
       );
       const forecast = forecasts.get(peer);
       const bytesPerSec = lowestLimit(forecast?.bytesPerSec ?? this.#recentPeakRate(peer), limit);

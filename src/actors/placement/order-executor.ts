@@ -32,7 +32,6 @@ export interface OrderExecutorDependencies {
   readonly random: Random;
   readonly history: MigrationHistory;
   /** The configured bandwidth limit per migration, which a plan cannot exceed; 0 is unlimited. */
-  readonly migrationBandwidth: number;
 }
 
 export class MigrationOrderExecutor {
@@ -85,7 +84,7 @@ export class MigrationOrderExecutor {
 
   #perform<M>(effect: OrderEffect, order: Order, context: ActorContext<M | MigrationEnded>): void {
     if (effect.type === 'migrate') return this.#migrate(order, context);
-    const { node, history, migrationBandwidth } = this.#dependencies;
+    const { node, history, view } = this.#dependencies;
     const { operator, planId, maxBandwidth } = order.migration;
     const commandFields = { migrationId: effect.migrationId, done: () => {} };
     switch (effect.type) {
@@ -100,7 +99,7 @@ export class MigrationOrderExecutor {
         return context.effect(() => node.tell({ type: 'cancel', reason, ...commandFields }));
       }
       case 'limit': {
-        const bytesPerSec = lowestLimit(maxBandwidth, migrationBandwidth);
+        const bytesPerSec = lowestLimit(maxBandwidth, view.settings()['migrations.maxBandwidth']);
         context.effect(() =>
           node.tell({ type: 'setMigrationBandwidth', bytesPerSec, ...commandFields }),
         );
@@ -113,9 +112,12 @@ export class MigrationOrderExecutor {
       const outcome = ended.ok ? succeeded(toProblem(mismatchErrorOf(ended.value))) : ended;
       return { type: 'ended', migration, planner, outcome };
     });
-    const { node, view, random, history, migrationBandwidth } = this.#dependencies;
+    const { node, view, random, history } = this.#dependencies;
     const { vm: guestName, to, maxDowntimeMs, operator, planId, disks } = migration;
-    const maxBandwidth = lowestLimit(migration.maxBandwidth, migrationBandwidth);
+    const maxBandwidth = lowestLimit(
+      migration.maxBandwidth,
+      view.settings()['migrations.maxBandwidth'],
+    );
     const holdOptions = migration.hold === 'keep' && { hold: true, allowPostcopy: false };
     const migrateOptions = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
     // The plan has checked the rules, and may split an affinity group while it migrates its members.

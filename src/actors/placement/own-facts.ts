@@ -18,7 +18,6 @@ export interface OwnFactsDependencies {
   readonly self: string;
   readonly labels: Readonly<Record<string, string>>;
   readonly limits: HostLimits;
-  readonly migrationsMax: number;
   readonly view: NodeView;
   readonly readCapacity: (nowUs: number) => Pick<HostFacts, 'memoryBytes' | 'machine'>;
   readonly probe: QemuCapabilityProbe | undefined;
@@ -31,7 +30,7 @@ export interface OwnFactsDependencies {
 const featureSetCache = new WeakMap<readonly string[], ReadonlySet<string>>();
 
 export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: number): HostFacts {
-  const { self: name, labels, limits, migrationsMax, view, plans } = dependencies;
+  const { self: name, labels, limits, view, plans } = dependencies;
   const { memoryBytes: measuredBytes, machine: hardware } = dependencies.readCapacity(nowUs);
   const offer = dependencies.probe?.offer();
   const machine = { ...hardware, ...offer?.machine };
@@ -48,7 +47,7 @@ export function buildOwnHostFacts(dependencies: OwnFactsDependencies, nowUs: num
     labels,
     machine,
     cpuFeatures,
-    movesMax: migrationsMax,
+    movesMax: view.settings()['migrations.concurrent'],
     memoryBytes: Math.max(
       0,
       Math.min(measuredBytes, limits.memoryBytes || measuredBytes) -

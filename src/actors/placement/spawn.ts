@@ -1,5 +1,5 @@
 /** Spawns the placement actor and connects it to the rest of the node. */
-import { NODE_DEFAULTS, type StartNodeOptions } from '../../api.ts';
+import type { StartNodeOptions } from '../../api.ts';
 import type { MigrateOptions } from '../../ports/migration.ts';
 import { NO_HOST_LIMITS, NO_RULES, type VmRules } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
@@ -26,10 +26,7 @@ export interface PlacementDependencies
       'node' | 'ownership' | 'view' | 'random' | 'storage' | 'solver' | 'wallMs'
     >,
     Pick<ShelfDependencies, 'applied'> {
-  readonly options: Pick<
-    StartNodeOptions,
-    'placement' | 'maxConcurrentMigrations' | 'migrationBandwidth'
-  >;
+  readonly options: Pick<StartNodeOptions, 'placement'>;
   /** Lists the current peers, which may change while the node runs. */
   readonly peers: { list(): readonly { readonly id: string }[] };
   readonly capacity: () => HostCapacity;
@@ -53,21 +50,18 @@ export function spawnPlacement(
   dependencies: PlacementDependencies,
 ): SpawnedPlacement {
   const { peers, links, router, options } = dependencies;
-  const { migrationBandwidth = 0 } = options;
   const plans = new PlanTable();
   const rules = new Shelf(dependencies, RULES_DOCUMENT_KIND);
   const drains = new Drains(dependencies);
   dependencies.view.isDrained = (name) => drains.has(name);
   const history = new MigrationHistory();
-  const rates = new LinkRates(dependencies.view, history, migrationBandwidth);
+  const rates = new LinkRates(dependencies.view, history);
   const limits = { ...NO_HOST_LIMITS, ...options.placement };
-  const migrationsMax = options.maxConcurrentMigrations ?? NODE_DEFAULTS.maxConcurrentMigrations;
   const readCapacity = cachedCapacityReader(dependencies.view, dependencies.capacity);
   const { probe } = dependencies.capacity();
   const ownFactsDependencies = {
     ...dependencies,
     limits,
-    migrationsMax,
     plans,
     history,
     rates,
@@ -85,7 +79,6 @@ export function spawnPlacement(
       rules: () => rules.all(),
       drains,
       history,
-      migrationBandwidth,
       peers: () => peers.list().flatMap(({ id }) => (isMember(id) ? id : [])),
       ownFacts: (nowUs) => buildOwnHostFacts(ownFactsDependencies, nowUs),
       send: (peer, body) =>

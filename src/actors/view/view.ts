@@ -20,6 +20,7 @@ import { cipherName } from '../../protocols/link/encryption.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
+import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
 import type { DwcpError } from '../../util/errors.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
@@ -72,6 +73,8 @@ export class NodeView {
   readonly unhealthyHosts: Map<string, HostHealth> = new Map();
   /** Returns the latest status record that a host published about itself, or null if none came. */
   hostRecordOf: (host: string) => HostRecord | null = () => null;
+  /** The cluster's settings as they are now, with this host's overrides. */
+  settings: () => SettingValues = () => DEFAULT_SETTINGS;
   /** Whether a host is closed for maintenance. */
   isDrained: (host: string) => boolean = () => false;
   /** Whether fencing would restart the VM elsewhere if this host died. */

@@ -1,7 +1,7 @@
 /** The actor that announces this host's shutdown, and performs the effects of `HostShutdown`. */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Plan } from '../../ports/placement.ts';
-import type { ShutdownOptions, ShutdownProgress, ShutdownSettings } from '../../ports/shutdown.ts';
+import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
 import {
   HostShutdown,
   type LocalVm,
@@ -20,7 +20,6 @@ import type { FencingDependencies } from './fencing.ts';
 
 export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly self: string;
-  readonly settings: ShutdownSettings;
   readonly view: NodeView;
   readonly node: ActorRef<NodeMessage>;
   readonly adoption: VmAdopter;
@@ -74,7 +73,9 @@ class ShutdownActor {
   }
 
   receive(message: ShutdownMessage, context: Context): void {
-    this.#core ??= new HostShutdown(this.#dependencies.settings, context.nowUs());
+    const { 'shutdown.vms': vms, 'shutdown.timeoutMs': timeoutMs } =
+      this.#dependencies.view.settings();
+    this.#core ??= new HostShutdown({ vms, timeoutMs }, context.nowUs());
     const core = this.#core;
     if (message.type === 'planned') return this.#onPlanned(message.outcome, context);
     if (message.type === 'saveEnded')

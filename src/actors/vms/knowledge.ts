@@ -80,6 +80,7 @@ export function hostKnowledge(
     domains,
     log: () => applied.machine,
     group: () => ownership.group(),
+    settings: () => view.settings(),
     // The log may be wrong about what a host that missed a recovery owns, so nothing fails over.
     deadHosts: () => {
       const absent = absentHosts(applied.machine);

@@ -3,7 +3,7 @@
 import type { StartNodeOptions } from '../../api.ts';
 import { NO_RULES } from '../../ports/placement.ts';
 import type { Storage } from '../../ports/storage.ts';
-import { NO_FENCING } from '../../ports/vms.ts';
+import type { Fencing } from '../../ports/vms.ts';
 import { FenceDeviceTrust } from '../../protocols/vms/fence-device-trust.ts';
 import { hasFencing } from '../../protocols/vms/host-fencer.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
@@ -22,7 +22,7 @@ interface SpawnFencingDependencies
 
 export function spawnFencing(
   host: ActorHost,
-  { fencing = {}, ports, placement, storage, view, warn }: SpawnFencingDependencies,
+  { fencing, ports, placement, storage, view, warn }: SpawnFencingDependencies,
   vms: Pick<
     FencingDependencies,
     'knowledge' | 'failOver' | 'catchUpLog' | 'publishStartBlocker'
@@ -31,8 +31,22 @@ export function spawnFencing(
   },
 ): ActorRef<FencingMessage> {
   const { knowledge } = vms;
-  const definedEntries = Object.entries(fencing).filter(([, value]) => value !== undefined);
-  const settings = { ...NO_FENCING, ...Object.fromEntries(definedEntries) };
+  const settings: Required<Fencing> = {
+    command: fencing?.command ?? [],
+    hosts: fencing?.hosts ?? {},
+    get afterMs() {
+      return knowledge.settings()['fencing.afterMs'];
+    },
+    get timeoutMs() {
+      return knowledge.settings()['fencing.timeoutMs'];
+    },
+    get shutdownMs() {
+      return knowledge.settings()['fencing.shutdownMs'];
+    },
+    get monitorMs() {
+      return knowledge.settings()['fencing.monitorMs'];
+    },
+  };
   view.canFailOver = (vm) => {
     if (!hasFencing(settings)) return false;
     const needs = knowledge.needsOf(vm);
@@ -43,7 +57,7 @@ export function spawnFencing(
     ? Object.keys(settings.hosts).filter((name) => name !== knowledge.self)
     : [];
   const facts = { ...knowledge, hostRecordOf: (name: string) => view.hostRecordOf(name) };
-  const trust = new FenceDeviceTrust(facts, testedHosts, settings.monitorMs);
+  const trust = new FenceDeviceTrust(facts, testedHosts, () => settings.monitorMs);
   view.fencingProblems = () =>
     [...trust.distrustReasons].map(([name, reason]) =>
       describeDistrust(knowledge.self, name, reason),

@@ -7,9 +7,8 @@ import type { StartNodeOptions } from '../../api.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
-import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import { type BackingFileFingerprint, NO_FENCING, type StoredSpec } from '../../ports/vms.ts';
+import type { BackingFileFingerprint, StoredSpec } from '../../ports/vms.ts';
 import { differenceError } from '../../protocols/migration/difference.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
@@ -80,7 +79,6 @@ export interface VmsDependencies
     Pick<PlacementDependencies, 'node' | 'random' | 'links' | 'router' | 'storage'>,
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
-  readonly shutdown: StartNodeOptions['shutdown'];
   readonly placement: SpawnedPlacement;
   readonly clock: Clock;
   readonly peers: { readonly own: HostPort | null };
@@ -149,16 +147,11 @@ export class VmSubsystem implements StartChecks {
       catchUpLog: () => this.#definitions.catchUp(() => {}),
       publishStartBlocker,
     });
-    const settings = {
-      vms: dependencies.shutdown?.vms ?? DEFAULT_SHUTDOWN.vms,
-      timeoutMs: dependencies.shutdown?.timeoutMs ?? DEFAULT_SHUTDOWN.timeoutMs,
-    };
     const unlistedDomains = (): readonly string[] =>
       domains.unlistedRunningDomains(dependencies.view.guests);
     this.shutdown = host.spawn(
       shutdownActor({
         ...dependencies,
-        settings,
         unlistedDomains,
         savesDomains: () => ports.domains?.savesAtShutdown() === true,
         reconcileDomain: (vm, done) => this.run(new ReconcileDomain(vm, knowledge), done),
@@ -213,7 +206,7 @@ export class VmSubsystem implements StartChecks {
   }
 
   remainingShutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {
-    const limitMs = this.#dependencies.fencing?.shutdownMs ?? NO_FENCING.shutdownMs;
+    const limitMs = this.knowledge.settings()['fencing.shutdownMs'];
     const leftMs = shutdownWaitMs(this.knowledge.hostRecordOf(host), limitMs);
     return leftMs > 0 ? { shutdownWaitMs: leftMs } : {};
   }

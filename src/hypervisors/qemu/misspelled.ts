@@ -3,6 +3,7 @@
  * option that resembles none of QEMU 10 passes, because a later QEMU may have it.
  */
 import { DwcpError } from '../../util/errors.ts';
+import { isOneTypoApart } from '../../util/input/typos.ts';
 import { readCommandLine } from '../vmm/command-line.ts';
 
 /** Shorter names are left out, because many of them are a single letter apart. */
@@ -27,13 +28,4 @@ export function refuseMisspelledOptions(args: readonly string[]): void {
       hint: `Did you mean -${intendedOption}?`,
     });
   }
-}
-
-/** One letter is missing, added, wrong or out of place. */
-function isOneTypoApart(one: string, other: string): boolean {
-  const withOneLetterDeleted = (word: string): readonly string[] => [
-    word,
-    ...[...word].map((_, at) => word.slice(0, at) + word.slice(at + 1)),
-  ];
-  return withOneLetterDeleted(one).some((word) => withOneLetterDeleted(other).includes(word));
 }

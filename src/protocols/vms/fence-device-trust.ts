@@ -25,7 +25,8 @@ export type FenceDeviceEffect =
 
 interface Device {
   readonly host: string;
-  testDueUs: number;
+  /** Null until its first test since its host came up. */
+  testedAtUs: number | null;
   /** When it reported "off" for a host that may just have lost its power. */
   doubt: { readonly sinceUs: number; readonly bootCount: number | undefined } | null;
   distrustReason: string | null;
@@ -45,14 +46,14 @@ const RECORD_TRANSIT_US = 3_000_000;
 
 export class FenceDeviceTrust {
   readonly #knowledge: Knowledge;
-  readonly #intervalUs: number;
+  readonly #monitorMs: () => number;
   readonly #devices: ReadonlyMap<string, Device>;
   #phase: 'restoring' | 'idle' | 'testing' = 'restoring';
 
-  constructor(knowledge: Knowledge, hosts: readonly string[], monitorMs: number) {
+  constructor(knowledge: Knowledge, hosts: readonly string[], monitorMs: () => number) {
     this.#knowledge = knowledge;
-    this.#intervalUs = monitorMs === 0 ? Number.POSITIVE_INFINITY : monitorMs * 1000;
-    const untested = { testDueUs: 0, doubt: null, distrustReason: null };
+    this.#monitorMs = monitorMs;
+    const untested = { testedAtUs: null, doubt: null, distrustReason: null };
     this.#devices = new Map(hosts.map((host) => [host, { host, ...untested }]));
   }
 
@@ -89,11 +90,15 @@ export class FenceDeviceTrust {
   #onTested({ host, outcome, nowUs }: FenceDeviceInput & { readonly type: 'tested' }): Effects {
     const device = this.#devices.get(host);
     if (device === undefined) return [];
-    const effects = this.#judge(device, outcome, nowUs);
-    const isSuspect = device.distrustReason !== null || device.doubt !== null;
-    const waitUs = isSuspect ? Math.min(this.#intervalUs, RETEST_INTERVAL_US) : this.#intervalUs;
-    device.testDueUs = nowUs + waitUs;
-    return effects;
+    device.testedAtUs = nowUs;
+    return this.#judge(device, outcome, nowUs);
+  }
+
+  #testDueUs({ testedAtUs, distrustReason, doubt }: Device): number {
+    if (testedAtUs === null) return 0;
+    const intervalUs = this.#monitorMs() * 1000 || Number.POSITIVE_INFINITY;
+    const isSuspect = distrustReason !== null || doubt !== null;
+    return testedAtUs + (isSuspect ? Math.min(intervalUs, RETEST_INTERVAL_US) : intervalUs);
   }
 
   #judge(device: Device, outcome: Outcome<PowerState>, nowUs: number): Effects {
@@ -114,7 +119,7 @@ export class FenceDeviceTrust {
     if (!this.#isUp(host) || hasRebooted) {
       device.doubt = null;
       // Cables change while a host is down, so it is tested as soon as it is back.
-      device.testDueUs = 0;
+      device.testedAtUs = null;
     }
     if (device.doubt === null) return [];
     const ageMs = this.#knowledge.hostRecordOf(host)?.ageMs ?? Number.POSITIVE_INFINITY;
@@ -125,8 +130,8 @@ export class FenceDeviceTrust {
   #beginDueTest(nowUs: number): Effects {
     if (this.#phase === 'testing') return [];
     const [device] = [...this.#devices.values()]
-      .filter(({ host, testDueUs }) => testDueUs <= nowUs && this.#isUp(host))
-      .sort((one, other) => one.testDueUs - other.testDueUs);
+      .filter((each) => this.#testDueUs(each) <= nowUs && this.#isUp(each.host))
+      .sort((one, other) => this.#testDueUs(one) - this.#testDueUs(other));
     if (device === undefined) return [];
     this.#phase = 'testing';
     return [{ type: 'test', host: device.host }];

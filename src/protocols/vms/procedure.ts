@@ -17,6 +17,7 @@ import { type DwcpError, failed, type Outcome, succeeded } from '../../util/erro
 import type { OwnershipMachine } from '../ownership/machine.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { Cluster, VmFacts } from '../placement/cluster.ts';
+import type { SettingValues } from '../settings/table.ts';
 import type { VolumeRecord } from './boot-volumes.ts';
 import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
 import type { BootConsent } from './lost-state.ts';
@@ -30,6 +31,8 @@ export interface HostKnowledge {
   readonly self: string;
   readonly log: () => OwnershipMachine;
   readonly group: () => GroupView;
+  /** The cluster's settings according to `log`, with this host's overrides. */
+  readonly settings: () => SettingValues;
   /** The hosts that the failure detector reports dead and to which no link is up. */
   readonly deadHosts: () => readonly string[];
   readonly isLinkUpTo: (host: string) => boolean;

@@ -15,6 +15,7 @@ import { NO_RDMA_COUNTERS } from '../../../src/ports/rdma.ts';
 import type { Storage } from '../../../src/ports/storage.ts';
 import type { BulkLink } from '../../../src/ports/transport.ts';
 import { EMPTY_LAUNCH } from '../../../src/ports/vmm/launch-data.ts';
+import { DEFAULT_SETTINGS } from '../../../src/protocols/settings/table.ts';
 import { systemClock } from '../../../src/system/clock.ts';
 import { systemRandom } from '../../../src/system/random.ts';
 import { type Completion, DwcpError } from '../../../src/util/errors.ts';
@@ -57,6 +58,7 @@ export async function startTestNode(
   { maxConcurrentMigrations = 4, clock = systemClock() }: TestNodeOptions = {},
 ): Promise<TestNode> {
   const view = new NodeView();
+  view.settings = () => ({ ...DEFAULT_SETTINGS, 'migrations.concurrent': maxConcurrentMigrations });
   const hypervisors = new Map([['memory', hypervisor]] as const);
   const recovery = await toPromise<RecoveredNodeState>((done) =>
     recover(storage, hypervisors, done),
@@ -79,9 +81,7 @@ export async function startTestNode(
       storage,
       random: systemRandom(),
       recovery,
-      maxConcurrentMigrations,
       view,
-      resumeGraceMs: 300_000,
       ownership,
       offRecords,
       isDefined: () => false,

@@ -17,14 +17,12 @@ test('in a large cluster, a stream opens a link on demand and keeps it open whil
   const hosts = [...'abcdefghijkl'];
   const others = hosts.slice(1);
   const facades = new Map(
-    hosts.map((id) => [
-      id,
-      new EmbedderStreams({ id, resumeGraceMs: 0 }, new ActorRestartTracker()),
-    ]),
+    hosts.map((id) => [id, new EmbedderStreams({ id }, new ActorRestartTracker())]),
   );
   const group = new Group([...hosts], ['a'], others, {
     meshHostsMax: 3,
     streams: 1,
+    resumeGraceMs: 0,
     protocols: ({ name }) => [...BASE_PROTOCOLS, ...(facades.get(name)?.protocols ?? [])],
   });
   const streamsOf = (host: string): Streams =>

@@ -7,6 +7,7 @@ import type { RunEnd } from '../../../src/ports/ownership/wanted.ts';
 import type { VmSpec } from '../../../src/ports/vms.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { EMPTY_HOST, EMPTY_VM } from '../../../src/protocols/placement/cluster.ts';
+import { DEFAULT_SETTINGS } from '../../../src/protocols/settings/table.ts';
 import type { LoggedDomain } from '../../../src/protocols/vms/domains/knowledge.ts';
 import type {
   HostKnowledge,
@@ -32,6 +33,7 @@ export class Scene {
   readonly records: Map<string, ReturnType<HostKnowledge['hostRecordOf']>> = new Map();
   hasAutostart = false;
   canFailOver = false;
+  settings = DEFAULT_SETTINGS;
   readonly pendingEnds: Map<string, RunEnd> = new Map();
   diskHost: string | null = null;
   /** The hosts whose disks are out of date. */
@@ -69,6 +71,7 @@ export class Scene {
     hostRecordOf: (host) => this.records.get(host) ?? null,
     isDrained: (host) => this.drained.includes(host),
     hasAutostart: () => this.hasAutostart,
+    settings: () => this.settings,
     canFailOver: () => this.canFailOver,
     bootId: 'now',
     unloggedRunEnds: () => this.pendingEnds,

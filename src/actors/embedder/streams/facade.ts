@@ -1,6 +1,6 @@
 /** `node.streams`: checks the embedder's arguments, and passes its requests to the actor. */
 import type { Writable } from 'node:stream';
-import { NODE_DEFAULTS, type StartNodeOptions, type Streams } from '../../../api.ts';
+import type { StartNodeOptions, Streams } from '../../../api.ts';
 import type { LocalStreamEndpoint, StreamsInput } from '../../../protocols/streams/types.ts';
 import { assert } from '../../../util/assert.ts';
 import { DwcpError, succeeded } from '../../../util/errors.ts';
@@ -22,7 +22,7 @@ import { streamName } from './name.ts';
 import type { StreamHandler } from './reader.ts';
 import { StreamWriter } from './writer.ts';
 
-export type StreamsSettings = Pick<StartNodeOptions, 'id' | 'resumeGraceMs'>;
+export type StreamsSettings = Pick<StartNodeOptions, 'id'>;
 
 const STREAMS_PATH_PREFIX = 'streams';
 const MAILBOX_LIMIT = 4_096;
@@ -130,10 +130,15 @@ export class EmbedderStreams {
   }
 
   #spawn(host: ActorHost, dependencies: ProtocolDependencies): ActorRef<PeerEvent> {
-    const { id: self, resumeGraceMs = NODE_DEFAULTS.resumeGraceMs } = this.#settings;
     const actor = new StreamsActor({
       ...dependencies,
-      options: { self, linkLossGraceMs: resumeGraceMs, isMember: dependencies.group.mayBeMember },
+      options: {
+        self: this.#settings.id,
+        get linkLossGraceMs() {
+          return dependencies.view.settings()['migrations.resumeGraceMs'];
+        },
+        isMember: dependencies.group.mayBeMember,
+      },
       acceptors: this.#acceptors,
       streamEndDependencies: (end, name) => this.#streamEndDependencies(end, name),
       report: this.#sendToCore,

@@ -101,8 +101,8 @@ export class MigrationAdmission {
 
   /** Why this host cannot receive the VM, or null if it can. */
   refusalToReceive(parameters: MigrationParameters, from: string): DwcpError | null {
-    const { id, maxConcurrentMigrations } = this.#options;
-    if (this.isFull()) return concurrentMigrationLimitError(id, maxConcurrentMigrations);
+    const { id } = this.#options;
+    if (this.isFull()) return concurrentMigrationLimitError(this.#options);
     // The source has checked this too, but not against a migration that began here meanwhile.
     const isLinkFull = this.#sessions.isLinkFull(from, countTransfers(parameters, 'destination'));
     return isLinkFull ? linkDiskLimitError(from, id) : this.refusalToHostVm(parameters.guestName);
@@ -127,14 +127,15 @@ export class MigrationAdmission {
 
   /** Whether this host is at its limit of concurrent migrations, incoming and outgoing together. */
   isFull(): boolean {
-    return this.#sessions.size >= this.#options.maxConcurrentMigrations;
+    return this.#sessions.size >= this.#options.view.settings()['migrations.concurrent'];
   }
 }
 
-export function concurrentMigrationLimitError(host: string, max: number): DwcpError {
-  const what = `"${host}" is at its limit of ${max} concurrent migrations`;
+export function concurrentMigrationLimitError({ id, view }: NodeActorOptions): DwcpError {
+  const max = view.settings()['migrations.concurrent'];
+  const what = `"${id}" is at its limit of ${max} concurrent migrations`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
-    hint: 'Wait for one to end, or raise migrations.concurrent (maxConcurrentMigrations in the library).',
+    hint: 'Wait for one to end, or raise the setting migrations.concurrent.',
   });
 }
 

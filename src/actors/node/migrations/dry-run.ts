@@ -167,8 +167,8 @@ export class DryRuns {
     { parameters, dirtyBytesPerSec }: SourceCheckResult,
     destinationQemuStreamReason: string | null,
   ): Omit<MoveCheck, 'wouldWait' | 'warnings'> {
-    const { id: from, view, migrationBandwidth } = this.#nodeOptions;
-    const { to, maxBandwidth = migrationBandwidth } = run.options;
+    const { id: from, view } = this.#nodeOptions;
+    const { to, maxBandwidth = view.settings()['migrations.maxBandwidth'] } = run.options;
     const rates = [run.linkBytesPerSec, maxBandwidth, view.bandwidthLimitByPeer.get(to)];
     const knownRates = rates.flatMap((rate) => (rate ? [rate] : []));
     const bytesPerSec = knownRates.length === 0 ? null : Math.min(...knownRates);
@@ -226,7 +226,7 @@ function* checkSourceVm(
   const request = { ...options, mayGoDirect: () => host.view.flags.isOn('direct-memory') };
   const description = yield* describeForMigration(guest, request, host);
   const name = { migrationId: id, transferId: 0, epoch: 0 };
-  const parameters = buildMigrationParameters(name, description, options, host);
+  const parameters = buildMigrationParameters(name, description, options, host.view.settings());
   if (!parameters.ok) throw parameters.error;
   yield* call((done) => preflightGuestAndStorage(guest, parameters.value, done));
   return { parameters: parameters.value, dirtyBytesPerSec: yield* dirtyRateOf(guest) };

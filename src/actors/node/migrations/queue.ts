@@ -119,10 +119,9 @@ export class MigrationQueue {
     if (command.mayWait === true && !isFull)
       return this.#publishAndStoreWaiting(migration, context);
     this.#migrations.delete(migrationId);
-    const { id, maxConcurrentMigrations } = this.#dependencies.options;
     const error = isFull
-      ? queueFullError(id)
-      : concurrentMigrationLimitError(id, maxConcurrentMigrations);
+      ? queueFullError(this.#dependencies.options.id)
+      : concurrentMigrationLimitError(this.#dependencies.options);
     context.effect(() => command.done(failed(error)));
   }
 
@@ -376,7 +375,7 @@ export class MigrationQueue {
     migration: QueuedMigration,
     context: NodeContext,
   ): boolean {
-    const { view, resumeGraceMs } = this.#dependencies.options;
+    const { view } = this.#dependencies.options;
     if (view.differenceByVm.has(migration.command.guestName)) return false;
     // The VM is in another migration, or does not respond yet.
     if (
@@ -387,7 +386,10 @@ export class MigrationQueue {
     if (code !== 'ERR_DWCP_PEER_UNREACHABLE' && code !== 'ERR_DWCP_NO_QUORUM') return false;
     if (migration.awaitsFirstConnection) return this.#isInStartupGrace(context);
     migration.unreachableSinceUs ??= context.nowUs();
-    const timeoutMs = Math.max(LINK_OUTAGE_GRACE_MS_MIN, resumeGraceMs);
+    const timeoutMs = Math.max(
+      LINK_OUTAGE_GRACE_MS_MIN,
+      view.settings()['migrations.resumeGraceMs'],
+    );
     return context.nowUs() - migration.unreachableSinceUs < timeoutMs * 1000;
   }
 

@@ -1,0 +1,107 @@
+/** The cluster's settings, as one document each in the replicated log, and this host's overrides. */
+import { z } from 'zod';
+import type { Setting, Settings, SettingValue } from '../../ports/settings.ts';
+import { FORMAT_6 } from '../../protocols/ownership/formats.ts';
+import type { OwnershipMachine } from '../../protocols/ownership/machine.ts';
+import {
+  DEFAULT_SETTINGS,
+  SETTING_KEYS,
+  SETTINGS,
+  type SettingKey,
+  type SettingValues,
+  validSettings,
+} from '../../protocols/settings/table.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { validateInput } from '../../util/input/validate.ts';
+import type { PendingCalls } from '../../util/pending-calls.ts';
+import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
+import { validateSettingKey } from './keys.ts';
+
+/** A document is named by its key, so those of a later release stay untouched. */
+export const SETTING_DOCUMENT_KIND: DocumentKind<SettingValue> = {
+  prefix: 'setting/',
+  schema: z.union([z.string(), z.number(), z.boolean()]),
+};
+
+interface ResolvedSettings {
+  /** The valid values in the log. */
+  readonly stored: Partial<SettingValues>;
+  readonly effective: SettingValues;
+}
+
+export class ClusterSettings {
+  readonly #dependencies: ShelfDependencies;
+  readonly #shelf: Shelf<SettingValue>;
+  readonly #overrides: Partial<SettingValues>;
+  readonly #resolvedByDocuments = new WeakMap<object, ResolvedSettings>();
+
+  /** `options` are those of `startNode`. */
+  constructor(dependencies: ShelfDependencies, options: object) {
+    this.#dependencies = dependencies;
+    this.#shelf = new Shelf(dependencies, SETTING_DOCUMENT_KIND);
+    this.#overrides = validSettings((key) =>
+      SETTINGS[key].hostOption?.split('.').reduce((parent, name) => Object(parent)[name], options),
+    );
+  }
+
+  /** The values in effect on this host. It is the same object until one of them changes. */
+  get effective(): SettingValues {
+    return this.#resolve().effective;
+  }
+
+  list(): readonly Setting[] {
+    const { stored, effective } = this.#resolve();
+    return SETTING_KEYS.map((key) => {
+      const override = this.#overrides[key];
+      const clusterSource = key in stored ? 'cluster' : 'default';
+      return {
+        key,
+        value: effective[key],
+        source: override === undefined ? clusterSource : 'host',
+        clusterValue: stored[key] ?? DEFAULT_SETTINGS[key],
+        overrides: override === undefined ? {} : { [this.#dependencies.self]: override },
+      };
+    });
+  }
+
+  /** `value` must be valid. */
+  set(key: SettingKey, value: SettingValue | null, done: Completion<void>): void {
+    const nextValue = () => {
+      const refusal = value === null ? null : olderHostsRefusal(this.#dependencies.applied.machine);
+      return refusal === null ? succeeded(value) : failed(refusal);
+    };
+    this.#shelf.change(key, nextValue, done);
+  }
+
+  createFacade(calls: PendingCalls): Settings {
+    return {
+      list: () => this.list(),
+      set: (name, value) =>
+        calls.begin((done) => {
+          const key = validateSettingKey(name);
+          const schema: z.ZodType<SettingValue> = SETTINGS[key].schema;
+          this.set(key, value === null ? null : validateInput(schema, key, value), done);
+        }),
+    };
+  }
+
+  #resolve(): ResolvedSettings {
+    const documents = this.#shelf.all();
+    const known = this.#resolvedByDocuments.get(documents);
+    if (known !== undefined) return known;
+    const stored = validSettings((key) => documents.get(key));
+    const resolved = { stored, effective: { ...DEFAULT_SETTINGS, ...stored, ...this.#overrides } };
+    this.#resolvedByDocuments.set(documents, resolved);
+    return resolved;
+  }
+}
+
+/** From format 6 on, no host that would ignore the settings can start. */
+export function olderHostsRefusal({ format, upgrade }: OwnershipMachine): DwcpError | null {
+  const hosts = format.number < FORMAT_6.number ? upgrade.hostsWithout(FORMAT_6) : [];
+  if (hosts.length === 0) return null;
+  const what = `cannot store settings yet: dwcp 0.3.0 would ignore them, and no later release has run on ${hosts.join(', ')}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, {
+    hint: "Upgrade and start the agents there, or remove a dead host with: dwcp group remove. Until then, use each host's configuration file.",
+  });
+}

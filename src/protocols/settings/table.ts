@@ -1,0 +1,122 @@
+/**
+ * The settings of the whole cluster, one row each. Any member can write to the log, so no row may
+ * name a program, a fence device, a secret or an allow list.
+ */
+import type { z } from 'zod';
+import type { SettingValue } from '../../ports/settings.ts';
+import { DEFAULT_SHUTDOWN } from '../../ports/shutdown.ts';
+import { NO_FENCING } from '../../ports/vms.ts';
+import { bandwidth, flag, integerInRange, keyword } from '../../util/input/schemas.ts';
+import { RESUME_GRACE_MS_MAX } from '../migration/types.ts';
+
+interface SettingRow<T extends SettingValue> {
+  readonly schema: z.ZodType<T>;
+  readonly default: NoInfer<T>;
+  readonly help: string;
+  /**
+   * The option of `startNode` with which a host overrides the setting. The agent's file has it under
+   * the setting's key. Null if all hosts must agree.
+   */
+  readonly hostOption: string | null;
+}
+
+const row = <T extends SettingValue>(fields: SettingRow<T>): SettingRow<T> => fields;
+
+const HOUR_MS = 3_600_000;
+const DAY_MS = 86_400_000;
+
+export const SETTINGS = {
+  'failover.leaseMs': row({
+    schema: integerInRange({ min: 2_000, max: 600_000 }),
+    default: 20_000,
+    help: "How long a host's protected VMs may run without renewing their lease.",
+    hostOption: null,
+  }),
+  'fencing.afterMs': row({
+    schema: integerInRange({ min: 0, max: DAY_MS }),
+    default: NO_FENCING.afterMs,
+    help: 'Fence a host whose agent is unreachable for this long, even if its VMs still run. Also the delay after a failed attempt.',
+    hostOption: 'fencing.afterMs',
+  }),
+  'fencing.timeoutMs': row({
+    schema: integerInRange({ min: 1, max: HOUR_MS }),
+    default: NO_FENCING.timeoutMs,
+    help: 'The time limit of a fence agent or the fencing command, after which it is killed and counts as failed.',
+    hostOption: 'fencing.timeoutMs',
+  }),
+  'fencing.shutdownMs': row({
+    schema: integerInRange({ min: 0, max: DAY_MS }),
+    default: NO_FENCING.shutdownMs,
+    help: 'How long fencing waits for a host after it last announced a shutdown or reboot.',
+    hostOption: 'fencing.shutdownMs',
+  }),
+  'fencing.monitorMs': row({
+    schema: integerInRange({ min: 0, max: DAY_MS }),
+    default: NO_FENCING.monitorMs,
+    help: 'How often each fence agent is tested. With 0, only when its host comes up, or while it is in doubt.',
+    hostOption: 'fencing.monitorMs',
+  }),
+  'shutdown.vms': row({
+    schema: keyword(['stop', 'migrate']),
+    default: DEFAULT_SHUTDOWN.vms,
+    help: 'What a host does with its VMs when it shuts down. "migrate" evacuates it first, and stops only the VMs that cannot leave.',
+    hostOption: 'shutdown.vms',
+  }),
+  'shutdown.timeoutMs': row({
+    schema: integerInRange({ min: 1_000, max: HOUR_MS }),
+    default: DEFAULT_SHUTDOWN.timeoutMs,
+    help: 'How long the evacuation before a shutdown may take, and then how long each guest may take before it is saved or killed.',
+    hostOption: 'shutdown.timeoutMs',
+  }),
+  'migrations.concurrent': row({
+    schema: integerInRange({ min: 1, max: 64 }),
+    default: 4,
+    help: "The limit on a host's concurrent migrations, incoming plus outgoing. Further ones are queued.",
+    hostOption: 'maxConcurrentMigrations',
+  }),
+  'migrations.resumeGraceMs': row({
+    schema: integerInRange({ min: 0, max: RESUME_GRACE_MS_MAX }),
+    default: 300_000,
+    help: 'How long a migration waits for a broken link while its VM runs; 0 fails at once.',
+    hostOption: 'resumeGraceMs',
+  }),
+  'migrations.allowPostcopy': row({
+    schema: flag,
+    default: false,
+    help: 'Whether a migration may use post-copy as a last resort. Losing either host during post-copy loses the VM.',
+    hostOption: 'allowPostcopy',
+  }),
+  'migrations.maxBandwidth': row({
+    schema: bandwidth,
+    default: 0,
+    help: 'The limit for a migration that has none of its own, in bytes per second or as 100MiB/s; 0 is unlimited.',
+    hostOption: 'migrationBandwidth',
+  }),
+};
+
+export type SettingKey = keyof typeof SETTINGS;
+export type SettingValues = { readonly [K in SettingKey]: (typeof SETTINGS)[K]['default'] };
+
+export const SETTING_KEYS = Object.keys(SETTINGS) as readonly SettingKey[];
+
+export const DEFAULT_SETTINGS = Object.fromEntries(
+  SETTING_KEYS.map((key) => [key, SETTINGS[key].default]),
+) as SettingValues;
+
+export function isSettingKey(key: string): key is SettingKey {
+  return Object.hasOwn(SETTINGS, key);
+}
+
+/** The values that `read` has, by key. An invalid one counts as absent. */
+export function validSettings(
+  read: (key: SettingKey) => unknown,
+  keys: readonly SettingKey[] = SETTING_KEYS,
+): Partial<SettingValues> {
+  return Object.fromEntries(
+    keys.flatMap((key) => {
+      const value = read(key);
+      const parsed = value === undefined ? null : SETTINGS[key].schema.safeParse(value);
+      return parsed?.success ? [[key, parsed.data]] : [];
+    }),
+  );
+}
