@@ -3,7 +3,7 @@
 import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { NodeView } from '../view/view.ts';
-import { shouldReportImages } from './custody/run-reports.ts';
+import type { VmRunReporter } from './custody/run-reports.ts';
 import type { GuestState } from './managed-guest.ts';
 import { isStatusCurrent, type ManagedGuest } from './managed-guest.ts';
 import type { NodeContext } from './messages.ts';
@@ -17,21 +17,22 @@ const FULL_VM_POLL_INTERVAL_US = 3_000_000;
  */
 const PENDING_POLLS_MAX = 4;
 
-/** Reports the VM's run and its disk images to the replicated log, if that is due. */
-type ReportRun = (managed: ManagedGuest, context: NodeContext) => void;
-
 export class GuestPoller {
   readonly #guests: ReadonlyMap<string, ManagedGuest>;
   readonly #view: NodeView;
-  readonly #reportRun: ReportRun;
+  readonly #runReporter: VmRunReporter;
   readonly #guestsWithHeadStart = new WeakSet<Guest>();
   readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
   #lastPollAtUs = -FULL_VM_POLL_INTERVAL_US;
 
-  constructor(guests: ReadonlyMap<string, ManagedGuest>, view: NodeView, reportRun: ReportRun) {
+  constructor(
+    guests: ReadonlyMap<string, ManagedGuest>,
+    view: NodeView,
+    runReporter: VmRunReporter,
+  ) {
     this.#guests = guests;
     this.#view = view;
-    this.#reportRun = reportRun;
+    this.#runReporter = runReporter;
   }
 
   pollAll(context: NodeContext): void {
@@ -43,7 +44,7 @@ export class GuestPoller {
         nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollStaggerUs);
       if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
         this.pollState(managed.guest, context);
-      if (shouldReportImages(managed, this.#view)) this.#reportRun(managed, context);
+      this.#runReporter.poll(managed, context);
     }
     if (this.#guests.size > 0) this.pollLater(context);
   }

@@ -5,12 +5,13 @@ import type { OwnershipCommand } from '../../ports/ownership/types.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { GuestRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import { runStepsWithoutClock, startCall } from '../../util/steps.ts';
 import type { ReceivedGuest } from '../migration/destination-options.ts';
 import { encodeRecordValue } from '../migration/records.ts';
 import { reportExit } from './custody/exits.ts';
 import { migratedAwayFault } from './custody/migrated-away.ts';
 import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
-import { shouldReportImages, VmRunReporter } from './custody/run-reports.ts';
+import { VmRunReporter } from './custody/run-reports.ts';
 import { GuestPoller, POLL_INTERVAL_US } from './guest-poller.ts';
 import type { GuestState } from './managed-guest.ts';
 import { firstFreePollOffsetUs, type ManagedGuest, statusOf } from './managed-guest.ts';
@@ -27,20 +28,9 @@ import type { RecoveredGuest } from './recovery.ts';
 
 export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
-interface Ending {
-  readonly command?: RecordRemoved['command'];
-  /** Set if this agent saw the process end, and so knows where it wrote last. */
-  readonly stoppedGuest: Guest | undefined;
-}
-
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #proposeUntilApplied: ProposeUntilApplied;
-  /**
-   * Their runs are not reported yet. After a crash, a data directory that lacks a run which the log
-   * has would look like a restored one.
-   */
-  readonly #unrecordedGuests = new WeakSet<Guest>();
   readonly #vmRunReporter: VmRunReporter;
   readonly #poller: GuestPoller;
   readonly #releasedVms: ReleasedVms<NodeContext>;
@@ -50,14 +40,9 @@ export class GuestTable {
     this.#options = options;
     this.#proposeUntilApplied = proposeUntilApplied;
     this.#releasedVms = new ReleasedVms(options, proposeUntilApplied);
-    this.#vmRunReporter = new VmRunReporter(
-      options.id,
-      options.ownership,
-      options.volumes?.registry,
-    );
-    this.#poller = new GuestPoller(this.#guests, options.view, (managed, context) => {
-      if (!this.#unrecordedGuests.has(managed.guest)) this.#vmRunReporter.poll(managed, context);
-    });
+    const { id, ownership, view, volumes } = options;
+    this.#vmRunReporter = new VmRunReporter(id, ownership, view, volumes?.registry);
+    this.#poller = new GuestPoller(this.#guests, view, this.#vmRunReporter);
   }
 
   get(name: string): ManagedGuest | undefined {
@@ -100,9 +85,7 @@ export class GuestTable {
    */
   flushImageReport(name: string, next: () => void, context: NodeContext): void {
     const managed = this.#guests.get(name);
-    const isRecorded = managed !== undefined && !this.#unrecordedGuests.has(managed.guest);
-    if (isRecorded && shouldReportImages(managed, this.#options.view))
-      this.#vmRunReporter.flush(managed, next, context);
+    if (managed) this.#vmRunReporter.flush(managed, next, context);
     else context.effect(next);
   }
 
@@ -130,8 +113,7 @@ export class GuestTable {
     // `#track` deletes the stored note that says that the VM is off. Write the VM's record first,
     // so that a crash in between leaves at least one of the two.
     context.effect(() => this.#store({ reference: guest.reference, epoch }, onRecorded));
-    this.#unrecordedGuests.add(guest);
-    this.#track(guest, epoch, 'running', context);
+    this.#track(guest, epoch, 'running', context).isRecorded = false;
     this.#poller.pollState(guest, context);
   }
 
@@ -142,7 +124,8 @@ export class GuestTable {
   #onRecorded({ guest, outcome, done }: GuestRecorded, context: NodeContext): void {
     const { name } = guest.reference;
     if (outcome.ok) {
-      this.#unrecordedGuests.delete(guest);
+      const managed = this.#guests.get(name);
+      if (managed?.guest === guest) managed.isRecorded = true;
       this.#protectFromOrphanCleanup(guest, context);
       return this.flushImageReport(name, () => done(succeeded(name)), context);
     }
@@ -173,15 +156,13 @@ export class GuestTable {
     if (!outcome.ok || managed?.guest !== guest) return context.effect(() => done(outcome));
     this.forget(name);
     const { epoch } = managed;
-    const { endReports, offRecords } = this.#options;
+    const { endReports, offRecords, storage } = this.#options;
     endReports?.add(name, epoch, 'stopped');
+    const next = this.#unregisterLater(name, epoch, context, { type, done: () => done(outcome) });
+    if (type === 'killed') return this.#recordStop(managed, next, context);
     context.effect(() => {
-      if (type === 'killed') offRecords.ended(name, epoch);
-      else offRecords.recordRelease(name, { ...guest.reference, epoch });
-    });
-    this.#removeRecord(name, epoch, context, {
-      command: { type, done: () => done(outcome) },
-      stoppedGuest: type === 'killed' ? guest : undefined,
+      offRecords.recordRelease(name, { ...guest.reference, epoch });
+      storage.remove(`guest/${name}`, next);
     });
   }
 
@@ -190,9 +171,30 @@ export class GuestTable {
    * off. That note stays until the replicated log has unregistered the VM, even across an agent
    * restart.
    */
-  ended(name: string, epoch: number, context: NodeContext, stoppedGuest?: Guest): void {
-    context.effect(() => this.#options.offRecords.ended(name, epoch));
-    this.#removeRecord(name, epoch, context, { stoppedGuest });
+  ended(name: string, epoch: number, context: NodeContext): void {
+    const next = this.#unregisterLater(name, epoch, context);
+    context.effect(() => this.#replaceRecordByOffNote(name, epoch, next));
+  }
+
+  #replaceRecordByOffNote(name: string, epoch: number, done: Completion<void>): void {
+    this.#options.offRecords.ended(name, epoch);
+    this.#options.storage.remove(`guest/${name}`, done);
+  }
+
+  /**
+   * For a process that this agent saw end, and whose last writes it therefore knows. Completes with
+   * the outcome of removing the VM's record, once the samples are logged too, or have failed.
+   */
+  #recordStop({ guest, epoch }: ManagedGuest, done: Completion<void>, context: NodeContext): void {
+    const { volumes } = this.#options;
+    context.effect(() => {
+      const removal = startCall<void>((removed) =>
+        this.#replaceRecordByOffNote(guest.reference.name, epoch, removed),
+      );
+      const finish = (): void => runStepsWithoutClock(removal, done);
+      if (volumes) volumes.recordStop(guest, finish);
+      else finish();
+    });
   }
 
   /** For a process that has exited. Returns true if its VM may run elsewhere, and so stays registered. */
@@ -209,26 +211,19 @@ export class GuestTable {
   }
 
   /**
-   * The record is removed before the VM is unregistered. In the other order, an agent that
-   * restarted in between would kill a released VM, because it kills every recorded VM that the log
-   * does not know.
+   * Returns the completion for the removal of the VM's record, which then unregisters the VM. In
+   * the other order, an agent that restarted in between would kill a released VM, because it kills
+   * every recorded VM that the log does not know.
    */
-  #removeRecord(
+  #unregisterLater(
     name: string,
     epoch: number,
     context: NodeContext,
-    { command, stoppedGuest }: Ending,
-  ): void {
-    const removed = context.completion<void>((outcome) => {
+    command?: RecordRemoved['command'],
+  ): Completion<void> {
+    return context.completion<void>((outcome) => {
       return { type: 'recordRemoved', name, epoch, outcome, command };
     });
-    const { storage, volumes } = this.#options;
-    context.effect(() =>
-      storage.remove(`guest/${name}`, (outcome) => {
-        if (volumes && stoppedGuest) volumes.recordStop(stoppedGuest, () => removed(outcome));
-        else removed(outcome);
-      }),
-    );
   }
 
   #onRecordRemoved({ name, epoch, outcome, command }: RecordRemoved, context: NodeContext): void {
@@ -312,6 +307,7 @@ export class GuestTable {
       guest,
       epoch,
       recordedEpoch: epoch,
+      isRecorded: true,
       pollStaggerUs: offsetUs,
       difference: null,
       ...initialFields,
@@ -331,9 +327,9 @@ export class GuestTable {
    */
   received({ guest, epoch, state, headStartUs }: ReceivedGuest, context: NodeContext): void {
     this.#protectFromOrphanCleanup(guest, context);
-    this.#track(guest, epoch, state, context);
+    const managed = this.#track(guest, epoch, state, context);
     this.#poller.pollAfterHeadStart(guest, headStartUs, context);
-    this.#vmRunReporter.poll(this.#guests.get(guest.reference.name) ?? { guest, epoch }, context);
+    this.#vmRunReporter.poll(managed, context);
   }
 
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
@@ -425,24 +421,21 @@ export class GuestTable {
     const isHostShutdown = this.#options.view.shutdownStage !== null && !managed.isStopping;
     if (isHostShutdown) return this.#onEndedByHostShutdown(managed, context);
     context.effect(() => reportExit(managed, this.#options));
-    this.ended(name, managed.epoch, context, guest);
+    this.#recordStop(managed, this.#unregisterLater(name, managed.epoch, context), context);
   }
 
   /**
    * A VM that can fail over stays registered, so that fencing restarts it if this host does not
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
-  #onEndedByHostShutdown({ guest, epoch }: ManagedGuest, context: NodeContext): void {
+  #onEndedByHostShutdown(managed: ManagedGuest, context: NodeContext): void {
+    const { guest, epoch } = managed;
     const { name } = guest.reference;
-    const { endReports, view, offRecords, storage, volumes, log } = this.#options;
+    const { endReports, view, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
     endReports?.add(name, epoch, 'hostDown');
-    if (!view.canFailOver(name)) return this.ended(name, epoch, context, guest);
-    context.effect(() => {
-      offRecords.ended(name, epoch);
-      storage.remove(`guest/${name}`, () => {});
-      volumes?.recordStop(guest, () => {});
-    });
+    const next = view.canFailOver(name) ? () => {} : this.#unregisterLater(name, epoch, context);
+    this.#recordStop(managed, next, context);
   }
 
   /**

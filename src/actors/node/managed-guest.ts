@@ -11,6 +11,8 @@ export interface ManagedGuest {
   epoch: number;
   /** The ownership epoch in the VM's record on disk, which may lag behind `epoch`. */
   recordedEpoch: number;
+  /** False until the VM's first record is on disk. */
+  isRecorded: boolean;
   /** The VM's current outgoing migration, or null. */
   migrationId: string | null;
   /** Shifts the VM's periodic checks against those of other VMs. */

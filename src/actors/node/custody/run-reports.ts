@@ -13,13 +13,9 @@ import type { ActorContext } from '../../host/system.ts';
 import { migrationIdOfAttempt } from '../../ids.ts';
 import type { NodeView } from '../../view/view.ts';
 import type { VolumeRegistry } from '../../volumes/registry.ts';
+import type { ManagedGuest } from '../managed-guest.ts';
 
-interface RunningGuest {
-  readonly guest: Guest;
-  readonly epoch: number;
-  /** Shifts the VM's checks against those of other VMs. */
-  readonly pollStaggerUs?: number;
-}
+type RunningGuest = Readonly<Pick<ManagedGuest, 'guest' | 'epoch' | 'pollStaggerUs'>>;
 
 export type RunReportMessage =
   | {
@@ -62,11 +58,13 @@ const IMAGE_POLL_INTERVAL_US = 1_000_000;
  */
 const REPORT_FLUSH_TIMEOUT_US = 2_000_000;
 
-/** A migrating VM is reported until its switchover begins. After that its QEMU may be frozen. */
-export function shouldReportImages(
-  { migrationId }: { migrationId: string | null },
-  view: NodeView,
-): boolean {
+/**
+ * A run is reported only once its record is stored: after a crash, a data directory that lacks a
+ * run which the log has would look like a restored one. A migrating VM is reported until its
+ * switchover begins. After that its QEMU may be frozen.
+ */
+function isReportable({ isRecorded, migrationId }: ManagedGuest, view: NodeView): boolean {
+  if (!isRecorded) return false;
   if (migrationId === null || view.isHeld(migrationId)) return true;
   const phase = view.migrations.get(migrationIdOfAttempt(migrationId))?.phase;
   return phase === 'preflight' || phase === 'precopy';
@@ -75,25 +73,29 @@ export function shouldReportImages(
 export class VmRunReporter {
   readonly #host: string;
   readonly #ownership: Ownership;
+  readonly #view: NodeView;
   readonly #volumes: VolumeRegistry | undefined;
   readonly #stateByGuest = new WeakMap<Guest, ImageReportState>();
 
-  constructor(host: string, ownership: Ownership, volumes?: VolumeRegistry) {
+  constructor(host: string, ownership: Ownership, view: NodeView, volumes?: VolumeRegistry) {
     this.#volumes = volumes;
     this.#host = host;
+    this.#view = view;
     this.#ownership = ownership;
   }
 
-  poll(run: RunningGuest, context: Context): void {
-    if (context.nowUs() >= this.#reportStateOf(run).nextCheckUs) this.#check(run, context);
+  poll(run: ManagedGuest, context: Context): void {
+    const isDue = context.nowUs() >= this.#reportStateOf(run).nextCheckUs;
+    if (isDue && isReportable(run, this.#view)) this.#check(run, context);
   }
 
   /**
    * Reports the VM's current disk images to the replicated log, waiting at most
    * `REPORT_FLUSH_TIMEOUT_US`, and then calls `next`.
    */
-  flush(run: RunningGuest, next: () => void, context: Context): void {
-    if (!run.guest.vmm || !this.#logAcceptsReports(run)) return context.effect(next);
+  flush(run: ManagedGuest, next: () => void, context: Context): void {
+    if (!run.guest.vmm || !isReportable(run, this.#view) || !this.#logAcceptsReports(run))
+      return context.effect(next);
     const { currentCheckCallbacks, nextCheckCallbacks } = this.#reportStateOf(run);
     if (nextCheckCallbacks.push(next) === 1 && !currentCheckCallbacks?.length) {
       const timer = `flush ${run.guest.reference.name}`;
@@ -137,7 +139,7 @@ export class VmRunReporter {
     return this.#ownership.history(guest.reference.name) !== null;
   }
 
-  #check({ guest, epoch, pollStaggerUs = 0 }: RunningGuest, context: Context): void {
+  #check({ guest, epoch, pollStaggerUs }: RunningGuest, context: Context): void {
     const run = { guest, epoch, pollStaggerUs };
     const reportState = this.#reportStateOf(run);
     if (reportState.currentCheckCallbacks !== null || !this.#logAcceptsReports(run)) return;
