@@ -21,6 +21,8 @@ function questionsTo(count: number, takeOver: TakeOver): readonly Record<Questio
       view: new NodeView(),
       hypervisors: new Map(),
       offRecords: { drop: () => {} },
+      // A stalled disk.
+      storage: { put: () => {} },
       ownership: {
         history: () => ({}),
         propose: (_: unknown, __: unknown, done: Completion<null>) => done(succeeded(null)),
@@ -96,6 +98,15 @@ test('the run of a VM that was migrated here is reported at once, but its state 
     assert.deepEqual([asked?.state[0], asked?.images[0]], [headStartMs, 0]);
     assert.ok(asked?.state.includes(3_000), 'the regular polls follow');
   }
+});
+
+test('a run whose record is not yet stored is not reported, not even for a stop', () => {
+  let isFlushed = false;
+  const [asked] = questionsTo(1, (table, guest, context) => {
+    table.adopt(guest, 1, () => assert.fail('the record is never stored'), context);
+    table.flushImageReport(guest.reference.name, () => (isFlushed = true), context);
+  });
+  assert.deepEqual([asked?.images, isFlushed], [[], true]);
 });
 
 test('a head start that ends early leads to one poll, at once', () => {
