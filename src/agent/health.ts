@@ -2,7 +2,7 @@
 
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../api/node.ts';
-import type { GroupMember } from '../api.ts';
+import type { GroupMember, PeerStatus } from '../api.ts';
 import type { WaitingVm } from '../ports/vms.ts';
 import { differenceError } from '../protocols/migration/difference.ts';
 
@@ -38,6 +38,7 @@ export function healthOf(node: DwcpNode): Health {
       ...hostProblems,
       ...(node.fencingProblems?.() ?? []),
       ...members.flatMap(describeUnreachableHost),
+      ...node.peers().flatMap(describeDataProblem),
       ...members.flatMap(describeDifferences),
       ...members.flatMap(describeSecondCopies),
       ...describeWaitingVms(node.waitingVms?.() ?? []),
@@ -83,6 +84,10 @@ function describeUnreachableHost({
   const vmCountText = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
   const suggestedCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
   return [`${host} is unreachable, with ${vmCountText}; see: ${suggestedCommand}`];
+}
+
+function describeDataProblem({ connected, problem }: PeerStatus): readonly string[] {
+  return connected && problem !== null ? [`${problem.message}. ${problem.hint}`] : [];
 }
 
 function describeDifferences({ host, record }: GroupMember): readonly string[] {

@@ -28,6 +28,7 @@ import { type ControlChannelLimits, TlsChannel } from './tls-channel.ts';
 import {
   connectionRejectedError,
   dialError,
+  dialTimeoutError,
   handshakeError,
   listenError,
   peerUnreachableError,
@@ -254,7 +255,7 @@ function dial(options: DialOptions): void {
     }
   };
   const timer = setTimeout(
-    () => finish(peerUnreachableError(address, new Error('the TLS handshake timed out'))),
+    () => finish(dialTimeoutError(address, !socket.connecting)),
     limits.handshakeTimeoutMs,
   );
   socket.once('secureConnect', () => finish(null));

@@ -36,6 +36,14 @@ export function dialError(
   );
 }
 
+export function dialTimeoutError(address: HostPort, isTcpConnected: boolean): DwcpError {
+  // The certificates are the first packets of full size.
+  const why = isTcpConnected
+    ? 'TCP connects, but the TLS handshake timed out: the agent there hangs, or the network drops large packets (check the MTU)'
+    : 'the connection timed out';
+  return peerUnreachableError(address, new Error(why));
+}
+
 export function handshakeError(from: string, cause: NodeJS.ErrnoException): DwcpError {
   if (cause.code === 'ERR_TLS_HANDSHAKE_TIMEOUT') {
     return connectionRejectedError('ERR_DWCP_TIMEOUT', from, 'the TLS handshake timed out');

@@ -23,6 +23,7 @@ test('/ready returns 503 without a quorum, while /health still returns 200', asy
 
 test("health reports another host's paused VM and kept copy as problems, with their commands", () => {
   const node = new FakeNode();
+  node.peerList = [];
   const report = decodeReport(
     encodeReport({
       ...decodeReport(new Uint8Array()),
@@ -41,6 +42,7 @@ test("health reports another host's paused VM and kept copy as problems, with th
 
 test('health reports a dead host as a problem unless it is drained and empty, and warns about a two-voter cluster', () => {
   const node = new FakeNode();
+  node.peerList = [];
   assert.match(healthOf(node).problems.join(), /^d is unreachable/);
   const members = node.groupMembers();
   node.groupMembers = () => members.map((each) => ({ ...each, isDrained: true }));
@@ -87,4 +89,9 @@ test('a near misspelling of a QEMU option is refused with a suggestion, and othe
     hint: 'Did you mean -display?',
   });
   refuseMisspelledOptions(['-display', 'none', '-no-hpet', '-no-acpi', '-of-tomorrow', 'x']);
+});
+
+test('a link without a data connection is a problem, but leaves the host ready', () => {
+  const { problems, isReady } = healthOf(new FakeNode());
+  assert.deepEqual([problems.at(-1), isReady], ['no bulk stream. Open it.', true]);
 });

@@ -6,16 +6,11 @@ import {
   DestinationStateMachine,
 } from '../../src/protocols/migration/destination.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import { assertMigrated } from './migration-scenes.ts';
+import { assertMigrated, settle } from './migration-scenes.ts';
 import { REFERENCE } from './migration-world/migration-script.ts';
 import { MigrationWorld } from './migration-world/migration-world.ts';
 
 const STARTED = { type: 'incomingStarted', reference: REFERENCE } as const;
-
-function settle(world: MigrationWorld): MigrationWorld {
-  while (world.advance(0));
-  return world;
-}
 
 function waiting(): MigrationWorld {
   const options = { verify: 'after', pageCount: 64, guestKind: 'qemu', isStarting: true } as const;

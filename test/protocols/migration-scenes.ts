@@ -22,3 +22,8 @@ export function check(world: MigrationWorld): void {
   if (world.guest.violations.length === 0) return;
   assert.fail(`${world.guest.violations.join('; ')}:\n${world.trace.join('\n')}`);
 }
+
+export function settle(world: MigrationWorld): MigrationWorld {
+  while (world.advance(0));
+  return world;
+}

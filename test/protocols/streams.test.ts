@@ -26,6 +26,7 @@ const OPEN = { type: 'open', end: WRITER, name: 'x', linkWaitMs: 10_000 } as con
 class Host {
   readonly effects: StreamsEffect[] = [];
   readonly outbox: StreamMessage[] = [];
+  dataProblem: DwcpError | null = null;
   readonly #core: StreamsCore;
 
   constructor(self: string, ...linked: string[]) {
@@ -35,6 +36,7 @@ class Host {
       linkLossGraceMs: 60_000,
       hasHandler: always,
       isMember: always,
+      dataProblemOf: () => this.dataProblem,
     });
     for (const peer of linked) this.step({ type: 'linkUp', peer });
   }
@@ -176,6 +178,7 @@ test('a stream stops waiting for a link once its peer turns out not to be a clus
     linkLossGraceMs: 60_000,
     hasHandler: () => true,
     isMember: () => isMember,
+    dataProblemOf: () => null,
   };
   const core = new StreamsCore(options);
   const codesAfter = (input: StreamsInput) =>
@@ -203,4 +206,16 @@ test('a refusal tells a writer of 0.3.0 that the header was understood', () => {
   const cause = failure('ERR_DWCP_NO_HANDLER', 'b accepts no stream of this name');
   const sent = encodeStreamMessage({ id: 7, type: 'failed', failure: cause });
   assert.equal(dwcp.StreamMessage.decode(sent).failed?.sawHeader, true);
+});
+
+test('without a data connection a new stream fails at once, and an open one after its grace period', () => {
+  const host = new Host('a', 'b');
+  host.step(OPEN);
+  host.dataProblem = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'port 7001 is closed');
+  host.step({ ...OPEN, end: { ...WRITER, id: 8 } });
+  for (const seconds of [1, 60]) host.step({ type: 'beat' }, seconds * SECOND_US);
+  assert.equal(host.count('close'), 1);
+  host.step({ type: 'beat' }, 61 * SECOND_US);
+  const namesPort = (each: StreamsEffect) => each.type === 'close' && /7001/.test(`${each.error}`);
+  assert.equal(host.effects.filter(namesPort).length, 2);
 });

@@ -4,6 +4,9 @@
  *
  *   waiting -> greeting (channel open, exchanging hellos) -> joining (no bulk stream yet) -> up
  *
+ * If no bulk stream joins in time, the link comes up without one and reports that as its problem:
+ * consensus and liveness need only the control channel.
+ *
  * A failure in any state closes the session and returns to waiting, but keeps the bulk link.
  * Transfers stall while there are no streams, and continue in the next session if the peer's
  * process is the same. Only a transfer's owner may cancel it earlier.
@@ -46,10 +49,10 @@ const LIVENESS_CHECK_INTERVAL_US = 1_000_000;
  */
 const STREAM_TUNING_INTERVAL_US = 200_000;
 /**
- * How long after the handshake the link may have no data stream before a problem is reported.
- * Streams normally connect within a few round trips.
+ * How long the link may have no data stream before a problem is reported. Streams normally connect
+ * within a few round trips.
  */
-const FIRST_STREAM_TIMEOUT_US = 2_000_000;
+const NO_STREAM_TIMEOUT_US = 2_000_000;
 /**
  * The most received messages that may wait for delivery to the node actor. If more arrive, the
  * connection is closed.
@@ -149,7 +152,9 @@ export class Link {
       case 'joined':
         if (message.session !== this.#session?.number) return;
         this.#session.established?.streams.onStreamJoined(message.lane, message.stream, context);
-        return this.#markLinkUp(this.#session, context);
+        this.#session.hadStream = true;
+        this.#markLinkUp(this.#session, context);
+        return this.#reportQueue.reportStreamProblem(null, context);
       case 'streamTrouble':
         if (message.session === this.#session?.number) this.#session.streamError = message.error;
         return;
@@ -273,7 +278,7 @@ export class Link {
     session.established = { agreement, bulk, streams };
     streams.start(context);
     this.#scheduleStreamTuning(context, STREAM_TUNING_INTERVAL_US);
-    this.#scheduleStreamCheck(context.nowUs() + FIRST_STREAM_TIMEOUT_US, session, context);
+    this.#scheduleStreamCheck(context.nowUs() + NO_STREAM_TIMEOUT_US, session, context);
     const takeRttSampleUs = (): number | null => session.takeRttSampleUs();
     this.#modeController.begin({ bulk, streams, takeRttSampleUs }, context);
   }
@@ -301,21 +306,20 @@ export class Link {
   #reportIfNoBulkStream(session: LinkSession, context: LinkContext): void {
     if (session.established === null) return;
     this.#scheduleStreamCheck(
-      nextAlignedTickUs(context.nowUs(), FIRST_STREAM_TIMEOUT_US),
+      nextAlignedTickUs(context.nowUs(), NO_STREAM_TIMEOUT_US),
       session,
       context,
     );
     const { agreement, bulk } = session.established;
-    const error =
-      bulk.counters().streams > 0
-        ? null
-        : this.#isDialler
-          ? bulkPortUnreachableError(
-              this.#peer,
-              agreement.peerBulkAddress.port,
-              session.streamError,
-            )
-          : noInboundBulkError(this.#peer, this.#options.bulkPort);
+    // A stream that was lost since the last check gets until the next one to reconnect.
+    const { hadStream } = session;
+    session.hadStream = bulk.counters().streams > 0;
+    if (hadStream || session.hadStream) return;
+    if (!this.#options.links.needsBulkStream) this.#markLinkUp(session, context);
+    if (this.#session !== session) return;
+    const error = this.#isDialler
+      ? bulkPortUnreachableError(this.#peer, agreement.peerBulkAddress.port, session.streamError)
+      : noInboundBulkError(this.#peer, this.#options.bulkPort);
     this.#reportQueue.reportStreamProblem(error, context);
   }
 

@@ -31,6 +31,8 @@ export interface LinksOptions {
   readonly modeRules?: ModeRules;
   /** If absent or null, all traffic uses TCP. */
   readonly rdma?: RdmaPlan | null;
+  /** For a program that has no use for a link without bulk streams: it is not up until one joins. */
+  readonly needsBulkStream?: boolean;
   readonly report: ActorRef<LinkReport>;
   readonly random: Random;
   /** Logs the decisions that links make on their own, such as mode changes. */

@@ -23,13 +23,13 @@ export class LinkSession {
   readonly channel: ControlChannel;
   readonly handshake: LinkHandshake;
   established: EstablishedSession | null = null;
-  /** At least one bulk stream has joined, and the link has been reported as up. */
+  /** The link has been reported as up. */
   isUp = false;
+  /** A bulk stream was connected at the last check, or has joined since. */
+  hadStream = false;
   /** The error of the last bulk stream that failed to join. */
   streamError: DwcpError | null = null;
-  /**
-   * Messages that the peer sent before our first bulk stream connected. They are delivered then.
-   */
+  /** Messages that the peer sent before the link was up here. They are delivered then. */
   earlyEnvelopes: dwcp.Envelope[] = [];
   lastContactUs: number;
   /**

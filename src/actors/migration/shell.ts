@@ -61,6 +61,7 @@ export type SessionCommand =
 export type SessionLinkEvent =
   | { readonly type: 'linkUp'; readonly link: SessionLink; readonly peerRestarted: boolean }
   | { readonly type: 'linkDown'; readonly error: DwcpError; readonly isRefusal: boolean }
+  | Extract<CommonInput, { type: 'dataProblem' }>
   | { readonly type: 'envelope'; readonly envelope: dwcp.Envelope };
 
 export interface SessionLink {
@@ -114,6 +115,8 @@ export class MigrationEffectRunner<M> {
       case 'linkDown':
         this.link = null;
         return { type: 'linkDown', error: command.error, isRefusal: command.isRefusal };
+      case 'dataProblem':
+        return command;
       case 'envelope': {
         const decoded = decodeMessage(this.migrationId, command.envelope);
         if (!decoded.ok) {

@@ -130,10 +130,12 @@ export class NodeState {
         this.#links.onLinkDown(peer, error);
         return this.#sessions.tellSessionsWithPeer(peer, { type: 'linkDown', error, isRefusal });
       }
-      case 'linkTrouble':
-        this.#links.setProblem(message.peer, message.error);
-        if (message.error !== null) reportFault(this.#options, message.error);
-        return;
+      case 'linkTrouble': {
+        const { peer, error } = message;
+        this.#links.setProblem(peer, error);
+        if (error !== null) reportFault(this.#options, error);
+        return this.#sessions.tellSessionsWithPeer(peer, { type: 'dataProblem', error });
+      }
       case 'envelope':
         return this.#inbox.route(message.peer, message.envelope, context);
       case 'ownershipChanged':

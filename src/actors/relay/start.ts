@@ -108,6 +108,7 @@ export async function startRelay(options: StartRelayOptions): Promise<StartedRel
         nodeId: (identity instanceof Credentials ? identity.identity : identity).nodeId,
         peers,
         report,
+        needsBulkStream: true,
         random,
         log,
         control: createTlsControlTransport({ identity }),

@@ -162,6 +162,11 @@ export class NodeView {
     this.onReportChanged();
   }
 
+  /** Why the link to `peer`, although it is up, cannot carry memory or streams. Otherwise null. */
+  dataProblemOf(peer: string): DwcpError | null {
+    return this.links.has(peer) ? (this.linkProblemByPeer.get(peer) ?? null) : null;
+  }
+
   /** Whether this host's process of the VM is a source's frozen copy, which never runs again. */
   isKeptCopy(vm: string): boolean {
     return this.differenceByVm.get(vm) === 'kept';

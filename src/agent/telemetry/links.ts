@@ -102,7 +102,7 @@ export function addLinkSeries(registry: Registry, node: DwcpNode): void {
   gauge(
     registry,
     'dwcp_link_problem',
-    '1 for the error code of a link that is down.',
+    '1 for the error code of a link that is down, or has no data connection.',
     ['peer', 'code'],
     (series) => {
       for (const peer of node.peers()) {

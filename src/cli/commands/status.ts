@@ -56,8 +56,8 @@ export function addStatusCommand(program: Command): void {
       ...describeSlowDataPaths(status.guests),
       formatTable(header, peerRows),
       ...status.peers.flatMap(describeRdmaFallback),
-      ...status.peers.flatMap(({ id, problem }) =>
-        problem === null ? [] : describePeerProblem(id, problem),
+      ...status.peers.flatMap(({ id, connected, problem }) =>
+        connected || problem === null ? [] : describePeerProblem(id, problem),
       ),
     ].join('\n');
     printResult(options, status, text);

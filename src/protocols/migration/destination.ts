@@ -135,6 +135,9 @@ function handleInput(state: DestinationState, input: DestinationInput): void {
       return onSourceMessage(state, input.message);
     case 'linkUp':
       return onLinkUp(state, input.peerRestarted);
+    case 'dataProblem':
+      // The source decides how long to wait for the data connection.
+      return;
     case 'linkDown':
       // This host already owns the VM, and only the comparison of its memory with the source's
       // remains. Abandon that comparison, as the source also does when the link breaks.

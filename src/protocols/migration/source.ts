@@ -226,6 +226,8 @@ function handleInput(state: SourceState, input: SourceInput): void {
       return onLinkUp(state, input.peerRestarted);
     case 'linkDown':
       return onLinkDown(state, input.error, input.isRefusal ?? false);
+    case 'dataProblem':
+      return input.error ? onLinkInterrupted(state, input.error) : onLinkRestored(state, false);
     case 'timer':
       return onTimer(state, input.id);
     case 'stored':

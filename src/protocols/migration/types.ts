@@ -323,6 +323,8 @@ export type CommonInput =
   | { readonly type: 'linkUp'; readonly peerRestarted: boolean }
   /** `isRefusal`: the peer's identity was refused, so waiting is useless. */
   | { readonly type: 'linkDown'; readonly error: DwcpError; readonly isRefusal?: boolean }
+  /** The link is up but has no data connection. `error` is null once it has one again. */
+  | { readonly type: 'dataProblem'; readonly error: DwcpError | null }
   | { readonly type: 'timer'; readonly id: string }
   | { readonly type: 'stored'; readonly token: string; readonly outcome: Outcome<void> }
   /** This host applied the command, or could not propose it. */

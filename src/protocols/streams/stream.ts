@@ -23,6 +23,8 @@ export class Stream {
   readonly phase: PhaseMachine<Phase>;
   /** When the stream fails unless its link comes up. Null while the link is up. */
   linkUpDeadlineUs: number | null = null;
+  /** Since when the link has been up without a data connection. */
+  dataLostAtUs: number | null = null;
   sizeBytes = 0;
 
   constructor(end: LocalStreamEndpoint, { name, header }: OpenRequest) {

@@ -8,6 +8,7 @@
  * Either end may send a failure instead. Any message may be lost, so each end repeats its state at
  * every beat and when the link comes up. An end that has closed answers with its result.
  */
+import type { DwcpError } from '../../util/errors.ts';
 import { type Failure, failure, streamError, unreachableFailure } from './failures.ts';
 import { RecentStreamResults } from './results.ts';
 import { Stream } from './stream.ts';
@@ -28,6 +29,8 @@ export interface StreamsOptions {
   readonly linkLossGraceMs: number;
   readonly hasHandler: (name: string) => boolean;
   readonly isMember: (host: string) => boolean;
+  /** Why the link to `peer`, although it is up, cannot carry a stream's bytes. */
+  readonly dataProblemOf: (peer: string) => DwcpError | null;
 }
 
 export class StreamsCore {
@@ -135,6 +138,8 @@ export class StreamsCore {
     const { self, isMember } = this.#options;
     if (this.#isStopped) return this.#nodeStoppedFailure();
     if (!isMember(peer)) return this.#unknownPeerFailure(peer);
+    const dataFailure = this.#dataFailure(peer);
+    if (dataFailure !== null) return dataFailure;
     const { perPeer, perHost } = STREAM_LIMITS;
     const open = [...this.#streams.values()].filter(({ end }) => end.side === side);
     const streams = `${side === 'writer' ? 'outgoing' : 'incoming'} streams open`;
@@ -195,6 +200,7 @@ export class StreamsCore {
       this.#sendStateToPeer(stream);
       this.#checkDeadline(stream);
     }
+    for (const stream of this.#streams.values()) this.#checkDataConnection(stream);
     const peers = new Set([...this.#streams.values()].map(({ end }) => end.peer));
     for (const peer of peers) this.#effects.push({ type: 'needLink', peer });
   }
@@ -223,6 +229,21 @@ export class StreamsCore {
       stream,
       unreachableFailure(`the link from ${self} to ${stream.end.peer} ${why}`),
     );
+  }
+
+  /** A stream outlasts the loss of its data connection for as long as that of the whole link. */
+  #checkDataConnection(stream: Stream): void {
+    const cause = this.#dataFailure(stream.end.peer);
+    stream.dataLostAtUs = cause === null ? null : (stream.dataLostAtUs ?? this.#nowUs);
+    if (stream.dataLostAtUs === null) return;
+    if (this.#nowUs - stream.dataLostAtUs >= this.#options.linkLossGraceMs * 1000)
+      this.#closeAndNotifyPeer(stream, cause);
+  }
+
+  #dataFailure(peer: string): Failure | null {
+    const { self, dataProblemOf } = this.#options;
+    const error = dataProblemOf(peer);
+    return error && unreachableFailure(`on ${self}, ${error.message}. ${error.hint}`);
   }
 
   /** Closes this end, and tells the other. */

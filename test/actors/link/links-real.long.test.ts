@@ -217,5 +217,5 @@ test("a refused connection to the data port is reported with the kernel's error 
   );
   assert.match(troubleOf(a)?.hint ?? '', new RegExp(`TCP port ${port} of b`));
   assert.match(troubleOf(b)?.message ?? '', new RegExp(`reached port ${port} of this host`));
-  assert.equal(lastUp(a), null);
+  assert.notEqual(lastUp(a), null);
 });

@@ -177,7 +177,7 @@ onWorld(
 );
 
 onWorld(
-  'a blocked data port is reported on both hosts, and the link comes up once the port is opened',
+  'a blocked data port is reported on both hosts, and the link carries messages meanwhile',
   (world) => {
     world.network.blocksBulk = true;
     const [a, b] = [world.start('a', ['b']), world.start('b', ['a'])];
@@ -199,10 +199,15 @@ onWorld(
       toldByB?.[0]?.message ?? '',
       /none of its data connections reached port 40\d+ of this host/,
     );
-    assert.equal(ups(a).length + ups(b).length, 0);
+    send(a, 'from a');
+    send(b, 'from b');
+    world.run(5000);
+    assert.deepEqual([received(a), received(b)], [['from b'], ['from a']]);
     world.network.blocksBulk = false;
     world.until(() => streamsOf(a) === 3 && streamsOf(b) === 3);
+    world.run(5000);
     assert.deepEqual([ups(a).length, ups(b).length], [1, 1]);
+    assert.deepEqual(a.reports.at(-1), { type: 'linkTrouble', peer: 'b', error: null });
   },
 );
 

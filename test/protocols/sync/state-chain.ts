@@ -23,6 +23,8 @@ export class StateChain {
   readonly liars: Set<string> = new Set();
   /** Hosts that reply but never send a chunk. */
   readonly misers: Set<string> = new Set();
+  /** What every link reports about its data connections. */
+  dataProblem: DwcpError | null = null;
   outcome: Outcome<readonly StateProgress[]> | null = null;
   readonly #shelves = new Map(NAMES.map((name) => [name, new Set<string>()]));
   readonly #cores = new Map<string, BulkStateDistributor>();
@@ -53,7 +55,10 @@ export class StateChain {
     const host = this.world.hostNamed(name);
     if (!host.up) host.restart();
     const peers = [...this.#cores.keys()];
-    this.#cores.set(name, new BulkStateDistributor(name, host.random('state')));
+    this.#cores.set(
+      name,
+      new BulkStateDistributor(name, host.random('state'), () => this.dataProblem),
+    );
     host.on<Uint8Array>('state', (bytes, from) => {
       this.#step(name, { type: 'received', from, message: decodeState(bytes) ?? assert.fail() });
     });

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decodeState, encodeState } from '../../../src/actors/sync/state/wire.ts';
+import { DwcpError } from '../../../src/util/errors.ts';
 import { CHUNKS, StateChain } from './state-chain.ts';
 
 const calm = new StateChain().until();
@@ -68,4 +69,13 @@ test('an offer whose name or hash is a path, or whose chunk size is too large, i
   ]) {
     assert.equal(decodeState(encodeState({ ...offer, ...wrong })), null);
   }
+});
+
+test('a publication without a data connection fails within seconds, and says why', () => {
+  const chain = new StateChain();
+  chain.misers.add('o');
+  chain.dataProblem = new DwcpError('ERR_DWCP_PEER_UNREACHABLE', 'port 7001 is closed');
+  const { outcome, world } = chain.until();
+  assert.match(outcome?.ok === false ? outcome.error.message : '', /port 7001/);
+  assert.ok(world.nowUs < 5e6);
 });

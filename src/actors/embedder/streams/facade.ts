@@ -138,6 +138,7 @@ export class EmbedderStreams {
           return dependencies.view.settings()['migrations.resumeGraceMs'];
         },
         isMember: dependencies.group.mayBeMember,
+        dataProblemOf: (peer) => dependencies.view.dataProblemOf(peer),
       },
       acceptors: this.#acceptors,
       streamEndDependencies: (end, name) => this.#streamEndDependencies(end, name),

@@ -59,15 +59,9 @@ export class MigrationAdmission {
     if (this.#links.get(to) === null) {
       const { leader, problem } = this.#options.ownership.group();
       if (leader === null && problem !== null) return noQuorumError(guestName, problem);
-      return new DwcpError(
-        'ERR_DWCP_PEER_UNREACHABLE',
-        `the destination "${to}" is not connected`,
-        {
-          hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
-        },
-      );
+      return notConnectedError(to, this.#options.view.linkProblemByPeer.get(to));
     }
-    return null;
+    return this.#options.view.dataProblemOf(to);
   }
 
   /** Runs `proceed` unless the VM's placement rules forbid the migration, which fails `done`. */
@@ -136,6 +130,13 @@ export function concurrentMigrationLimitError({ id, view }: NodeActorOptions): D
   const what = `"${id}" is at its limit of ${max} concurrent migrations`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Wait for one to end, or raise the setting migrations.concurrent.',
+  });
+}
+
+function notConnectedError(to: string, cause: DwcpError | undefined): DwcpError {
+  const what = `the destination "${to}" is not connected${cause ? `: ${cause.message}` : ''}`;
+  return new DwcpError('ERR_DWCP_PEER_UNREACHABLE', what, {
+    hint: `Check that the agent on ${to} is running and that it is a member of this cluster: dwcp host list`,
   });
 }
 

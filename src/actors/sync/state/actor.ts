@@ -59,7 +59,11 @@ export class BulkStateActor {
     this.#namespace = space;
     this.#dependencies = dependencies;
     this.#shelf = shelf;
-    this.#core = new BulkStateDistributor(dependencies.self, dependencies.random.stream(space));
+    this.#core = new BulkStateDistributor(
+      dependencies.self,
+      dependencies.random.stream(space),
+      (peer) => dependencies.view.dataProblemOf(peer),
+    );
   }
 
   receive(message: BulkStateActorMessage, context: Context): void {

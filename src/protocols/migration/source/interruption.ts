@@ -1,7 +1,7 @@
 /**
  * Handles a link that breaks before the source has told the destination that the VM is frozen.
  * Copying pauses, and unacknowledged data is kept for resending. The migration continues when the
- * same peer process reconnects.
+ * same peer process reconnects. A link that has lost all its data connections counts as broken.
  *
  * The source waits up to `resumeGraceMs` while the VM runs, and at most the allowed downtime while
  * the VM is stopped. The wait ends at once if the peer's certificate is refused.
@@ -78,7 +78,8 @@ export function setReconnectGraceTimer(state: SourceState): void {
 
 export function onReconnectGraceExpired(state: SourceState): void {
   const { linkOutage } = state;
-  if (linkOutage === null || !canWaitForLink(state)) return;
+  // If only the data connection is lost, the destination's answers can still lead to `strictVerify`.
+  if (linkOutage === null || !(canWaitForLink(state) || state.phase === 'strictVerify')) return;
   const { to } = state.options;
   const what = `the link to ${to} was down for ${formatSeconds((state.nowUs - linkOutage.sinceUs) / 1000)} s`;
   const graceLimitText =

@@ -37,12 +37,22 @@ export class BulkStateDistributor {
   readonly #chunkServer: ChunkServer;
   #isTickScheduled = false;
 
-  constructor(self: string, random: RandomStream) {
+  constructor(
+    self: string,
+    random: RandomStream,
+    dataProblemOf: StateDistributorContext['dataProblemOf'],
+  ) {
     const generateRandomId = (): number =>
       random.below(RANDOM_ID_PART_RANGE) * RANDOM_ID_PART_RANGE +
       random.below(RANDOM_ID_PART_RANGE);
     this.#self = self;
-    this.#context = { nowUs: 0, effects: [], linkedPeers: new Set(), randomId: generateRandomId };
+    this.#context = {
+      nowUs: 0,
+      effects: [],
+      linkedPeers: new Set(),
+      randomId: generateRandomId,
+      dataProblemOf,
+    };
     this.#chunkServer = new ChunkServer(this.#context);
   }
 

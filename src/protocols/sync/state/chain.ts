@@ -29,6 +29,11 @@ const RECEIVER_CONTACT_TIMEOUT_US = 3_000_000;
  * time.
  */
 export const NO_PROGRESS_TIMEOUT_US = 30_000_000;
+/**
+ * The same if the link has no data connection. It is short, because a host that waits for a snapshot
+ * of the log gets it over the control connection only after this failure.
+ */
+const NO_DATA_CONNECTION_TIMEOUT_US = 2_000_000;
 
 export class ReplicationChain {
   readonly verifiedChunks: ReadonlyMap<string, StateChunk>;
@@ -61,12 +66,13 @@ export class ReplicationChain {
    * finished are told too, so that they keep serving the hosts after them in the chain.
    */
   offer(): void {
-    const { nowUs, effects, linkedPeers } = this.#context;
+    const { nowUs, effects, linkedPeers, dataProblemOf } = this.#context;
     const { origin, name, chunks } = this.#manifest;
     let supplier = origin;
     for (const [host, receiver] of this.#receivers) {
-      if (!receiver.isDone && nowUs - receiver.lastProgressUs >= NO_PROGRESS_TIMEOUT_US)
-        receiver.error ??= noProgressError();
+      const stalledUs = receiver.isDone ? 0 : nowUs - receiver.lastProgressUs;
+      if (stalledUs >= NO_DATA_CONNECTION_TIMEOUT_US) receiver.error ??= dataProblemOf(host);
+      if (stalledUs >= NO_PROGRESS_TIMEOUT_US) receiver.error ??= noProgressError();
       if (receiver.error !== null) continue;
       const message = { type: 'offer', name, run: this.#publicationId, chunks, supplier } as const;
       effects.push({ type: 'needLink', peer: host }, { type: 'send', to: host, message });

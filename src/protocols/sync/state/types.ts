@@ -107,6 +107,8 @@ export interface StateDistributorContext {
   readonly effects: BulkStateEffect[];
   readonly linkedPeers: Set<string>;
   readonly randomId: () => number;
+  /** Why the link to `peer`, although it is up, cannot carry chunks. */
+  readonly dataProblemOf: (peer: string) => DwcpError | null;
 }
 
 export function keyOf({ origin, name }: StateName): string {
