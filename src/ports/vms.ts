@@ -35,6 +35,14 @@ export interface Vms {
    * for the VM, and rejects with `ERR_DWCP_TIMEOUT` after 20 s.
    */
   stop(vm: string, options?: StopOptions): Promise<VmPlace>;
+  /**
+   * Makes `vm` fail over without fencing. In return it is paused whenever its host cannot renew its
+   * lease. Resolves once the wish is in the log, where it outlasts new definitions. Rejects with
+   * `ERR_DWCP_UNSUPPORTED` and what stands in the way, or with why no other host could start the VM.
+   */
+  protect(vm: string): Promise<void>;
+  /** Undoes `protect`. */
+  unprotect(vm: string): Promise<void>;
 }
 
 /** The options of {@link Vms.define}. */

@@ -270,6 +270,8 @@ export class FakeNode implements DwcpNode {
     list: () => Promise.resolve([]),
     start: (vm) => Promise.resolve({ vm, host: 'a' }),
     stop: (vm) => Promise.resolve({ vm, host: 'a' }),
+    protect: () => Promise.resolve(),
+    unprotect: () => Promise.resolve(),
   };
   readonly maintenance: DwcpNode['maintenance'] = {
     drain: () => Promise.resolve(),

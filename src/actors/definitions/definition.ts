@@ -40,6 +40,8 @@ export interface Definition {
    */
   readonly disks?: { readonly revision: number; readonly areCurrent: boolean } | undefined;
   readonly autostart?: boolean | undefined;
+  /** Set by `dwcp vm protect`. */
+  readonly wantsProtection?: true | undefined;
   /** Why the VM starts only after `dwcp vm confirm`. */
   readonly unconfirmed?: UnconfirmedReason | undefined;
   /** The backing files that the disks had. Absent if there were none, or none were recorded. */
@@ -116,6 +118,7 @@ export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
     images: z.object({ host: name, epoch: amount }).nullable(),
     disks: z.object({ revision: amount, areCurrent: z.boolean() }).optional(),
     autostart: z.boolean().optional(),
+    wantsProtection: z.literal(true).optional(),
     unconfirmed: z.enum(['restored', 'recovered']).optional(),
     templates: z
       .array(z.object({ file: name, content: fileFingerprintSchema }))
@@ -134,10 +137,11 @@ export const DEFINITION_DOCUMENT_KIND: DocumentKind<Definition> = {
   // voter's host, and it may be based on an older revision of the VM's disk history.
   isEquivalentDraft: (
     ownDefinition,
-    { spec, images, disks, autostart, unconfirmed, savedHistory },
+    { spec, images, disks, autostart, wantsProtection, unconfirmed, savedHistory },
     voter,
   ) =>
     JSON.stringify(savedHistory) === JSON.stringify(ownDefinition.savedHistory) &&
+    wantsProtection === ownDefinition.wantsProtection &&
     unconfirmed === ownDefinition.unconfirmed &&
     (autostart ?? false) === (ownDefinition.autostart ?? false) &&
     JSON.stringify(spec) === JSON.stringify(ownDefinition.spec) &&

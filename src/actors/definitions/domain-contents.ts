@@ -7,6 +7,8 @@ import type { VmHistory } from '../../ports/ownership/history.ts';
 import type { WritableDisk } from '../../ports/vmm/disk-images.ts';
 import {
   firmwareStateOf,
+  nvramOf,
+  requiredDiscsOf,
   writableDisksOf,
   writableFilesOfDomain,
 } from '../../protocols/libvirt/definition.ts';
@@ -17,6 +19,8 @@ export interface DomainContents {
   readonly files: readonly string[];
   readonly disks: readonly WritableDisk[];
   readonly firmwareState: readonly string[];
+  readonly nvram: string | null;
+  readonly discs: readonly string[];
 }
 
 const contentsBySpec = new WeakMap<DomainSpec, DomainContents | null>();
@@ -45,5 +49,7 @@ function parseDomainContents({ xml, uuid, sharedDisks }: DomainSpec): DomainCont
     files: writableFilesOfDomain(root.value, uuid),
     disks: disks.ok ? disks.value : [],
     firmwareState: firmwareStateOf(root.value, uuid),
+    nvram: nvramOf(root.value),
+    discs: requiredDiscsOf(root.value),
   };
 }

@@ -4,6 +4,7 @@ import type { Domains } from '../../ports/domains.ts';
 import type { VmSpec, Vms } from '../../ports/vms.ts';
 import { Define } from '../../protocols/vms/define.ts';
 import type { VmProcedureCore } from '../../protocols/vms/procedure.ts';
+import { SetProtection } from '../../protocols/vms/protection/protect.ts';
 import { Start } from '../../protocols/vms/start.ts';
 import { Stop } from '../../protocols/vms/stop.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
@@ -30,6 +31,8 @@ export function vmsFacade(vms: VmSubsystem, calls: PendingCalls): Vms {
     },
     stop: (vm, options = {}) =>
       run(() => new Stop(validateGuestName(vm), { ...options }, knowledge)),
+    protect: (vm) => run(() => new SetProtection(validateGuestName(vm), true, knowledge)),
+    unprotect: (vm) => run(() => new SetProtection(validateGuestName(vm), false, knowledge)),
   };
 }
 

@@ -10,6 +10,10 @@ import { absentHosts } from '../../protocols/ownership/recovery-record.ts';
 import { type DomainKnowledge, homeHostOf } from '../../protocols/vms/domains/knowledge.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import {
+  type ProtectionObstacle,
+  protectionObstacle,
+} from '../../protocols/vms/protection/obstacles.ts';
 import type { ArrivalFacts } from '../../protocols/vms/restart/lost-arrival.ts';
 import { failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { toDwcpError } from '../../util/promised.ts';
@@ -22,6 +26,7 @@ import type { NodeView } from '../view/view.ts';
 import type { HostVolumes } from '../volumes/volumes.ts';
 import type { VmAdopter } from './adoption.ts';
 import { type DiskLocationFacts, hostWithCurrentDisks, resolveBootSpec } from './boot-spec.ts';
+import { hostBoundStateOf } from './host-bound-state.ts';
 
 export interface KnowledgeDependencies extends Pick<ShelfDependencies, 'self' | 'applied'> {
   readonly ownership: Ownership;
@@ -75,6 +80,13 @@ export function hostKnowledge(
       return failed(toDwcpError(error));
     }
   };
+  const isProtectionWanted = (vm: string): boolean => definitions.get(vm)?.wantsProtection === true;
+  const protectionObstacleOf = (vm: string): ProtectionObstacle | null => {
+    const state = fromDefinition(vm, (each) =>
+      hostBoundStateOf(vm, each, diskLocationFacts(dependencies)),
+    );
+    return protectionObstacle(vm, state.ok ? state.value : null, applied.machine);
+  };
   return {
     self,
     domains,
@@ -96,6 +108,9 @@ export function hostKnowledge(
     hostRecordOf: (host) => view.hostRecordOf(host),
     hasAutostart: (vm) => definitions.get(vm)?.autostart === true,
     canFailOver: (vm) => view.canFailOver(vm),
+    isProtectionWanted,
+    protectionObstacleOf,
+    isProtected: (vm) => isProtectionWanted(vm) && protectionObstacleOf(vm) === null,
     bootId: dependencies.ports.bootId ?? null,
     unloggedRunEnds: () => dependencies.endReports?.pending ?? new Map(),
     isStartingOrAdopting: (vm) => dependencies.adoption.opening.has(vm),

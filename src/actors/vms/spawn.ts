@@ -29,6 +29,7 @@ import type {
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { loggedWriterRefusal } from '../../protocols/vms/writers/verdict.ts';
+import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, outcomeOf, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, runStepsWithoutClock, type Steps } from '../../util/steps.ts';
 import { tellCommand } from '../ask.ts';
@@ -258,6 +259,12 @@ export class VmSubsystem implements StartChecks {
           if (put.ok && volumes) volumes.registry.onDefinitionChanged(vm, action.spec, done);
           else done(put);
         });
+      case 'putProtection': {
+        const definition = this.#definitions.get(vm);
+        assert(definition !== null, 'only a defined VM is protected');
+        const wantsProtection = action.isWanted || undefined;
+        return this.#definitions.put(vm, { ...definition, wantsProtection }, done);
+      }
       case 'recordStop':
         return endReports
           ? endReports.add(vm, action.epoch, 'stopped', done)
@@ -448,6 +455,7 @@ export class VmSubsystem implements StartChecks {
         }),
         ...(templates.length > 0 && { templates }),
         ...(autostart && { autostart }),
+        wantsProtection: this.#definitions.get(vm)?.wantsProtection,
         ...(unconfirmedReason && !isNowConfirmed && { unconfirmed: unconfirmedReason }),
       };
       const facts = diskLocationFacts(this.#dependencies);

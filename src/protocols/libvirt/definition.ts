@@ -64,11 +64,23 @@ export function writableFilesOfDomain(root: XmlElement, uuid: string): readonly 
 
 /** The paths of the domain's NVRAM and TPM state. libvirt makes blank ones where it finds none. */
 export function firmwareStateOf(root: XmlElement, uuid: string): readonly string[] {
-  const nvram = findAll(root, 'os/nvram').map((each) => sourcePathOf(each) ?? each.text.trim());
   const tpm = emulatedTpms(root).map(
     (backend) => attributeAt(backend, 'source', 'path') ?? `${TPM_STATE_DIRECTORY}/${uuid}`,
   );
-  return [nvram.find(Boolean) ?? impliedNvramOf(root), ...tpm].flatMap((path) => path || []);
+  return [nvramOf(root), ...tpm].flatMap((path) => path || []);
+}
+
+export function nvramOf(root: XmlElement): string | null {
+  const named = findAll(root, 'os/nvram').map((each) => sourcePathOf(each) ?? each.text.trim());
+  return named.find(Boolean) ?? impliedNvramOf(root);
+}
+
+/** The read-only images without which libvirt does not start the domain. */
+export function requiredDiscsOf(root: XmlElement): readonly string[] {
+  return disksOf(root).flatMap(({ file, isReadOnly, element }) => {
+    const isOptional = attributeAt(element, 'source', 'startupPolicy') === 'optional';
+    return isReadOnly && !isOptional ? (file ?? []) : [];
+  });
 }
 
 /** libvirt before 9.2 chooses the firmware at each start, so its definitions name no NVRAM. */

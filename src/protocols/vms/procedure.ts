@@ -21,6 +21,7 @@ import type { SettingValues } from '../settings/table.ts';
 import type { VolumeRecord } from './boot-volumes.ts';
 import type { DomainAction, DomainKnowledge, DomainReadResult } from './domains/knowledge.ts';
 import type { BootConsent } from './lost-state.ts';
+import type { ProtectionObstacle } from './protection/obstacles.ts';
 
 /**
  * What this host currently knows about the cluster and its VMs. Its copy of the replicated log may
@@ -47,6 +48,10 @@ export interface HostKnowledge {
   readonly hasAutostart: (vm: string) => boolean;
   /** Whether fencing would restart the VM elsewhere if its host died. */
   readonly canFailOver: (vm: string) => boolean;
+  readonly isProtectionWanted: (vm: string) => boolean;
+  readonly protectionObstacleOf: (vm: string) => ProtectionObstacle | null;
+  /** Protection is wanted, and nothing in the VM or the cluster stands in the way. */
+  readonly isProtected: (vm: string) => boolean;
   /** Differs after each boot of this host. */
   readonly bootId: string | null;
   /** This host's reports of ended VMs that the log does not have yet. */
@@ -208,6 +213,7 @@ export type VmAction =
    */
   | { readonly type: 'watchLog'; readonly timeoutMs: number }
   | { readonly type: 'putDefinition'; readonly spec: VmSpec | null; readonly autostart?: true }
+  | { readonly type: 'putProtection'; readonly isWanted: boolean }
   /** Durably records on this host that an operator has stopped the VM. */
   | { readonly type: 'recordStop'; readonly epoch: number }
   /** Proposes a command to the replicated log. Fails if the log refuses it. */
@@ -238,6 +244,12 @@ export type VmAction =
   | { readonly type: 'dropCopies'; readonly from: string }
   | { readonly type: 'unregister'; readonly isConfirmedOff: boolean }
   | { readonly type: 'stopGuest'; readonly force: boolean };
+
+const DEFINITION_WRITES: readonly VmAction['type'][] = [
+  'putDomain',
+  'putDefinition',
+  'putProtection',
+];
 
 export type VmEffect<Result> =
   | VmAction
@@ -297,7 +309,7 @@ export abstract class Procedure<Phase extends string, Result> implements VmProce
 
   protected enter(phase: Phase, action: VmAction): VmEffects<Result> {
     this.#phases.enter(phase);
-    this.#isWritingDefinition = action.type === 'putDomain' || action.type === 'putDefinition';
+    this.#isWritingDefinition = DEFINITION_WRITES.includes(action.type);
     return [action];
   }
 

@@ -15,6 +15,7 @@ import type {
   VmInput,
   VmProcedureCore,
 } from '../../../src/protocols/vms/procedure.ts';
+import type { ProtectionObstacle } from '../../../src/protocols/vms/protection/obstacles.ts';
 import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 export const SPEC: VmSpec = { kind: 'memory', memoryBytes: 2 ** 20, dirtyBytesPerSec: 0 };
@@ -33,6 +34,8 @@ export class Scene {
   readonly records: Map<string, ReturnType<HostKnowledge['hostRecordOf']>> = new Map();
   hasAutostart = false;
   canFailOver = false;
+  isProtectionWanted = false;
+  protectionObstacle: ProtectionObstacle | null = null;
   settings = DEFAULT_SETTINGS;
   readonly pendingEnds: Map<string, RunEnd> = new Map();
   diskHost: string | null = null;
@@ -73,6 +76,9 @@ export class Scene {
     hasAutostart: () => this.hasAutostart,
     settings: () => this.settings,
     canFailOver: () => this.canFailOver,
+    isProtectionWanted: () => this.isProtectionWanted,
+    protectionObstacleOf: () => this.protectionObstacle,
+    isProtected: () => this.isProtectionWanted && this.protectionObstacle === null,
     bootId: 'now',
     unloggedRunEnds: () => this.pendingEnds,
     isStartingOrAdopting: () => false,

@@ -327,11 +327,12 @@ export class HostDomains {
     const accepted = outcomeOf(() => validateDomainSpec(vm, spec));
     if (!accepted.ok) return done(accepted);
     const { definitions } = this.#dependencies;
-    const { unconfirmed, savedHistory } = definitions.get(vm) ?? {};
+    const { unconfirmed, wantsProtection, savedHistory } = definitions.get(vm) ?? {};
     const definition = {
       spec: accepted.value,
       images: null,
       unconfirmed,
+      wantsProtection,
       // An operator's word on the disks overrules the backup.
       ...(spec.currentAt === undefined && { savedHistory }),
       ...(autostart && { autostart }),

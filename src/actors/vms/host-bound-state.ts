@@ -1,0 +1,78 @@
+/** Reads from a VM's definition what ties it to one host. It opens no file. */
+
+import { basename, dirname, join } from 'node:path';
+import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
+import { tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
+import { readCommandLine } from '../../hypervisors/vmm/command-line.ts';
+import type { DomainSpec } from '../../ports/domains.ts';
+import type { HostBoundState } from '../../protocols/vms/protection/obstacles.ts';
+import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
+import type { Definition } from '../definitions/definition.ts';
+import { domainContentsOf } from '../definitions/domain-contents.ts';
+import { type DiskLocationFacts, hostWithCurrentDisks } from './boot-spec.ts';
+
+/** Null if the definition is damaged. */
+export function hostBoundStateOf(
+  vm: string,
+  definition: Definition,
+  facts: DiskLocationFacts,
+): HostBoundState | null {
+  const { spec } = definition;
+  if (spec.kind === 'memory') return { isDomain: false };
+  if (spec.kind === 'libvirt')
+    return stateOfDomain(
+      spec,
+      (facts.volumes?.withProvenSharedDisks(vm, spec) ?? spec).sharedDisks,
+    );
+  const { args, sharedDisks, localDisks } = spec;
+  const tpm = tpmDirectoryOf(args);
+  const diskHost = hostWithCurrentDisks(vm, definition, facts);
+  const disk = localDisks.find((file) => tpm === null || !isDeclaredShared(file, [tpm]));
+  const tpmState = tpm === null || isDeclaredShared(tpm, sharedDisks) ? undefined : tpm;
+  const discs = readCommandLine(args)
+    .map(driveSettings)
+    .flatMap((drive) => (drive?.get('media') === 'cdrom' && drive.get('file')) || []);
+  return {
+    isDomain: false,
+    // A migration may have copied a shared disk to a local one.
+    disk: diskHost === null ? undefined : (disk ?? (tpmState ? undefined : `on ${diskHost}`)),
+    tpmState,
+    disc: findLocalDisc(discs, [...sharedDisks, ...directoriesOf(sharedDisks)]),
+  };
+}
+
+function stateOfDomain(spec: DomainSpec, sharedDisks: readonly string[]): HostBoundState | null {
+  const contents = domainContentsOf(spec);
+  if (contents === null) return null;
+  const { files, firmwareState, nvram, discs } = contents;
+  const isLocal = (file: string): boolean => !isDeclaredShared(file, sharedDisks);
+  const disks = files.filter((file) => !firmwareState.includes(file));
+  const directories = directoriesOf(disks.filter((file) => !isLocal(file)));
+  const [directory] = directories;
+  return {
+    isDomain: true,
+    hasSavedMemory: spec.isSaved,
+    disk: disks.find(isLocal),
+    tpmState: firmwareState.find((path) => path !== nvram && isLocal(path)),
+    disc: findLocalDisc(discs, [...sharedDisks, ...directories]),
+    ...(nvram !== null &&
+      isLocal(nvram) && {
+        uefiVariables: {
+          path: nvram,
+          sharedPath: directory === undefined ? null : join(directory, basename(nvram)),
+        },
+      }),
+  };
+}
+
+/** What lies beside a shared image is shared too. That does not hold for a device. */
+function directoriesOf(images: readonly string[]): readonly string[] {
+  return images
+    .filter((file) => file.startsWith('/') && !file.startsWith('/dev/'))
+    .map(dirname)
+    .filter((directory) => directory !== '/');
+}
+
+function findLocalDisc(discs: readonly string[], shared: readonly string[]): string | undefined {
+  return discs.find((file) => file.startsWith('/') && !isDeclaredShared(file, shared));
+}

@@ -1,0 +1,103 @@
+/** What keeps a VM from being protected by its host's lease, and what to do about it. */
+
+import { DwcpError } from '../../../util/errors.ts';
+import { shellQuote } from '../../../util/input/name.ts';
+import { FORMAT_6 } from '../../ownership/formats.ts';
+import type { OwnershipMachine } from '../../ownership/machine.ts';
+
+export const PROTECTION_VOTERS_MIN = 3;
+
+export interface ProtectionObstacle {
+  readonly reason: string;
+  readonly remedy: string;
+  /** dwcp removes it by itself, so protection may be asked for already. */
+  readonly isPending?: true;
+}
+
+/** What a VM needs of its host. Each member names the first such file. */
+export interface HostBoundState {
+  readonly isDomain: boolean;
+  readonly hasSavedMemory?: boolean;
+  readonly disk?: string | undefined;
+  readonly disc?: string | undefined;
+  readonly tpmState?: string | undefined;
+  /** `sharedPath` is where they would move to, or null if no directory is known to be shared. */
+  readonly uefiVariables?: { readonly path: string; readonly sharedPath: string | null };
+}
+
+/** `state` is null for a VM without a definition. Returns null if nothing stands in the way. */
+export function protectionObstacle(
+  vm: string,
+  state: HostBoundState | null,
+  log: OwnershipMachine,
+): ProtectionObstacle | null {
+  return clusterObstacle(log) ?? vmObstacle(shellQuote(vm), state);
+}
+
+export function cannotProtectError(vm: string, { reason, remedy }: ProtectionObstacle): DwcpError {
+  const what = `"${vm}" cannot be protected: ${reason}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: remedy });
+}
+
+function clusterObstacle(log: OwnershipMachine): ProtectionObstacle | null {
+  if (log.eraVoting.era.engine === 'pbft')
+    return {
+      reason: 'the cluster uses PBFT, which does not trust a host to stop its own VMs',
+      remedy: 'Configure fencing instead, or switch with: dwcp group consensus raft',
+    };
+  if (log.hosts.voters().length < PROTECTION_VOTERS_MIN)
+    return {
+      reason:
+        'the cluster has fewer than three voters, so the loss of one would pause the protected VMs of the other',
+      remedy: 'Add a third host, or a witness that runs no VMs. See: dwcp token --help',
+    };
+  if (log.format.number >= FORMAT_6.number) return null;
+  return {
+    reason: `the cluster still has data format ${log.format.number}`,
+    remedy: 'Upgrade and start every agent. "dwcp status" names those that are missing.',
+  };
+}
+
+function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacle | null {
+  if (state === null)
+    return {
+      reason: 'it has no definition from which another host could start it',
+      remedy: `Add one with "dwcp vm define ${vm} ...", or for a domain: dwcp vm adopt --libvirt ${vm}`,
+    };
+  const { isDomain, disk, disc, tpmState, uefiVariables } = state;
+  const command = isDomain ? `dwcp vm adopt --libvirt ${vm}` : `dwcp vm define ${vm} ...`;
+  const declare = `declare that with: ${command} --shared-disk PATH`;
+  if (disk !== undefined)
+    return {
+      reason: `its disk ${disk} is local`,
+      remedy: `Move it to shared storage. If every host sees it already, ${declare}`,
+    };
+  if (tpmState !== undefined)
+    return {
+      reason: `its TPM state ${tpmState} is local`,
+      remedy: isDomain
+        ? `Stop the VM, move that directory to shared storage, link to it from ${tpmState} on every host, and ${declare}`
+        : `Stop the VM, move that directory to shared storage, put the TPM's socket into it, and ${declare}`,
+    };
+  if (disc !== undefined)
+    return {
+      reason: `its disc ${disc} is local`,
+      remedy: `${isDomain ? `Eject it with "virsh change-media ${vm} DRIVE --eject --config"` : 'Define the VM without it'}. If every host has it, ${declare}`,
+    };
+  if (uefiVariables?.sharedPath === null)
+    return {
+      reason: `its UEFI variables ${uefiVariables.path} are local, and none of its disks is in a shared directory`,
+      remedy: `Give them a directory that every host sees, and ${declare}`,
+    };
+  if (state.hasSavedMemory)
+    return {
+      reason: 'its memory is saved on its host',
+      remedy: `Resume it with: dwcp vm start ${vm}`,
+    };
+  if (uefiVariables === undefined) return null;
+  return {
+    reason: `its UEFI variables move to ${uefiVariables.sharedPath} only at its next start or migration`,
+    remedy: `To finish that now: dwcp migrate ${vm} --to HOST`,
+    isPending: true,
+  };
+}

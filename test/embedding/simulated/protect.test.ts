@@ -1,0 +1,43 @@
+/** `node.vms.protect` on simulated hosts. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { DwcpNode } from '../../../src/index.ts';
+import { runToEnd } from './agents.ts';
+
+const SPEC = { kind: 'memory', memoryBytes: 2 ** 24, dirtyBytesPerSec: 0 } as const;
+
+async function isInBackup(node: DwcpNode): Promise<boolean> {
+  return (await node.recovery.backup()).text.includes('wantsProtection');
+}
+
+test('protection outlasts a start, a migration and a new definition, and is in a backup', () =>
+  runToEnd(
+    async (node) => {
+      await node.vms.define('web', SPEC);
+      await node.vms.protect('web');
+      await node.vms.start('web', { host: node.id });
+      await node.migrate('web', { to: 'host-1' }).done;
+      await node.vms.define('web', SPEC, { autostart: true });
+      assert.ok(await isInBackup(node));
+      await node.vms.unprotect('web');
+      assert.ok(!(await isInBackup(node)));
+    },
+    { hosts: 3 },
+  ));
+
+test('an unknown VM, one without a definition and a cluster of two are refused', async () => {
+  await runToEnd(
+    async (node) => {
+      await assert.rejects(node.vms.protect('none'), { code: 'ERR_DWCP_GUEST_UNKNOWN' });
+      await assert.rejects(node.vms.protect('x'), /has no definition/);
+    },
+    { hosts: 3, guests: { 'host-0': ['x'] } },
+  );
+  await runToEnd(
+    async (node) => {
+      await node.vms.define('web', SPEC);
+      await assert.rejects(node.vms.protect('web'), /fewer than three voters/);
+    },
+    { hosts: 2 },
+  );
+});
