@@ -115,7 +115,7 @@ function startCluster() {
     get: (vm: string) => running.find((each) => each.vm === vm) ?? null,
   };
   const propose = (
-    put: { key: string; text: string },
+    [put]: [{ key: string; text: string }],
     _: number,
     done: Completion<unknown>,
   ): void => {

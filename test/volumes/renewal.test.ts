@@ -41,7 +41,7 @@ function runVm(t: TestContext, isShared: boolean) {
     eraVoting: { era: { engine: 'raft' } },
   };
   const propose = (
-    put: { key: string; text: string },
+    [put]: [{ key: string; text: string }],
     _: number,
     done: Completion<unknown>,
   ): void => {
