@@ -152,3 +152,15 @@ test('when a resume times out on a CPU-starved VM, its state is polled and the r
   await ask<void>((done) => guest.unfreeze(done));
   assert.deepEqual(asked, ['resume', 'describe', 'describe']);
 });
+
+test('a parked test VM stays frozen through a late request to resume it, and runs after unpark', async () => {
+  const guest = await startGuest(10 * 2 ** 20);
+  const { parking = assert.fail() } = guest;
+  await ask<void>((done) => parking.park(done));
+  await ask<void>((done) => guest.unfreeze(done));
+  await ask<void>((done) => parking.park(done));
+  assert.ok(allThreadsStopped(guest.reference));
+  await ask<void>((done) => parking.unpark(done));
+  await worksOn(guest);
+  await ask<void>((done) => guest.kill(done));
+});

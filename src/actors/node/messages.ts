@@ -80,6 +80,12 @@ export type NodeCommand =
       readonly isHostShutdown?: boolean;
       readonly done: Completion<void>;
     }
+  /** See `GuestParking`. A migration of the VM is cancelled. */
+  | {
+      readonly type: 'park' | 'unpark';
+      readonly guestName: string;
+      readonly done: Completion<void>;
+    }
   /** Lets a paused guest shut down with its host. Send it right after catching up with the log. */
   | { readonly type: 'resumeGuest'; readonly guestName: string }
   /** Saves a VM's memory for its host's shutdown, which ends its process. */

@@ -219,6 +219,9 @@ export class NodeState {
         if (this.#heldMigrations.postponeStopIfHeld(message, context)) return;
         return this.#operatorCommands.stopGuest(command, context);
       }
+      case 'park':
+      case 'unpark':
+        return this.#operatorCommands.parkOrUnpark(message, context);
       case 'saveGuest':
         return this.#operatorCommands.saveGuest(message.guestName, message.done, context);
       case 'resumeGuest':

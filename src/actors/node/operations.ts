@@ -3,6 +3,7 @@
 import { differenceError } from '../../protocols/migration/difference.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
+import { parkedError } from '../../protocols/vms/parking.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { runStepsWithoutClock } from '../../util/steps.ts';
 import { newDigestKey } from '../ids.ts';
@@ -183,6 +184,24 @@ export class OperatorCommands {
     sessions
       .sourceSessionOf(name)
       ?.ref.tell({ type: 'cancel', reason, hasVmExited: true, done: () => {} });
+  }
+
+  parkOrUnpark(
+    { type, guestName, done }: NodeMessage & { type: 'park' | 'unpark' },
+    context: NodeContext,
+  ): void {
+    const { guests, sessions } = this.#dependencies;
+    const guest = guests.get(guestName)?.guest;
+    if (guest === undefined) return this.#refuseUnmanaged(guestName, done, context);
+    const { parking } = guest;
+    if (parking === undefined) {
+      const error = new DwcpError('ERR_DWCP_UNSUPPORTED', `"${guestName}" cannot be parked`);
+      return context.effect(() => done(type === 'park' ? failed(error) : succeeded(undefined)));
+    }
+    context.effect(() => parking[type](done));
+    if (type === 'unpark') return;
+    const reason = parkedError(guestName, 'migrate');
+    sessions.sourceSessionOf(guestName)?.ref.tell({ type: 'cancel', reason, done: () => {} });
   }
 
   /** Memory that arrived different is not saved, because its next start would have forgotten that. */

@@ -19,12 +19,15 @@ import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt } from '../../util/steps.ts';
+import { Parking } from '../process/parking.ts';
 import { MemoryIncoming } from './incoming.ts';
 import { MemoryOutgoing } from './outgoing.ts';
+import { memoryParkingSteps } from './parking.ts';
 
 export class MemoryGuest implements Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
+  readonly parking: Parking;
   readonly #process: MemoryProcess;
   #onExit: (error: DwcpError | null) => void = () => {};
   #isKilled = false;
@@ -43,6 +46,8 @@ export class MemoryGuest implements Guest {
       machine: { architecture: process.architecture },
       launch: EMPTY_LAUNCH,
     };
+    const steps = memoryParkingSteps(process, (done) => this.#resume(done));
+    this.parking = new Parking(reference.name, steps, (run) => process.host.later(run));
     process.onProcessExit(() => this.#handleExit());
   }
 
@@ -79,11 +84,12 @@ export class MemoryGuest implements Guest {
     this.#answer(done, undefined);
   }
 
-  /**
-   * Resumes a guest that was frozen for switchover. A timeout does not count as failure, because a
-   * guest that is starved of CPU reads the command later and still resumes.
-   */
   unfreeze(done: Completion<void>): void {
+    this.parking.resume((resumed) => this.#resume(resumed), done);
+  }
+
+  /** A timeout is no failure: a guest that is starved of CPU reads the command later, and resumes. */
+  #resume(done: Completion<void>): void {
     const answered: Completion<unknown> = (outcome) => {
       if (outcome.ok) return done(succeeded(undefined));
       // The guest answers commands in order, so a reply to `isRunning` shows that it has resumed.

@@ -17,6 +17,7 @@ import type { OutgoingMigration, OutgoingOptions } from './outgoing.ts';
 export interface Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
+  readonly parking?: GuestParking;
   readonly vmm?: VmmGuest;
   readonly handover?: StorageHandover;
   readonly details?: GuestDetails;
@@ -41,6 +42,19 @@ export interface Guest {
   kill(done: Completion<void>): void;
   /** Drops the agent's handles. The guest's process is not touched. */
   detach(): void;
+}
+
+/** Keeps a VM's memory while its host cannot renew its lease, and lets another host start the VM. */
+export interface GuestParking {
+  /** True from `park` until `unpark` has ended. Nothing else resumes or thaws the VM meanwhile. */
+  readonly isLatched: boolean;
+  /**
+   * Pauses the VM, flushes and releases its storage, and freezes it. After a success the process
+   * writes nothing more, even when it is killed. Idempotent.
+   */
+  park(done: Completion<void>): void;
+  /** Leaves the VM as it would be without `park`. This host must own the VM. Idempotent. */
+  unpark(done: Completion<void>): void;
 }
 
 /** A real VM, which QEMU runs. The built-in test VM is only a process with memory. */

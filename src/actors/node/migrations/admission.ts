@@ -4,6 +4,7 @@ import { countTransfers } from '../../../protocols/migration/transfers.ts';
 import type { MigrationParameters } from '../../../protocols/migration/types.ts';
 import { releasedVmUnmanagedError } from '../../../protocols/vms/adoption.ts';
 import { hostDrainedError, hostShuttingDownError } from '../../../protocols/vms/errors.ts';
+import { parkedError } from '../../../protocols/vms/parking.ts';
 import { type Completion, DwcpError } from '../../../util/errors.ts';
 import { callWithThrowAsFailure } from '../../../util/steps.ts';
 import type { GuestTable } from '../guests.ts';
@@ -34,6 +35,7 @@ export class MigrationAdmission {
   refusalToSend(guestName: string, to: string): DwcpError | null {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return this.notManagedError(guestName);
+    if (managed.guest.parking?.isLatched) return parkedError(guestName, 'migrate');
     if (managed.difference) return differenceError(guestName, this.#options.id, managed.difference);
     if (managed.migrationId !== null) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;

@@ -1,0 +1,118 @@
+/** Runs a VM's `ParkingLatch` with the steps of its driver. */
+import type { GuestParking } from '../../ports/hypervisor.ts';
+import {
+  type ParkingEffect,
+  type ParkingInput,
+  ParkingLatch,
+  type ParkingStep,
+} from '../../protocols/vms/parking.ts';
+import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
+import { callWithThrowAsFailure } from '../../util/steps.ts';
+
+type Operation = (done: Completion<void>) => void;
+
+/** Each step is idempotent, and goes past the latch. */
+export interface ParkingSteps extends Readonly<Record<ParkingStep, Operation>> {
+  /** An earlier agent has left a record that it began to park the VM. */
+  readonly wasParked: boolean;
+  forget(): void;
+  /** The process is frozen, or a migration has begun to freeze it. */
+  isFrozen(): boolean;
+}
+
+export class Parking implements GuestParking {
+  readonly #latch: ParkingLatch;
+  readonly #steps: ParkingSteps;
+  readonly #later: (run: () => void) => void;
+  readonly #parkWaiters: Completion<void>[] = [];
+  readonly #unparkWaiters: Completion<void>[] = [];
+  /** The unanswered requests to resume the VM. `hasBegun` is false while they wait for the latch. */
+  readonly #resumes = new Set<{ work: Operation; done: Completion<void>; hasBegun: boolean }>();
+  /** Each request resumes the VM, so the latest stands for all. */
+  #postponedResume: Operation | null = null;
+
+  constructor(vm: string, steps: ParkingSteps, later: (run: () => void) => void) {
+    this.#latch = new ParkingLatch(vm, steps.wasParked);
+    this.#steps = steps;
+    this.#later = later;
+  }
+
+  get isLatched(): boolean {
+    return this.#latch.isLatched;
+  }
+
+  park(done: Completion<void>): void {
+    this.#parkWaiters.push(done);
+    this.#send({ type: 'park', isFrozen: this.#steps.isFrozen() });
+  }
+
+  unpark(done: Completion<void>): void {
+    this.#unparkWaiters.push(done);
+    this.#send({ type: 'unpark' });
+  }
+
+  /**
+   * Runs `work`, which resumes the VM, after undoing an earlier agent's parking. While the VM is
+   * parked, `done` does not wait for it: a migration that cannot end would keep the VM from being killed.
+   */
+  resume(work: Operation, done: Completion<void>): void {
+    this.#resumes.add({ work, done, hasBegun: false });
+    this.#send({ type: 'resumeRequested' });
+  }
+
+  onSeenRunning(): void {
+    this.#send({ type: 'seenRunning' });
+  }
+
+  #send(input: ParkingInput): void {
+    for (const effect of this.#latch.step(input)) this.#perform(effect);
+  }
+
+  #perform(effect: ParkingEffect): void {
+    switch (effect.type) {
+      case 'run':
+        return callWithThrowAsFailure<void>(
+          (done) => this.#steps[effect.step](done),
+          (outcome) => this.#later(() => this.#send({ type: 'stepEnded', outcome })),
+        );
+      case 'parked':
+        return this.#answer(this.#parkWaiters.splice(0), effect.outcome);
+      case 'unparked':
+        return this.#onUnparked(effect.outcome);
+      case 'postponeResume':
+        this.#postponedResume = [...this.#resumes].at(-1)?.work ?? this.#postponedResume;
+        return this.#answerResumes(succeeded(undefined));
+      case 'forget':
+        return this.#steps.forget();
+    }
+  }
+
+  #onUnparked(outcome: Outcome<void>): void {
+    const waiters = this.#unparkWaiters.splice(0);
+    if (!outcome.ok) {
+      this.#answerResumes(outcome);
+      return this.#answer(waiters, outcome);
+    }
+    const work = this.#postponedResume;
+    const done: Completion<void> = (resumed) => this.#answer(waiters, resumed);
+    this.#postponedResume = null;
+    if (work === null) done(outcome);
+    else this.#resumes.add({ work, done, hasBegun: false });
+    for (const request of [...this.#resumes].filter(({ hasBegun }) => !hasBegun)) {
+      request.hasBegun = true;
+      request.work((resumed) => {
+        if (this.#resumes.delete(request)) request.done(resumed);
+      });
+    }
+  }
+
+  #answerResumes(outcome: Outcome<void>): void {
+    const waiters = [...this.#resumes].map(({ done }) => done);
+    this.#resumes.clear();
+    this.#answer(waiters, outcome);
+  }
+
+  #answer(waiters: readonly Completion<void>[], outcome: Outcome<void>): void {
+    for (const done of waiters) this.#later(() => done(outcome));
+  }
+}

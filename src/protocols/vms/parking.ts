@@ -1,0 +1,151 @@
+/**
+ * Parks a VM and unparks it. A parked VM is paused and frozen, and has flushed and released its
+ * storage, so another host may start it. This is the one latch of every driver: from `park` until
+ * `unpark`, even if parking fails, a request to resume the VM is only remembered.
+ */
+import { unreachable } from '../../util/assert.ts';
+import { DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { PhaseMachine, type Transitions } from '../phases.ts';
+
+/** The steps of parking in their order, and then those of unparking. One runs at a time. */
+export type ParkingStep = 'pause' | 'release' | 'freeze' | 'confirm' | 'reacquire' | 'resume';
+
+type Phase =
+  | ParkingStep
+  /** Parking has succeeded or failed. */
+  | 'held'
+  | 'free';
+
+const AFTER_UNPARK = ['reacquire', 'free'] as const;
+const TRANSITIONS: Transitions<Phase> = {
+  free: ['pause', 'freeze', ...AFTER_UNPARK],
+  pause: ['release', 'held', ...AFTER_UNPARK],
+  release: ['freeze', 'held', ...AFTER_UNPARK],
+  freeze: ['confirm', 'held', ...AFTER_UNPARK],
+  confirm: ['held', ...AFTER_UNPARK],
+  held: ['pause', 'freeze', ...AFTER_UNPARK],
+  reacquire: ['resume', 'pause', 'free'],
+  resume: ['pause', 'free'],
+};
+
+export type ParkingInput =
+  /** `isFrozen` also covers a freeze for switchover that has only begun. */
+  | { readonly type: 'park'; readonly isFrozen: boolean }
+  | { readonly type: 'unpark' }
+  /** The log has confirmed this host as owner, or a migration has been aborted. */
+  | { readonly type: 'resumeRequested' }
+  | { readonly type: 'seenRunning' }
+  | { readonly type: 'stepEnded'; readonly outcome: Outcome<void> };
+
+export type ParkingEffect =
+  | { readonly type: 'run'; readonly step: ParkingStep }
+  /** Answers every pending `park`, or every pending `unpark`. */
+  | { readonly type: 'parked' | 'unparked'; readonly outcome: Outcome<void> }
+  /** Answers the pending requests to resume the VM, and keeps them for `unparked`. */
+  | { readonly type: 'postponeResume' }
+  /** Deletes what tells the next agent that the VM is parked. */
+  | { readonly type: 'forget' };
+
+type Effects = readonly ParkingEffect[];
+
+export class ParkingLatch {
+  readonly #vm: string;
+  readonly #phases: PhaseMachine<Phase>;
+  #isParkWanted = false;
+  /** Parking has touched the VM. One that a migration froze stays the migration's to thaw. */
+  #mustUndo: boolean;
+
+  /** `wasParked` means that an earlier agent has begun to park the VM. */
+  constructor(vm: string, wasParked: boolean) {
+    this.#vm = vm;
+    this.#mustUndo = wasParked;
+    this.#phases = new PhaseMachine<Phase>(`the parking of "${vm}"`, TRANSITIONS, 'free');
+  }
+
+  /** While it is, nothing but the steps may thaw the VM or send it a command. */
+  get isLatched(): boolean {
+    return !this.#phases.is('free');
+  }
+
+  step(input: ParkingInput): Effects {
+    switch (input.type) {
+      case 'park':
+        return this.#park(input.isFrozen);
+      case 'unpark':
+        return this.#unpark();
+      case 'resumeRequested':
+        return this.#isParkWanted ? [{ type: 'postponeResume' }] : this.#unpark();
+      case 'seenRunning':
+        return this.isLatched ? [] : this.#forget();
+      case 'stepEnded':
+        return this.#isParkWanted
+          ? this.#continueParking(input.outcome)
+          : this.#continueUnparking(input.outcome);
+      default:
+        return unreachable(input);
+    }
+  }
+
+  #park(isFrozen: boolean): Effects {
+    this.#isParkWanted = true;
+    const overtaken = [
+      { type: 'postponeResume' },
+      { type: 'unparked', outcome: failed(parkedError(this.#vm, 'resume')) },
+    ] as const;
+    if (!this.#phases.is('free', 'held')) return overtaken;
+    return [...overtaken, ...this.#run(isFrozen ? 'freeze' : 'pause')];
+  }
+
+  #unpark(): Effects {
+    this.#isParkWanted = false;
+    const what = `"${this.#vm}" may run again, and was not parked`;
+    const outcome = failed(new DwcpError('ERR_DWCP_CANCELLED', what));
+    const next = this.#phases.is('free', 'held') ? this.#undo() : [];
+    return [{ type: 'parked', outcome }, ...next];
+  }
+
+  #continueParking(outcome: Outcome<void>): Effects {
+    if (this.#phases.is('reacquire', 'resume')) return this.#run('pause');
+    if (outcome.ok && this.#phases.is('pause')) return this.#run('release');
+    if (outcome.ok && this.#phases.is('release')) return this.#run('freeze');
+    if (outcome.ok && this.#phases.is('freeze')) return this.#run('confirm');
+    this.#phases.enter('held');
+    return [{ type: 'parked', outcome }];
+  }
+
+  #continueUnparking(outcome: Outcome<void>): Effects {
+    if (!this.#phases.is('reacquire', 'resume')) return this.#undo();
+    if (!outcome.ok) return this.#lift(outcome);
+    if (this.#phases.is('reacquire')) return this.#run('resume');
+    return [...this.#forget(), ...this.#lift(outcome)];
+  }
+
+  #undo(): Effects {
+    return this.#mustUndo ? this.#run('reacquire') : this.#lift(succeeded(undefined));
+  }
+
+  #run(step: ParkingStep): Effects {
+    this.#mustUndo ||= step === 'pause';
+    this.#phases.enter(step);
+    return [{ type: 'run', step }];
+  }
+
+  #forget(): Effects {
+    if (!this.#mustUndo) return [];
+    this.#mustUndo = false;
+    return [{ type: 'forget' }];
+  }
+
+  #lift(outcome: Outcome<void>): Effects {
+    this.#phases.enter('free');
+    return [{ type: 'unparked', outcome }];
+  }
+}
+
+/** `action` is what cannot be done to the VM, such as "migrate". */
+export function parkedError(vm: string, action: string): DwcpError {
+  const what = `cannot ${action} "${vm}": it is paused, because its host cannot renew its lease`;
+  return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
+    hint: 'It resumes by itself once its host reaches a quorum, unless another host has taken it over. See: dwcp status',
+  });
+}
