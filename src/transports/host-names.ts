@@ -1,6 +1,6 @@
-/** Resolves host names, because native streams accept only IP addresses. */
-import { lookup } from 'node:dns';
-import { isIP } from 'node:net';
+/** Resolves host names: native streams accept only IP addresses, and links must outlast DNS. */
+import dns, { type LookupAddress } from 'node:dns';
+import { isIP, type LookupFunction } from 'node:net';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
 
 /** The last resolved address of each configured host. */
@@ -8,7 +8,7 @@ const lastResolvedAddressByHost = new Map<string, string>();
 
 /** Asks the resolver of this host: its files, then DNS. */
 export function resolveHost(host: string, done: Completion<string>): void {
-  lookup(host, (error, address) => {
+  dns.lookup(host, (error, address) => {
     if (error === null) {
       lastResolvedAddressByHost.set(host, address);
       return done(succeeded(address));
@@ -25,3 +25,25 @@ export function lastResolvedAddressOf(host: string): string {
   resolveHost(host, () => {});
   return lastResolvedAddressByHost.get(host) ?? host;
 }
+
+type LookupAnswer = [address: string | LookupAddress[], family: number];
+const lastAnswerByHost = new Map<string, LookupAnswer>();
+const hostsBeingRefreshed = new Set<string>();
+
+/**
+ * A `lookup` for dialling peers. It gives a name's last answer at once, and refreshes it for the next
+ * dial, so that a link reconnects while DNS is slow or down.
+ */
+export const lookupWithLastAnswer: LookupFunction = (host, options, done) => {
+  const lastAnswer = lastAnswerByHost.get(host);
+  if (lastAnswer !== undefined) {
+    process.nextTick(done, null, ...lastAnswer);
+    if (hostsBeingRefreshed.has(host)) return;
+  }
+  hostsBeingRefreshed.add(host);
+  dns.lookup(host, options, (error, ...answer) => {
+    hostsBeingRefreshed.delete(host);
+    if (error === null) lastAnswerByHost.set(host, answer);
+    if (lastAnswer === undefined) done(error, ...answer);
+  });
+};

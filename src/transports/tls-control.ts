@@ -23,6 +23,7 @@ import type {
 } from '../ports/transport.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { lookupWithLastAnswer } from './host-names.ts';
 import { RefusalReporter } from './refusals.ts';
 import { type ControlChannelLimits, TlsChannel } from './tls-channel.ts';
 import {
@@ -238,6 +239,7 @@ function dial(options: DialOptions): void {
     rejectUnauthorized: true,
     host: address.host,
     port: address.port,
+    lookup: lookupWithLastAnswer,
     checkServerIdentity: (_host, { raw }) => checkPeerCertificate(raw, expectedPeer, credentials),
   });
   const finish = (error: DwcpError | null): void => {
