@@ -92,6 +92,8 @@ export async function runAgent(
       guestsOf: (host) => migrations.guestsOf(host),
       actions: config.page.actions,
       tracesEndpoint: config.traces.endpoint,
+      // Without its agent, a host looks dead and loses its VMs.
+      waitsForAddress: node.guests().length > 0,
     });
   } catch (error) {
     await stop();

@@ -15,6 +15,7 @@ import { isAllowedHostHeader } from './web-ui/host-check.ts';
 import { WebUi, type WebUiOptions } from './web-ui/page.ts';
 
 const REQUEST_TIMEOUT_MS = 10_000;
+const LISTEN_RETRY_MS = 1_000;
 const CONNECTIONS_MAX = 64;
 
 export interface MetricsServer {
@@ -29,6 +30,8 @@ export interface MetricsServer {
 export interface MetricsOptions extends WebUiOptions {
   /** The URL of an OpenTelemetry collector. Without it, no spans are recorded. */
   readonly tracesEndpoint?: string | undefined;
+  /** If the address is taken, logs that and keeps trying, instead of failing. */
+  readonly waitsForAddress?: boolean;
 }
 
 export async function startMetricsServer(
@@ -69,17 +72,26 @@ export async function startMetricsServer(
   });
   server.maxConnections = CONNECTIONS_MAX;
   server.requestTimeout = REQUEST_TIMEOUT_MS;
+  let listenTimer: NodeJS.Timeout | undefined;
   try {
     await listenOn(server, listen);
-  } catch (error) {
-    metrics.close();
-    page.close();
-    throw error;
+  } catch (err) {
+    if (!options.waitsForAddress) {
+      metrics.close();
+      page.close();
+      throw err;
+    }
+    logger?.warn({ err }, 'no metrics and no web UI until their address is free');
+    listenTimer = setInterval(() => {
+      if (server.listening) clearInterval(listenTimer);
+      else server.listen(listen.port, listen.host);
+    }, LISTEN_RETRY_MS);
   }
   const traces = tracesEndpoint ? new TraceExporter(node, tracesEndpoint, logger) : null;
   return {
-    port: (server.address() as AddressInfo).port,
+    port: (server.address() as AddressInfo | null)?.port ?? listen.port,
     close: async () => {
+      clearInterval(listenTimer);
       await traces?.close();
       metrics.close();
       page.close();
@@ -109,7 +121,8 @@ function answerReady(node: DwcpNode, response: ServerResponse): void {
 
 function listenOn(server: Server, listen: HostPort): Promise<void> {
   return new Promise((resolve, reject) => {
-    server.once('error', (cause: NodeJS.ErrnoException) =>
+    // The listener stays, because a later error, such as a failed accept, must not end the agent.
+    server.on('error', (cause: NodeJS.ErrnoException) =>
       reject(
         new DwcpError(
           'ERR_DWCP_LISTEN',

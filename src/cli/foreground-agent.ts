@@ -1,6 +1,6 @@
 /** `dwcp agent`: the agent of `startAgent`, with the command's output. */
 import { launchAgent } from '../agent/lifecycle/launch.ts';
-import { isJournalStream } from '../agent/log/destination.ts';
+import { ignoreWriteErrors, isJournalStream } from '../agent/log/destination.ts';
 import type { Library } from './library.ts';
 import type { JsonOption } from './output.ts';
 import { printResult } from './output.ts';
@@ -10,6 +10,8 @@ export function runInForeground(
   options: AgentOptions,
   load: () => Promise<Library>,
 ): Promise<never> {
+  // Other commands end when their reader is gone, but an agent that ends makes its host look dead.
+  ignoreWriteErrors(process.stdout.removeAllListeners('error'));
   const onReady = (fields: object, text: string): void => {
     // The unit takes a line without a priority for an error.
     if (isJournalStream(1)) process.stdout.write('<6>');
