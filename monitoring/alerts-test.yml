@@ -130,6 +130,33 @@ tests:
               description: 'Run "dwcp status" there: it says why.'
   - interval: 30s
     input_series:
+      - { series: 'dwcp_link_connected{job="dwcp",instance="a",peer="b"}', values: '1x20' }
+      - { series: 'dwcp_link_connected{job="dwcp",instance="a",peer="c"}', values: '1x20' }
+      - { series: 'dwcp_link_problem{job="dwcp",instance="a",peer="b",code="c"}', values: '_ 1x20' }
+    alert_rule_test:
+      - { eval_time: 2m, alertname: DwcpNoDataConnection }
+      - eval_time: 3m
+        alertname: DwcpNoDataConnection
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a, peer: b }
+            exp_annotations:
+              summary: No VM can migrate between a and b.
+              description: 'Run "dwcp status" there: it names the port to open.'
+  - interval: 30s
+    input_series:
+      - { series: 'dwcp_hosts_short_of_space{job="dwcp",instance="a",level="low"}', values: '0 1x20' }
+      - { series: 'dwcp_hosts_short_of_space{job="dwcp",instance="a",level="full"}', values: '0x20' }
+    alert_rule_test:
+      - { eval_time: 1m, alertname: DwcpDiskFilling }
+      - eval_time: 2m
+        alertname: DwcpDiskFilling
+        exp_alerts:
+          - exp_labels: { severity: warning, level: low }
+            exp_annotations:
+              summary: The disk of a data directory is running out of space (low).
+              description: 'Run "dwcp status" on any host: it says where. Free some space there.'
+  - interval: 30s
+    input_series:
       - { series: 'dwcp_link_forged_frames_total{job="dwcp",instance="a",peer="b"}', values: '0x5 3x40' }
     alert_rule_test:
       - { eval_time: 150s, alertname: DwcpForgedFrames }

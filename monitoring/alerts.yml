@@ -73,6 +73,20 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot reach {{ $labels.peer }}.'
           description: 'Run "dwcp status" there: it says why.'
+      - alert: DwcpNoDataConnection
+        expr: dwcp_link_connected{job="dwcp"} == 1 and on (instance, peer) dwcp_link_problem{job="dwcp"}
+        for: 2m
+        labels: { severity: warning }
+        annotations:
+          summary: 'No VM can migrate between {{ $labels.instance }} and {{ $labels.peer }}.'
+          description: 'Run "dwcp status" there: it names the port to open.'
+      - alert: DwcpDiskFilling
+        expr: max by (level) (dwcp_hosts_short_of_space{job="dwcp"}) > 0
+        for: 1m
+        labels: { severity: warning }
+        annotations:
+          summary: 'The disk of a data directory is running out of space ({{ $labels.level }}).'
+          description: 'Run "dwcp status" on any host: it says where. Free some space there.'
       - alert: DwcpForgedFrames
         expr: increase(dwcp_link_forged_frames_total{job="dwcp"}[10m]) > 0
         labels: { severity: critical }

@@ -58,10 +58,23 @@ void SyncPaths(const Napi::CallbackInfo& info) {
   });
 }
 
+// JavaScript function allocateFile(path, offset, length, done). Creates a missing file.
+void AllocateFile(const Napi::CallbackInfo& info) {
+  const std::string path = info[0].As<Napi::String>();
+  const int64_t offset = info[1].As<Napi::Number>();
+  const int64_t length = info[2].As<Napi::Number>();
+  RunOnOwnThread(kThreadName, info[3], [path, offset, length] {
+    const Descriptor file(open(path.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600), path.c_str());
+    if (TEMP_FAILURE_RETRY(fallocate(file.fd(), 0, offset, length)) != 0)
+      throw std::system_error(errno, std::generic_category(), path);
+  });
+}
+
 }  // namespace
 
 void RegisterFiles(Napi::Env env, Napi::Object exports) {
   exports.Set("readWholeFile", Napi::Function::New<ReadWholeFile>(env));
+  exports.Set("allocateFile", Napi::Function::New<AllocateFile>(env));
   exports.Set("syncPaths", Napi::Function::New<SyncPaths>(env));
 }
 

@@ -39,6 +39,7 @@ export function healthOf(node: DwcpNode): Health {
       ...(node.fencingProblems?.() ?? []),
       ...members.flatMap(describeUnreachableHost),
       ...node.peers().flatMap(describeDataProblem),
+      ...members.flatMap(describeFullDisk),
       ...members.flatMap(describeDifferences),
       ...members.flatMap(describeSecondCopies),
       ...describeWaitingVms(node.waitingVms?.() ?? []),
@@ -48,6 +49,7 @@ export function healthOf(node: DwcpNode): Health {
     ],
     warnings: [
       ...(voters.length === 2 ? [TWO_VOTERS_WARNING] : []),
+      ...members.flatMap(describeLowSpace),
       ...members.flatMap(describeDrainedHost),
       ...members.flatMap(describeHostShutdown),
       ...node.warnings(),
@@ -88,6 +90,18 @@ function describeUnreachableHost({
 
 function describeDataProblem({ connected, problem }: PeerStatus): readonly string[] {
   return connected && problem !== null ? [`${problem.message}. ${problem.hint}`] : [];
+}
+
+function describeFullDisk({ host, record }: GroupMember): readonly string[] {
+  if (record?.spaceShortage !== 'full') return [];
+  return [
+    `the disk of ${host}'s data directory is full, so its log runs on a reserve and no VM can start there; free some space on ${host}`,
+  ];
+}
+
+function describeLowSpace({ host, record }: GroupMember): readonly string[] {
+  if (record?.spaceShortage !== 'low') return [];
+  return [`the disk of ${host}'s data directory is almost full; free some space on ${host}`];
 }
 
 function describeDifferences({ host, record }: GroupMember): readonly string[] {

@@ -50,6 +50,7 @@ export interface DiskAddon {
   createSparseRegion(pageCount: number): NativeRegion;
   dropPages(region: Region, pages: PageSet, done: NativeCallback<void>): void;
   readWholeFile(fd: number, done: NativeCallback<Buffer>): void;
+  allocateFile(path: string, offset: number, length: number, done: NativeCallback<void>): void;
   syncPaths(paths: readonly string[], done: NativeCallback<void>): void;
 }
 
@@ -232,6 +233,11 @@ export function readWholeFile(fd: number): Promise<Buffer> {
 /** Calls fsync on files or directories. They share one commit of the file system's journal. */
 export function syncPaths(paths: readonly string[]): Promise<void> {
   return callStorageAsync((done) => addon.syncPaths(paths, done));
+}
+
+/** Calls fallocate, which reserves blocks without writing them. Creates a missing file. */
+export function allocateFile(path: string, offset: number, length: number): Promise<void> {
+  return callStorageAsync((done) => addon.allocateFile(path, offset, length, done));
 }
 
 function callStorageAsync<T>(startWork: (done: NativeCallback<T>) => void): Promise<T> {

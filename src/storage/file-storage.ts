@@ -6,6 +6,7 @@ import type { Storage, StoredRecord } from '../ports/storage.ts';
 import type { Completion } from '../util/errors.ts';
 import { toPromise } from '../util/promised.ts';
 import { type DataDirectoryLock, lockDataDirectory } from './data-directory-lock.ts';
+import type { DiskReserve } from './disk-reserve.ts';
 import { NodeDisk } from './node-disk.ts';
 import { DiskStorage } from './records.ts';
 
@@ -21,10 +22,10 @@ export class FileStorage implements Storage {
   }
 
   /** Makes the directory when it is missing and locks it; one directory belongs to one process. */
-  static async open(dataDir: string): Promise<FileStorage> {
+  static async open(dataDir: string, reserve?: DiskReserve): Promise<FileStorage> {
     const lock = await lockDataDirectory(dataDir);
     // Records are rarely written, so no descriptors are kept open.
-    const disk = new NodeDisk(dataDir, { openFilesMax: 0 });
+    const disk = new NodeDisk(dataDir, { openFilesMax: 0, reserve });
     const records = new DiskStorage(disk);
     try {
       await toPromise<void>((done) => records.removeTemporaryFiles(done));

@@ -38,6 +38,15 @@ export function writeFully(
   });
 }
 
+/** Makes the parents too. Yields whether anything was missing. */
+export function makeDirectory(path: string, callback: FsCallback<boolean>): void {
+  fs.mkdir(path, { recursive: true, mode: 0o700 }, (error, createdPath) => {
+    if (errnoOf(error) !== 'ENOENT') return callback(error, createdPath !== undefined);
+    // The recursive call reports a full disk as ENOENT.
+    fs.mkdir(path, 0o700, (failure) => callback(failure, true));
+  });
+}
+
 export function syncDirectory(path: string, callback: (error: Error | null) => void): void {
   fs.open(path, fs.constants.O_RDONLY, (error, fd) => {
     if (error) return callback(error);

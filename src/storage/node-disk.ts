@@ -8,12 +8,15 @@
  */
 import * as fs from 'node:fs';
 import { dirname, join } from 'node:path';
+import { callbackify, promisify } from 'node:util';
 import type { Disk, DiskFile } from '../ports/disk.ts';
 import { assert } from '../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../util/errors.ts';
+import { canRetry, type DiskReserve } from './disk-reserve.ts';
 import {
   type FsCallback,
   listDirectory,
+  makeDirectory,
   readFully,
   syncDirectory,
   writeFully,
@@ -38,11 +41,14 @@ interface QueuedWrite {
 export interface NodeDiskOptions {
   /** The most descriptors kept open while idle. The least recently used closes first. */
   readonly openFilesMax?: number;
+  /** Lets operations succeed on a full file system. */
+  readonly reserve?: DiskReserve | undefined;
 }
 
 export class NodeDisk implements Disk {
   readonly #root: string;
   readonly #openFilesMax: number;
+  readonly #reserve: DiskReserve | undefined;
   /** Open descriptors, least recently used first. */
   readonly #openDescriptors = new Map<string, number>();
   /** Second descriptors for the same files, opened with `O_DSYNC`. */
@@ -58,9 +64,10 @@ export class NodeDisk implements Disk {
   #isClosed = false;
 
   /** `root` and its parents are made when something is first written. */
-  constructor(root: string, { openFilesMax = OPEN_FILES_MAX }: NodeDiskOptions = {}) {
+  constructor(root: string, { openFilesMax = OPEN_FILES_MAX, reserve }: NodeDiskOptions = {}) {
     this.#root = root;
     this.#openFilesMax = openFilesMax;
+    this.#reserve = reserve;
   }
 
   readAt(name: string, offset: number, length: number, done: Completion<Uint8Array>): void {
@@ -152,6 +159,8 @@ export class NodeDisk implements Disk {
 
   syncDir(done: Completion<void>): void {
     this.#enqueue<void>(null, done, (answer) => {
+      // This follows the removal or replacement of a file, whose space is free now.
+      this.#reserve?.refill();
       const directories = [...this.#changedDirectories];
       const next = (): void => {
         const directory = directories.pop();
@@ -318,15 +327,11 @@ export class NodeDisk implements Disk {
     const directory = dirname(name);
     work((firstError, value) => {
       if (firstError === null || errnoOf(firstError) !== 'ENOENT') return answer(firstError, value);
-      fs.mkdir(
-        join(this.#root, directory),
-        { recursive: true, mode: 0o700 },
-        (error, createdPath) => {
-          if (error) return answer(error, value);
-          if (createdPath !== undefined && directory !== '.') this.#changedDirectories.add('.');
-          work(answer);
-        },
-      );
+      makeDirectory(join(this.#root, directory), (error, wasCreated) => {
+        if (error) return answer(error, value);
+        if (wasCreated && directory !== '.') this.#changedDirectories.add('.');
+        work(answer);
+      });
     });
   }
 
@@ -348,9 +353,16 @@ export class NodeDisk implements Disk {
         );
         return next();
       }
-      work((error, ...value) => {
-        done(error === null ? succeeded(value[0] as T) : failed(storageError(this.#root, error)));
+      const finish = (error: Error | null, value?: unknown): void => {
+        done(error === null ? succeeded(value as T) : failed(storageError(this.#root, error)));
         this.#closeExcessDescriptors(next);
+      };
+      work((error, ...value) => {
+        const reserve = this.#reserve;
+        if (reserve === undefined || !canRetry(error)) return finish(error, value[0]);
+        callbackify(() => reserve.retry(error, promisify(work as (answer: typeof finish) => void)))(
+          finish,
+        );
       });
     });
     if (this.#isBusy) return;

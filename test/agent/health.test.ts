@@ -95,3 +95,17 @@ test('a link without a data connection is a problem, but leaves the host ready',
   const { problems, isReady } = healthOf(new FakeNode());
   assert.deepEqual([problems.at(-1), isReady], ['no bulk stream. Open it.', true]);
 });
+
+test("another host's almost full disk is a warning, and its full disk a problem", () => {
+  const node = new FakeNode();
+  const [member = assert.fail()] = node.groupMembers();
+  for (const [spaceShortage, list] of [
+    ['low', 'warnings'],
+    ['full', 'problems'],
+  ] as const) {
+    const sent = encodeReport({ ...decodeReport(new Uint8Array()), spaceShortage } as HostReport);
+    const record = { ...(decodeReport(sent) ?? assert.fail()), ageMs: 0, isStale: false };
+    node.groupMembers = () => [{ ...member, host: 'b', record }];
+    assert.match(healthOf(node)[list].join(), /disk of b's data directory .* free some space on b/);
+  }
+});

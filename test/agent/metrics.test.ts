@@ -4,6 +4,7 @@ import { pbftStatus } from '../../src/actors/pbft/status.ts';
 import { startMetricsServer } from '../../src/agent/metrics-server.ts';
 import type { PbftStatus } from '../../src/protocols/pbft/types.ts';
 import { DwcpError } from '../../src/util/errors.ts';
+import { until } from '../util/until.ts';
 import { FakeNode } from './fake-node.ts';
 import { CONSENSUS, MODE_CHANGE, PLAN, RECEIPT, STATUS } from './samples.ts';
 import { scrape } from './scrape.ts';
@@ -44,6 +45,8 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_hosts{health="alive"}', 1],
   ['dwcp_hosts{health="suspect"}', 0],
   ['dwcp_hosts{health="dead"}', 1],
+  ['dwcp_hosts_short_of_space{level="low"}', 0],
+  ['dwcp_hosts_short_of_space{level="full"}', 0],
   ['dwcp_host_records{state="fresh"}', 0],
   ['dwcp_host_records{state="stale"}', 0],
   ['dwcp_host_records{state="missing"}', 2],
@@ -171,6 +174,22 @@ test('/health lists the node and its peers, and a port in use fails with ERR_DWC
   } finally {
     await server.close();
   }
+});
+
+test('a server that waits for its address serves it once it is free', async (t) => {
+  const node = new FakeNode();
+  const first = await startMetricsServer(node, { host: '127.0.0.1', port: 0 });
+  const listen = { host: '127.0.0.1', port: first.port };
+  const second = await startMetricsServer(node, listen, { waitsForAddress: true }).finally(
+    first.close,
+  );
+  t.after(() => second.close());
+  const isServed = () =>
+    fetch(`http://127.0.0.1:${second.port}/health`).then(
+      ({ ok }) => ok,
+      () => false,
+    );
+  await until(isServed, 'the second server answers');
 });
 
 test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a running migration plan', async (t) => {

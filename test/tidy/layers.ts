@@ -48,6 +48,7 @@ const ARROWS: ReadonlyMap<string, readonly string[]> = new Map([
 const REAL_STORAGE: ReadonlySet<string> = new Set([
   'src/storage/node-disk.ts',
   'src/storage/fs-calls.ts',
+  'src/storage/disk-reserve.ts',
   'src/storage/data-directory-lock.ts',
 ]);
 

@@ -5,6 +5,7 @@
  */
 import { open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { DiskReserve } from '../../storage/disk-reserve.ts';
 import { storageError } from '../../storage/storage-error.ts';
 import { RejoinNeededError } from '../consensus/cluster-errors.ts';
 
@@ -21,8 +22,12 @@ export async function refuseCopiedDirectory(dataDir: string): Promise<void> {
 }
 
 /** A new file at each start also shows an older copy that was written over the original. */
-export function markDirectoryAsOriginal(dataDir: string): Promise<void> {
-  return withOriginFile(dataDir, writeOrigin);
+export function markDirectoryAsOriginal(dataDir: string, reserve?: DiskReserve): Promise<void> {
+  return withOriginFile(dataDir, (file) =>
+    writeOrigin(file).catch(
+      (error) => reserve?.retry(error, () => writeOrigin(file)) ?? Promise.reject(error),
+    ),
+  );
 }
 
 /** Lets a copy pass as an original. */

@@ -15,8 +15,10 @@ import {
 } from '../../hypervisors/qemu/cpu/host-machine.ts';
 import { DEFAULT_QEMU, qemuHypervisor } from '../../hypervisors/qemu/driver/qemu-guest.ts';
 import { committableWithHugePagesBytes } from '../../hypervisors/vmm/host/free-memory.ts';
+import { allocateFile } from '../../native.ts';
 import type { GuestKind, Hypervisor } from '../../ports/hypervisor.ts';
 import type { RaftLog } from '../../protocols/raft/log-storage.ts';
+import { DiskReserve } from '../../storage/disk-reserve.ts';
 import { openEraDisk } from '../../storage/era-disk.ts';
 import { FileStorage } from '../../storage/file-storage.ts';
 import { NodeDisk } from '../../storage/node-disk.ts';
@@ -51,6 +53,7 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
   const libvirt = new LibvirtHypervisor(domainHost);
   const canRunDomains = (): boolean =>
     hasLibvirt(options.libvirt) && domainHost.hook.problem === null;
+  const reserve = new DiskReserve(dataDir, allocateFile);
   return {
     clock: systemClock(),
     random: systemRandom(),
@@ -75,10 +78,11 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
     }),
     solver: (model, done) =>
       completeFromPromise(() => solveWithHighs(model, SOLVER_TIME_LIMIT_SECONDS), done),
-    openStorage: FileStorage.open,
+    reserve,
+    openStorage: (directory) => FileStorage.open(directory, reserve),
     makeControlTransport: (identity, service) => createTlsControlTransport({ identity, service }),
-    makeRaftLog: createNodeRaftLog,
-    makePbft: createNodePbft,
+    makeRaftLog: (directory) => createNodeRaftLog(new NodeDisk(directory, { reserve })),
+    makePbft: (directory) => createNodePbft(new NodeDisk(directory, { reserve })),
     digest: sha256Hex,
     capacity: () => ({
       freeMemoryBytes: runToCompletion(committableWithHugePagesBytes({ memoryOvercommit })),
@@ -91,16 +95,14 @@ export function realDependencies(options: StartNodeOptions): NodeDependencies {
   };
 }
 
-function createNodePbft(dataDir: string): PbftStorageAndKeys {
-  const disk = new NodeDisk(dataDir);
+function createNodePbft(disk: NodeDisk): PbftStorageAndKeys {
   return {
     open: (storage, identity) => createPbftDependencies({ disk, storage, identity }),
     close: () => toPromise<void>((done) => disk.close(done)),
   };
 }
 
-function createNodeRaftLog(dataDir: string): NodeRaftLog {
-  const disk = new NodeDisk(dataDir);
+function createNodeRaftLog(disk: NodeDisk): NodeRaftLog {
   let log: RaftLog | null = null;
   return {
     open: (era, identity, initialState, done) => {

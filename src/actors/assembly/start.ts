@@ -16,6 +16,7 @@ import type { BulkTransport, ControlTransport } from '../../ports/transport.ts';
 import type { VmHostServices } from '../../ports/vms.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import type { OpenRaftLog } from '../../protocols/raft/log-storage.ts';
+import type { DiskReserve } from '../../storage/disk-reserve.ts';
 import { processCpuUs } from '../../system/cpu.ts';
 import { createLinkSampleStore } from '../../system/link-samples.ts';
 import { lastResolvedAddressOf, resolveHost } from '../../transports/host-names.ts';
@@ -49,6 +50,8 @@ export interface NodeDependencies {
   /** Creates the I/O interfaces for starting VMs and fencing hosts, from the validated options. */
   readonly makeVmPorts: (options: StartNodeOptions) => VmHostServices;
   readonly solver: Solver;
+  /** The data directory's reserve, which the records and both logs draw on. */
+  readonly reserve: DiskReserve;
   readonly openStorage: (dataDir: string) => Promise<NodeStorage>;
   readonly makeControlTransport: (
     identity: Credentials,
@@ -96,6 +99,7 @@ export async function startNodeFrom(
 ): Promise<DwcpNode> {
   const { options, credentials, storage } = await prepareNodeStart(rawOptions, dependencies);
   const { logger } = options;
+  const { reserve } = dependencies;
   const onFatal = options.onFatal;
   const host = createNactHost({
     clock: dependencies.clock,
@@ -114,6 +118,7 @@ export async function startNodeFrom(
     dependencies.bulk.close();
     await raftLog.close();
     await pbft.close();
+    await reserve.close();
     await storage.close();
   };
   try {
@@ -149,7 +154,10 @@ export async function startNodeFrom(
         cpuUsedUs: processCpuUs,
         wallMs: () => dependencies.clock.wallMs(),
         hostSigner: new CertificateHostSigner(credentials),
-        figures: dependencies.figures,
+        figures: () => ({
+          ...dependencies.figures(),
+          ...(reserve.shortage && { spaceShortage: reserve.shortage }),
+        }),
         openRaftLog: snapshotCarrier.serving(raftLog.open),
         capacity: dependencies.capacity,
         pbft: pbft.open(storage, credentials.identity),
@@ -158,7 +166,9 @@ export async function startNodeFrom(
       spawnNode(host, { ...options, ...joinOptions, log, warn, rdma, protocols }, ports, done);
     });
     // Not earlier, because a directory that is refused stays as it was.
-    await markDirectoryAsOriginal(options.dataDir);
+    await markDirectoryAsOriginal(options.dataDir, reserve);
+    const err = await reserve.start();
+    if (err) logger?.warn({ err }, 'the log has no reserve, so a full disk will stop this agent');
     await new Promise<void>((done) => whenRecoveredVmsListed(node.view, dependencies.clock, done));
     if (halt.error !== null) throw halt.error;
     node.view.credentialsExpireWithin = (ms) => credentialsExpireWithin(credentials, ms);

@@ -51,6 +51,7 @@ export function buildOwnHostReport({
 export function hasChangedSignificantly(before: HostReport, now: HostReport): boolean {
   return (
     before.hasExpiringCredentials !== now.hasExpiringCredentials ||
+    before.spaceShortage !== now.spaceShortage ||
     before.guests !== now.guests ||
     before.guestBytes !== now.guestBytes ||
     Math.abs(before.roomBytes - now.roomBytes) > FREE_MEMORY_CHANGE_FRACTION * now.memoryBytes ||

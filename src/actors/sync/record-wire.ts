@@ -77,6 +77,7 @@ export function recordFromWire({ report, ageMs, isStale }: dwcp.ShownRecord): Ho
 
 function reportFromWire(wire: dwcp.RecordReport): HostReport {
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
+  const spaceShortage = (['low', 'full'] as const).find((level) => level === wire.spaceShortage);
   const differentVms = wire.differentVms.filter(isGuestName);
   const keptCopies = wire.keptCopies.filter(isGuestName);
   const secondCopies = wire.secondCopies.filter(isGuestName);
@@ -90,6 +91,7 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
     guestBytes: wire.guestBytes,
     versions: replaceControlChars(wire.versions),
     ...(shutdown && { shutdown }),
+    ...(spaceShortage && { spaceShortage }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
     ...(differentVms.length > 0 && { differentVms }),
     ...(keptCopies.length > 0 && { keptCopies }),

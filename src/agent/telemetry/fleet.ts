@@ -18,6 +18,17 @@ export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMe
     },
   });
   new Gauge({
+    name: 'dwcp_hosts_short_of_space',
+    help: 'Hosts whose data directory is on a file system that is almost full (low) or full.',
+    labelNames: ['level'],
+    registers,
+    collect() {
+      for (const level of ['low', 'full']) this.set({ level }, 0);
+      for (const { record } of node.groupMembers())
+        if (record?.spaceShortage) this.inc({ level: record.spaceShortage });
+    },
+  });
+  new Gauge({
     name: 'dwcp_host_records',
     help: 'Hosts by the freshness of their resource report on this host.',
     labelNames: ['state'],

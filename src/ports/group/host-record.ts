@@ -9,6 +9,8 @@ export interface HostFigures {
   readonly memoryBytes: number;
   /** Memory that is still available for VMs. */
   readonly roomBytes: number;
+  /** Absent while the file system of its data directory has enough free space. */
+  readonly spaceShortage?: 'low' | 'full';
   /** Version strings, keyed by `dwcp`, `node` and `kernel`. */
   readonly versions: Readonly<Record<string, string>>;
 }
