@@ -39,7 +39,7 @@ struct DigestRuns {
     if (runs.empty() || runs.back().page_count != runs.back().digest_count) runs.push_back({0, 0});
     runs.back().page_count += count;
     runs.back().digest_count += count;
-    digests.insert(digests.end(), count, digest);
+    for (uint32_t i = 0; i < count; i++) digests.push_back(digest);
   }
 
   std::vector<Run> runs;

@@ -12,6 +12,7 @@
 #include <system_error>
 
 #include "memory/parallel.h"
+#include "memory/process_reader.h"
 #include "memory/tracking/descriptor.h"
 #include "memory/tracking/pagemap_scan.h"
 
@@ -52,20 +53,21 @@ class Scanner {
     // The entries come first, because reading a page may map it.
     uint64_t entries[kSlicePages];
     if (scan_.marks_discarded) ReadEntries(first, end, entries);
-    scan_.region != nullptr ? DigestMapped(first, end) : DigestForeign(first, end);
-    if (scan_.marks_discarded) MarkDiscarded(first, end, entries);
-  }
-
-  void DigestMapped(uint64_t first, uint64_t end) {
-    scan_.region->ForEachDataPage(first, end, [this](uint64_t page) {
+    const PageVisitor digest = [this](uint64_t page, uint64_t count, const uint8_t* bytes) {
       has_read_.store(true, std::memory_order_relaxed);
-      DigestOf(page) = scan_.digester.Digest(scan_.region->page(page));
-    });
+      scan_.digester.DigestPages(bytes, count, &DigestOf(page));
+    };
+    if (scan_.region != nullptr) {
+      scan_.region->VisitData(first, end, digest);
+    } else {
+      VisitForeign(first, end, digest);
+    }
+    if (scan_.marks_discarded) MarkDiscarded(first, end, entries);
   }
 
   // Skips the pages that map the kernel's page of zeros, as unused RAM does once QEMU has read it.
   // A kernel before 6.7 cannot list them, and then all pages are read.
-  void DigestForeign(uint64_t first, uint64_t end) {
+  void VisitForeign(uint64_t first, uint64_t end, const PageVisitor& visit) const {
     pagemap::Range zeros[kSlicePages / 2];
     pagemap::Request request{};
     request.size = sizeof request;
@@ -75,23 +77,14 @@ class Scanner {
     request.ranges_count = std::size(zeros);
     request.category_mask = request.return_mask = pagemap::kPageIsZeroPage;
     const int found = pagemap_ ? ioctl(pagemap_->fd(), pagemap::kScan, &request) : 0;
+    ProcessReader reader(scan_.pid, visit);
     for (int i = 0; i < found; i++) {
-      ReadForeign(first, (zeros[i].start - scan_.address) / kPageBytes);
+      reader.Add(first, (zeros[i].start - AddressOf(first)) / kPageBytes, AddressOf(first));
       first = (zeros[i].end - scan_.address) / kPageBytes;
     }
-    ReadForeign(first, end);
-  }
-
-  void ReadForeign(uint64_t page, uint64_t end) {
-    // Few enough pages to be still in the processor's cache when they are digested.
-    constexpr uint64_t kReadPages = 32;
-    alignas(64) uint8_t bytes[kReadPages][kPageBytes];
-    if (page < end) has_read_ = true;
-    while (page < end) {
-      const uint64_t count = std::min(kReadPages, end - page);
-      ReadProcess(scan_.pid, AddressOf(page), bytes, count * kPageBytes);
-      for (uint64_t i = 0; i < count; i++) DigestOf(page++) = scan_.digester.Digest(bytes[i]);
-    }
+    reader.Add(first, end - first, AddressOf(first));
+    if (const int error = reader.Flush())
+      throw std::system_error(error, std::generic_category(), "process_vm_readv");
   }
 
   void ReadEntries(uint64_t first, uint64_t end, uint64_t* entries) const {

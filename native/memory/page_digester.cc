@@ -72,34 +72,52 @@ Sums SumScalar(const Key& key, const void* page) {
   return sums;
 }
 
-#if defined(__x86_64__)
-template <bool kCopies>
-__attribute__((target("avx2"))) Sums SumAvx2(const Key& key, const void* page, void* copy) {
-  const uintptr_t next_page = reinterpret_cast<uintptr_t>(page) + kPageBytes;
-  __m256i sums[kSums] = {};
-#pragma GCC unroll 4
-  for (size_t at = 0; at < kWords; at += 8) {
-    // The processor does not prefetch across pages, and the next page is usually hashed next.
-    if (at % 16 == 0) __builtin_prefetch(reinterpret_cast<const uint32_t*>(next_page) + at);
-    const __m256i words = _mm256_loadu_si256(static_cast<const __m256i*>(page) + at / 8);
-    if (kCopies) _mm256_storeu_si256(static_cast<__m256i*>(copy) + at / 8, words);
-    for (size_t k = 0; k < kSums; k++) {
-      const __m256i keys = _mm256_load_si256(reinterpret_cast<const __m256i*>(&key.nh[k][at]));
-      const __m256i pairs = _mm256_add_epi32(words, keys);
-      sums[k] = _mm256_add_epi64(sums[k], _mm256_mul_epu32(pairs, _mm256_srli_epi64(pairs, 32)));
-    }
-  }
-  uint64_t lanes[kSums][4];
-  std::memcpy(lanes, sums, sizeof lanes);
-  return {lanes[0][0] + lanes[0][1] + lanes[0][2] + lanes[0][3],
-          lanes[1][0] + lanes[1][1] + lanes[1][2] + lanes[1][3]};
-}
-#endif
-
 PageDigest Fold(const Key& key, const Sums& sums) {
   const Wide product = (key.fold[0] + sums[0]) * (key.fold[1] + sums[1]);
   return static_cast<PageDigest>((product + key.fold[2]) >> 64);
 }
+
+#if defined(__x86_64__)
+// Digests `kPages` pages that lie `stride` pages apart. `copy` is for a single page.
+template <size_t kPages, bool kCopies>
+__attribute__((target("avx2"))) std::array<PageDigest, kPages> DigestAvx2(const Key& key,
+                                                                          const void* first_page,
+                                                                          size_t stride,
+                                                                          void* copy) {
+  constexpr size_t kVectorsPerPage = kPageBytes / sizeof(__m256i);
+  __m256i sums[kPages][kSums] = {};
+#pragma GCC unroll 4
+  for (size_t at = 0; at < kVectorsPerPage; at++) {
+#pragma GCC unroll 4
+    for (size_t page = 0; page < kPages; page++) {
+      const __m256i* from =
+          static_cast<const __m256i*>(first_page) + page * stride * kVectorsPerPage + at;
+      // The processor does not prefetch across pages, and the next page is usually hashed next.
+      const uintptr_t ahead = reinterpret_cast<uintptr_t>(from) + kPageBytes / kPages;
+      if (at % 2 == 0) __builtin_prefetch(reinterpret_cast<const void*>(ahead));
+      const __m256i words = _mm256_loadu_si256(from);
+      if (kCopies) _mm256_storeu_si256(static_cast<__m256i*>(copy) + at, words);
+      for (size_t k = 0; k < kSums; k++) {
+        const __m256i keys = _mm256_load_si256(reinterpret_cast<const __m256i*>(key.nh[k]) + at);
+        const __m256i pairs = _mm256_add_epi32(words, keys);
+        const __m256i products = _mm256_mul_epu32(pairs, _mm256_srli_epi64(pairs, 32));
+        sums[page][k] = _mm256_add_epi64(sums[page][k], products);
+      }
+    }
+  }
+  std::array<PageDigest, kPages> digests;
+#pragma GCC unroll 4
+  for (size_t page = 0; page < kPages; page++) {
+    Sums totals;
+    for (size_t k = 0; k < kSums; k++) {
+      const auto lanes = reinterpret_cast<__v4du>(sums[page][k]);
+      totals[k] = lanes[0] + lanes[1] + lanes[2] + lanes[3];
+    }
+    digests[page] = Fold(key, totals);
+  }
+  return digests;
+}
+#endif
 
 }  // namespace
 
@@ -123,14 +141,30 @@ PageDigester PageDigester::Random() {
 
 PageDigest PageDigester::Digest(const void* page) const {
 #if defined(__x86_64__)
-  if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2<false>(*key_, page, nullptr));
+  if (__builtin_cpu_supports("avx2")) return DigestAvx2<1, false>(*key_, page, 0, nullptr)[0];
 #endif
   return DigestScalar(page);
 }
 
+void PageDigester::DigestPages(const uint8_t* pages, size_t count, PageDigest* digests) const {
+  size_t done = 0;
+#if defined(__x86_64__)
+  // A core gets more from memory when it reads in several places at once, and the pages share the
+  // loads of the key.
+  constexpr size_t kStreams = 4;
+  const size_t stride = __builtin_cpu_supports("avx2") ? count / kStreams : 0;
+  for (size_t at = 0; at < stride; at++, done += kStreams) {
+    const auto found = DigestAvx2<kStreams, false>(*key_, pages + at * kPageBytes, stride, nullptr);
+    for (size_t stream = 0; stream < kStreams; stream++)
+      digests[at + stream * stride] = found[stream];
+  }
+#endif
+  for (; done < count; done++) digests[done] = Digest(pages + done * kPageBytes);
+}
+
 PageDigest PageDigester::CopyAndDigest(void* target, const void* page) const {
 #if defined(__x86_64__)
-  if (__builtin_cpu_supports("avx2")) return Fold(*key_, SumAvx2<true>(*key_, page, target));
+  if (__builtin_cpu_supports("avx2")) return DigestAvx2<1, true>(*key_, page, 0, target)[0];
 #endif
   std::memcpy(target, page, kPageBytes);
   return Digest(page);

@@ -31,6 +31,8 @@ class PageDigester {
 
   bool is_secret() const { return is_secret_; }
   PageDigest Digest(const void* page) const;
+  // Faster than `Digest` for each of these consecutive pages.
+  void DigestPages(const uint8_t* pages, size_t count, PageDigest* digests) const;
   // Copies `page`, which must not change meanwhile, and returns its digest. Reads it only once.
   PageDigest CopyAndDigest(void* target, const void* page) const;
   // The same result without SIMD, for tests.

@@ -3,6 +3,7 @@
 #pragma once
 #include <cstdint>
 #include <functional>
+#include <vector>
 
 #include "memory/page_digests.h"
 #include "memory/page_set.h"
@@ -10,11 +11,14 @@
 
 namespace dwcp {
 
-using PageVisitor = std::function<void(uint64_t page, const uint8_t* bytes)>;
-// Visits the pages from `first` to before `end`. With `skips_holes` it leaves out those that the
-// kernel knows to be zeros, because reading would allocate them. Throws std::system_error.
-using PageReader =
-    std::function<void(uint64_t first, uint64_t end, bool skips_holes, const PageVisitor& visit)>;
+struct PageRun {
+  uint64_t first;
+  uint64_t count;
+};
+// Visits the pages of `runs`. With `skips_holes` it leaves out those that the kernel knows to be
+// zeros, because reading would allocate them. Throws std::system_error.
+using PageReader = std::function<void(const std::vector<PageRun>& runs, bool skips_holes,
+                                      const PageVisitor& visit)>;
 
 // `region` must be mapped.
 PageReader ReaderOf(std::shared_ptr<Region> region);

@@ -170,8 +170,7 @@ bool Region::IsLost() const {
 
 // Only the file system may say that a page is a hole: a page that is not resident may be in swap.
 // `mincore` tells how far the data surely goes, where SEEK_HOLE would walk all of a full file.
-void Region::ForEachDataPage(uint64_t first, uint64_t end,
-                             const std::function<void(uint64_t page)>& visit) const {
+void Region::VisitData(uint64_t first, uint64_t end, const PageVisitor& visit) const {
   uint64_t at = first < end ? NextData(first) : end;
   if (at >= end) return;
   std::vector<unsigned char> resident(end - first);
@@ -179,8 +178,10 @@ void Region::ForEachDataPage(uint64_t first, uint64_t end,
     std::fill(resident.begin(), resident.end(), 0);
   }
   while (at < end) {
-    visit(at);
-    if (++at < end && (resident[at - first] & 1) == 0) at = NextData(at);
+    const uint64_t start = at++;
+    while (at < end && (resident[at - first] & 1) != 0) at++;
+    visit(start, at - start, page(start));
+    if (at < end) at = NextData(at);
   }
 }
 

@@ -16,6 +16,9 @@ namespace dwcp {
 
 class PageQueue;
 
+// Gets the content of `count` consecutive pages.
+using PageVisitor = std::function<void(uint64_t first, uint64_t count, const uint8_t* bytes)>;
+
 // Backing store for a region that is not this process's memory, such as a disk image. Calls return
 // 0 or an errno.
 class PageFile {
@@ -65,8 +68,7 @@ class Region {
   uint64_t NextData(uint64_t page) const;
   // Visits the pages from `first` to before `end`, except holes: reading one through the mapping
   // would allocate it. Safe on any thread. Throws std::system_error.
-  void ForEachDataPage(uint64_t first, uint64_t end,
-                       const std::function<void(uint64_t page)>& visit) const;
+  void VisitData(uint64_t first, uint64_t end, const PageVisitor& visit) const;
   void Read(uint64_t page, uint8_t* to);
   void Write(uint64_t first, uint64_t count, const uint8_t* bytes);
   // Zeroes pages. A page that is already zero is not written.

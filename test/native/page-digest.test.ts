@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { createCipheriv, randomBytes } from 'node:crypto';
+import { writeSync } from 'node:fs';
 import { test } from 'node:test';
 import {
   createDirtyTracker,
@@ -52,6 +53,21 @@ test('a keyed digest is two NH sums folded into 64 bits, with and without SIMD',
       assert.equal(pageKernels.digestPage(page, isScalar, key), referenceDigest(page, key));
     }),
   );
+});
+
+test('pages that are digested together get the digests that they have alone', () => {
+  const [pageCount, key] = [14, randomBytes(16)];
+  const content = randomBytes(pageCount * PAGE_BYTES);
+  const region = createRegion({ name: 'pages', sizeBytes: content.length });
+  writeSync(region.fd, content);
+  const alone = BigUint64Array.from({ length: pageCount }, (_, page) =>
+    referenceDigest(content.subarray(page * PAGE_BYTES, (page + 1) * PAGE_BYTES), key),
+  );
+  for (let first = 0; first < pageCount; first += 1) {
+    const together = digestPages(region, first, pageCount - first, key.toString('hex'));
+    assert.deepEqual(new BigUint64Array(together.buffer), alone.slice(first));
+  }
+  region.close();
 });
 
 test('a page change that preserves the CRC still changes the keyed digest', () => {

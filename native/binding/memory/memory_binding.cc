@@ -87,13 +87,13 @@ Napi::Value DigestPages(const Napi::CallbackInfo& info) {
     const auto count = static_cast<size_t>(range.count);
     const PageDigester digester = DigesterOf(info[3]);
     std::vector<PageDigest> digests(count, digester.zero_page_digest());
-    const auto digest = [&](uint64_t page) {
-      digests[page - first] = digester.Digest(region->page(page));
+    const auto digest = [&](uint64_t page, uint64_t pages, const uint8_t* content) {
+      digester.DigestPages(content, pages, digests.data() + (page - first));
     };
     if (info[4].ToBoolean()) {
-      region->ForEachDataPage(first, first + count, digest);
+      region->VisitData(first, first + count, digest);
     } else {
-      for (uint64_t page = first; page < first + count; page++) digest(page);
+      digest(first, count, region->page(first));
     }
     Napi::Uint8Array bytes = Napi::Uint8Array::New(info.Env(), count * sizeof(PageDigest));
     std::copy_n(reinterpret_cast<uint8_t*>(digests.data()), bytes.ByteLength(), bytes.Data());
@@ -116,8 +116,9 @@ void HashRange(const Region& region, uint64_t first, size_t count, PageHasher ha
   hasher.Hash(kZeroPage, zero_page_digest);
   for (size_t i = 0; i < count; i++)
     std::memcpy(hashes + i * kPageHashBytes, zero_page_digest, kPageHashBytes);
-  region.ForEachDataPage(first, first + count, [&](uint64_t page) {
-    hasher.Hash(region.page(page), hashes + (page - first) * kPageHashBytes);
+  region.VisitData(first, first + count, [&](uint64_t page, uint64_t pages, const uint8_t* bytes) {
+    for (uint64_t i = 0; i < pages; i++)
+      hasher.Hash(bytes + i * kPageBytes, hashes + (page + i - first) * kPageHashBytes);
   });
 }
 

@@ -16,8 +16,6 @@
 namespace dwcp::qemu {
 namespace {
 
-// So many pages are read back at once. They should stay in the processor's cache.
-constexpr uint64_t kReadBackPages = 32;
 constexpr uint64_t kPagemapPages = 512;
 constexpr uint64_t kPresentOrSwapped = uint64_t{3} << 62;
 
@@ -109,27 +107,10 @@ int ProcessRam::WriteAt(uint64_t address, uint64_t count, const uint8_t* bytes) 
   return ErrorOf(process_vm_writev(pid_, &from, 1, &to, 1, 0), count);
 }
 
-template <typename Visitor>
-int ProcessRam::ReadAt(uint64_t address, uint64_t count, Visitor visit) const {
-  alignas(64) uint8_t found[kReadBackPages][kPageBytes];
-  int error = 0;
-  while (count > 0 && error == 0) {
-    const uint64_t run = std::min(count, kReadBackPages);
-    const iovec from = Pages(address, run), to{found, from.iov_len};
-    error = ErrorOf(process_vm_readv(pid_, &to, 1, &from, 1, 0), run);
-    for (uint64_t i = 0; i < run && error == 0; i++, count--, address += kPageBytes) {
-      error = visit(address, found[i]);
-    }
-  }
-  return error;
-}
-
-template <typename Visitor>
-int ProcessRam::ReadDataAt(const MappedBlock& block, uint64_t address, uint64_t count,
-                           Visitor visit) const {
+void ProcessRam::AddData(const MappedBlock& block, uint64_t first, uint64_t count, uint64_t address,
+                         ProcessReader* reader) const {
   uint64_t entries[kPagemapPages];
-  int error = 0;
-  for (uint64_t part; count > 0 && error == 0; count -= part, address += part * kPageBytes) {
+  for (uint64_t part; count > 0; count -= part, first += part, address += part * kPageBytes) {
     part = std::min(count, kPagemapPages);
     const auto entry_bytes = static_cast<ssize_t>(part * sizeof entries[0]);
     const auto offset = static_cast<off_t>(address / kPageBytes * sizeof entries[0]);
@@ -140,36 +121,45 @@ int ProcessRam::ReadDataAt(const MappedBlock& block, uint64_t address, uint64_t 
         pread(pagemap_fd_, entries, entry_bytes, offset) == entry_bytes &&
         (block.is_anonymous || block.tmpfs->ForEachDataPage(address, part, mark_present));
     if (!is_known) std::fill_n(entries, part, kPresentOrSwapped);
-    for (uint64_t at = 0, end; at < part && error == 0; at = end + 1) {
+    for (uint64_t at = 0, end; at < part; at = end + 1) {
       for (end = at; end < part && (entries[end] & kPresentOrSwapped) != 0;) end++;
-      error = ReadAt(address + at * kPageBytes, end - at, visit);
+      reader->Add(first + at, end - at, address + at * kPageBytes);
     }
   }
-  return error;
 }
 
 // The pages almost always are zero already, and writing would allocate them. So only those that may
 // hold data are read, and only those that do are written.
 int ProcessRam::Clear(uint64_t first, uint64_t count) {
   return Change(first, count, [&](const MappedBlock& block, uint64_t address, uint64_t part) {
-    return ReadDataAt(block, address, part, [this](uint64_t at, const uint8_t* bytes) {
-      return IsZeroPage(bytes) ? 0 : WriteAt(at, 1, kZeroPage);
+    int error = 0;
+    ProcessReader reader(pid_, [&](uint64_t index, uint64_t pages, const uint8_t* bytes) {
+      for (uint64_t i = 0; i < pages && error == 0; i++) {
+        if (!IsZeroPage(bytes + i * kPageBytes))
+          error = WriteAt(address + (index + i) * kPageBytes, 1, kZeroPage);
+      }
     });
+    AddData(block, 0, part, address, &reader);
+    const int read_error = reader.Flush();
+    return read_error != 0 ? read_error : error;
   });
 }
 
-void ProcessRam::Visit(uint64_t first, uint64_t end, bool skips_holes,
+void ProcessRam::Visit(const std::vector<PageRun>& runs, bool skips_holes,
                        const PageVisitor& visit) const {
-  uint64_t part_first = first;
-  const auto read_part = [&](const MappedBlock& block, uint64_t address, uint64_t part) {
-    const uint64_t base = std::exchange(part_first, part_first + part);
-    const auto found = [&](uint64_t at, const uint8_t* bytes) {
-      visit(base + (at - address) / kPageBytes, bytes);
-      return 0;
-    };
-    return skips_holes ? ReadDataAt(block, address, part, found) : ReadAt(address, part, found);
-  };
-  const int error = ForEachPart(first, end - first, read_part);
+  ProcessReader reader(pid_, visit);
+  int error = 0;
+  for (auto run = runs.begin(); run != runs.end() && error == 0; run++) {
+    uint64_t page = run->first;
+    error = ForEachPart(page, run->count,
+                        [&](const MappedBlock& block, uint64_t address, uint64_t part) {
+                          skips_holes ? AddData(block, page, part, address, &reader)
+                                      : reader.Add(page, part, address);
+                          page += part;
+                          return 0;
+                        });
+  }
+  if (error == 0) error = reader.Flush();
   // The death of the process is reported elsewhere.
   if (error != 0 && error != ESRCH)
     throw std::system_error(error, std::generic_category(), "process_vm_readv");

@@ -6,6 +6,7 @@
 #include <shared_mutex>
 #include <vector>
 
+#include "memory/process_reader.h"
 #include "memory/read_back.h"
 #include "memory/region.h"
 #include "qemu/pages/tmpfs_mapping.h"
@@ -31,7 +32,7 @@ class ProcessRam final : public PageFile {
   int Write(uint64_t first, uint64_t count, const uint8_t* bytes) override;
   int Clear(uint64_t first, uint64_t count) override;
   // A PageReader.
-  void Visit(uint64_t first, uint64_t end, bool skips_holes, const PageVisitor& visit) const;
+  void Visit(const std::vector<PageRun>& runs, bool skips_holes, const PageVisitor& visit) const;
   // Waits for the writes in progress, and ignores all later ones. A page that is resent late must
   // not undo what the devices or the guest have written since. Returns false if a write found
   // the process gone. Such a write is no error, because its death is noticed and reported
@@ -45,12 +46,9 @@ class ProcessRam final : public PageFile {
   template <typename Work>
   int Change(uint64_t first, uint64_t count, Work work);
   int WriteAt(uint64_t address, uint64_t count, const uint8_t* bytes) const;
-  // Calls `visit(address, bytes)` for each page, until it returns an error.
-  template <typename Visitor>
-  int ReadAt(uint64_t address, uint64_t count, Visitor visit) const;
-  // The same, except for the pages that are known to be zeros.
-  template <typename Visitor>
-  int ReadDataAt(const MappedBlock& block, uint64_t address, uint64_t count, Visitor visit) const;
+  // As `reader->Add`, but leaves out the pages that are known to be zeros.
+  void AddData(const MappedBlock& block, uint64_t first, uint64_t count, uint64_t address,
+               ProcessReader* reader) const;
 
   const pid_t pid_;
   const std::vector<MappedBlock> blocks_;
