@@ -21,7 +21,7 @@ export interface Guard {
 
 export interface GuardedVm {
   /** The VM's process. It may have exited, and then only its cached writes matter. */
-  readonly process: GuestReference;
+  readonly reference: GuestReference;
   readonly deadlineUs: number;
   /** The VM is paused and frozen, and has flushed and released its storage. It is killed if it thaws. */
   readonly isParked: boolean;

@@ -6,6 +6,7 @@
 import type { Completion, DwcpError } from '../util/errors.ts';
 import type { DomainSpec, LocalLibvirt } from './domains.ts';
 import type { FileFingerprint } from './file-content.ts';
+import type { Guard } from './guard.ts';
 import type { Guest, GuestReference } from './hypervisor.ts';
 import type { ImageRecord } from './vmm/disk-images.ts';
 import type { OnProgress } from './vmm/progress.ts';
@@ -173,6 +174,8 @@ export interface BackingFileFingerprint {
 export interface VmHostServices {
   /** Differs after each boot of this host. Without it, no VM is restarted. */
   readonly bootId?: string | undefined;
+  /** Without it, no lease covers this host's VMs. */
+  readonly guard?: Guard;
   /** Absent if a path always means the same volume. */
   readonly volumes?: VolumeInspector;
   /** Absent if VMs have no disks. */

@@ -77,6 +77,7 @@ export class CoreFixture extends LogFixture {
       isProtectionWanted: () => false,
       protectionObstacleOf: () => null,
       isProtected: () => false,
+      expiredRenewalOf: () => null,
       bootId: 'this boot',
       unloggedRunEnds: () => new Map(),
       hasProcess: () => false,

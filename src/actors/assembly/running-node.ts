@@ -422,6 +422,7 @@ export class RunningNode implements DwcpNode {
       'Its VMs keep running. Migrations continue or are aborted when the node starts again.';
     this.#calls.close(new DwcpError('ERR_DWCP_CLOSED', what, { hint }));
     await this.#dependencies.embedder.stop();
+    await new Promise((resolve) => this.#node.vms.releaseLease(resolve));
     await this.#dependencies.close();
     this.#node.view.close();
   }

@@ -207,6 +207,7 @@ function spawnActors(
     storage,
     ports: dependencies.vms,
     clock: dependencies.clock,
+    bootCount,
     fencing,
     warn,
   });

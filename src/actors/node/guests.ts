@@ -299,6 +299,7 @@ export class GuestTable {
 
   #track(guest: Guest, epoch: number, state: GuestState, context: NodeContext): ManagedGuest {
     const { name } = guest.reference;
+    this.#options.view.processByVm.set(name, guest.reference);
     this.#options.view.machineFactsByVm.set(name, guest.description.machine);
     const initialFields = { migrationId: null, hasExited: false, needsResume: false };
     if (this.#guests.size === 0) this.#poller.pollLater(context);
@@ -336,6 +337,7 @@ export class GuestTable {
   forget(name: string): void {
     this.#guests.delete(name);
     this.#options.view.removeGuest(name);
+    this.#options.view.processByVm.delete(name);
     this.#options.view.machineFactsByVm.delete(name);
     this.#options.view.vmsExitedInMigration.delete(name);
     this.#options.view.setDifference(name, null);
@@ -425,7 +427,7 @@ export class GuestTable {
   }
 
   /**
-   * A VM that can fail over stays registered, so that fencing restarts it if this host does not
+   * A VM that fails over by fencing stays registered, so that it is restarted if this host does not
    * return. Otherwise the next agent finds its off note, and unregisters it.
    */
   #onEndedByHostShutdown(managed: ManagedGuest, context: NodeContext): void {
@@ -434,7 +436,9 @@ export class GuestTable {
     const { endReports, view, log } = this.#options;
     log({ vm: name }, `"${name}" has stopped for the host's shutdown`);
     endReports?.add(name, epoch, 'hostDown');
-    const next = view.canFailOver(name) ? () => {} : this.#unregisterLater(name, epoch, context);
+    const next = view.waitsForFencing(name)
+      ? () => {}
+      : this.#unregisterLater(name, epoch, context);
     this.#recordStop(managed, next, context);
   }
 

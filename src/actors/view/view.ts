@@ -11,7 +11,8 @@ import type {
   Problem,
 } from '../../api.ts';
 import type { HostRecord } from '../../ports/group/host-record.ts';
-import type { GuestNeeds } from '../../ports/hypervisor.ts';
+import type { Watchdog } from '../../ports/guard.ts';
+import type { GuestNeeds, GuestReference } from '../../ports/hypervisor.ts';
 import type { VmPrepareHandlers } from '../../ports/preparations.ts';
 import { NO_RDMA_COUNTERS } from '../../ports/rdma.ts';
 import type { ShutdownStage } from '../../ports/shutdown.ts';
@@ -21,7 +22,7 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
-import type { DwcpError } from '../../util/errors.ts';
+import type { DwcpError, Outcome } from '../../util/errors.ts';
 import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
@@ -33,6 +34,7 @@ const FINAL_PHASES: ReadonlySet<string> = new Set(['completed', 'failed', 'cance
 
 export class NodeView {
   readonly guests: Map<string, GuestStatus> = new Map();
+  readonly processByVm: Map<string, GuestReference> = new Map();
   /** For each guest, the machine facts that a destination must match. */
   readonly machineFactsByVm: Map<string, Readonly<Record<string, string>>> = new Map();
   /**
@@ -77,8 +79,18 @@ export class NodeView {
   settings: () => SettingValues = () => DEFAULT_SETTINGS;
   /** Whether a host is closed for maintenance. */
   isDrained: (host: string) => boolean = () => false;
-  /** Whether fencing would restart the VM elsewhere if this host died. */
+  /** Whether fencing or its protection would restart the VM elsewhere if this host died. */
   canFailOver: (vm: string) => boolean = () => false;
+  /** Whether the VM can fail over, but only by fencing. */
+  waitsForFencing: (vm: string) => boolean = () => false;
+  /** The time until another host may take the VM over. Null unless its host is overdue. */
+  failoverCountdownMs: (vm: string) => number | null = () => null;
+  /** As in `HostKnowledge`. */
+  expiredRenewalOf: (vm: string) => number | null = () => null;
+  /** Whether this host's lease has run out for the VM, so that the guard may have killed it. */
+  isLeaseOverdue: (vm: string) => boolean = () => false;
+  /** The last answer of this host's guard. Null until a VM here has needed it. */
+  guard: Outcome<Watchdog> | null = null;
   /** Whether a VM that went down with this host during its switchover should boot again. */
   shouldBootLostArrival: (vm: string, epoch: number) => boolean = () => false;
   /** What the embedder does before a VM may run here. */

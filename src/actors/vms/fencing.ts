@@ -1,20 +1,25 @@
 /**
- * The actor that watches for dead hosts. It runs the command that powers such a host off (fencing)
- * and, on the leader, starts the failover of its VMs.
+ * The actor that watches for dead hosts and expired leases. It runs the command that powers a dead
+ * host off (fencing) and, on the leader, starts the failovers.
  */
 
 import type { VmRules } from '../../ports/placement.ts';
 import type { Fencing, VmHostServices } from '../../ports/vms.ts';
 import { FailoverQueue, type QueueInput } from '../../protocols/vms/failover-queue.ts';
-import { HostFencer, type HostFencerInput, hasFencing } from '../../protocols/vms/host-fencer.ts';
+import { HostFencer, type HostFencerInput } from '../../protocols/vms/host-fencer.ts';
 import type { FenceProof, HostKnowledge } from '../../protocols/vms/procedure.ts';
+import { LeaseExpiry } from '../../protocols/vms/protection/expiry.ts';
 import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { Completion, Outcome } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
+import type { NodeView } from '../view/view.ts';
 
 export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
   readonly knowledge: HostKnowledge;
   readonly settings: Required<Fencing>;
+  readonly view: NodeView;
+  /** Whether this or any other host has the means to fence `host`. */
+  readonly canBeFenced: (host: string) => boolean;
   readonly objectionToDeviceOf: (host: string) => string | null;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
@@ -65,16 +70,20 @@ export function deadHostFencingActor(
 class FencingActor {
   readonly #dependencies: FencingDependencies;
   readonly #fencer: HostFencer<FenceCompletion>;
+  readonly #leaseExpiry: LeaseExpiry;
   readonly #failoverQueue: FailoverQueue;
   /** The kill function of each running command, by run number. */
   readonly #killFunctionByRunNumber = new Map<number, () => void>();
 
   constructor(dependencies: FencingDependencies, context: Context) {
     this.#dependencies = dependencies;
-    const { knowledge, settings, objectionToDeviceOf, priorityOf } = dependencies;
+    const { knowledge, settings, objectionToDeviceOf, priorityOf, view } = dependencies;
     this.#fencer = new HostFencer(knowledge, settings, objectionToDeviceOf);
     this.#failoverQueue = new FailoverQueue(knowledge, priorityOf);
-    if (hasFencing(settings)) schedulePoll(context);
+    this.#leaseExpiry = new LeaseExpiry(knowledge);
+    view.expiredRenewalOf = (vm) => this.#leaseExpiry.expiredRenewalOf(vm);
+    view.failoverCountdownMs = (vm) => this.#countdownMs(vm);
+    schedulePoll(context);
   }
 
   receive(message: FencingMessage, context: Context): void {
@@ -85,10 +94,8 @@ class FencingActor {
       case 'poll':
         schedulePoll(context);
         this.#stepFencer({ type: 'poll', nowUs }, context);
-        return this.#stepFailoverQueue(
-          { type: 'due', hosts: this.#fencer.hostsDueForFencing },
-          context,
-        );
+        this.#leaseExpiry.poll(nowUs);
+        return this.#beginDueFailovers(context);
       case 'watchCommands':
         if (this.#killFunctionByRunNumber.size > 0) scheduleCommandPoll(context);
         return this.#stepFencer({ type: 'poll', nowUs }, context);
@@ -110,6 +117,25 @@ class FencingActor {
    */
   killFenceCommands(): void {
     for (const kill of this.#killFunctionByRunNumber.values()) kill();
+  }
+
+  #beginDueFailovers(context: Context): void {
+    const hosts = this.#fencer.hostsDueForFencing.filter(this.#dependencies.canBeFenced);
+    // A target needs its own proof, and may have seen the last renewal one poll later.
+    const expiredVms = this.#leaseExpiry.expiredVms(POLL_INTERVAL_US);
+    this.#stepFailoverQueue({ type: 'due', hosts, expiredVms }, context);
+  }
+
+  #countdownMs(vm: string): number | null {
+    const { knowledge, canBeFenced } = this.#dependencies;
+    const owner = knowledge.log().get(vm)?.owner ?? '';
+    const fencingUs = this.#fencer.countdownUs(owner);
+    const isFenceable = fencingUs !== null && canBeFenced(owner) && knowledge.canFailOver(vm);
+    const leftUs = Math.min(
+      this.#leaseExpiry.countdownUs(vm) ?? Infinity,
+      isFenceable ? fencingUs : Infinity,
+    );
+    return leftUs === Infinity ? null : Math.ceil(leftUs / 1000);
   }
 
   #stepFencer(input: HostFencerInput<FenceCompletion>, context: Context): void {

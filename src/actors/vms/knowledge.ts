@@ -111,6 +111,7 @@ export function hostKnowledge(
     isProtectionWanted,
     protectionObstacleOf,
     isProtected: (vm) => isProtectionWanted(vm) && protectionObstacleOf(vm) === null,
+    expiredRenewalOf: (vm) => view.expiredRenewalOf(vm),
     bootId: dependencies.ports.bootId ?? null,
     unloggedRunEnds: () => dependencies.endReports?.pending ?? new Map(),
     isStartingOrAdopting: (vm) => dependencies.adoption.opening.has(vm),

@@ -47,11 +47,13 @@ export function spawnFencing(
       return knowledge.settings()['fencing.monitorMs'];
     },
   };
-  view.canFailOver = (vm) => {
-    if (!hasFencing(settings)) return false;
+  const canBeFenced = (_: string): boolean => hasFencing(settings);
+  view.waitsForFencing = (vm) => {
+    if (!canBeFenced(knowledge.self) || knowledge.isProtected(vm)) return false;
     const needs = knowledge.needsOf(vm);
     return needs.ok && needs.value.diskHost === null;
   };
+  view.canFailOver = (vm) => knowledge.isProtected(vm) || view.waitsForFencing(vm);
   const { checkFenceDevice: check } = ports;
   const testedHosts = check
     ? Object.keys(settings.hosts).filter((name) => name !== knowledge.self)
@@ -68,6 +70,8 @@ export function spawnFencing(
     deadHostFencingActor({
       ...vms,
       settings,
+      view,
+      canBeFenced,
       fence: (name, done) =>
         ports.fence(name, (outcome) => {
           if (outcome.ok) vms.onFenced(name);

@@ -57,6 +57,7 @@ import {
   hostKnowledge,
   type KnowledgeDependencies,
 } from './knowledge.ts';
+import { type LeaseMessage, leaseActor } from './lease.ts';
 import {
   type PortAction,
   type ProcedureDependencies,
@@ -82,6 +83,7 @@ export interface VmsDependencies
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;
   readonly clock: Clock;
+  readonly bootCount: number;
   readonly peers: { readonly own: HostPort | null };
 }
 
@@ -101,6 +103,7 @@ export class VmSubsystem implements StartChecks {
   readonly #procedures: ActorRef<ProceduresMessage>;
   readonly #peerCalls: PeerCalls<VmCallRequest, typeof VM_CALLS.answerSchemas>;
   readonly #fencing: ActorRef<FencingMessage>;
+  readonly #lease: ActorRef<LeaseMessage> | null;
   readonly #restartActor: ActorRef<RestartMessage> | null;
   readonly #slowProcessTracker: SlowProcessTracker;
 
@@ -148,6 +151,8 @@ export class VmSubsystem implements StartChecks {
       catchUpLog: () => this.#definitions.catchUp(() => {}),
       publishStartBlocker,
     });
+    const { guard } = ports;
+    this.#lease = guard ? host.spawn(leaseActor({ ...dependencies, knowledge, guard })) : null;
     const unlistedDomains = (): readonly string[] =>
       domains.unlistedRunningDomains(dependencies.view.guests);
     this.shutdown = host.spawn(
@@ -200,6 +205,12 @@ export class VmSubsystem implements StartChecks {
     if (this.knowledge.domains.get(vm) !== null)
       this.run(new ReleaseDomain(vm, this.knowledge), done);
     else tellCommand(self, node, { type: 'release', guestName: vm, done }, done);
+  }
+
+  /** Before the agent stops: keeps the guard from killing this host's VMs, and others from taking them. */
+  releaseLease(done: Completion<void>): void {
+    if (this.#lease === null) done(succeeded(undefined));
+    else tellOrFail(this.#lease, { type: 'release', done }, done);
   }
 
   recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {

@@ -4,11 +4,12 @@
  * Each VM has one owner under one epoch and at most one migration. `commit` and `abort` are
  * conditional on (vm, epoch, migrationId); the first of them in the log wins and the other changes
  * nothing. No command depends on a clock. A host loses a VM only through a migration for which it
- * froze that VM, or through an operator's claim.
+ * froze that VM, or through a claim.
  */
 
 import type { BatchCommand, LeaseCommand } from './collections.ts';
 import type { RunReportCommand } from './history.ts';
+import type { RenewCommand } from './host-lease.ts';
 import type { RunStatusCommand } from './wanted.ts';
 
 /** Hosts are named by node id; `epoch` grows by one with every change of the owner. */
@@ -197,6 +198,7 @@ export type OwnershipCommand =
   | RunStatusCommand
   | BatchCommand
   | LeaseCommand
+  | RenewCommand
   /**
    * Succeeds if the VM is new or `host` already owns it. A new VM's epoch is above that of every
    * unregistered VM.
@@ -255,6 +257,8 @@ export type OwnershipCommand =
       readonly epoch: number;
       readonly host: string;
       readonly operator: string;
+      /** Instead of anyone's word: the owner's last renewal of its lease, which has expired. */
+      readonly expiredRenewal?: number;
     }
   /**
    * Records an agent's start. `bootCount` is one more than the count last stored in its data
@@ -306,7 +310,7 @@ export type OwnershipRefusal =
    * document.
    */
   | 'notVouched'
-  /** The document is no longer at the revision that the command names. */
+  /** The document or the host's lease is no longer at the revision that the command names. */
   | 'otherRevision';
 
 /** `vm` is the state after the command, null when there is no such VM (any more). */

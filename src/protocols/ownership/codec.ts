@@ -17,6 +17,7 @@ import { ByteReader, ByteWriter } from './bytes.ts';
 import { readBatch, readLeaseCommand, writeBatch, writeLeaseCommand } from './collections/codec.ts';
 import { readAttestation, readConsent, writeAttestation, writeConsent } from './era-codec.ts';
 import { readRunReport, writeRunReport } from './history/codec.ts';
+import { readRenewal, writeRenewal } from './host-leases.ts';
 import { readRunEnd, writeRunEnd } from './wanted.ts';
 
 /** A command's index is its encoded byte, so only append to this list. */
@@ -45,6 +46,7 @@ const COMMAND_TYPES = [
   'ended',
   'waits',
   'leases',
+  'renew',
 ] as const satisfies readonly OwnershipCommand['type'][];
 
 const REFUSAL_CODES: readonly OwnershipRefusal[] = [
@@ -96,7 +98,10 @@ export function encodeCommand(command: OwnershipCommand): Uint8Array {
       return writer.name(command.host).text(command.reason).finish();
     case 'claim':
       writer.name(command.vm).number(command.epoch);
-      return writer.name(command.host).name(command.operator).finish();
+      writer.name(command.host).name(command.operator);
+      return (command.expiredRenewal ? writer.number(command.expiredRenewal) : writer).finish();
+    case 'renew':
+      return writeRenewal(writer, command).finish();
     case 'begin':
       return writer.name(command.host).number(command.bootCount).name(command.nonce).finish();
     case 'join':
@@ -165,14 +170,15 @@ function readCommand(reader: ByteReader): OwnershipCommand | null {
       return { type, ...readMigrationFields(reader), host: readName() };
     case 'abort':
       return { type, ...readMigrationFields(reader), host: readName(), reason: readName() };
-    case 'claim':
-      return {
-        type,
-        vm: readName(),
-        epoch: reader.number(),
-        host: readName(),
-        operator: readName(),
-      };
+    case 'claim': {
+      const run = { vm: readName(), epoch: reader.number() };
+      const claim = { type, ...run, host: readName(), operator: readName() };
+      if (reader.isWhole) return claim;
+      const expiredRenewal = reader.number();
+      return expiredRenewal > 0 ? { ...claim, expiredRenewal } : reader.markMalformed(null);
+    }
+    case 'renew':
+      return readRenewal(reader);
     case 'begin':
       return { type, host: readName(), bootCount: reader.number(), nonce: readName() };
     case 'join':

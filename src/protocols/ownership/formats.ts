@@ -29,7 +29,10 @@ export interface DataFormat {
   readonly hasByteQuotas: boolean;
   /** Multiplies `OwnershipLimits.vms`. */
   readonly vmLimitFactor: number;
+  /** The embedder's elections have leases. */
   readonly hasLeases: boolean;
+  /** A VM may be claimed once its host's lease has expired. */
+  readonly hasHostLeases: boolean;
 }
 
 /** A log of format 1 has these rules too, but see `OwnershipMachine.votersBeforeFormat2`. */
@@ -45,6 +48,7 @@ export const FORMAT_2: DataFormat = {
   hasByteQuotas: false,
   vmLimitFactor: 1,
   hasLeases: false,
+  hasHostLeases: false,
 };
 
 export const FORMAT_3: DataFormat = {
@@ -83,6 +87,7 @@ export const FORMAT_6: DataFormat = {
     nonce.endsWith(NONCE_MARKS.format6 + NONCE_MARKS.format5 + NONCE_MARKS.format4),
   isAutomatic: true,
   snapshotMark: '.v6',
+  hasHostLeases: true,
 };
 
 export const FORMATS: readonly DataFormat[] = [FORMAT_2, FORMAT_3, FORMAT_4, FORMAT_5, FORMAT_6];

@@ -1,6 +1,7 @@
 /** The replicated state machine that records which host owns each VM. It runs on Raft or PBFT. */
 
 import type { LeaseCommand } from '../../ports/ownership/collections.ts';
+import type { RenewCommand } from '../../ports/ownership/host-lease.ts';
 import type { DocumentCommand } from '../../ports/ownership/types.ts';
 import {
   type EngineName,
@@ -24,6 +25,7 @@ import { Documents } from './documents.ts';
 import { EraVoting } from './era-voting.ts';
 import { type DataFormat, FORMAT_2, FORMAT_5 } from './formats.ts';
 import { VmHistories } from './history/histories.ts';
+import { HostLeases } from './host-leases.ts';
 import { HostTable } from './hosts.ts';
 import { recoveryRecordOf } from './recovery-record.ts';
 import { applyVmCommand, type VmCommand, type VmRecord } from './rules.ts';
@@ -78,6 +80,7 @@ export class OwnershipMachine implements Application {
   readonly documents: Documents;
   readonly collections: Collections;
   readonly leases: Leases;
+  readonly hostLeases: HostLeases = new HostLeases((vm) => this.get(vm));
   readonly upgrade: FormatUpgrade;
   readonly histories: VmHistories;
   readonly wantedVmStates: WantedVmStates = new WantedVmStates();
@@ -137,6 +140,10 @@ export class OwnershipMachine implements Application {
         return format.hasWantedStates;
       case 'leases':
         return this.upgrade.canUse(FORMAT_5);
+      case 'renew':
+        return format.hasHostLeases;
+      case 'claim':
+        return format.hasHostLeases || command.expiredRenewal === undefined;
       default:
         return true;
     }
@@ -213,6 +220,8 @@ export class OwnershipMachine implements Application {
         return okOrRefusalAnswer(null);
       case 'leases':
         return this.#applyToLeases(command);
+      case 'renew':
+        return okOrRefusalAnswer(this.#renewHostLease(command));
       case 'begin':
         return this.#recordAgentStart(command);
       case 'consent':
@@ -244,7 +253,7 @@ export class OwnershipMachine implements Application {
     // A host that is added again has lost its data directory, so its boot count starts over.
     this.#lastBootByHost.delete(this.eraVoting.passedProposal?.adds ?? '');
     this.eraVoting.beginNextEra();
-    if (this.eraVoting.era.engine === 'pbft') this.leases.revoke(() => true);
+    if (this.eraVoting.era.engine === 'pbft') this.#endLeasesOf(() => true);
     this.#forgetDismissedHosts();
   }
 
@@ -253,6 +262,7 @@ export class OwnershipMachine implements Application {
     this.#vms = new Map(entries.map((state) => [state.vm, { state, aborted: [] }]));
     this.#sortedVms = null;
     this.#highestUnregisteredVmEpoch = epoch;
+    this.hostLeases.end(() => true);
     for (const entry of entries) {
       this.histories.onForcedRecovery(entry);
       this.wantedVmStates.forget(entry.vm);
@@ -266,7 +276,12 @@ export class OwnershipMachine implements Application {
     for (const host of this.#lastBootByHost.keys())
       if (!this.hosts.has(host)) this.#lastBootByHost.delete(host);
     this.collections.forgetDismissedHosts();
-    this.leases.revoke((host) => !this.hosts.has(host));
+    this.#endLeasesOf((host) => !this.hosts.has(host));
+  }
+
+  #endLeasesOf(isEnded: (host: string) => boolean): void {
+    this.leases.revoke(isEnded);
+    this.hostLeases.end(isEnded);
   }
 
   /** The VMs that this host owns or is receiving. */
@@ -310,6 +325,12 @@ export class OwnershipMachine implements Application {
     return okOrRefusalAnswer(null);
   }
 
+  #renewHostLease(command: RenewCommand): OwnershipRefusal | null {
+    if (this.eraVoting.era.engine === 'pbft' && command.vms.length > 0) return 'notVouched';
+    const isFromCurrentAgent = command.bootCount === this.lastBootOf(command.host)?.bootCount;
+    return isFromCurrentAgent ? this.hostLeases.renew(command) : 'otherEpoch';
+  }
+
   #applyToDocuments(command: DocumentCommand): OwnershipAnswer {
     const refusal = this.documents.apply(command);
     const wasDocumentDeleted = refusal === null && command.type === 'put' && command.text === null;
@@ -337,10 +358,10 @@ export class OwnershipMachine implements Application {
     if (!result.ok) return { ok: false, code: result.code, vm: before?.state ?? null };
     const { next } = result;
     if (next === before) return { ok: true, vm: before?.state ?? null };
-    const attestationRefusal =
-      this.eraVoting.era.engine === 'pbft' ? this.attestations.refusalOf(command) : null;
-    if (attestationRefusal !== null)
-      return { ok: false, code: attestationRefusal, vm: before?.state ?? null };
+    const proofRefusal =
+      this.hostLeases.refusalOf(command) ??
+      (this.eraVoting.era.engine === 'pbft' ? this.attestations.refusalOf(command) : null);
+    if (proofRefusal !== null) return { ok: false, code: proofRefusal, vm: before?.state ?? null };
     this.attestations.forget(({ vm }) => vm === command.vm);
     const isNew = before === null && next !== null;
     const vmsMax = this.#limits.vms * this.format.vmLimitFactor;
@@ -394,7 +415,8 @@ export class OwnershipMachine implements Application {
     this.#lastBootByHost.set(host, { bootCount, nonce });
     this.histories.onHostStarted(host);
     this.collections.onHostStarted(host, bootCount);
-    this.leases.revoke((holder) => holder === host);
+    // The new agent resumes the VMs that it owns, whatever the old one has promised.
+    this.#endLeasesOf((holder) => holder === host);
     // A host that starts is no longer powered off, so drop the voters' statements that it is.
     this.attestations.forget(({ type, vm }) => type === 'vouch' && this.get(vm)?.owner === host);
     return { ok: true, vm: null };
@@ -435,6 +457,7 @@ export class OwnershipMachine implements Application {
       this.histories.write(writer);
       if (format.hasWantedStates) this.wantedVmStates.write(writer);
       if (format.hasLeases) this.leases.write(writer);
+      if (format.hasHostLeases) this.hostLeases.write(writer);
       this.collections.write(writer);
     }
     return writer;
@@ -472,6 +495,7 @@ export class OwnershipMachine implements Application {
     this.histories.read(reader);
     this.wantedVmStates.read(this.format.hasWantedStates ? reader : null);
     this.leases.read(this.format.hasLeases ? reader : null);
+    this.hostLeases.read(this.format.hasHostLeases ? reader : null);
     this.collections.read(reader);
     assert(reader.isWhole, 'the digest of the snapshot was checked');
     this.#onHostsChanged();

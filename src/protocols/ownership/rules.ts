@@ -34,7 +34,9 @@ export type VmCommand = Exclude<
   | EraCommand
   | Attestation
   | DocumentCommand
-  | { readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' | 'leases' | 'ended' | 'waits' }
+  | {
+      readonly type: 'begin' | 'upgrade' | 'ran' | 'batch' | 'leases' | 'renew' | 'ended' | 'waits';
+    }
 >;
 
 /** `next` is the record after the command; null when there is no such VM (any more). */

@@ -13,6 +13,7 @@ import {
   type RunStatusCommand,
 } from '../../ports/ownership/wanted.ts';
 import type { ByteReader, ByteWriter } from './bytes.ts';
+import { isFailoverOperator } from './host-leases.ts';
 
 export function isRunEndingKind(value: unknown): value is RunEnding {
   return RUN_ENDINGS.includes(value as RunEnding);
@@ -82,7 +83,7 @@ export class WantedVmStates {
     const end = this.#runEndByVm.get(vm);
     this.forget(vm);
     const isStopped = end?.ending === 'stopped' && end.epoch === epoch - 1;
-    if (isStopped && operator === 'fencing') this.#runEndByVm.set(vm, end);
+    if (isStopped && isFailoverOperator(operator)) this.#runEndByVm.set(vm, end);
   }
 
   forget(vm: string): void {

@@ -9,10 +9,14 @@ import { isStopping } from './restart/wanted.ts';
 
 export type QueueInput =
   /**
-   * Starts a round of failovers for these hosts, which have been dead for long enough. Ignored
-   * while a round is running.
+   * Starts a round of failovers for the VMs of `hosts`, which have been dead for long enough, and for
+   * the VMs whose lease has expired. Ignored while a round is running.
    */
-  | { readonly type: 'due'; readonly hosts: readonly string[] }
+  | {
+      readonly type: 'due';
+      readonly hosts: readonly string[];
+      readonly expiredVms?: readonly string[];
+    }
   /** The VM is slow to start. The round goes on, and the VM's `tried` comes later. */
   | { readonly type: 'slow'; readonly vm: string }
   | { readonly type: 'tried'; readonly vm: string; readonly outcome: Outcome<void> };
@@ -51,7 +55,7 @@ export class FailoverQueue {
   }
 
   step(input: QueueInput): readonly QueueEffect[] {
-    if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input.hosts) : [];
+    if (input.type === 'due') return this.#phases.is('idle') ? this.#beginRound(input) : [];
     if (input.type === 'slow') return this.#skipSlowVm(input.vm);
     const { vm, outcome } = input;
     if (this.#vmsWithSlowFailover.delete(vm)) return this.#warnOfNewObstacle(vm, outcome);
@@ -74,34 +78,40 @@ export class FailoverQueue {
   /** Returns the other VMs of that host, which leave this round. */
   #postponeHostOf(vm: string): readonly string[] {
     const host = this.#ownerOf(vm);
-    const others = this.#vmsLeftInRound.filter((each) => this.#ownerOf(each) === host);
-    this.#vmsLeftInRound = this.#vmsLeftInRound.filter((each) => this.#ownerOf(each) !== host);
+    const waits = (each: string): boolean =>
+      this.#ownerOf(each) === host && this.#needsFencing(each);
+    const others = this.#vmsLeftInRound.filter(waits);
+    this.#vmsLeftInRound = this.#vmsLeftInRound.filter((each) => !waits(each));
     this.#retryRoundByHost.set(host, this.#roundNumber + FENCE_RETRY_DELAY_ROUNDS);
     return others;
+  }
+
+  #needsFencing(vm: string): boolean {
+    return this.#knowledge.expiredRenewalOf(vm) === null;
   }
 
   #ownerOf(vm: string): string {
     return this.#knowledge.log().get(vm)?.owner ?? '';
   }
 
-  #beginRound(hosts: readonly string[]): readonly QueueEffect[] {
+  #beginRound({ hosts, expiredVms = [] }: QueueInput & { type: 'due' }): readonly QueueEffect[] {
     // If the leader itself is dead, send a request to the log to trigger its replacement. An idle
     // PBFT cluster does not replace a dead primary, and only the primary starts failovers.
     const { leader } = this.#knowledge.group();
     if (leader !== null && this.#knowledge.deadHosts().includes(leader))
       return [{ type: 'probeLeader' }];
     const entries = hosts.length === 0 ? [] : this.#knowledge.log().list();
-    const vms = hosts
-      .flatMap((host) => entries.filter(({ owner }) => owner === host))
-      .filter(({ vm }) => !isStopping(vm, this.#knowledge) && !this.#vmsWithSlowFailover.has(vm));
+    const vmsToFence = hosts.flatMap((host) => entries.filter(({ owner }) => owner === host));
+    const vms = [...new Set([...expiredVms, ...vmsToFence.map(({ vm }) => vm)])].filter(
+      (vm) => !isStopping(vm, this.#knowledge) && !this.#vmsWithSlowFailover.has(vm),
+    );
     if (vms.length === 0) this.#lastObstacleByVm.clear();
     const weightOf = (vm: string): number => PRIORITY_WEIGHTS[this.#priorityOf(vm)];
     this.#roundNumber += 1;
     for (const [host, round] of this.#retryRoundByHost)
       if (round <= this.#roundNumber) this.#retryRoundByHost.delete(host);
     this.#vmsLeftInRound = vms
-      .filter(({ owner }) => !this.#retryRoundByHost.has(owner))
-      .map(({ vm }) => vm)
+      .filter((vm) => !this.#needsFencing(vm) || !this.#retryRoundByHost.has(this.#ownerOf(vm)))
       .sort((a, b) => weightOf(b) - weightOf(a));
     return this.#failOverNextVm();
   }

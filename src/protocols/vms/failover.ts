@@ -82,7 +82,7 @@ export class Failover extends Procedure<Phase, void> {
       }
       case 'surveying':
         assert(input.type === 'surveyed', 'a survey is answered with the cluster');
-        return this.#chooseTargetHost(input.cluster);
+        return this.#chooseTargetHost(this.#withoutExpiredOwner(input.cluster));
       case 'admitting':
         return this.#onAdmitAnswer(input);
       case 'droppingCopies':
@@ -92,6 +92,14 @@ export class Failover extends Procedure<Phase, void> {
       case 'takingOver':
         return this.succeed();
     }
+  }
+
+  /** A host that cannot renew its lease may still answer, and lists the VM that it has parked. */
+  #withoutExpiredOwner(cluster: Cluster): Cluster {
+    const { vm, knowledge } = this;
+    if (knowledge.expiredRenewalOf(vm) === null) return cluster;
+    const owner = knowledge.log().get(vm)?.owner;
+    return { ...cluster, hosts: cluster.hosts.filter(({ name }) => name !== owner) };
   }
 
   #chooseTargetHost(cluster: Cluster): VmEffects<void> {

@@ -8,6 +8,7 @@ import type { Fencing } from '../../ports/vms.ts';
 import { DwcpError, type ErrorCode, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { PhaseMachine, type Transitions } from '../phases.ts';
 import type { FenceProof, HostKnowledge } from './procedure.ts';
+import { QuorumClock } from './quorum-clock.ts';
 
 /**
  * `prove` asks for proof that a VM's owner is powered off, and `asker` identifies the caller to
@@ -50,10 +51,11 @@ interface DeadHost<Asker> {
    * longer counts as dead.
    */
   readonly bootCount: number | undefined;
-  fencingDueUs: number;
+  /** When the wait for `fencing.afterMs` began, on the `QuorumClock`. */
+  waitingSinceUs: number;
   /** Why the last command failed. */
   lastCommandFailure?: string | undefined;
-  /** The sequence number of the last fencing command run for this host; 0 before the first. */
+  /** The number of the fencing command whose result counts for this host, or 0. */
   run: number;
   /**
    * The VMs that the host owned when its fencing command started. The command's success proves
@@ -63,6 +65,8 @@ interface DeadHost<Asker> {
   /** The callers waiting for the running fencing command to end. Empty if none is running. */
   readonly waitingRequests: FenceRequest<Asker>[];
 }
+
+const NO_QUORUM = 'it is not part of a quorum';
 
 type Effects<Asker> = readonly HostFencerEffect<Asker>[];
 
@@ -83,6 +87,10 @@ export const FENCING_FAILED_CODE = 'ERR_DWCP_FENCING';
 /** The code of a refusal by a host that has no means of fencing at all. */
 export const NO_FENCING_COMMAND_CODE = 'ERR_DWCP_UNSUPPORTED';
 
+export function cannotFence({ code }: DwcpError): boolean {
+  return code === FENCING_FAILED_CODE || code === NO_FENCING_COMMAND_CODE;
+}
+
 export function hasFencing({ command, hosts }: Required<Fencing>): boolean {
   return command.length > 0 || Object.keys(hosts).length > 0;
 }
@@ -92,7 +100,7 @@ export class HostFencer<Asker> {
   readonly #settings: Required<Fencing>;
   readonly #objectionToDeviceOf: (host: string) => string | null;
   readonly #deadHosts = new Map<string, DeadHost<Asker>>();
-  #nowUs = 0;
+  readonly #clock: QuorumClock;
   #commandRunCount = 0;
 
   constructor(
@@ -102,6 +110,7 @@ export class HostFencer<Asker> {
   ) {
     this.#knowledge = knowledge;
     this.#settings = settings;
+    this.#clock = new QuorumClock(knowledge);
     this.#objectionToDeviceOf = objectionToDeviceOf;
   }
 
@@ -110,19 +119,23 @@ export class HostFencer<Asker> {
    * this host first saw them dead. A host stays due after a failed command, because a peer's may work.
    */
   get hostsDueForFencing(): readonly string[] {
-    const fenceableHosts = [...this.#deadHosts.values()].filter(
-      ({ host }) => !this.#isInShutdownGrace(host),
-    );
-    return fenceableHosts
-      .filter(
-        ({ fencingDueUs, lastCommandFailure }) =>
-          fencingDueUs <= this.#nowUs || lastCommandFailure !== undefined,
-      )
+    if (!this.#clock.hasQuorum) return [];
+    return [...this.#deadHosts.values()]
+      .filter(({ host }) => !this.#isInShutdownGrace(host))
+      .filter((each) => this.#remainingUs(each) === 0 || each.lastCommandFailure !== undefined)
       .map(({ host }) => host);
   }
 
+  /** The time until the host may be fenced. Null unless it is dead. */
+  countdownUs(host: string): number | null {
+    const deadHost = this.#deadHosts.get(host);
+    return deadHost
+      ? Math.max(this.#remainingUs(deadHost), this.#shutdownWaitMs(host) * 1000)
+      : null;
+  }
+
   step(input: HostFencerInput<Asker>): Effects<Asker> {
-    this.#nowUs = input.nowUs;
+    this.#clock.advance(input.nowUs);
     const pollEffects = this.#poll();
     if (input.type === 'poll') return pollEffects;
     if (input.type === 'prove') return [...pollEffects, ...this.#onFenceRequest(input)];
@@ -130,13 +143,8 @@ export class HostFencer<Asker> {
   }
 
   #poll(): Effects<Asker> {
-    const { log, group, deadHosts } = this.#knowledge;
-    // Treat no host as dead in these cases: no fencing command is configured; there is no leader,
-    // so this host may be the one that is cut off; or this host's state differs from the quorum's,
-    // so it cannot tell who owns which VM.
-    const { leader, cluster } = group();
-    const cannotJudgeDeaths = !hasFencing(this.#settings) || leader === null || cluster.isOutvoted;
-    const dead = cannotJudgeDeaths ? [] : deadHosts();
+    const { log, deadHosts } = this.#knowledge;
+    const dead = deadHosts();
     const effects = [...this.#deadHosts.values()]
       .filter(
         ({ host, bootCount }) =>
@@ -144,7 +152,10 @@ export class HostFencer<Asker> {
       )
       .flatMap((deadHost) => this.#onHostReturned(deadHost));
     for (const host of dead) if (!this.#deadHosts.has(host)) this.#onHostDied(host);
-    return effects;
+    if (this.#clock.hasQuorum) return effects;
+    // This host may be the one that is cut off, and would not see the other return.
+    const interrupted = [...this.#deadHosts.values()].filter(({ phases }) => phases.is('fencing'));
+    return [...effects, ...interrupted.flatMap((each) => this.#interrupt(each, 'dead', NO_QUORUM))];
   }
 
   #onHostDied(host: string): void {
@@ -152,7 +163,7 @@ export class HostFencer<Asker> {
       host,
       phases: new PhaseMachine<Phase>('fencing', TRANSITIONS, 'dead'),
       bootCount: this.#knowledge.log().lastBootOf(host)?.bootCount,
-      fencingDueUs: this.#nextAttemptUs(),
+      waitingSinceUs: this.#clock.nowUs,
       run: 0,
       vmsAtFencingStart: [],
       waitingRequests: [],
@@ -160,13 +171,17 @@ export class HostFencer<Asker> {
   }
 
   #onHostReturned(deadHost: DeadHost<Asker>): Effects<Asker> {
+    this.#deadHosts.delete(deadHost.host);
+    return this.#interrupt(deadHost, 'returned', 'that host came back');
+  }
+
+  /** Kills a running fencing command, which could power off a healthy host together with its VMs. */
+  #interrupt(deadHost: DeadHost<Asker>, next: Phase, why: string): Effects<Asker> {
     const { host, run, waitingRequests, phases } = deadHost;
     const wasFencing = phases.is('fencing');
-    phases.enter('returned');
-    this.#deadHosts.delete(host);
-    const answers = waitingRequests.map((each) => this.#refuse(each, host, 'that host came back'));
-    // The host is alive again, so kill a running fencing command. It would power off a healthy host
-    // together with its VMs.
+    phases.enter(next);
+    deadHost.run = 0;
+    const answers = waitingRequests.splice(0).map((each) => this.#refuse(each, host, why));
     return wasFencing ? [{ type: 'killCommand', run }, ...answers] : answers;
   }
 
@@ -176,11 +191,12 @@ export class HostFencer<Asker> {
     if (!hasFencing(this.#settings)) {
       return [this.#refuse(request, owner, 'fencing.command is not set', NO_FENCING_COMMAND_CODE)];
     }
+    if (!this.#clock.hasQuorum) return [this.#refuse(request, owner, NO_QUORUM)];
     const deadHost = this.#deadHosts.get(owner);
-    if (deadHost?.lastCommandFailure !== undefined && this.#nowUs < deadHost.fencingDueUs) {
+    if (deadHost?.lastCommandFailure !== undefined && this.#remainingUs(deadHost) > 0) {
       return [this.#refuse(request, owner, deadHost.lastCommandFailure, FENCING_FAILED_CODE)];
     }
-    if (deadHost === undefined || this.#nowUs < deadHost.fencingDueUs) {
+    if (deadHost === undefined || this.#remainingUs(deadHost) > 0) {
       return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
     }
     // Not FENCING_FAILED_CODE: a peer would be asked, which may have the same device untested.
@@ -217,7 +233,7 @@ export class HostFencer<Asker> {
 
   #onCommandEnded(run: number, outcome: Outcome<void>): Effects<Asker> {
     const deadHost = [...this.#deadHosts.values()].find((each) => each.run === run);
-    // The host came back while the command ran.
+    // The command was interrupted.
     if (deadHost === undefined) return [];
     const waiting = deadHost.waitingRequests.splice(0);
     deadHost.lastCommandFailure = outcome.ok ? undefined : outcome.error.message;
@@ -250,15 +266,21 @@ export class HostFencer<Asker> {
 
   #retryLater(deadHost: DeadHost<Asker>): void {
     deadHost.phases.enter('dead');
-    deadHost.fencingDueUs = this.#nextAttemptUs();
+    deadHost.waitingSinceUs = this.#clock.nowUs;
   }
 
   #isInShutdownGrace(host: string): boolean {
-    return shutdownWaitMs(this.#knowledge.hostRecordOf(host), this.#settings.shutdownMs) > 0;
+    return this.#shutdownWaitMs(host) > 0;
   }
 
-  #nextAttemptUs(): number {
-    return this.#nowUs + this.#settings.afterMs * 1000;
+  #shutdownWaitMs(host: string): number {
+    return shutdownWaitMs(this.#knowledge.hostRecordOf(host), this.#settings.shutdownMs);
+  }
+
+  /** A host that is being fenced, or was, has had its time. */
+  #remainingUs({ phases, waitingSinceUs }: DeadHost<Asker>): number {
+    if (!phases.is('dead')) return 0;
+    return Math.max(0, this.#settings.afterMs * 1000 - this.#clock.elapsedSince(waitingSinceUs));
   }
 
   #refuse(

@@ -46,12 +46,14 @@ export interface HostKnowledge {
     host: string,
   ) => Pick<HostRecord, 'shutdown' | 'hasExpiringCredentials' | 'ageMs'> | null;
   readonly hasAutostart: (vm: string) => boolean;
-  /** Whether fencing would restart the VM elsewhere if its host died. */
+  /** Whether fencing or its protection would restart the VM elsewhere if its host died. */
   readonly canFailOver: (vm: string) => boolean;
   readonly isProtectionWanted: (vm: string) => boolean;
   readonly protectionObstacleOf: (vm: string) => ProtectionObstacle | null;
   /** Protection is wanted, and nothing in the VM or the cluster stands in the way. */
   readonly isProtected: (vm: string) => boolean;
+  /** The last renewal of the lease that covers the VM, once this host has seen it expire. */
+  readonly expiredRenewalOf: (vm: string) => number | null;
   /** Differs after each boot of this host. */
   readonly bootId: string | null;
   /** This host's reports of ended VMs that the log does not have yet. */
@@ -156,12 +158,14 @@ export type VmRequest =
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & RequestEpochGuard);
 
 /**
- * Proof that `owner` was powered off: a fencing command succeeded while `owner` had the
- * VM under `epoch`.
+ * Proof that the run of a VM that `owner` had under `epoch` has stopped: a fencing command powered
+ * `owner` off, or its lease expired.
  */
 export interface FenceProof {
   readonly owner: string;
   readonly epoch: number;
+  /** Set if the lease is the proof. The log checks it with the claim, so it never comes from a peer. */
+  readonly expiredRenewal?: number;
   /**
    * How often the owner's agent had started when it was powered off. A higher count later means
    * that it is back.

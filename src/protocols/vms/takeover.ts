@@ -7,7 +7,7 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import { bootAction, hostUnavailableRefusal, restartNoLongerWantedError } from './boot.ts';
-import { FENCING_FAILED_CODE } from './host-fencer.ts';
+import { cannotFence } from './host-fencer.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -23,12 +23,12 @@ type TakeoverPhase = 'catchingUp' | 'checking' | 'fencing' | 'preparing' | 'clai
 
 /**
  * The phases of a failover on the new host. It can take ownership (`claiming`) and boot the VM only
- * after powering off the old owner (`fencing`).
+ * after powering off the old owner (`fencing`), or after seeing the owner's lease expire.
  */
 const TAKEOVER_TRANSITIONS: ProcedureTransitions<TakeoverPhase> = {
   new: ['catchingUp'],
   catchingUp: ['checking', 'ended'],
-  checking: ['fencing', 'ended'],
+  checking: ['fencing', 'claiming', 'ended'],
   fencing: ['fencing', 'preparing', 'claiming', 'ended'],
   preparing: ['claiming', 'ended'],
   claiming: ['booting', 'ended'],
@@ -48,7 +48,7 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
   override step(input: VmInput): VmEffects<void> {
     if (input.type !== 'failed' || this.phase !== 'fencing') return super.step(input);
     const { self, log, isLinkUpTo } = this.knowledge;
-    if (input.error.code === FENCING_FAILED_CODE && trustsPeers(this.knowledge)) {
+    if (cannotFence(input.error) && trustsPeers(this.knowledge)) {
       const hosts = log()
         .hosts.list()
         .map(({ host }) => host);
@@ -58,8 +58,9 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
       };
     }
     const by = this.#peerFencing?.remainingPeers.shift();
-    if (by === undefined) return this.fail(this.#peerFencing?.failure ?? input.error);
-    return this.enter('fencing', { type: 'fenceOwner', by });
+    if (by !== undefined) return this.enter('fencing', { type: 'fenceOwner', by });
+    if (log().hostLeases.covers(this.vm)) return this.fail(leaseNotExpiredError(this.vm, self));
+    return this.fail(this.#peerFencing?.failure ?? input.error);
   }
 
   protected advance(phase: TakeoverPhase | 'new', input: VmInput): VmEffects<void> {
@@ -71,8 +72,10 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
         if (!spec.ok) return this.fail(spec.error);
         return this.enter('checking', { type: 'check', spec: spec.value });
       }
-      case 'checking':
-        return this.enter('fencing', { type: 'fenceOwner' });
+      case 'checking': {
+        const proof = expiredLeaseProof(this.vm, this.knowledge);
+        return proof ? this.#claim(proof) : this.enter('fencing', { type: 'fenceOwner' });
+      }
       case 'fencing':
         assert(input.type === 'fenced', 'fencing is answered with a proof');
         return this.#claim(input.proof);
@@ -83,11 +86,13 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
         return this.#claim(this.#fenceProof);
       case 'claiming':
         return this.#boot();
-      case 'booting':
+      case 'booting': {
+        const from = this.#fenceProof?.expiredRenewal ? 'host whose lease expired' : 'fenced host';
         return [
-          { type: 'audit', message: 'a VM of a fenced host was restarted here' },
+          { type: 'audit', message: `a VM of a ${from} was restarted here` },
           ...this.succeed(),
         ];
+      }
     }
   }
 
@@ -101,17 +106,13 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
     const hostRefusal = hostUnavailableRefusal(knowledge);
     if (hostRefusal !== null) return this.fail(hostRefusal);
     // After the fencing, so that the program may take what the old process had. Before the claim,
-    // so that another host can still take the VM after a refusal.
+    // so that another host can still take the VM after a refusal. An expired lease can be renewed
+    // until the claim, so there the boot prepares.
     if (this.phase === 'fencing' && knowledge.needsPreparation?.())
       return this.enter('preparing', { type: 'prepare', spec: spec.value });
-    const { epoch } = proof;
-    const command = {
-      type: 'claim',
-      vm,
-      epoch,
-      host: knowledge.self,
-      operator: 'fencing',
-    } as const;
+    const { epoch, expiredRenewal } = proof;
+    const reason = expiredRenewal ? { operator: 'lease', expiredRenewal } : { operator: 'fencing' };
+    const command = { type: 'claim', vm, epoch, host: knowledge.self, ...reason } as const;
     // Propose the change of owner without a timeout. If we gave up and it took effect later, this
     // host would own the VM but never start it.
     return this.enter('claiming', { type: 'propose', command, timeoutMs: null });
@@ -244,8 +245,23 @@ export class DropHeldCopies extends Procedure<'dropping', void> {
   }
 }
 
-function hasOwnerRestarted({ owner, bootCount }: FenceProof, { log }: HostKnowledge): boolean {
-  return log().lastBootOf(owner)?.bootCount !== bootCount;
+function expiredLeaseProof(vm: string, knowledge: HostKnowledge): FenceProof | null {
+  const expiredRenewal = knowledge.expiredRenewalOf(vm);
+  const entry = knowledge.log().get(vm);
+  if (expiredRenewal === null || entry === null) return null;
+  return { owner: entry.owner, epoch: entry.epoch, expiredRenewal };
+}
+
+/** After a claim for an expired lease the old process never runs again, whatever its host does. */
+function hasOwnerRestarted(proof: FenceProof, { log }: HostKnowledge): boolean {
+  return !proof.expiredRenewal && log().lastBootOf(proof.owner)?.bootCount !== proof.bootCount;
+}
+
+function leaseNotExpiredError(vm: string, host: string): DwcpError {
+  const what = `"${host}" has not yet seen the lease expire that covers "${vm}"`;
+  return new DwcpError('ERR_DWCP_NOT_OWNER', what, {
+    hint: 'The failover is tried again shortly.',
+  });
 }
 
 function leftoverProcessError(vm: string, host: string): DwcpError {

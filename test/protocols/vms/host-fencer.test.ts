@@ -117,6 +117,50 @@ test('time without a leader does not count toward the fencing delay', () => {
   assert.match(scene.prove('v'), /has not passed/);
 });
 
+test('an election pauses the countdown, and forgets no fencing', () => {
+  const scene = new FenceScene();
+  const elect = () => {
+    scene.leader = null;
+    scene.poll();
+    Object.assign(scene, { nowUs: scene.nowUs + 2_000_000, leader: 'c' });
+    scene.poll();
+  };
+  scene.nowUs = 9_000;
+  scene.poll();
+  elect();
+  scene.nowUs += 999;
+  assert.match(scene.prove('v'), /has not passed/);
+  scene.nowUs += 1;
+  assert.deepEqual([scene.prove('v'), scene.end(1)], ['runCommand 1', 'v off under 1']);
+  elect();
+  assert.equal(scene.prove('w'), 'w off under 1');
+});
+
+test('after a long outage a dead host gets its whole time again', () => {
+  const scene = new FenceScene();
+  scene.nowUs = 9_000;
+  scene.poll();
+  scene.leader = null;
+  scene.poll();
+  Object.assign(scene, { nowUs: 60_000_000, leader: 'c' });
+  scene.poll();
+  scene.nowUs += 9_999;
+  assert.match(scene.prove('v'), /has not passed/);
+  scene.nowUs += 1;
+  assert.equal(scene.prove('v'), 'runCommand 1');
+});
+
+test('a host that loses its quorum kills its fence command, and runs it again without a new wait', () => {
+  const scene = new FenceScene();
+  scene.nowUs = 10_000;
+  scene.prove('v');
+  scene.leader = null;
+  assert.match(scene.poll(), /^killCommand 1, .*not part of a quorum$/);
+  assert.equal(scene.end(1, 'killed'), '');
+  scene.leader = 'c';
+  assert.equal(scene.prove('v'), 'runCommand 2');
+});
+
 test("a host whose state differs from the quorum's does not fence other hosts", () => {
   const scene = Object.assign(new FenceScene(), { nowUs: 10_000, isOutvoted: true });
   assert.match(scene.prove('v'), /has not fenced/);

@@ -34,6 +34,7 @@ export class Scene {
   readonly records: Map<string, ReturnType<HostKnowledge['hostRecordOf']>> = new Map();
   hasAutostart = false;
   canFailOver = false;
+  expiredRenewalOf: HostKnowledge['expiredRenewalOf'] = () => null;
   isProtectionWanted = false;
   protectionObstacle: ProtectionObstacle | null = null;
   settings = DEFAULT_SETTINGS;
@@ -79,6 +80,7 @@ export class Scene {
     isProtectionWanted: () => this.isProtectionWanted,
     protectionObstacleOf: () => this.protectionObstacle,
     isProtected: () => this.isProtectionWanted && this.protectionObstacle === null,
+    expiredRenewalOf: (vm) => this.expiredRenewalOf(vm),
     bootId: 'now',
     unloggedRunEnds: () => this.pendingEnds,
     isStartingOrAdopting: () => false,

@@ -42,7 +42,9 @@ it('the checkers catch fencing that ignores an announced shutdown', () => {
 });
 
 it('the checkers catch a host shutdown that excludes its VMs from failover', () => {
-  const found = firstViolation(({ view }) => Object.assign(view, { canFailOver: () => false }));
+  const found = firstViolation(({ view }) =>
+    Object.assign(view, { canFailOver: () => false, waitsForFencing: () => false }),
+  );
   assert.match(found, /stays off after the shutdown/);
 });
 

@@ -10,6 +10,12 @@ export function reportExit(
   const { name } = guest.reference;
   const { endReports } = options;
   if (isStopping) return endReports?.add(name, epoch, 'stopped');
+  if (options.view.isLeaseOverdue(name)) {
+    const what = `"${name}" was killed, because this host could neither renew its lease nor pause the VM in time`;
+    const hint = 'It is restarted once the cluster has a quorum. See: dwcp vm list --all';
+    reportFault(options, new DwcpError('ERR_DWCP_GUEST_FAILED', what, { hint }));
+    return endReports?.add(name, epoch, 'hostDown');
+  }
   const what = `the process of "${name}" ended although dwcp did not stop it: the VM shut down, crashed or was killed`;
   const hint =
     'If the guest was not shut down on purpose, check its log and the kernel log. See whether it is restarted with: dwcp vm list --all';

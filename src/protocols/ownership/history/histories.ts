@@ -11,6 +11,7 @@ import type {
 } from '../../../ports/ownership/history.ts';
 import type { OwnershipRefusal, VmOwnership } from '../../../ports/ownership/types.ts';
 import { type ByteReader, ByteWriter } from '../bytes.ts';
+import { hostDeclaredOffBy } from '../host-leases.ts';
 import { readHistory, writeHistory } from './codec.ts';
 import { isReportRedundant, mergeReportedImages } from './images.ts';
 
@@ -83,7 +84,7 @@ export class VmHistories {
       lastEpoch: epoch,
       lastOwner: owner,
       migratedFrom: by.type === 'migrated' ? by.from : null,
-      claimedFrom: by.type === 'claimed' ? by.from : before.claimedFrom,
+      claimedFrom: hostDeclaredOffBy(by) ?? before.claimedFrom,
       copyingMigration: null,
       isSameRun: before.isSameRun && by.type === 'migrated',
     });

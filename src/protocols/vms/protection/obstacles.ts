@@ -2,7 +2,6 @@
 
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
-import { FORMAT_6 } from '../../ownership/formats.ts';
 import type { OwnershipMachine } from '../../ownership/machine.ts';
 
 export const PROTECTION_VOTERS_MIN = 3;
@@ -51,7 +50,7 @@ function clusterObstacle(log: OwnershipMachine): ProtectionObstacle | null {
         'the cluster has fewer than three voters, so the loss of one would pause the protected VMs of the other',
       remedy: 'Add a third host, or a witness that runs no VMs. See: dwcp token --help',
     };
-  if (log.format.number >= FORMAT_6.number) return null;
+  if (log.format.hasHostLeases) return null;
   return {
     reason: `the cluster still has data format ${log.format.number}`,
     remedy: 'Upgrade and start every agent. "dwcp status" names those that are missing.',

@@ -4,6 +4,7 @@ import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { RunEnd, RunEnding } from '../../../ports/ownership/wanted.ts';
 import type { WaitingVm } from '../../../ports/vms.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { isFailoverOperator } from '../../ownership/host-leases.ts';
 import { isEpochFromRecovery } from '../../ownership/recovery-record.ts';
 import { isRunEndCurrent, supersedesRunEnd } from '../../ownership/wanted.ts';
 import { type HostKnowledge, trustsPeers } from '../procedure.ts';
@@ -136,7 +137,7 @@ function describeWhyNeverRan(
   knowledge: HostKnowledge,
 ): string | null {
   if ((knowledge.log().histories.get(vm)?.ranEpoch ?? epoch) >= epoch) return null;
-  if (by.type === 'claimed' && by.operator === 'fencing')
+  if (by.type === 'claimed' && isFailoverOperator(by.operator))
     return `its failover to ${owner} has not finished; if that lasts: dwcp vm start ${shellQuote(vm)}`;
   // Only the destination can tell this from a switchover that is under way.
   if (by.type === 'migrated' && owner === knowledge.self && !knowledge.isMigrating(vm))

@@ -7,6 +7,7 @@ import type { StoredSpec } from '../../../ports/vms.ts';
 import type { Writer, WrittenVolume } from '../../../ports/writers.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
+import { hostDeclaredOffBy } from '../../ownership/host-leases.ts';
 import type { HostKnowledge } from '../procedure.ts';
 import { disksToOpen, type LoggedWriter, runningVms } from './logged.ts';
 import { findConflict } from './same-volume.ts';
@@ -100,7 +101,7 @@ function fencedHostOf(vm: string, { self, log }: HostKnowledge): string | null {
   const entry = log().get(vm);
   if (entry === null) return null;
   if (entry.owner !== self) return entry.owner;
-  return entry.by.type === 'claimed' ? (log().histories.get(vm)?.claimedFrom ?? null) : null;
+  return hostDeclaredOffBy(entry.by) && (log().histories.get(vm)?.claimedFrom ?? null);
 }
 
 function processKeyOf({ pid, startTicks }: Writer): string {

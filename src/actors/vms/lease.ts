@@ -1,0 +1,167 @@
+/** The actor that holds this host's lease: it performs the effects of `LeaseHolder`. */
+
+import type { Ownership } from '../../ports/group/ownership.ts';
+import type { Guard, GuardedVm, Watchdog } from '../../ports/guard.ts';
+import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
+import type { HostKnowledge } from '../../protocols/vms/procedure.ts';
+import {
+  type HolderEffect,
+  type HolderInput,
+  LeaseHolder,
+  type LocalVm,
+} from '../../protocols/vms/protection/holder.ts';
+import { nextAlignedTickUs } from '../../util/aligned-ticks.ts';
+import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
+import { tellOrFail } from '../calls.ts';
+import type { ActorContext, ActorRef, SpawnOptions } from '../host/system.ts';
+import type { NodeMessage } from '../node/messages.ts';
+import type { NodeView } from '../view/view.ts';
+import type { FencingDependencies } from './fencing.ts';
+
+export interface LeaseDependencies extends Pick<FencingDependencies, 'warn'> {
+  readonly knowledge: HostKnowledge;
+  readonly bootCount: number;
+  readonly guard: Guard;
+  readonly ownership: Ownership;
+  readonly node: ActorRef<NodeMessage>;
+  readonly view: NodeView;
+}
+
+type WithoutTime<Input> = Input extends unknown ? Omit<Input, 'nowUs'> : never;
+
+export type LeaseMessage =
+  | WithoutTime<Exclude<HolderInput, { readonly type: 'release' }>>
+  /** Ends the lease before the agent stops, or else parks the VMs. Always succeeds. */
+  | { readonly type: 'release'; readonly done: Completion<void> };
+
+type Context = ActorContext<LeaseMessage>;
+
+const IDLE_POLL_INTERVAL_US = 1_000_000;
+const POLLS_PER_LEASE = 40;
+const POLL_INTERVAL_MAX_US = 500_000;
+
+export function leaseActor(
+  dependencies: LeaseDependencies,
+): SpawnOptions<LeaseActor, LeaseMessage> {
+  return {
+    name: 'lease',
+    mailboxLimit: 16,
+    initialState: (context) => new LeaseActor(dependencies, context),
+    behavior: (actor, message, context) => {
+      actor.receive(message, context);
+      return actor;
+    },
+  };
+}
+
+class LeaseActor {
+  readonly #dependencies: LeaseDependencies;
+  readonly #holder: LeaseHolder;
+  readonly #releaseWaiters: Completion<void>[] = [];
+
+  constructor(dependencies: LeaseDependencies, context: Context) {
+    this.#dependencies = dependencies;
+    const { knowledge, bootCount, guard, ownership, view } = dependencies;
+    this.#holder = new LeaseHolder({
+      ...knowledge,
+      bootCount,
+      hasBegun: () => ownership.hasCaughtUp?.() !== false,
+      localVms: () => localVmsOf(view),
+    });
+    view.isLeaseOverdue = (vm) => this.#holder.isOverdue(vm, guard.nowUs());
+    // A VM that has just started or arrived is covered at once, not at the next poll.
+    const poll = context.listener<null>(() => ({ type: 'poll' }));
+    context.effect(() =>
+      view.events$.subscribe((event) => {
+        if (event.type === 'guest' && knowledge.isProtected(event.guest)) poll(null);
+      }),
+    );
+    const onListed = context.completion<readonly GuardedVm[]>((listed) => ({
+      type: 'inherited',
+      vms: listed.ok ? listed.value : [],
+    }));
+    context.effect(() => guard.list(onListed));
+  }
+
+  receive(message: LeaseMessage, context: Context): void {
+    const { guard, knowledge } = this.#dependencies;
+    if (message.type === 'release') this.#releaseWaiters.push(message.done);
+    if (message.type === 'watched') this.#showGuard(message.outcome, context);
+    for (const effect of this.#holder.step({ ...message, nowUs: guard.nowUs() }))
+      this.#perform(effect, context);
+    if (this.#holder.isReleased)
+      for (const done of this.#releaseWaiters.splice(0))
+        context.effect(() => done(succeeded(undefined)));
+    const leaseUs = knowledge.settings()['failover.leaseMs'] * 1000;
+    const intervalUs = this.#holder.isIdle
+      ? IDLE_POLL_INTERVAL_US
+      : Math.min(POLL_INTERVAL_MAX_US, Math.round(leaseUs / POLLS_PER_LEASE));
+    context.setTimer('poll', nextAlignedTickUs(context.nowUs(), intervalUs), { type: 'poll' });
+  }
+
+  #showGuard(outcome: Outcome<Watchdog>, context: Context): void {
+    const { view, warn } = this.#dependencies;
+    if (view.guard !== null && summaryOf(view.guard) === summaryOf(outcome)) return;
+    view.guard = outcome;
+    context.effect(() => {
+      view.onReportChanged();
+      if (!outcome.ok) warn({ hint: outcome.error.hint }, outcome.error.message);
+    });
+  }
+
+  #perform(effect: HolderEffect, context: Context): void {
+    const { guard, ownership, node, warn } = this.#dependencies;
+    switch (effect.type) {
+      case 'watch': {
+        const done = context.completion<Watchdog>((outcome) => ({ type: 'watched', outcome }));
+        return context.effect(() => guard.watch(effect.vms, done));
+      }
+      case 'renew': {
+        const done = context.completion<OwnershipAnswer>((answer) => ({
+          type: 'renewed',
+          isCommitted: answer.ok && answer.value.ok,
+        }));
+        return context.effect(() => ownership.propose([effect.command], null, done));
+      }
+      case 'park': {
+        const { vm, attempt } = effect;
+        const answer = context.completion<void>(({ ok }) => ({
+          type: 'parked',
+          attempt,
+          isConfirmed: ok,
+        }));
+        const done: Completion<void> = (parked) => {
+          if (!parked.ok)
+            warn({ vm }, `it will be killed unless the lease is renewed: ${parked.error.message}`);
+          answer(parked);
+        };
+        return context.effect(() => {
+          warn({ vm }, 'pausing the VM, because this host cannot renew its lease');
+          tellOrFail(node, { type: 'park', guestName: vm, done }, done);
+        });
+      }
+      case 'unpark': {
+        const { vm } = effect;
+        const done: Completion<void> = (resumed) =>
+          warn(
+            { vm },
+            resumed.ok ? 'the VM is no longer paused for the lease' : resumed.error.message,
+          );
+        return context.effect(() =>
+          tellOrFail(node, { type: 'unpark', guestName: vm, done }, done),
+        );
+      }
+    }
+  }
+}
+
+function localVmsOf(view: NodeView): readonly LocalVm[] {
+  return [...view.guests.values()].flatMap(({ name, epoch }) => {
+    const reference = view.processByVm.get(name);
+    return reference === undefined ? [] : { reference, epoch };
+  });
+}
+
+function summaryOf(guard: Outcome<Watchdog>): string {
+  return guard.ok ? guard.value.kind : guard.error.message;
+}
