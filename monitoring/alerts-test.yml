@@ -258,6 +258,18 @@ tests:
             exp_annotations:
               summary: 'The link from a to b is forecast at under half of its usual rate.'
               description: 'Run "dwcp forecast" there. Plans will take longer: see "Durations and deadlines" in docs/how-to/placement.md.'
+  - interval: 1m
+    input_series:
+      - { series: 'dwcp_fence_agents_failing{job="dwcp",instance="a"}', values: '0 2x20' }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: DwcpFenceAgentFailing }
+      - eval_time: 17m
+        alertname: DwcpFenceAgentFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a }
+            exp_annotations:
+              summary: 'a cannot fence 2 hosts, so their VMs may not fail over.'
+              description: 'Run "dwcp status" there: it names the hosts and the errors. See "Automatic failover" in docs/how-to/placement.md.'
   # The CRL expires 30 days and 10 minutes after the start.
   - interval: 1m
     input_series:
@@ -294,6 +306,7 @@ tests:
       - { series: 'dwcp_group_tolerated_liars{job="dwcp",instance="a"}', values: '1x40' }
       - { series: 'dwcp_host_suspicion{job="dwcp",instance="a",host="b"}', values: '1x40' }
       - { series: 'dwcp_group_stuck{job="dwcp",instance="a"}', values: '0x40' }
+      - { series: 'dwcp_fence_agents_failing{job="dwcp",instance="a"}', values: '0x40' }
       - { series: 'dwcp_plan_left_vms{job="dwcp",instance="a",plan="p1",goal="evacuate"}', values: '0x40' }
       - { series: 'dwcp_link_forecast_bytes_per_second{job="dwcp",instance="a",peer="b",estimate="expected"}', values: '100-1x40' }
     promql_expr_test:

@@ -17,6 +17,13 @@ groups:
         annotations:
           summary: '{{ $value }} VMs should run, and do not.'
           description: 'Run "dwcp vm list --all" on any host: it says what each waits for.'
+      - alert: DwcpFenceAgentFailing
+        expr: dwcp_fence_agents_failing{job="dwcp"} > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} cannot fence {{ $value }} hosts, so their VMs may not fail over.'
+          description: 'Run "dwcp status" there: it names the hosts and the errors. See "Automatic failover" in docs/how-to/placement.md.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m

@@ -24,7 +24,7 @@ Environment variables override the file: \`identity.certFile\` is \`DWCP_IDENTIT
 \`flagsFile\` are relative to the file, and those in \`cache\` to the working directory. Keys that end in \`Ms\` are milliseconds.
 A limit of 0 means unlimited. Defaults and ranges are in parentheses.`;
 
-const SETTINGS_INTRODUCTION = `These are the same for the whole cluster, and change without a restart.
+const SETTINGS_INTRODUCTION = `[\`dwcp config set\`](../how-to/cluster.md#change-a-setting) changes these for the whole cluster, without a restart.
 The same key in a host's file overrides the setting on that host.`;
 
 const SECTIONS = {

@@ -6,6 +6,7 @@
 import { readFileSync } from 'node:fs';
 import { dirname, resolve } from 'node:path';
 import { z } from 'zod';
+import { SETTING_KEYS } from '../protocols/settings/table.ts';
 import { DwcpError } from '../util/errors.ts';
 import { describeIssue, PARSE_OPTIONS } from '../util/input/validate.ts';
 import { type AgentConfig, agentConfigSchema } from './config-schema.ts';
@@ -74,10 +75,13 @@ function explainIssue(
       hint: `${path} must be ${issue.message}.`,
     };
   }
-  const keys = issue.keys.map((key) => [...issue.path, key].join('.')).join(', ');
+  const keys = issue.keys.map((key) => [...issue.path, key].join('.'));
+  const setting = SETTING_KEYS.find((each) => keys.some((key) => `${each}.`.startsWith(`${key}.`)));
   return {
-    message: `unknown key ${keys}`,
-    hint: `Allowed at ${path || 'the top level'}: ${issue.message}.`,
+    message: `unknown key ${keys.join(', ')}`,
+    hint: setting
+      ? `All hosts must agree on ${setting}, so set it with: dwcp config set ${setting} VALUE`
+      : `Allowed at ${path || 'the top level'}: ${issue.message}.`,
   };
 }
 

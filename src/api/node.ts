@@ -98,6 +98,8 @@ export interface DwcpNode extends AsyncDisposable {
   hostProblems?(): readonly string[];
   /** The fence devices that this host refuses to use, such as one that calls a running host off. */
   fencingProblems?(): readonly string[];
+  /** The hosts whose fence agents failed this host's last test, or are refused by it. */
+  failingFenceAgents?(): readonly string[];
   /** The cluster's VMs that should run and do not, by name. */
   waitingVms?(): readonly WaitingVm[];
   /** Whether the log knows of no end of the VM's last run. If so, it may run although no host lists it. */

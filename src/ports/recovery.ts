@@ -58,6 +58,8 @@ export interface RestoreReport {
    * cluster has already. Absent if the backup has none.
    */
   readonly documents?: { readonly restored: readonly string[]; readonly kept: readonly string[] };
+  /** The keys of the settings that were restored, because the cluster had no value. Absent if none. */
+  readonly settings?: readonly string[];
 }
 
 /** Backs up the cluster, and recovers from a lost quorum. It is `node.recovery`. */

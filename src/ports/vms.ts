@@ -148,7 +148,7 @@ export interface Fencing {
   readonly hosts?: Readonly<Record<string, FenceDevice>>;
   /**
    * Each fence agent is tested with `action=status` when its host comes up, and then this often.
-   * Default: an hour; with 0, only a distrusted one is tested again.
+   * Default: an hour; with 0, only a failing or distrusted one is tested again.
    */
   readonly monitorMs?: number;
 }

@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { pino } from 'pino';
 import { parse as parseYaml } from 'yaml';
+import { overridesIn } from '../../src/actors/settings/settings.ts';
+import { nodeOptions } from '../../src/agent/agent.ts';
 import { leafPaths, parseAgentConfig, variableName } from '../../src/agent/config.ts';
+import { SETTINGS } from '../../src/protocols/settings/table.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { MODE_RULES } from './samples.ts';
 
@@ -204,4 +208,15 @@ test('each voter must be this host or one of its peers, and be listed only once'
     ['b'],
     'joins',
   );
+});
+
+test("a file overrides exactly the settings that it names, and never the lease's timing", () => {
+  const overridesOf = (text: string) =>
+    overridesIn(nodeOptions(parseAgentConfig(MINIMAL + text, {}, 'agent.yaml'), pino()));
+  assert.deepEqual(overridesOf(''), {});
+  for (const [key, { hostOption, default: value }] of Object.entries(SETTINGS)) {
+    const text = `${key.replace('.', ': { ')}: ${value} }`;
+    if (hostOption !== null) assert.deepEqual(overridesOf(text), { [key]: value });
+    else assert.match(refusal(MINIMAL + text).hint ?? '', /All hosts must agree.*dwcp config set/);
+  }
 });

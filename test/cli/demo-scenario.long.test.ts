@@ -48,6 +48,7 @@ function clusterOf({
       contentCache: null,
       waitingMoves: 0,
       heldMigrations: [],
+      overriddenSettings: [],
       warnings: [],
       health: { hasQuorum: true, isReady: true, problems: [], warnings: [] },
       dirtyTracking: 'rehash',

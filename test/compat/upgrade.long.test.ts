@@ -101,8 +101,14 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   await migrateAll('host-a', 'host-c', true);
   await upgrade('host-b');
   await until(async () => (await awaitedHosts()).join() === 'host-c', 'only host-c is awaited');
+  const setSetting = () =>
+    group.ask('host-a', (client) =>
+      client.call('setSetting', { key: 'shutdown.vms', value: 'stop' }),
+    );
+  await assert.rejects(setSetting(), /0\.3\.0 would ignore them.* on host-c$/);
   await upgrade('host-c');
   await until(async () => (await awaitedHosts()).length === 0, 'the new data format');
+  await setSetting();
   await migrateAll('host-c', 'host-b');
 
   // These hosts were configured by hand, and the upgrade has confined them all the same.

@@ -5,7 +5,8 @@ import { test } from 'node:test';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
 import { send } from '../../sim/operations/operator/commands.ts';
 import type { SimHost } from '../../sim/world/world.ts';
-import type { PowerState, VmHostServices } from '../../src/ports/vms.ts';
+import type { Fencing, PowerState, VmHostServices } from '../../src/ports/vms.ts';
+import type { SettingKey } from '../../src/protocols/settings/table.ts';
 import {
   type Completion,
   DwcpError,
@@ -29,10 +30,14 @@ class Site {
   device: Device;
   #hasPower = true;
 
-  constructor(device: Device, monitorMs = 3_600_000) {
+  constructor(
+    device: Device,
+    monitorMs = 3_600_000,
+    fencing: Partial<Fencing> = { ...FENCING, monitorMs },
+  ) {
     this.device = device;
     const vms = (host: SimHost): VmHostServices => this.#ports(host);
-    this.group = new Group(HOSTS, [], [], { fencing: { ...FENCING, monitorMs }, vms }, seed);
+    this.group = new Group(HOSTS, [], [], { fencing, vms }, seed);
     this.group.until(() => HOSTS.every((name) => this.group.runs(name)), 'all run');
     const node = this.group.node('b');
     this.#succeeds((done) => send(node, { type: 'define', vm: 'db', spec: SPEC }, done));
@@ -47,6 +52,10 @@ class Site {
   waits(seconds: number): void {
     this.group.world.run(this.group.world.nowUs + seconds * 1_000_000);
     assert.equal(this.group.world.violation, null);
+  }
+
+  sets(key: SettingKey, value: number): void {
+    this.#succeeds((done) => this.group.node('b').settings.set(key, value, done));
   }
 
   awaitsDistrust(): void {
@@ -150,4 +159,23 @@ test('a test that hangs is killed and becomes a warning, which clears when the d
   assert.deepEqual(site.problems, []);
   site.device = 'working';
   site.group.until(() => fenceWarningByHost.size === 0, 'the end of the warning');
+});
+
+test('a failing or distrusted device is counted, and a passing failure clears within ten minutes', () => {
+  const site = new Site('unreachable');
+  const { view } = site.group.node('b');
+  assert.deepEqual(view.failingFenceAgents(), ['a']);
+  site.device = 'working';
+  site.group.until(() => view.failingFenceAgents().length === 0, 'the next test', 602);
+  assert.deepEqual(new Site('unsupported').group.node('b').view.failingFenceAgents(), ['a']);
+});
+
+test("the cluster's fencing times apply without a restart", () => {
+  const site = new Site('working', 0, { hosts: FENCING.hosts });
+  site.sets('fencing.monitorMs', 1_000);
+  site.device = 'unreachable';
+  site.group.until(() => site.group.node('c').view.failingFenceAgents().length > 0, 'a test', 5);
+  site.device = 'working';
+  site.sets('fencing.afterMs', 1_000);
+  assert.equal(site.failsOver(), true);
 });

@@ -40,6 +40,7 @@ import type { BulkTransport, HostPort } from '../../ports/transport.ts';
 import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
+import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import {
   mayStillRun,
   unfinishedStopWarnings,
@@ -250,6 +251,8 @@ export class RunningNode implements DwcpNode {
     return [
       ...this.#dependencies.identity.warnings(),
       ...view.fenceWarningByHost.values(),
+      ...fenceCoverageWarnings(this.groupMembers(), this.#node.log.machine),
+      ...this.#node.settings.warnings(),
       ...unfinishedStopWarnings(vms.knowledge),
       ...this.#dependencies.embedder.warnings(),
     ];
@@ -281,6 +284,10 @@ export class RunningNode implements DwcpNode {
 
   fencingProblems(): readonly string[] {
     return this.#node.view.fencingProblems();
+  }
+
+  failingFenceAgents(): readonly string[] {
+    return this.#node.view.failingFenceAgents();
   }
 
   expiries(): readonly Expiry[] {

@@ -32,7 +32,8 @@ import { checkRules, type SpawnedPlacement, spawnPlacement } from '../placement/
 import type { PeerProtocol } from '../protocols.ts';
 import { RecoveryCommands } from '../recovery/commands.ts';
 import { PeerLinks, Router } from '../router.ts';
-import { ClusterSettings } from '../settings/settings.ts';
+import { ClusterSettings, overridesIn } from '../settings/settings.ts';
+import { reportedConfiguration } from '../sync/own-report.ts';
 import { hostRecordsProtocol } from '../sync/records.ts';
 import type { NodeView } from '../view/view.ts';
 import { VmAdopter } from '../vms/adoption.ts';
@@ -114,7 +115,9 @@ function spawnActors(
     view,
     random: dependencies.random,
   };
-  const settings = new ClusterSettings(commonDependencies, options);
+  const overrides = overridesIn(options);
+  const settings = new ClusterSettings(commonDependencies, overrides);
+  view.configuration = reportedConfiguration(overrides, options.fencing ?? {});
   view.settings = () => settings.effective;
   const { fencing, warn = options.log } = options;
   const volumes =
@@ -209,6 +212,7 @@ function spawnActors(
     clock: dependencies.clock,
     bootCount,
     fencing,
+    lastKnownSettings: () => settings.lastKnown().effective,
     warn,
   });
   const addressSync = new HostAddressSync({ self: options.id, log, ownership, peers });

@@ -234,7 +234,7 @@ export class Shelf<T> {
       const hint = 'Review the other change, and repeat yours if it is still needed.';
       return new DwcpError(
         'ERR_DWCP_USAGE',
-        'your change was not saved: another change to the same VM definition, placement rule or roll-out was accepted first',
+        'your change was not saved: another change to the same VM definition, placement rule, setting or roll-out was accepted first',
         {
           hint,
         },

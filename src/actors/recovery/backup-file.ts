@@ -1,9 +1,10 @@
 /**
- * The backup file: JSON with every VM's definition, placement rules and volumes, and the
- * embedder's documents.
+ * The backup file: JSON with every VM's definition, placement rules and volumes, the cluster's
+ * settings, and the embedder's documents.
  */
 import { z } from 'zod';
 import type { Clock } from '../../ports/clock.ts';
+import type { SettingValue } from '../../ports/settings.ts';
 import type { SnapshotHasher } from '../../protocols/consensus/application.ts';
 import { hashParts } from '../../protocols/consensus/hashing.ts';
 import { DwcpError, succeeded } from '../../util/errors.ts';
@@ -12,6 +13,7 @@ import { call, type Steps } from '../../util/steps.ts';
 import { DEFINITION_DOCUMENT_KIND } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
 import { vmNameSchema } from '../schemas.ts';
+import { SETTING_DOCUMENT_KIND } from '../settings/settings.ts';
 import { VOLUME_DOCUMENT_KIND } from '../volumes/registry.ts';
 import { parseJsonParts, stringifyInParts } from './json-parts.ts';
 import { documentsSchema, type SavedDocument } from './saved-documents.ts';
@@ -23,6 +25,8 @@ export interface BackupContent {
   readonly vms: readonly SavedVm[];
   /** Absent if the cluster had none. */
   readonly documents?: readonly SavedDocument[] | undefined;
+  /** By key. Absent if the cluster had none. */
+  readonly settings?: Readonly<Record<string, SettingValue>> | undefined;
 }
 
 /** 0.3.0 refuses this format, instead of dropping what guards a start. */
@@ -43,6 +47,7 @@ const backupContentSchema = z.object({
   takenAtMs: z.number(),
   vms: z.array(z.unknown()),
   documents: documentsSchema.optional(),
+  settings: z.record(z.string(), SETTING_DOCUMENT_KIND.schema).optional(),
 });
 const backupFileSchema = z.object({ format: z.string(), sha256: z.string(), content: z.unknown() });
 

@@ -6,6 +6,7 @@ import type { Backup, BackupInParts, RestoreReport } from '../../ports/recovery.
 import type { VmHostServices } from '../../ports/vms.ts';
 import { hasHadClusterIdentity } from '../../protocols/ownership/recovery-record.ts';
 import { formatPendingError } from '../../protocols/ownership/upgrade.ts';
+import { validSettings } from '../../protocols/settings/table.ts';
 import { undefinedVmError } from '../../protocols/vms/errors.ts';
 import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
@@ -15,6 +16,7 @@ import type { AppliedLog } from '../consensus/applied-log.ts';
 import { Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
 import { DEFINITION_DOCUMENT_KIND, type Definition } from '../definitions/definition.ts';
 import { RULES_DOCUMENT_KIND } from '../placement/rules-json.ts';
+import { olderHostsRefusal, SETTING_DOCUMENT_KIND } from '../settings/settings.ts';
 import { VOLUME_DOCUMENT_KIND } from '../volumes/registry.ts';
 import {
   type BackupCodecDependencies,
@@ -113,8 +115,31 @@ export class Backups {
     const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
     if (error !== null && !NON_FATAL_RESTORE_ERROR_CODES.has(error.code)) throw error;
     const added = saved.documents && (yield* this.#restoreDocuments(saved.documents, documents));
+    const settings = yield* this.#restoreSettings(saved.settings ?? {});
     if (error !== null) throw error;
-    return { ...report, ...(added && { documents: added }) };
+    return {
+      ...report,
+      ...(added && { documents: added }),
+      ...(settings.length > 0 && { settings }),
+    };
+  }
+
+  /** Returns the keys that it has set. */
+  *#restoreSettings(saved: NonNullable<BackupContent['settings']>): Steps<readonly string[]> {
+    const shelf = new Shelf(this.#dependencies, SETTING_DOCUMENT_KIND);
+    const missing = Object.entries(
+      validSettings((key) => (shelf.document(key) === undefined ? saved[key] : undefined)),
+    );
+    const refusal = olderHostsRefusal(this.#dependencies.applied.machine);
+    if (missing.length > 0 && refusal !== null) throw refusal;
+    const writes = missing.map(
+      ([key, value]): DeferredWrite =>
+        (next) =>
+          shelf.put(key, value, next, 'restore'),
+    );
+    const error = yield* writeInBatches(writes, CONCURRENT_WRITES_MAX);
+    if (error !== null) throw error;
+    return missing.map(([key]) => key);
   }
 
   *#confirm(requestedVms: readonly string[] | null): Steps<readonly string[]> {
@@ -210,7 +235,14 @@ export class Backups {
     const vms = (yield* runInSlices(clock, reading)).filter(
       (each) => each.definition ?? each.rules,
     );
-    const saved = { cluster: machine.upgrade.identity ?? '', takenAtMs: wallMs(), vms };
+    const storedSettings = new Shelf(dependencies, SETTING_DOCUMENT_KIND).all();
+    const settings = validSettings((key) => storedSettings.get(key));
+    const saved = {
+      cluster: machine.upgrade.identity ?? '',
+      takenAtMs: wallMs(),
+      vms,
+      ...(Object.keys(settings).length > 0 && { settings }),
+    };
     const documents = savedDocuments(machine.collections.byKey);
     const hasDocuments = documents.length > 0;
     return {

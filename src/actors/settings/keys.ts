@@ -40,6 +40,6 @@ export function validateSettingKey(key: string): SettingKey {
 /** Allows for a typo, a missing unit, and a wrong or missing section. */
 function resembles(given: string, key: SettingKey): boolean {
   const [one, other] = [given.toLowerCase(), key.toLowerCase()];
-  const nameOf = (text: string): string => text.replace(/^.*\.|ms$/g, '');
+  const nameOf = (text: string): string => text.replace(/^.*\.|(?<=\w{3})ms$/g, '');
   return isOneTypoApart(one, other) || isOneTypoApart(nameOf(one), nameOf(other));
 }

@@ -14,7 +14,9 @@ import {
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { validateInput } from '../../util/input/validate.ts';
 import type { PendingCalls } from '../../util/pending-calls.ts';
+import type { AppliedLog } from '../consensus/applied-log.ts';
 import { type DocumentKind, Shelf, type ShelfDependencies } from '../consensus/shelf.ts';
+import type { NodeView } from '../view/view.ts';
 import { validateSettingKey } from './keys.ts';
 
 /** A document is named by its key, so those of a later release stay untouched. */
@@ -23,6 +25,11 @@ export const SETTING_DOCUMENT_KIND: DocumentKind<SettingValue> = {
   schema: z.union([z.string(), z.number(), z.boolean()]),
 };
 
+interface SettingsDependencies extends ShelfDependencies {
+  readonly applied: Pick<AppliedLog, 'machine' | 'hasCaughtUp' | 'stateAtLogEnd'>;
+  readonly view: Pick<NodeView, 'hostRecordOf'>;
+}
+
 interface ResolvedSettings {
   /** The valid values in the log. */
   readonly stored: Partial<SettingValues>;
@@ -30,18 +37,15 @@ interface ResolvedSettings {
 }
 
 export class ClusterSettings {
-  readonly #dependencies: ShelfDependencies;
+  readonly #dependencies: SettingsDependencies;
   readonly #shelf: Shelf<SettingValue>;
   readonly #overrides: Partial<SettingValues>;
   readonly #resolvedByDocuments = new WeakMap<object, ResolvedSettings>();
 
-  /** `options` are those of `startNode`. */
-  constructor(dependencies: ShelfDependencies, options: object) {
+  constructor(dependencies: SettingsDependencies, overrides: Partial<SettingValues>) {
     this.#dependencies = dependencies;
     this.#shelf = new Shelf(dependencies, SETTING_DOCUMENT_KIND);
-    this.#overrides = validSettings((key) =>
-      SETTINGS[key].hostOption?.split('.').reduce((parent, name) => Object(parent)[name], options),
-    );
+    this.#overrides = overrides;
   }
 
   /** The values in effect on this host. It is the same object until one of them changes. */
@@ -49,19 +53,55 @@ export class ClusterSettings {
     return this.#resolve().effective;
   }
 
+  /**
+   * For what must work without a quorum. An agent that started without one has not applied the end
+   * of its log, so this reads it, which is expensive.
+   */
+  lastKnown(): Pick<ClusterSettings, 'effective' | 'list'> {
+    const { applied } = this.#dependencies;
+    if (applied.hasCaughtUp) return this;
+    const machine = applied.stateAtLogEnd();
+    const atLogEnd = { machine, hasCaughtUp: true, stateAtLogEnd: () => machine };
+    return new ClusterSettings({ ...this.#dependencies, applied: atLogEnd }, this.#overrides);
+  }
+
   list(): readonly Setting[] {
+    const { self, applied, view } = this.#dependencies;
     const { stored, effective } = this.#resolve();
+    const overridesByHost = new Map(
+      applied.machine.hosts
+        .list()
+        .map(({ host }) => [host, view.hostRecordOf(host)?.settingOverrides]),
+    );
+    const overridesOf = (key: SettingKey) =>
+      [...overridesByHost].flatMap(([host, texts]) => {
+        const text = host === self ? undefined : texts?.[key];
+        const parsed = text === undefined ? null : SETTINGS[key].schema.safeParse(text);
+        return parsed?.success ? [[host, parsed.data]] : [];
+      });
     return SETTING_KEYS.map((key) => {
-      const override = this.#overrides[key];
+      const own = this.#overrides[key];
       const clusterSource = key in stored ? 'cluster' : 'default';
       return {
         key,
         value: effective[key],
-        source: override === undefined ? clusterSource : 'host',
+        source: own === undefined ? clusterSource : 'host',
         clusterValue: stored[key] ?? DEFAULT_SETTINGS[key],
-        overrides: override === undefined ? {} : { [this.#dependencies.self]: override },
+        overrides: {
+          ...(own !== undefined && { [self]: own }),
+          ...Object.fromEntries(overridesOf(key)),
+        },
       };
     });
+  }
+
+  /** A key that this release does not know may be a later one's, so it gets no warning. */
+  warnings(): readonly string[] {
+    const { stored } = this.#resolve();
+    return SETTING_KEYS.filter((key) => this.#shelf.document(key) && !(key in stored)).map(
+      (key) =>
+        `the cluster's value of ${key} is not valid, so the default applies; set it again, or run: dwcp config unset ${key}`,
+    );
   }
 
   /** `value` must be valid. */
@@ -94,6 +134,13 @@ export class ClusterSettings {
     this.#resolvedByDocuments.set(documents, resolved);
     return resolved;
   }
+}
+
+/** The settings that the options of `startNode` override. */
+export function overridesIn(options: object): Partial<SettingValues> {
+  return validSettings((key) =>
+    SETTINGS[key].hostOption?.split('.').reduce((parent, name) => Object(parent)[name], options),
+  );
 }
 
 /** From format 6 on, no host that would ignore the settings can start. */

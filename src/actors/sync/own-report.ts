@@ -1,7 +1,11 @@
 /** Builds this host's resource report, and decides which changes must be gossiped immediately. */
 import type { HostReport } from '../../ports/group/host-record.ts';
+import type { Fencing } from '../../ports/vms.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
+import type { SettingValues } from '../../protocols/settings/table.ts';
+import { fenceableHostsOf } from '../../protocols/vms/fence-coverage.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
+import type { NodeView } from '../view/view.ts';
 
 const FREE_MEMORY_CHANGE_FRACTION = 0.1;
 const LOAD_CHANGE_FRACTION = 0.25;
@@ -28,6 +32,7 @@ export function buildOwnHostReport({
   const report: HostReport = {
     ...figures(),
     labels,
+    ...view.configuration,
     guests: guests.length,
     guestBytes,
     ...(shutdownStage && { shutdown: shutdownStage }),
@@ -42,6 +47,14 @@ export function buildOwnHostReport({
   const memoryBytes = Math.min(report.memoryBytes, memoryLimitBytes);
   const freeMemoryBytes = Math.min(report.roomBytes, Math.max(0, memoryBytes - guestBytes));
   return { ...report, memoryBytes, roomBytes: freeMemoryBytes };
+}
+
+export function reportedConfiguration(
+  overrides: Partial<SettingValues>,
+  fencing: Partial<Fencing>,
+): NodeView['configuration'] {
+  const texts = Object.entries(overrides).map(([key, value]) => [key, String(value)]);
+  return { settingOverrides: Object.fromEntries(texts), fenceableHosts: fenceableHostsOf(fencing) };
 }
 
 /**

@@ -8,7 +8,8 @@ import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
-import { isGuestName } from '../../util/input/name.ts';
+import { EVERY_HOST, REPORTED_FENCE_DEVICES_MAX } from '../../protocols/vms/fence-coverage.ts';
+import { isGuestName, isNodeId } from '../../util/input/name.ts';
 import { tryDecode } from '../../util/protobuf.ts';
 import { isSafeCounter } from '../membership/wire.ts';
 
@@ -81,6 +82,10 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
   const differentVms = wire.differentVms.filter(isGuestName);
   const keptCopies = wire.keptCopies.filter(isGuestName);
   const secondCopies = wire.secondCopies.filter(isGuestName);
+  const settingOverrides = replaceControlChars(wire.settingOverrides);
+  const fenceableHosts = wire.fenceableHosts
+    .filter((host) => host === EVERY_HOST || isNodeId(host))
+    .slice(0, REPORTED_FENCE_DEVICES_MAX);
   return {
     labels: replaceControlChars(wire.labels),
     processors: wire.processors,
@@ -90,6 +95,8 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
     guests: wire.guests,
     guestBytes: wire.guestBytes,
     versions: replaceControlChars(wire.versions),
+    ...(Object.keys(settingOverrides).length > 0 && { settingOverrides }),
+    ...(fenceableHosts.length > 0 && { fenceableHosts }),
     ...(shutdown && { shutdown }),
     ...(spaceShortage && { spaceShortage }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),

@@ -77,6 +77,8 @@ export class NodeView {
   hostRecordOf: (host: string) => HostRecord | null = () => null;
   /** The cluster's settings as they are now, with this host's overrides. */
   settings: () => SettingValues = () => DEFAULT_SETTINGS;
+  /** What this host's report says about its configuration. */
+  configuration: Pick<HostRecord, 'settingOverrides' | 'fenceableHosts'> = {};
   /** Whether a host is closed for maintenance. */
   isDrained: (host: string) => boolean = () => false;
   /** Whether fencing or its protection would restart the VM elsewhere if this host died. */
@@ -110,6 +112,8 @@ export class NodeView {
   restartErrorByVm: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
   readonly fenceWarningByHost: Map<string, string> = new Map();
+  /** The hosts whose fence agents failed their last test, or are distrusted. */
+  failingFenceAgents: () => readonly string[] = () => [];
   /** A sentence for each fence device that this host distrusts. */
   fencingProblems: () => readonly string[] = () => [];
   /** Whether this host's own credentials will have expired by then, so that no peer can connect. */

@@ -50,7 +50,11 @@ class FenceMonitor {
   readonly #dependencies: FenceMonitorDependencies;
 
   constructor(dependencies: FenceMonitorDependencies, context: Context) {
+    const { view, trust } = dependencies;
     this.#dependencies = dependencies;
+    view.failingFenceAgents = () => [
+      ...new Set([...view.fenceWarningByHost.keys(), ...trust.distrustReasons.keys()]),
+    ];
     const onRead = context.completion<readonly StoredRecord[]>((outcome) => ({
       type: 'read',
       outcome,

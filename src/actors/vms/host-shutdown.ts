@@ -2,6 +2,7 @@
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Plan } from '../../ports/placement.ts';
 import type { ShutdownOptions, ShutdownProgress } from '../../ports/shutdown.ts';
+import type { SettingValues } from '../../protocols/settings/table.ts';
 import {
   HostShutdown,
   type LocalVm,
@@ -20,6 +21,7 @@ import type { FencingDependencies } from './fencing.ts';
 
 export interface ShutdownDependencies extends Pick<FencingDependencies, 'warn'> {
   readonly self: string;
+  readonly lastKnownSettings: () => SettingValues;
   readonly view: NodeView;
   readonly node: ActorRef<NodeMessage>;
   readonly adoption: VmAdopter;
@@ -73,9 +75,7 @@ class ShutdownActor {
   }
 
   receive(message: ShutdownMessage, context: Context): void {
-    const { 'shutdown.vms': vms, 'shutdown.timeoutMs': timeoutMs } =
-      this.#dependencies.view.settings();
-    this.#core ??= new HostShutdown({ vms, timeoutMs }, context.nowUs());
+    this.#core ??= this.#begin(context);
     const core = this.#core;
     if (message.type === 'planned') return this.#onPlanned(message.outcome, context);
     if (message.type === 'saveEnded')
@@ -93,6 +93,12 @@ class ShutdownActor {
     );
     for (const effect of effects) this.#perform(effect, context);
     if (message.type === 'prepare') context.effect(() => message.done(succeeded(progress)));
+  }
+
+  #begin(context: Context): HostShutdown {
+    const settings = this.#dependencies.lastKnownSettings();
+    const { 'shutdown.vms': vms, 'shutdown.timeoutMs': timeoutMs } = settings;
+    return new HostShutdown({ vms, timeoutMs }, context.nowUs());
   }
 
   #poll(context: Context): ShutdownInput {

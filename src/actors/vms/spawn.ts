@@ -50,7 +50,7 @@ import { VmDefinitionReader } from './definition-reader.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
-import { type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
+import { type ShutdownDependencies, type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
 import {
   arrivalFactsOf,
   diskLocationFacts,
@@ -79,6 +79,7 @@ import { type HostWriters, spawnWriters } from './writers/writers.ts';
 export interface VmsDependencies
   extends KnowledgeDependencies,
     Pick<PlacementDependencies, 'node' | 'random' | 'links' | 'router' | 'storage'>,
+    Pick<ShutdownDependencies, 'lastKnownSettings'>,
     Pick<FencingDependencies, 'warn'> {
   readonly fencing: StartNodeOptions['fencing'];
   readonly placement: SpawnedPlacement;

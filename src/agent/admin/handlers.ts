@@ -24,6 +24,7 @@ import type { MethodName, Reply, Request } from './methods.ts';
 import { migrationToWire, progressToWire } from './migration-wire.ts';
 import { forecastToWire, goalFromWire, rulesFromWire, specFromWire } from './plan-wire.ts';
 import { answerRecovery, type RecoveryService } from './recovery.ts';
+import { answerChangeSetting, answerListSettings } from './settings.ts';
 import { statusToWire } from './status-wire.ts';
 
 export interface HandlerOptions extends RecoveryService {
@@ -100,6 +101,9 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         dirtyTracking: bestTrackingBackend(),
         warnings: node.warnings(),
         health: healthOf(node),
+        overriddenSettings: node.settings
+          .list()
+          .filter(({ overrides }) => Object.keys(overrides).length > 0),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
@@ -179,6 +183,10 @@ export function adminHandlers(options: HandlerOptions): Handlers {
       node.vms.start(vm, { stateIsLost, ...(host && { host }) }),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
     setVmRules: ({ vm, rulesJson }) => node.placement.setRules(vm, rulesFromWire(rulesJson)),
+    listSettings: ({ key }) => answerListSettings(node, key),
+    setSetting: (change, operator) => answerChangeSetting(options, change, operator),
+    unsetSetting: ({ key }, operator) =>
+      answerChangeSetting(options, { key, value: null }, operator),
     listForecasts: () => ({
       forecasts: node.placement.forecasts().map(forecastToWire),
     }),

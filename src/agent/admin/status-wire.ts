@@ -12,6 +12,7 @@ import type {
 import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../../ports/memory.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
+import type { Setting } from '../../ports/settings.ts';
 import type { Health } from '../health.ts';
 import { groupFromWire } from './group-wire.ts';
 import {
@@ -44,15 +45,25 @@ export interface AgentStatus {
   /** The migrations from and to this host that wait for their cutover, or are in it. */
   readonly heldMigrations: readonly MigrationStatus[];
   readonly health: Health;
+  /** The cluster's settings that some host overrides. */
+  readonly overriddenSettings: readonly Setting[];
 }
 
-export function statusToWire(status: AgentStatus): Encodable<admin.Status> {
-  return { ...status, heldMigrations: status.heldMigrations.map(migrationToWire) };
+export function statusToWire({
+  overriddenSettings,
+  ...status
+}: AgentStatus): Encodable<admin.Status> {
+  return {
+    ...status,
+    heldMigrations: status.heldMigrations.map(migrationToWire),
+    overriddenSettingsJson: JSON.stringify(overriddenSettings),
+  };
 }
 
-export function statusFromWire(wire: admin.Status): AgentStatus {
+export function statusFromWire({ overriddenSettingsJson, ...wire }: admin.Status): AgentStatus {
   return {
     ...wire,
+    overriddenSettings: JSON.parse(overriddenSettingsJson || '[]'),
     health: wire.health ?? defaultMessage(dwcp.AdminHealth),
     guests: wire.guests.map(guestFromWire),
     peers: wire.peers.map(peerFromWire),

@@ -1,12 +1,23 @@
 /**
- * Metrics of membership and host records. They have no per-host label, because a thousand agents
- * would then export a million series.
+ * Metrics of membership, fence agents and host records. They have no per-host label, because a
+ * thousand agents would then export a million series.
  */
 import { Gauge, type Registry } from 'prom-client';
 import type { DwcpNode } from '../../api/node.ts';
 
-export function addFleetSeries(registry: Registry, node: Pick<DwcpNode, 'groupMembers'>): void {
+export function addFleetSeries(
+  registry: Registry,
+  node: Pick<DwcpNode, 'groupMembers' | 'failingFenceAgents'>,
+): void {
   const registers = [registry];
+  new Gauge({
+    name: 'dwcp_fence_agents_failing',
+    help: "Fence agents that failed this host's last test, or that it distrusts.",
+    registers,
+    collect() {
+      this.set(node.failingFenceAgents?.().length ?? 0);
+    },
+  });
   new Gauge({
     name: 'dwcp_hosts',
     help: 'Hosts of the cluster by health, as seen from this host.',

@@ -1,14 +1,35 @@
 /**
- * `dwcp config`: validates an agent's configuration or prints the effective values, without
- * contacting or starting an agent.
+ * `dwcp config`: reads and changes the cluster's settings. `check` and `show` read an agent's file
+ * instead, without contacting or starting an agent.
  */
 import type { Command } from 'commander';
 import { requireConfigFile } from '../../agent/config-file.ts';
+import { addConnectionOptions, type ConnectionOptions } from '../agent-connection.ts';
 import { addCommand, type JsonOption, printResult } from '../output.ts';
+import { changeSetting, getSettings } from '../settings.ts';
 
 export function addConfigCommands(program: Command): void {
-  const config = program.command('config').description("check or show an agent's configuration");
-  config.addHelpText('after', '\nExample:\n  dwcp config check agent.yaml');
+  const config = program
+    .command('config')
+    .description("change the cluster's settings, or check an agent's file");
+  config.addHelpText('after', '\nExample:\n  dwcp config set shutdown.vms migrate');
+  const addSettingsCommand = (usage: string, description: string, example: string): Command =>
+    addConnectionOptions(addCommand(config, usage, description, `dwcp config ${example}`));
+  addSettingsCommand(
+    'get [key]',
+    "show the cluster's settings on this host, and where each value comes from",
+    'get fencing.afterMs',
+  ).action(getSettings);
+  addSettingsCommand(
+    'set <key> <value>',
+    'change a setting for the whole cluster, without a restart',
+    'set fencing.afterMs 60000',
+  ).action(changeSetting);
+  addSettingsCommand(
+    'unset <key>',
+    'return a setting to its default',
+    'unset fencing.afterMs',
+  ).action((key: string, options: ConnectionOptions) => changeSetting(key, null, options));
   addCommand(
     config,
     'check [file]',
@@ -18,7 +39,7 @@ export function addConfigCommands(program: Command): void {
   addCommand(
     config,
     'show [file]',
-    'print the effective configuration, including defaults and DWCP_ variables',
+    "print the file with its defaults and DWCP_ variables, but without the cluster's settings",
     'dwcp config show agent.yaml',
   ).action(runConfigShow);
 }

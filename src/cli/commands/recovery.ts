@@ -82,7 +82,7 @@ export function addBackupCommands(program: Command): void {
   const backup = addCommand(
     program,
     'backup <file>',
-    "save the VMs' definitions, rules and disk locations, and the embedder's documents, but no disks",
+    "save the VMs' definitions, rules and disk locations, the settings and the embedder's documents, but no disks",
     'dwcp backup /var/backups/dwcp.json',
   );
   addConnectionOptions(backup).action(async (file: string, options: ConnectionOptions) => {
@@ -91,7 +91,7 @@ export function addBackupCommands(program: Command): void {
   const restore = addCommand(
     program,
     'restore <file>',
-    'add the VMs and documents of a backup that the cluster lacks; starts no VM',
+    'add the VMs, settings and documents of a backup that the cluster lacks; starts no VM',
     'dwcp restore /var/backups/dwcp.json',
   );
   addConnectionOptions(restore).action(async (file: string, options: ConnectionOptions) => {

@@ -7,6 +7,7 @@ import { describeCluster, describeConsensus } from '../consensus-display.ts';
 import { describeSlowDataPaths } from '../data-paths.ts';
 import { describeHeldMigrations } from '../migration-display.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
+import { describeOverrides } from '../settings.ts';
 
 export function addStatusCommand(program: Command): void {
   const command = addCommand(
@@ -51,6 +52,7 @@ export function addStatusCommand(program: Command): void {
       ...describeQueuedMigrations(status.waitingMoves),
       ...describeHeldMigrations(status.heldMigrations),
       ...describeGroup(status.group),
+      ...describeOverrides(status.overriddenSettings),
       ...describeCache(status.contentCache),
       `dirty tracking of built-in test VMs: ${status.dirtyTracking}`,
       ...describeSlowDataPaths(status.guests),

@@ -53,9 +53,10 @@ function refuseToReplace(file: string, text: string): never {
 export async function restoreBackup(file: string, options: ConnectionOptions): Promise<void> {
   const text = readText(file);
   const report = await withAgent(options, (client) => client.recovery({ type: 'restore', text }));
-  const { restored, kept, documents } = report;
+  const { restored, kept, documents, settings } = report;
   const lines = [
     `restored ${formatVmAndDocumentCounts(restored, documents?.restored)}`,
+    settings && `restored the settings ${settings.join(', ')}`,
     kept.length > 0 && `left unchanged, because the cluster has them: ${kept.join(', ')}`,
     documents !== undefined &&
       documents.kept.length > 0 &&

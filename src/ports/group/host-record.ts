@@ -21,6 +21,10 @@ export interface HostReport extends HostFigures {
   readonly labels: Readonly<Record<string, string>>;
   readonly guests: number;
   readonly guestBytes: number;
+  /** The cluster's settings that the host overrides, each as text. Absent if there are none. */
+  readonly settingOverrides?: Readonly<Record<string, string>>;
+  /** The first 32 hosts whose fence devices it knows, or only `*` if it has a fencing command. */
+  readonly fenceableHosts?: string[];
   /** Present from the start of the host's shutdown until its agent has started again. */
   readonly shutdown?: ShutdownStage;
   /** Present from five minutes before an expired certificate or CRL disconnects the host. */

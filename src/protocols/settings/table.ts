@@ -53,7 +53,7 @@ export const SETTINGS = {
   'fencing.monitorMs': row({
     schema: integerInRange({ min: 0, max: DAY_MS }),
     default: NO_FENCING.monitorMs,
-    help: 'How often each fence agent is tested. With 0, only when its host comes up, or while it is in doubt.',
+    help: 'How often each fence agent is tested. With 0, only when its host comes up, or while it fails or is distrusted.',
     hostOption: 'fencing.monitorMs',
   }),
   'shutdown.vms': row({
@@ -108,12 +108,9 @@ export function isSettingKey(key: string): key is SettingKey {
 }
 
 /** The values that `read` has, by key. An invalid one counts as absent. */
-export function validSettings(
-  read: (key: SettingKey) => unknown,
-  keys: readonly SettingKey[] = SETTING_KEYS,
-): Partial<SettingValues> {
+export function validSettings(read: (key: SettingKey) => unknown): Partial<SettingValues> {
   return Object.fromEntries(
-    keys.flatMap((key) => {
+    SETTING_KEYS.flatMap((key) => {
       const value = read(key);
       const parsed = value === undefined ? null : SETTINGS[key].schema.safeParse(value);
       return parsed?.success ? [[key, parsed.data]] : [];

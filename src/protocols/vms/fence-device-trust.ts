@@ -27,6 +27,7 @@ interface Device {
   readonly host: string;
   /** Null until its first test since its host came up. */
   testedAtUs: number | null;
+  hasFailedTest: boolean;
   /** When it reported "off" for a host that may just have lost its power. */
   doubt: { readonly sinceUs: number; readonly bootCount: number | undefined } | null;
   distrustReason: string | null;
@@ -41,6 +42,8 @@ type Effects = readonly FenceDeviceEffect[];
 /** The code with which a test refuses a kind of fence agent. */
 const UNSUPPORTED_AGENT_CODE = 'ERR_DWCP_UNSUPPORTED';
 const RETEST_INTERVAL_US = 60_000_000;
+/** Clears a passing failure before its alert fires. Faster attempts could lock a BMC's account. */
+const FAILED_RETEST_INTERVAL_US = 600_000_000;
 /** A host's record seems younger than it is, by the time that it was in transit. */
 const RECORD_TRANSIT_US = 3_000_000;
 
@@ -53,7 +56,7 @@ export class FenceDeviceTrust {
   constructor(knowledge: Knowledge, hosts: readonly string[], monitorMs: () => number) {
     this.#knowledge = knowledge;
     this.#monitorMs = monitorMs;
-    const untested = { testedAtUs: null, doubt: null, distrustReason: null };
+    const untested = { testedAtUs: null, hasFailedTest: false, doubt: null, distrustReason: null };
     this.#devices = new Map(hosts.map((host) => [host, { host, ...untested }]));
   }
 
@@ -91,14 +94,19 @@ export class FenceDeviceTrust {
     const device = this.#devices.get(host);
     if (device === undefined) return [];
     device.testedAtUs = nowUs;
+    device.hasFailedTest = !outcome.ok;
     return this.#judge(device, outcome, nowUs);
   }
 
-  #testDueUs({ testedAtUs, distrustReason, doubt }: Device): number {
+  #testDueUs({ testedAtUs, hasFailedTest, distrustReason, doubt }: Device): number {
     if (testedAtUs === null) return 0;
-    const intervalUs = this.#monitorMs() * 1000 || Number.POSITIVE_INFINITY;
     const isSuspect = distrustReason !== null || doubt !== null;
-    return testedAtUs + (isSuspect ? Math.min(intervalUs, RETEST_INTERVAL_US) : intervalUs);
+    const waitUs = Math.min(
+      this.#monitorMs() * 1000 || Number.POSITIVE_INFINITY,
+      isSuspect ? RETEST_INTERVAL_US : Number.POSITIVE_INFINITY,
+      hasFailedTest ? FAILED_RETEST_INTERVAL_US : Number.POSITIVE_INFINITY,
+    );
+    return testedAtUs + waitUs;
   }
 
   #judge(device: Device, outcome: Outcome<PowerState>, nowUs: number): Effects {
