@@ -104,7 +104,7 @@ test('a migration streams its progress and ends with the receipt', async () => {
   assert.deepEqual(node.calls, [['migrate', 'vm1', { to: 'b', maxDowntimeMs: 50 }]]);
 });
 
-test('every migration option reaches the node unchanged, and options with empty values are omitted', async () => {
+test('every migration option reaches the node unchanged, also a 0 or false that overrides a default', async () => {
   // The large number comes first, so that a field that is too narrow for its option fails.
   const samples = [true, 2 ** 41, 900, 60, 'strict', 'v1', 'auto', { vda: '/images/vda' }];
   const all = Object.fromEntries(
@@ -113,12 +113,13 @@ test('every migration option reaches the node unchanged, and options with empty 
       samples.find((sample) => schema(schemas).safeParse(sample).success) ?? assert.fail(name),
     ]),
   ) as unknown as MigrateOptions;
-  const empty = { to: 'b', maxBandwidth: 0, allowPostcopy: false, diskChoices: {} };
+  const zeros = { to: 'b', maxDowntimeMs: 0, maxBandwidth: 0, allowPostcopy: false };
+  const empty = { to: 'b', hold: false, diskChoices: {} };
   await asked(operator, async (client) => {
-    for (const options of [all, empty]) await client.migrate('vm1', options, () => {});
+    for (const options of [all, zeros, empty]) await client.migrate('vm1', options, () => {});
   });
   const arrived = node.calls.map((call) => call[2]);
-  assert.deepEqual(arrived, [all, { to: 'b' }]);
+  assert.deepEqual(arrived, [all, zeros, { to: 'b' }]);
 });
 
 test('a failed migration reaches the admin client with its error code, message and hint', async () => {

@@ -26,12 +26,16 @@ export function migrateRequestToWire(
   return { guest, ...options, noSharedRam: options.sharedRam === false };
 }
 
-/** The request's fields have the names of the options; 0, false and empty mean unset. The node checks the values. */
+/**
+ * The request's fields have the names of the options. Unless a field is `optional`, 0, false and
+ * empty mean unset. The node checks the values.
+ */
 export function migrateOptionsFromWire(wire: admin.MigrateRequest): MigrateOptions {
   const { guest: _guest, to, diskChoices, overwriteDisks, noSharedRam, ...scalars } = wire;
+  const unset: Record<string, unknown> = defaultMessage(dwcp.AdminMigrateRequest);
   return {
     to,
-    ...Object.fromEntries(Object.entries(scalars).filter(([, value]) => value)),
+    ...Object.fromEntries(Object.entries(scalars).filter(([name, value]) => value !== unset[name])),
     ...(noSharedRam && { sharedRam: false }),
     ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
   };
