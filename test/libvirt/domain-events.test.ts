@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { domainXml } from '../../sim/hypervisor/libvirt/definition.ts';
 import { buildDomainReference, Domain } from '../../src/hypervisors/libvirt/domain.ts';
 import { DomainGuest } from '../../src/hypervisors/libvirt/guest.ts';
+import type { DomainId } from '../../src/ports/libvirt/daemon.ts';
 import { modelledHosts } from '../libvirt-behaviour/model-fixture.ts';
 
 const ID = { name: 'web', uuid: '00000000-0000-4000-8000-000000000001' };
@@ -16,9 +17,11 @@ function quietDomain() {
   const domain = daemon.domain(ID.name) ?? assert.fail();
   daemon.start(domain, (started) => assert.ok(started.ok));
   settle();
-  const host = source.ports();
+  const taintNotes: DomainId[] = [];
+  const host = { ...source.ports(), noteOwnTaint: (id: DomainId) => void taintNotes.push(id) };
   const reference = buildDomainReference(ID, host.findQemu(ID.name) ?? assert.fail(), 24 * 4096);
-  const guest = new DomainGuest(new Domain(host, reference));
+  const monitor = new Domain(host, reference);
+  const guest = new DomainGuest(monitor);
   const pollTwice = () => {
     for (let polls = 0; polls < 2; polls += 1) {
       guest.state(() => {});
@@ -27,7 +30,15 @@ function quietDomain() {
   };
   pollTwice();
   assert.ok(guest.isUnchanged);
-  return { daemon, qemu: domain.qemu ?? assert.fail(), guest, settle, pollTwice };
+  return {
+    daemon,
+    qemu: domain.qemu ?? assert.fail(),
+    guest,
+    monitor,
+    settle,
+    pollTwice,
+    taintNotes,
+  };
 }
 
 test("a domain's cached state is invalidated when the domain is paused or its QEMU dies", () => {
@@ -51,4 +62,13 @@ test('a domain is polled while libvirtd is down, and watched again after its res
   qemu.run('stop');
   settle();
   assert.ok(!guest.isUnchanged);
+});
+
+test("dwcp notes its own taint at a run's first QMP command, and only then", () => {
+  const { monitor, settle, taintNotes } = quietDomain();
+  for (let commands = 0; commands < 2; commands += 1) {
+    monitor.execute('query-status', {}, (answer) => assert.ok(answer.ok));
+    settle();
+    assert.deepEqual(taintNotes, [ID]);
+  }
 });

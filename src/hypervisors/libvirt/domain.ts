@@ -41,6 +41,7 @@ export class Domain implements DomainQemu {
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   #qmpCommandsInFlight = 0;
+  #hasNotedOwnTaint = false;
   #isWatchingLifecycle = false;
   #stateChangeCount = 0;
   #isFreezingOrFrozen = false;
@@ -89,7 +90,11 @@ export class Domain implements DomainQemu {
     }
     this.#qmpCommandsInFlight += 1;
     this.ask(
-      (libvirt, answered) => libvirt.qmp(this.id, command, args, answered),
+      (libvirt, answered) => {
+        if (!this.#hasNotedOwnTaint) this.host.noteOwnTaint?.(this.id);
+        this.#hasNotedOwnTaint = true;
+        libvirt.qmp(this.id, command, args, answered);
+      },
       (outcome) => {
         this.#qmpCommandsInFlight -= 1;
         done(outcome);

@@ -42,6 +42,8 @@ export interface LibvirtDriverHost {
   readonly guardIgnoreShared?: (domain: DomainReference) => IgnoreSharedGuard;
   /** Absent in simulations. */
   readonly monitorTaintOf?: (id: DomainId) => MonitorTaint;
+  /** Call it before the first QMP command of a run. */
+  readonly noteOwnTaint?: (id: DomainId) => void;
   readonly streams: DomainStreams;
   readonly ram: DomainRam;
   readonly disks: DomainDiskHost;

@@ -18,7 +18,6 @@ import { readPools } from '../../storage/libvirt-pools.ts';
 import { readDiskWrites, readExceededThreshold } from './disk-writes.ts';
 import { candidateSocketsFor, libvirtRootOf } from './installation.ts';
 import { startJobKeeper } from './keeper.ts';
-import { noteOwnTaint } from './monitor-taint.ts';
 import { type PoolAccess, withPoolVolumeRefresh } from './pool-volumes.ts';
 import { type RpcCall, RpcChannel } from './rpc.ts';
 import { snapshotCalls } from './snapshots.ts';
@@ -109,7 +108,7 @@ const PAUSE_CAUSE_BY_REASON: Readonly<Record<number, DomainState['pausedBy']>> =
 export function libvirtDaemon(path: string): LibvirtDaemon {
   const wrap: ChannelWrapper<LibvirtConnection> = (channel, socket) =>
     withPoolVolumeRefresh(
-      createLibvirtConnection(channel, socket, path),
+      createLibvirtConnection(channel, socket),
       createPoolAccess(channel, path),
     );
   return { connect: (done) => openChannel(path, wrap, done) };
@@ -157,11 +156,7 @@ function openLibvirtSession(channel: RpcChannel, done: Completion<void>): void {
   });
 }
 
-function createLibvirtConnection(
-  channel: RpcChannel,
-  socket: Socket,
-  path: string,
-): LibvirtConnection {
+function createLibvirtConnection(channel: RpcChannel, socket: Socket): LibvirtConnection {
   const ask = <T>(done: Completion<T>, ...call: Parameters<typeof buildRpcCall<T>>): void =>
     channel.call(buildRpcCall(...call), done);
   let hasConnectionKeeper = false;
@@ -208,10 +203,7 @@ function createLibvirtConnection(
     autostart: (id, done) => ask(done, 'autostart', [domain(id)], readBoolean),
     setAutostart: (id, isOn, done) =>
       ask(done, 'setAutostart', [domain(id), int(+isOn)], ignoreReply),
-    qmp(id, command, args, done) {
-      noteOwnTaint(path, id);
-      channel.call(qmpCall(id, command, args), done);
-    },
+    qmp: (id, command, args, done) => channel.call(qmpCall(id, command, args), done),
     hasJob: (id, done) =>
       ask(done, 'jobInfo', [domain(id)], readBoolean, {
         [LIBVIRT_ERROR_CODES.noDomain]: false,

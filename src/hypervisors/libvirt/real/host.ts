@@ -27,7 +27,7 @@ import { RealHook } from './hook.ts';
 import { libvirtRootOf } from './installation.ts';
 import { keepDefinition, type WarningLogger } from './keep-aside.ts';
 import { findKeepers, keeperProcessLabel } from './keeper.ts';
-import { monitorTaintOf } from './monitor-taint.ts';
+import { monitorTaintOf, noteOwnTaint } from './monitor-taint.ts';
 import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlChecks } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
@@ -67,6 +67,7 @@ export function realDomainHost(
     switchPorts: realSwitchPorts(libvirtRootOf(socket)),
     guardIgnoreShared: ({ pid, uuid }) => startIgnoreSharedGuard(pid, [uri, uuid]),
     monitorTaintOf: (id) => monitorTaintOf(socket, id),
+    noteOwnTaint: (id) => noteOwnTaint(socket, id),
     streams: realDomainStreams(runDirectory),
     ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),

@@ -21,7 +21,7 @@ export function monitorTaintOf(socket: string, { name, uuid }: DomainId): Monito
   return status.includes("<taint flag='custom-monitor'/>") ? 'foreign' : 'none';
 }
 
-/** Call it before each QMP command. After a failure, migrations only warn needlessly. */
+/** After a failure, migrations only warn needlessly. */
 export function noteOwnTaint(socket: string, id: DomainId): void {
   attempt(() => {
     if (monitorTaintOf(socket, id) === 'none')
