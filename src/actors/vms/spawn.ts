@@ -9,6 +9,7 @@ import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
 import type { BackingFileFingerprint, StoredSpec } from '../../ports/vms.ts';
+import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import { differenceError } from '../../protocols/migration/difference.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
 import { isMarkOfAbortedCopy } from '../../protocols/vms/aborted-copy.ts';
@@ -41,6 +42,7 @@ import {
   type Definition,
   savedHistoryOf,
 } from '../definitions/definition.ts';
+import { requiredStateOf } from '../definitions/domain-contents.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
 import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn.ts';
 import type { StartChecks } from './adoption.ts';
@@ -298,8 +300,9 @@ export class VmSubsystem implements StartChecks {
       case 'admit': {
         const request = { type: 'admit', vm, stateIsLost: action.stateIsLost } as const;
         return this.#sendRequest(action.host, request, (admitted) => {
-          if (admitted.ok) answer(succeeded(admittedInput(admitted.value)));
-          else answer(succeeded({ type: 'refused', error: admitted.error }));
+          if (!admitted.ok) return answer(succeeded({ type: 'refused', error: admitted.error }));
+          const isStateUnchecked = !action.stateIsLost && this.#skipsStateCheck(action.host, vm);
+          answer(succeeded({ type: 'admitted', hasNoWarnings: admitted.value, isStateUnchecked }));
         });
       }
       case 'check': {
@@ -351,6 +354,15 @@ export class VmSubsystem implements StartChecks {
       default:
         return this.domains.perform(vm, action, answer);
     }
+  }
+
+  /** A host of 0.3.0 does not look for a domain's NVRAM and TPM state. */
+  #skipsStateCheck(host: string, vm: string): boolean {
+    const { links, ownership } = this.#dependencies;
+    const spec = this.knowledge.specOf(vm);
+    if (spec?.kind !== 'libvirt' || links.protocolVersionOf(host) !== PROTOCOL_VERSION_OF_0_3_0)
+      return false;
+    return requiredStateOf(spec, ownership.history(vm)).length > 0;
   }
 
   #checkHostNeeds(vm: string, spec: StoredSpec, answer: Completion<VmInput>): void {

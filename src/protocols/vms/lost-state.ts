@@ -3,6 +3,8 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { shellQuote } from '../../util/input/name.ts';
 
+const CONSENT_FLAG = '--state-is-lost';
+
 /** What an operator allows for one start. */
 export interface BootConsent {
   readonly stateIsLost?: boolean | undefined;
@@ -16,11 +18,16 @@ export function withConsent(spec: StoredSpec, { stateIsLost }: BootConsent): Sto
 }
 
 export function missingStateError(vm: string, what: string, otherRemedy?: string): DwcpError {
-  const start = `dwcp vm start ${shellQuote(vm)} --state-is-lost`;
+  const start = `dwcp vm start ${shellQuote(vm)} ${CONSENT_FLAG}`;
   const remedies = [
     'Mount its storage, or start the VM on a host that has it.',
     otherRemedy ?? [],
     `To boot without it: ${start}`,
   ];
   return new DwcpError('ERR_DWCP_LOCAL_DISK', what, { hint: remedies.flat().join(' ') });
+}
+
+/** Also for an error that came from another host, which has only its code and its texts. */
+export function isMissingState({ code, hint }: DwcpError): boolean {
+  return code === 'ERR_DWCP_LOCAL_DISK' && hint?.endsWith(CONSENT_FLAG) === true;
 }

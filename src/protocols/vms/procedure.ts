@@ -265,7 +265,12 @@ export type VmInput =
   | { readonly type: 'begin' | 'done' | 'logChanged' | 'timeout' }
   | { readonly type: 'surveyed'; readonly cluster: Cluster }
   | { readonly type: 'fenced'; readonly proof: FenceProof }
-  | { readonly type: 'admitted'; readonly hasNoWarnings: boolean }
+  | {
+      readonly type: 'admitted';
+      readonly hasNoWarnings: boolean;
+      /** The host would boot the VM even if its UEFI variables or TPM state were missing. */
+      readonly isStateUnchecked?: boolean;
+    }
   | { readonly type: 'refused'; readonly error: DwcpError }
   | { readonly type: 'failed'; readonly error: DwcpError };
 
