@@ -92,7 +92,7 @@ export interface DwcpNode extends AsyncDisposable {
    * with `group.join`.
    */
   joinGroup(address: HostPort): Promise<readonly GroupMember[]>;
-  /** Warnings for the operator: credentials that expire within 30 days, failing fence agents, and VMs that ignore a stop. */
+  /** Warnings for the operator: credentials that expire within 30 days, failing fence agents, VMs that ignore a stop, and VMs whose last writes go unchecked. */
   warnings(): readonly string[];
   /** What this host lacks for running its VMs: libvirt's hook, a mount, or control of a VM's process. */
   hostProblems?(): readonly string[];

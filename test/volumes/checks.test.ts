@@ -105,7 +105,7 @@ function askHosts(faults: Readonly<Record<string, DwcpError>> = {}): AskHosts {
 function startCluster() {
   const { documents, format } = new OwnershipMachine();
   const histories = new Map<string, object>();
-  const running: { readonly vm: string; readonly owner: string }[] = [];
+  const running: { readonly vm: string; readonly owner: string; readonly by?: object }[] = [];
   const machine = {
     documents,
     format,
@@ -131,7 +131,7 @@ function startCluster() {
     return 'accepted';
   };
   const warnings: string[] = [];
-  const on = (self: string): HostVolumes => {
+  const create = (self: string): HostVolumes => {
     const links = { isUp: () => true };
     const random = { bytes: () => [] };
     const dependencies = {
@@ -150,7 +150,11 @@ function startCluster() {
       dependencies as unknown as VolumesDependencies,
     );
   };
+  const hosts = new Map(['a', 'b', 'c'].map((host) => [host, create(host)]));
+  const on = (host: string): HostVolumes => hosts.get(host) ?? assert.fail();
   return {
+    on,
+    histories,
     running,
     warnings,
     stopOnA(vm: string): Promise<void> {
@@ -203,15 +207,30 @@ test('a VM with a shared overlay starts with a copy of its backing file, but not
 });
 
 test('a start that cannot read the last writes warns, and is refused if their storage hangs', async () => {
-  const { start, runOnA, stopOnA, warnings } = startCluster();
+  const { start, runOnA, stopOnA, warnings, on, running } = startCluster();
   write('a/dev/sdb', 'last write');
   await runOnA('db', '/dev/sdb', true);
   await stopOnA('db');
   const spec = domain('/dev/sdb', ['/dev']);
   await start('db', spec, 'c');
   assert.match(warnings.join(), /^cannot check that \/dev\/sdb has the last writes of "db"/);
+  assert.deepEqual(on('c').warnings(), [], 'another host may yet be chosen');
+  running.push({ vm: 'db', owner: 'c', by: { type: 'registered' } });
+  assert.deepEqual(on('c').warnings(), warnings);
+  running.pop();
   write('c/dev/sdb', 'hangs');
   await assert.rejects(start('db', spec, 'c'), HANG);
+});
+
+test('a host that cannot record the last writes warns until the VM runs again', async () => {
+  const { runOnA, stopOnA, on, running, histories } = startCluster();
+  write('a/dev/sdb', 'hangs');
+  await runOnA('db', '/dev/sdb', true);
+  await assert.rejects(stopOnA('db'), HANG);
+  running.push({ vm: 'db', owner: 'b' });
+  assert.match(on('a').warnings().join(), /^cannot record the last writes of "db".*no answer$/);
+  histories.set('db', { ranEpoch: 2 });
+  assert.deepEqual(on('a').warnings(), []);
 });
 
 test('the disk of a domain that was never adopted is not overwritten', async () => {

@@ -254,6 +254,7 @@ export class RunningNode implements DwcpNode {
       ...fenceCoverageWarnings(this.groupMembers(), this.#node.log.machine),
       ...this.#node.settings.warnings(),
       ...unfinishedStopWarnings(vms.knowledge),
+      ...(this.#node.volumes?.warnings() ?? []),
       ...this.#dependencies.embedder.warnings(),
     ];
   }

@@ -59,6 +59,7 @@ export interface SpawnedNode {
   readonly placement: SpawnedPlacement;
   readonly settings: ClusterSettings;
   readonly vms: VmSubsystem;
+  readonly volumes: HostVolumes | undefined;
   readonly changes: ActorRef<GroupChangeMessage>;
   /** The digest of the replicated state as of its last applied entry. Encodes the whole state. */
   readonly stateDigest: () => StateDigest;
@@ -261,6 +262,7 @@ function spawnActors(
     placement,
     settings,
     vms,
+    volumes,
     changes,
     members,
     peers,

@@ -189,7 +189,7 @@ export class VolumeRegistry {
     const isRunning = machine.get(vm)?.epoch === (machine.histories.get(vm)?.ranEpoch ?? 0);
     const areDisksDeclaredCurrent = spec?.kind === 'qemu' && spec.disksAreCurrent && !isRunning;
     const isObsolete =
-      this.#records.get(vm) !== null && (areDisksDeclaredCurrent || !this.#vmExists(vm));
+      this.#records.get(vm) !== null && (areDisksDeclaredCurrent || !this.vmExists(vm));
     if (isObsolete && !this.#isPbft) this.#records.put(vm, null, done);
     else done(succeeded(undefined));
   }
@@ -446,7 +446,7 @@ export class VolumeRegistry {
   }
 
   #pruneRemovedVms(): void {
-    const removedVms = [...this.#records.names()].filter((vm) => !this.#vmExists(vm));
+    const removedVms = [...this.#records.names()].filter((vm) => !this.vmExists(vm));
     for (const vm of removedVms.slice(0, PRUNE_BATCH_SIZE)) this.#records.put(vm, null, () => {});
   }
 
@@ -456,7 +456,7 @@ export class VolumeRegistry {
     return history?.lastOwner === this.#dependencies.self ? history.revision : null;
   }
 
-  #vmExists(vm: string): boolean {
+  vmExists(vm: string): boolean {
     const isDefined = this.#definitions.document(vm) !== undefined;
     return isDefined || this.#dependencies.applied.machine.get(vm) !== null;
   }

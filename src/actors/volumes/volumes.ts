@@ -61,11 +61,18 @@ interface Switchover {
   readonly writes: WriteWatch | undefined;
 }
 
+interface SamplingFailure {
+  readonly warning: string;
+  readonly isCurrent: () => boolean;
+}
+
 export class HostVolumes {
   readonly registry: VolumeRegistry;
   readonly calls: PeerCalls<VolumeRequest, typeof VOLUME_CALLS.answerSchemas>;
   readonly #dependencies: VolumesDependencies;
   readonly #volumeHost: VolumeInspector;
+  /** The last failure to record or read each VM's samples. */
+  readonly #failureByVm = new Map<string, SamplingFailure>();
 
   constructor(actors: ActorHost, host: VolumeInspector, dependencies: VolumesDependencies) {
     this.#dependencies = dependencies;
@@ -113,15 +120,34 @@ export class HostVolumes {
 
   /** Logs samples of the last writes of a VM whose process has ended. Without them a start goes unchecked. */
   recordStop(guest: Guest, done: Completion<void>): void {
-    const { self, warn } = this.#dependencies;
+    const { self, applied } = this.#dependencies;
     const vm = guest.reference.name;
+    const lastRun = (): number | undefined => applied.machine.histories.get(vm)?.ranEpoch;
+    const stoppedRun = lastRun();
     const timeoutError = (): DwcpError => noAnswerError(self);
     const steps = this.registry.recordLastWrites(guest);
     withTimeout(this.#volumeHost.clock, STOP_RECORD_TIMEOUT_US, steps, timeoutError, (outcome) => {
-      if (!outcome.ok)
-        warn({ vm }, `cannot record the last writes of "${vm}": ${outcome.error.message}`);
+      if (outcome.ok) this.#failureByVm.delete(vm);
+      else {
+        const warning = `cannot record the last writes of "${vm}", so its next start does not look for them: ${outcome.error.message}`;
+        this.#noteFailure(vm, { warning, isCurrent: () => lastRun() === stoppedRun });
+      }
       done(outcome);
     });
+  }
+
+  /** The VMs whose next start, or whose run here, lacks the check for their last writes. */
+  warnings(): readonly string[] {
+    return [...this.#failureByVm]
+      .filter(([vm, { isCurrent }]) => this.registry.vmExists(vm) && isCurrent())
+      .map(([, { warning }]) => warning);
+  }
+
+  #noteFailure(vm: string, failure: SamplingFailure): void {
+    for (const other of this.#failureByVm.keys())
+      if (!this.registry.vmExists(other)) this.#failureByVm.delete(other);
+    this.#failureByVm.set(vm, failure);
+    this.#dependencies.warn({ vm }, failure.warning);
   }
 
   *#describeGuestForMigration(
@@ -185,11 +211,18 @@ export class HostVolumes {
   }
 
   *#refuseStaleReplicas(vm: string, spec: StoredSpec): Steps<void> {
-    const { self: host, warn } = this.#dependencies;
-    for (const { lastHost, volume, samples } of this.registry.samplesToFind(vm, spec)) {
-      const changedSamples = yield* samplesChangedSince(this.#volumeHost, samples, (why) =>
-        warn({ vm }, `cannot check that ${volume.file} has the last writes of "${vm}": ${why}`),
-      );
+    const { self: host, applied } = this.#dependencies;
+    const isStartedHere = (): boolean => {
+      const entry = applied.machine.get(vm);
+      return entry?.owner === host && entry.by.type !== 'migrated';
+    };
+    const expected = this.registry.samplesToFind(vm, spec);
+    if (expected.length > 0) this.#failureByVm.delete(vm);
+    for (const { lastHost, volume, samples } of expected) {
+      const changedSamples = yield* samplesChangedSince(this.#volumeHost, samples, (why) => {
+        const warning = `cannot check that ${volume.file} has the last writes of "${vm}": ${why}`;
+        this.#noteFailure(vm, { warning, isCurrent: isStartedHere });
+      });
       if (changedSamples === null) continue;
       const route = this.#migrationRouteTo(lastHost, PEER_ANSWER_TIMEOUT_MS);
       if (yield* peerHasBlocks(route, volume, changedSamples)) continue;
