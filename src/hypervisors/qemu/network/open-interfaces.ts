@@ -1,6 +1,7 @@
 /** Finds the taps and macvtaps that a process has open. */
 
 import { readdirSync } from 'node:fs';
+import { basename } from 'node:path';
 import { allPids, linkTargetOf, openFdPathsOf, readTextOrEmpty } from '../../process/find.ts';
 import { storage } from '../../storage/storage.ts';
 
@@ -10,9 +11,10 @@ export async function interfaceNamesByFd(pid: number): Promise<ReadonlyMap<strin
   const hasMacvtaps = ['macvtap', 'ipvtap'].some(
     (kind) => namesIn(`/sys/class/${kind}`).length > 0,
   );
-  const names = namesIn(`/proc/${pid}/fd`).map(async (fd) => {
+  const names = (openFdPathsOf(pid) ?? []).map(async (path) => {
+    const fd = basename(path);
     const tap = /^iff:\s*(\S+)/m.exec(readTextOrEmpty(`/proc/${pid}/fdinfo/${fd}`))?.[1];
-    const name = tap ?? (hasMacvtaps ? await macvtapAt(`/proc/${pid}/fd/${fd}`) : undefined);
+    const name = tap ?? (hasMacvtaps ? await macvtapAt(path) : undefined);
     return name === undefined ? [] : [[fd, name] as const];
   });
   return new Map((await Promise.all(names)).flat());
@@ -51,7 +53,7 @@ async function macvtapAt(path: string): Promise<string | undefined> {
   return /\/net\/([^/]+)\/(?:mac|ip)vtap\//.exec(linkTargetOf(`/sys/dev/char/${device}`))?.[1];
 }
 
-/** Empty if a process has ended or belongs to another user, or if a driver is not loaded. */
+/** Empty if a driver is not loaded. */
 function namesIn(directory: string): readonly string[] {
   try {
     return readdirSync(directory);

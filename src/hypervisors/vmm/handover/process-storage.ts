@@ -1,13 +1,13 @@
 /** The `HandoverStorageControl` port for a real process. */
 
 import { spawn } from 'node:child_process';
-import { constants, readdirSync } from 'node:fs';
+import { constants } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { cephThreadIds, type ProcessIdentity } from '../../process/control.ts';
-import { linkTargetOf, workingDirectoryOf } from '../../process/find.ts';
+import { linkTargetOf, openFdPathsOf, workingDirectoryOf } from '../../process/find.ts';
 import { storage, withFile } from '../../storage/storage.ts';
 import { resolveImagePath } from '../inventory.ts';
 import { requireOpenFilesAnswer } from '../open-storage.ts';
@@ -58,9 +58,12 @@ async function descriptorPathsOf(
   pid: number,
   files: readonly string[],
 ): Promise<readonly string[]> {
-  const paths = readdirSync(`/proc/${pid}/fd`)
-    .map((fd) => `/proc/${pid}/fd/${fd}`)
-    .filter((path) => linkTargetOf(path).startsWith('/'));
+  const paths = openFdPathsOf(pid)?.filter((path) => linkTargetOf(path).startsWith('/'));
+  if (paths === undefined)
+    throw new DwcpError(
+      'ERR_DWCP_STORAGE',
+      `process ${pid} has ended, or the agent may not inspect it`,
+    );
   const descriptorByCacheKey = new Map(
     await Promise.all(paths.map(async (path) => [await pageCacheKeyOf(path), path] as const)),
   );
