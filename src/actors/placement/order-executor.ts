@@ -2,6 +2,7 @@
  * Performs the effects of `protocols/placement/plans/orders.ts`: begins, limits and cancels the
  * migrations that plans request from this host.
  */
+
 import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
@@ -12,6 +13,7 @@ import {
   type OrderInput,
 } from '../../protocols/placement/plans/orders.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
+import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { DwcpError, type ErrorCode, failed, succeeded } from '../../util/errors.ts';
 import type { ActorContext, ActorRef } from '../host/system.ts';
 import { newMigrationIds } from '../ids.ts';
@@ -43,7 +45,7 @@ export class MigrationOrderExecutor {
     this.#dependencies = dependencies;
     this.#orderHandler = new MigrationOrderHandler({
       self,
-      trustsPeers: () => ownership.group().consensus.engine !== 'pbft',
+      trustsPeers: () => trustsPeers(ownership),
       ownershipOf: (vm) => ownership.get(vm),
       guest: (vm) => view.guests.get(vm),
       heldMigrationOf: (vm) => {

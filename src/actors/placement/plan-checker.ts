@@ -2,6 +2,7 @@
  * Performs the effects of `protocols/placement/plans/plan-dry-runs.ts` for this host's plans, and runs
  * the dry runs that any host's plan asks of this one.
  */
+
 import type { MoveCheck } from '../../ports/migration.ts';
 import type { PlanGoal } from '../../ports/placement.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
@@ -12,6 +13,7 @@ import {
   type DryRunsInput,
   PlanDryRuns,
 } from '../../protocols/placement/plans/plan-dry-runs.ts';
+import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { assert } from '../../util/assert.ts';
 import { failed, type Outcome } from '../../util/errors.ts';
 import type { InterruptibleWork } from '../../util/slices.ts';
@@ -94,7 +96,7 @@ export class PlanChecker<Q extends { readonly goal: PlanGoal }, M> {
   onDryRunRequest(planner: string, order: DryRunRequest, context: Context<M>): void {
     const { self, node, ownership, random } = this.#dependencies;
     const messageFields = { type: 'migrationChecked', planner, order } as const;
-    if (planner !== self && ownership.group().consensus.engine === 'pbft') {
+    if (planner !== self && !trustsPeers(ownership)) {
       const report = { type: 'refused', problem: refusedUnderPbftProblem(self) } as const;
       return this.receive({ ...messageFields, report }, context);
     }

@@ -1,8 +1,10 @@
 /**
  * The actor that reviews each feature flag's gradual roll-out once a second, using `RolloutCore`.
  */
+
 import { FEATURE_FLAGS, type Flag } from '../../ports/rollout.ts';
 import { RolloutCore } from '../../protocols/rollout/core.ts';
+import { trustsPeers } from '../../protocols/vms/procedure.ts';
 import { firstAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
@@ -22,12 +24,12 @@ export function rolloutActor(
   rollouts: Rollouts,
   { self, ownership, log }: ProtocolDependencies,
 ): SpawnOptions<RolloutCore, RolloutMessage> {
-  // Under PBFT, roll-outs do not advance automatically: a faulty host could fake any measurement.
-  const trustsPeers = (): boolean => ownership.group().consensus.engine !== 'pbft';
   const review = (core: RolloutCore, flag: Flag, nowUs: number): void => {
     const rollout = rollouts.getWithMigrationResults(flag);
     const revision = rollouts.document(flag)?.revision ?? 0;
-    const isDecidingHost = rollout !== null && ownership.group().leader === self && trustsPeers();
+    // Under PBFT, roll-outs do not advance automatically: a faulty host could fake any measurement.
+    const isDecidingHost =
+      rollout !== null && ownership.group().leader === self && trustsPeers(ownership);
     for (const effect of core.step({
       flag,
       revision,
@@ -52,7 +54,7 @@ export function rolloutActor(
     mailboxLimit: 4096,
     initialState: (context) => reviewFlags(new RolloutCore(self), context),
     behavior: (core, message, context) => {
-      if (message.type === 'moved' && trustsPeers())
+      if (message.type === 'moved' && trustsPeers(ownership))
         context.effect(() => rollouts.recordMigrationResult(message));
       return message.type === 'poll' ? reviewFlags(core, context) : core;
     },

@@ -339,6 +339,6 @@ export type ProcedureTransitions<Phase extends string> = Transitions<Phase | 'ne
  * Whether this host may act on a single peer's request: true under Raft, false under PBFT, where a
  * peer may be malicious.
  */
-export function trustsPeers({ group }: HostKnowledge): boolean {
-  return group().consensus.engine === 'raft';
+export function trustsPeers(host: Pick<HostKnowledge, 'group'>): boolean {
+  return host.group().consensus.engine === 'raft';
 }
