@@ -36,6 +36,17 @@ const SETTINGS = `// Changed for dwcp: no global is set, and 64-bit fields are d
 
     `;
 
+/** For the cores, which may not use `Buffer`. */
+const BASE64 = {
+  code: 'export const { base64 } = $protobuf.util;\n',
+  types: `export const base64: {
+  length(text: string): number;
+  encode(bytes: Uint8Array, start: number, end: number): string;
+  /** Throws if \`text\` is not base64. Returns the count of bytes written. */
+  decode(text: string, into: Uint8Array, offset: number): number;
+};\n`,
+};
+
 function runtime() {
   const read = (path) => readFileSync(require.resolve(`protobufjs/${path}`), 'utf8');
   const bundle = read('dist/minimal/protobuf.js');
@@ -60,8 +71,8 @@ function patch(text, pattern, replacement) {
 const admin = adminService(join(protoDirectory, 'admin.proto'));
 const files = {
   'protobuf.cjs': runtime(),
-  'wire.js': (await classes()) + admin.code,
-  'wire.d.ts': declarations(protoFiles) + admin.types,
+  'wire.js': (await classes()) + admin.code + BASE64.code,
+  'wire.d.ts': declarations(protoFiles) + admin.types + BASE64.types,
 };
 mkdirSync(join(root, 'build/wire'), { recursive: true });
 for (const [name, text] of Object.entries(files)) {

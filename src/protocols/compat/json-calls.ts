@@ -3,7 +3,7 @@
  * today's shape here, and then the same checks. This file goes with 0.3.0.
  */
 
-import type { dwcp } from '#wire';
+import { base64, type dwcp } from '#wire';
 import { readJson } from '../../util/input/json.ts';
 
 export const PROTOCOL_VERSION = 1;
@@ -50,14 +50,16 @@ export function readAnswer(type: string, json: string): unknown {
   return type === 'findWriters' ? (value ?? []) : value;
 }
 
-function toBase64(bytes: unknown): string {
-  return btoa(Array.from(bytes as Uint8Array, (byte) => String.fromCharCode(byte)).join(''));
+function toBase64(value: unknown): string {
+  const bytes = value as Uint8Array;
+  return base64.encode(bytes, 0, bytes.length);
 }
 
 function fromBase64(text: unknown): Uint8Array | null {
   if (typeof text !== 'string') return null;
   try {
-    return Uint8Array.from(atob(text), (character) => character.charCodeAt(0));
+    const bytes = new Uint8Array(base64.length(text));
+    return bytes.subarray(0, base64.decode(text, bytes, 0));
   } catch {
     return null;
   }
