@@ -23,7 +23,7 @@ PageSet RandomPages(std::mt19937* random) {
   return pages;
 }
 
-// Streams take chunks in a random order. One of them may stop for good, as a broken one does.
+// Streams take chunks in a random order. One of them may stop permanently, as a broken one does.
 void ShareOut(PageSet unsent, std::mt19937* random) {
   PageBatches batches(unsent.page_count());
   batches.Add(unsent, PageBatches::kNoSliceLimit, 0);

@@ -154,6 +154,7 @@ export type VmRequest =
    * Under PBFT, asks a voter to power off the VM's dead owner, and then to state in the replicated
    * log that the host named in this request may take over the VM.
    */
+  /** `heir` is the failover target, under the name that 0.3.0 reads. */
   | { readonly type: 'vouch'; readonly vm: string; readonly heir: string }
   | ({ readonly type: 'stop'; readonly vm: string; readonly force: boolean } & RequestEpochGuard);
 

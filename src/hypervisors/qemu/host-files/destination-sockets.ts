@@ -1,6 +1,6 @@
 /**
  * A destination QEMU binds its sockets as it starts. In a shared directory they would replace those
- * of its source, for good if the migration aborts. So they wait under another name until the VM arrives.
+ * of its source, permanently if the migration aborts. So they wait under another name until the VM arrives.
  */
 import { basename, resolve } from 'node:path';
 import { workingDirectoryOf } from '../../process/find.ts';
