@@ -14,10 +14,12 @@ import {
   type VolumesDependencies,
 } from '../../src/actors/volumes/volumes.ts';
 import { listDomainDiskFiles } from '../../src/hypervisors/libvirt/real/domain-files.ts';
+import { realImageStore } from '../../src/hypervisors/vmm/disks/real-images.ts';
+import { examineTargets } from '../../src/hypervisors/vmm/disks/target-evidence.ts';
 import { realVolumeHost } from '../../src/hypervisors/vmm/volumes/host.ts';
 import type { DomainSpec } from '../../src/ports/domains.ts';
-import type { Guest } from '../../src/ports/hypervisor.ts';
-import type { VolumeInspector } from '../../src/ports/volumes.ts';
+import type { Guest, GuestDescription } from '../../src/ports/hypervisor.ts';
+import type { UsedVolume, VolumeInspector } from '../../src/ports/volumes.ts';
 import { protocolViolation } from '../../src/protocols/migration/errors.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import {
@@ -28,7 +30,7 @@ import {
   succeeded,
 } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
-import { runSteps, type Steps } from '../../src/util/steps.ts';
+import { call, runSteps, type Steps } from '../../src/util/steps.ts';
 import { copiedDisk } from '../disks/images.ts';
 import { until } from '../util/until.ts';
 
@@ -268,4 +270,25 @@ test("no target disk is overwritten while a host cannot read its domains' disks"
   }
   fs.symlinkSync('loop.xml', join(root, 'c/etc/libvirt/qemu/loop.xml'));
   assert.throws(() => hostOf('c').domainFiles?.(), { code: 'ERR_DWCP_STORAGE' });
+});
+
+test("another VM's hung storage refuses only a target that may be overwritten", async () => {
+  write('leftover.raw', 'data');
+  const target = join(root, 'leftover.raw');
+  const other = { vm: 'db', file: '/nfs/db.raw', identity: null, isIdentifiedByLocalPath: true };
+  const volumesOfOtherVms = () => call<readonly UsedVolume[]>((done) => done(succeeded([other])));
+  const description = {
+    name: 'web',
+    launch: { sourceVolumes: [] },
+    logged: { sourceEpoch: 1, volumesOfOtherVms },
+  } as unknown as GuestDescription;
+  const volumes: VolumeInspector = {
+    ...real,
+    find: (file, done) => (file === other.file ? done(failed(HANG)) : real.find(file, done)),
+  };
+  const host = { ...realImageStore(join(root, 'data')), volumes };
+  const examine = (mayOverwrite: boolean) =>
+    run(examineTargets(host, [copiedDisk({ target, mayOverwrite })], description, false));
+  assert.equal((await examine(false)).evidence.get(target)?.overlappingUsedVolume, null);
+  await assert.rejects(examine(true), HANG);
 });
