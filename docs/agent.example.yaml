@@ -13,7 +13,7 @@ peers:
 group:
   voters: []
   join: false
-  electionMs: 150
+  electionMs: 1000
   consensus: raft
   trust: all
   quarantineAt: 0

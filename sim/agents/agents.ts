@@ -28,6 +28,9 @@ import { bootGuest } from './boot-guest.ts';
 import { digestOf, randomOf } from './group.ts';
 import { observedLogs, observedStorage } from './observed-storage.ts';
 
+/** Shorter than a real host's, so that the brief faults of a plan cause elections. */
+const ELECTION_MS = 150;
+
 /**
  * Round-trip times for a near, a medium and a distant peer. Each pair of hosts switches among them
  * over time.
@@ -198,9 +201,12 @@ export class SimAgents {
         shutdown: this.#options.shutdown ?? {},
         labels: this.#options.labels(host),
         meshHostsMax: this.#options.meshHostsMax,
-        group: strangers.includes(host.name)
-          ? { voters: [], join: true }
-          : { voters, ...this.#options.group(host) },
+        group: {
+          electionMs: ELECTION_MS,
+          ...(strangers.includes(host.name)
+            ? { voters: [], join: true }
+            : { voters, ...this.#options.group(host) }),
+        },
         log: (fields, message) => {
           this.#recordModeChange(host, fields);
           onLog(host, fields, message);

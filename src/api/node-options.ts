@@ -62,7 +62,7 @@ export interface StartNodeOptions {
      */
     readonly join?: boolean;
     /**
-     * The election timeout in milliseconds, randomised up to double. Default 150. Raise it if hosts
+     * The election timeout in milliseconds, randomised up to double. Default 1000. Raise it if hosts
      * stall for longer. All hosts need the same value.
      */
     readonly electionMs?: number;
@@ -225,7 +225,7 @@ export const NODE_DEFAULTS: {
   streams: 'auto',
   chunkBytes: 'auto',
   windowBytes: 32 * 2 ** 20,
-  electionMs: 150,
+  electionMs: 1000,
 };
 
 /** The bounds of `group.electionMs`. */

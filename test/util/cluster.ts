@@ -13,7 +13,10 @@ const READY_WITHIN_MS = 300_000;
 
 /** Resolves once the cluster is `ready`. Until it is stopped, a time-out of `until` shows every host. */
 export async function startCluster(options: DemoClusterOptions = {}): Promise<DemoCluster> {
-  const agents = await startDemoCluster(options);
+  const agents = await startDemoCluster({
+    ...options,
+    settings: { group: { electionMs: 150 }, ...options.settings },
+  });
   const hides = [...agents.clients].map(([host, client]) =>
     showOnTimeout(() => summaryOf(host, client)),
   );

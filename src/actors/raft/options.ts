@@ -76,18 +76,30 @@ export const REPLICA_TIMING: RaftTiming = DEFAULT_TIMING;
 const IDLE_HEARTBEAT_MAX_US = 1_000_000;
 
 /**
- * The timing of an agent. Scales all default timeouts to the given election timeout. The disk
- * timeout scales too, because a host that is starved of CPU also sees slow disk writes.
+ * Heartbeats are at least this frequent up to an election timeout of a second. That satisfies a
+ * follower of 0.3.0, whose default timeout is 150 ms.
+ */
+const COMPATIBLE_HEARTBEAT_US = 100_000;
+
+/**
+ * The timing of an agent. The disk timeout scales with the election timeout, because a host that is
+ * starved of CPU also sees slow disk writes.
  */
 export function timingFor(electionMs: number): RaftTiming {
-  const scaleFactor = (electionMs * 1000) / REPLICA_TIMING.electionUs;
-  const scaled = Object.entries(REPLICA_TIMING).map(([name, us]) => [
-    name,
-    Math.ceil(us * scaleFactor),
-  ]);
-  const timing = Object.fromEntries(scaled) as RaftTiming;
-  const restUs = Math.min(IDLE_HEARTBEAT_MAX_US, Math.ceil(IDLE_HEARTBEAT_MAX_US * scaleFactor));
-  return restUs > timing.electionUs ? { ...timing, restUs } : timing;
+  const electionUs = electionMs * 1000;
+  const scaled = (us: number): number => Math.ceil((us * electionUs) / REPLICA_TIMING.electionUs);
+  const heartbeatUs = Math.min(
+    scaled(REPLICA_TIMING.heartbeatUs),
+    Math.max(COMPATIBLE_HEARTBEAT_US, electionUs / 10),
+  );
+  const restUs = Math.min(IDLE_HEARTBEAT_MAX_US, scaled(IDLE_HEARTBEAT_MAX_US));
+  return {
+    electionUs,
+    heartbeatUs,
+    diskStallUs: scaled(REPLICA_TIMING.diskStallUs),
+    ...(restUs >= electionUs && { restUs }),
+    ...(electionUs > REPLICA_TIMING.electionUs && { promptElectionUs: REPLICA_TIMING.electionUs }),
+  };
 }
 
 export const PROPOSAL_LIMITS: ProposalLimits = {

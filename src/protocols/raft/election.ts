@@ -48,6 +48,18 @@ export function onElectionTimer(state: ReplicaState): void {
   state.randomizeElectionTimeout();
 }
 
+/**
+ * A leader that stops or crashes closes its connections, so its followers need not wait long. If it
+ * is alive, the voters that still hear it refuse the pre-vote, and its next message restores the wait.
+ */
+export function onLeaderUnreachable(state: ReplicaState): void {
+  const { promptElectionUs } = state.timing;
+  if (promptElectionUs === undefined) return;
+  state.lastLeaderContactUs = Number.NEGATIVE_INFINITY;
+  state.electionDeadlineUs = state.nowUs + promptElectionUs + state.random.below(promptElectionUs);
+  state.armElectionTimer();
+}
+
 function mayStartElection(state: ReplicaState): boolean {
   const isInstalling = state.partialSnapshot?.phase === 'installing';
   return isEligibleCandidate(state) && !state.voteDamaged && !isInstalling && !state.isDiskStalled;

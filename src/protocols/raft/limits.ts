@@ -24,7 +24,7 @@ export interface RaftLimits {
   readonly logBytes: number;
 }
 
-/** The intervals of a replica, in microseconds. Each but `restUs` has a default. */
+/** The intervals of a replica, in microseconds. Each but the optional ones has a default. */
 export interface RaftTiming {
   readonly heartbeatUs: number;
   /** The minimum election timeout. Each actual timeout is random, between this and twice this. */
@@ -36,6 +36,12 @@ export interface RaftTiming {
    * it. If nothing wakes a replica, a silent leader is replaced up to this much later.
    */
   readonly restUs?: number;
+  /**
+   * Replaces `electionUs` where there is probably no leader to wait for: after this replica's start,
+   * and after the loss of its connection to the leader. Lease reads need the full wait, so with this
+   * they are confirmed by a quorum. Set it on all replicas or on none.
+   */
+  readonly promptElectionUs?: number;
 }
 
 export const DEFAULT_LIMITS: RaftLimits = {

@@ -15,7 +15,7 @@ import type { ElectionState } from '../consensus/election-state.ts';
 import { onApplied } from './apply.ts';
 import type { Entry } from './data.ts';
 import { onWritesDurable } from './durable.ts';
-import { electionStateOf, onElectionTimer, startPreVote } from './election.ts';
+import { electionStateOf, onElectionTimer, onLeaderUnreachable, startPreVote } from './election.ts';
 import { transferLeadership } from './leadership-transfer.ts';
 import { propose, proposeConfiguration } from './proposals.ts';
 import { wakeIfNeeded } from './quiescence.ts';
@@ -103,6 +103,7 @@ function handleInput(
     case 'snapshotVerified':
       return onSnapshotVerified(state, input.digest, input.ok);
     case 'unreachable':
+      if (state.role === 'follower' && input.id === state.leader) return onLeaderUnreachable(state);
       return onPeerUnreachable(state, input.id);
     case 'campaign':
       return startPreVote(state);

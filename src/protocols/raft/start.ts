@@ -8,7 +8,8 @@ export function start(state: ReplicaState): void {
   state.isStarted = true;
   // Act as if we had just heard from a leader, and so refuse votes for one election timeout. A
   // leader's read lease may rely on a heartbeat that we acknowledged just before the crash.
-  if (state.term > 0) state.lastLeaderContactUs = state.nowUs;
+  if (state.term > 0 && state.timing.promptElectionUs === undefined)
+    state.lastLeaderContactUs = state.nowUs;
   state.randomizeElectionTimeout();
   applyCommittedEntries(state);
   const { partialSnapshot } = state;

@@ -120,6 +120,8 @@ export class ReplicaState {
    */
   lastLeaderContactUs: number = Number.NEGATIVE_INFINITY;
   electionTimeoutUs = 0;
+  /** Since its start, this replica has learnt of no leader and no election. */
+  isFreshlyStarted = true;
   electionDeadlineUs = 0;
   #electionTimerAtUs: number | null = null;
 
@@ -233,19 +235,22 @@ export class ReplicaState {
     assert(term > this.term || (term === this.term && this.vote === null), 'a vote is given once');
     this.term = term;
     this.vote = vote;
+    this.isFreshlyStarted = false;
     this.disk.markTermDirty();
   }
 
   changeRole(role: Role, leader: ReplicaId | null, reason: string): void {
     this.role = role;
     this.leader = leader;
+    if (leader !== null) this.isFreshlyStarted = false;
     this.emit({ type: 'roleChanged', role, term: this.term, leader, reason });
   }
 
   /** Picks a new random election timeout, which makes repeated split votes unlikely. */
   randomizeElectionTimeout(): void {
-    const { electionUs } = this.timing;
-    this.electionTimeoutUs = electionUs + this.random.below(electionUs);
+    const { electionUs, promptElectionUs = electionUs } = this.timing;
+    const minimumUs = this.isFreshlyStarted ? promptElectionUs : electionUs;
+    this.electionTimeoutUs = minimumUs + this.random.below(minimumUs);
     this.postponeElection();
   }
 

@@ -37,18 +37,11 @@ async function endGuests(node: DwcpNode): Promise<void> {
   await until(() => node.guests().length === 0, 'no guest is left');
 }
 
-test('a node starts an election only after the configured election timeout', async () => {
-  const electionMs = 700;
+test("a node's first election does not wait for the election timeout", async (t) => {
   const dataDir = join(directory, 'patient');
-  const began = performance.now();
-  const node = await startNode({ ...options, dataDir, group: { voters: [], electionMs } });
-  try {
-    await until(() => node.group().leader !== null, 'it leads itself');
-    const waitedMs = performance.now() - began;
-    assert.ok(waitedMs >= electionMs, `it stood after ${waitedMs} ms`);
-  } finally {
-    await node.stop();
-  }
+  const node = await startNode({ ...options, dataDir, group: { voters: [], electionMs: 60_000 } });
+  t.after(() => node.stop());
+  await until(() => node.group().leader !== null, 'it leads itself', { withinMs: 50_000 });
 });
 
 test("startNode refuses another host's certificate before it creates the data directory", async () => {

@@ -44,7 +44,8 @@ function holdsLease(state: ReplicaState, maxDriftPpm: number): boolean {
   // Reject an invalid clock drift bound: a negative one would make the lease last too long.
   if (!(maxDriftPpm >= 0 && maxDriftPpm < PPM_SCALE)) return false;
   if (state.isReadLeaseRevoked || !state.hasCommittedInTerm) return false;
-  const { electionUs } = state.timing;
+  const { electionUs, promptElectionUs } = state.timing;
+  if (promptElectionUs !== undefined) return false;
   const leaseUs = Math.floor((electionUs * (PPM_SCALE - maxDriftPpm)) / (PPM_SCALE + maxDriftPpm));
   return state.nowUs < confirmedRoundStartUs(state) + leaseUs;
 }
