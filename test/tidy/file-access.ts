@@ -13,7 +13,7 @@ const DIRECT_ACCESS = {
     storage/calls system/boot-id system/host-figures libvirt/real/keeper qemu/checks/source
     qemu/checks/open-files qemu/network/configure qemu/network/devices
     qemu/network/open-interfaces process/find vmm/direct/touched-pages
-    vmm/handover/process-storage vmm/memory vmm/volumes/devices vmm/volumes/host
+    vmm/memory vmm/volumes/devices vmm/volumes/host
     vmm/volumes/processes`,
   'the data directory': `
     actors/assembly/directory-origin libvirt/real/keep-aside actors/standalone host/records
