@@ -5,6 +5,20 @@ evaluation_interval: 30s
 tests:
   - interval: 30s
     input_series:
+      - { series: 'dwcp_vm_problem{job="dwcp",instance="a",guest="db",cause="ioError"}', values: '1x20' }
+      - { series: 'dwcp_vm_problem{job="dwcp",instance="b",guest="db",cause="ioError"}', values: '1x20' }
+      - { series: 'dwcp_vm_problem{job="dwcp",instance="a",guest="web",cause="waiting"}', values: '1x20' }
+    alert_rule_test:
+      - { eval_time: 30s, alertname: DwcpVmProblem }
+      - eval_time: 2m
+        alertname: DwcpVmProblem
+        exp_alerts:
+          - exp_labels: { severity: critical, guest: db, cause: ioError }
+            exp_annotations:
+              summary: db does not do what was asked (ioError).
+              description: 'Run "dwcp vm list --all" on any host: it gives the reason and the way out.'
+  - interval: 30s
+    input_series:
       - { series: 'dwcp_vms_waiting{job="dwcp",instance="a"}', values: '0 2x20' }
     alert_rule_test:
       - { eval_time: 5m, alertname: DwcpVmsWaiting }

@@ -24,6 +24,13 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} cannot fence {{ $value }} hosts, so their VMs may not fail over.'
           description: 'Run "dwcp status" there: it names the hosts and the errors. See "Automatic failover" in docs/how-to/placement.md.'
+      - alert: DwcpVmProblem
+        expr: max by (guest, cause) (dwcp_vm_problem{job="dwcp",cause!="waiting"}) > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: '{{ $labels.guest }} does not do what was asked ({{ $labels.cause }}).'
+          description: 'Run "dwcp vm list --all" on any host: it gives the reason and the way out.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m

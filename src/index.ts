@@ -128,6 +128,7 @@ export type {
 } from './ports/shutdown.ts';
 export type { TransferProfile } from './ports/transfer-profile.ts';
 export type { CongestionControl, HostPort, PageClasses } from './ports/transport.ts';
+export type { ReportedVmProblem, VmProblemCause } from './ports/vm-problems.ts';
 export type { NetworkSettings, QemuAllowed, QemuBinary } from './ports/vmm/host.ts';
 export type {
   DefinedVm,

@@ -73,9 +73,9 @@ export class DamagedRam {
             this.#resolve(simHost, vm, 'resume');
       }
       for (const host of world.hosts) {
-        for (const [vm, mark] of this.#agents.node(host)?.view.differenceByVm ?? []) {
-          if (mark === 'kept') this.#resolve(host, vm, 'discardCopy');
-          else this.#differentVms.add(vm);
+        for (const { vm, cause } of this.#agents.node(host)?.view.problems.list() ?? []) {
+          if (cause === 'keptCopy') this.#resolve(host, vm, 'discardCopy');
+          else if (cause === 'arrivedDifferent') this.#differentVms.add(vm);
         }
       }
       this.#resolveLater();

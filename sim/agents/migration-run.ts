@@ -154,7 +154,7 @@ export class MigrationRun {
       isManaged: (host, vm) => {
         const node = this.agents.node(this.#world.hostNamed(host));
         const status = node?.view.guests.get(vm);
-        if (node?.view.differenceByVm.has(vm)) return false;
+        if (node?.view.hasDifference(vm)) return false;
         return status?.state === 'running' && status.migrationId === null;
       },
     };

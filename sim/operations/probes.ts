@@ -36,6 +36,7 @@ export const PROBES = [
   'a VM migrated by post-copy',
   'a VM was throttled on the direct path',
   'a paused VM migrated',
+  'a command resumed a paused VM',
   'a migration onto a clone was refused',
   'a migration onto a diverged replica was refused',
   'a start on a diverged replica was refused',

@@ -3,8 +3,7 @@
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../api/node.ts';
 import type { GroupMember, PeerStatus } from '../api.ts';
-import type { WaitingVm } from '../ports/vms.ts';
-import { differenceError } from '../protocols/migration/difference.ts';
+import { isUnreachable, type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
 export interface Health {
   /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
@@ -19,7 +18,7 @@ export interface Health {
 
 /** An election takes a few seconds at most, and is not worth a warning. */
 const NO_LEADER_WARN_DELAY_MS = 5_000;
-const WAITING_VMS_SHOWN_MAX = 20;
+const VM_PROBLEMS_SHOWN_MAX = 20;
 
 export function healthOf(node: DwcpNode): Health {
   const { leader, problem, voters, cluster } = node.group();
@@ -27,7 +26,6 @@ export function healthOf(node: DwcpNode): Health {
   const clusterProblem = cluster.problem;
   const isShuttingDown = members.some(({ host, record }) => host === node.id && record?.shutdown);
   const hostProblems = node.hostProblems?.() ?? [];
-  const guestsWithUnknownOutcome = node.guests().filter(({ state }) => state === 'outcomeUnknown');
   return {
     hasQuorum: leader !== null,
     isReady:
@@ -40,12 +38,7 @@ export function healthOf(node: DwcpNode): Health {
       ...members.flatMap(describeUnreachableHost),
       ...node.peers().flatMap(describeDataProblem),
       ...members.flatMap(describeFullDisk),
-      ...members.flatMap(describeDifferences),
-      ...members.flatMap(describeSecondCopies),
-      ...describeWaitingVms(node.waitingVms?.() ?? []),
-      ...guestsWithUnknownOutcome.map(
-        ({ name }) => `${name} is frozen until its migration is decided; see: dwcp migrations`,
-      ),
+      ...describeVmProblems(vmProblemsOf(node)),
     ],
     warnings: [
       ...(voters.length === 2 ? [TWO_VOTERS_WARNING] : []),
@@ -64,25 +57,17 @@ function describeNoQuorum(cause: string | null): string {
   return `${cause ?? 'no quorum'}. No VM can start or migrate. Bring hosts back or, if they are lost for ever, see: dwcp group recover --help`;
 }
 
-function describeWaitingVms(waiting: readonly WaitingVm[]): readonly string[] {
-  const shown = waiting
-    .slice(0, WAITING_VMS_SHOWN_MAX)
-    .map(({ vm, waitsFor }) => `${vm} should run: ${waitsFor}`);
-  const omittedCount = waiting.length - shown.length;
+function describeVmProblems(problems: readonly VmProblem[]): readonly string[] {
+  const shown = problems.slice(0, VM_PROBLEMS_SHOWN_MAX).map(({ text }) => text);
+  const omittedCount = problems.length - shown.length;
   return omittedCount === 0
     ? shown
-    : [...shown, `${omittedCount} more VMs should run; see: dwcp vm list --all`];
+    : [...shown, `${omittedCount} more VMs have a problem; see: dwcp vm list --all`];
 }
 
-function describeUnreachableHost({
-  host,
-  health,
-  connected,
-  vms,
-  isDrained,
-}: GroupMember): readonly string[] {
-  const isDown = health === 'dead' || connected === false;
-  if (!isDown || (isDrained && vms.length === 0)) return [];
+function describeUnreachableHost(member: GroupMember): readonly string[] {
+  const { host, vms, isDrained } = member;
+  if (!isUnreachable(member) || (isDrained && vms.length === 0)) return [];
   const vmCountText = vms.length === 1 ? '1 VM' : `${vms.length} VMs`;
   const suggestedCommand = vms.length === 0 ? 'dwcp host list' : 'dwcp vm list --all';
   return [`${host} is unreachable, with ${vmCountText}; see: ${suggestedCommand}`];
@@ -102,20 +87,6 @@ function describeFullDisk({ host, record }: GroupMember): readonly string[] {
 function describeLowSpace({ host, record }: GroupMember): readonly string[] {
   if (record?.spaceShortage !== 'low') return [];
   return [`the disk of ${host}'s data directory is almost full; free some space on ${host}`];
-}
-
-function describeDifferences({ host, record }: GroupMember): readonly string[] {
-  return [
-    ...(record?.differentVms ?? []).map((vm) => differenceError(vm, host, 'arrived')),
-    ...(record?.keptCopies ?? []).map((vm) => differenceError(vm, host, 'kept')),
-  ].map(({ message, hint }) => `${message}. ${hint}`);
-}
-
-function describeSecondCopies({ host, record }: GroupMember): readonly string[] {
-  return (record?.secondCopies ?? []).map(
-    (vm) =>
-      `a second copy of ${vm} runs on ${host}, with its name or disk; end that process, which the agent's log there names`,
-  );
 }
 
 function describeHostShutdown({

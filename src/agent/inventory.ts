@@ -3,15 +3,22 @@
 import type { DwcpNode } from '../api/node.ts';
 import type { GuestStatus, VmOwner } from '../api.ts';
 import type { GuestKind } from '../ports/guest-kinds.ts';
+import { type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
 export interface ClusterVm {
   readonly name: string;
   /**
-   * As on the VM's host, or `migrating`, or `stopped`. It is `unreachable` if that host is down or
+   * As on the VM's host, or `migrating`, or `stopped`, or `off` if it may start by itself. It is `unreachable` if that host is down or
    * cut off, and `unknown` if it gave no answer or has lost track of the VM. In both cases the VM
    * may still run.
    */
-  readonly state: GuestStatus['state'] | 'migrating' | 'stopped' | 'unreachable' | 'unknown';
+  readonly state:
+    | GuestStatus['state']
+    | 'migrating'
+    | 'stopped'
+    | 'off'
+    | 'unreachable'
+    | 'unknown';
   /** The VM's owner. Null if it has none. */
   readonly host: string | null;
   readonly movingTo: string | null;
@@ -24,6 +31,8 @@ export interface ClusterVm {
   readonly isUnconfirmed: boolean;
   /** Present if the VM should run, and does not. */
   readonly waitsFor?: string;
+  /** Present if the VM does not do what was asked. */
+  readonly problems?: readonly VmProblem[];
 }
 
 /** What the hosts said that they run, and the definitions. A host that gave no answer is absent. */
@@ -74,24 +83,31 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
   const downHosts = new Set(
     members.flatMap(({ host, connected }) => (connected === false ? host : [])),
   );
+  const offStateOf = (vm: string): ClusterVm['state'] =>
+    node.mayStartByItself?.(vm) && !definitionsByVm.get(vm)?.isUnconfirmed ? 'off' : 'stopped';
   const stateOf = (owner: VmOwner, guest: GuestStatus | undefined): ClusterVm['state'] => {
     if (downHosts.has(owner.owner)) return 'unreachable';
     if (owner.movingTo !== null && guest?.state !== 'outcomeUnknown') return 'migrating';
     if (guest !== undefined) return guest.state;
-    return guestsByHost.has(owner.owner) && !node.mayStillRun?.(owner.vm) ? 'stopped' : 'unknown';
+    const isOff = guestsByHost.has(owner.owner) && !node.mayStillRun?.(owner.vm);
+    return isOff ? offStateOf(owner.vm) : 'unknown';
   };
   const waitReasonsByVm = new Map(
     node.waitingVms?.().map(({ vm, waitsFor }) => [vm, { waitsFor }]),
   );
+  const problemsByVm = new Map<string, readonly VmProblem[]>();
+  for (const problem of vmProblemsOf(node))
+    problemsByVm.set(problem.vm, [...(problemsByVm.get(problem.vm) ?? []), problem]);
   const names = new Set([...owners.keys(), ...definitionsByVm.keys(), ...localGuests.keys()]);
   return [...names].sort().map((name) => {
     const owner = owners.get(name);
     const definition = definitionsByVm.get(name);
     const guest = guestsByHost.get(owner?.owner ?? node.id)?.get(name);
+    const problems = problemsByVm.get(name);
     const definedKind = definition && (definition.spec?.kind ?? 'libvirt');
     return {
       name,
-      state: owner === undefined ? (guest?.state ?? 'stopped') : stateOf(owner, guest),
+      state: owner === undefined ? (guest?.state ?? offStateOf(name)) : stateOf(owner, guest),
       host: owner?.owner ?? (guest === undefined ? null : node.id),
       movingTo: owner?.movingTo ?? null,
       epoch: owner?.epoch ?? null,
@@ -101,6 +117,7 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
       autostart: definition?.autostart === true,
       isUnconfirmed: definition?.isUnconfirmed === true,
       ...waitReasonsByVm.get(name),
+      ...(problems && { problems }),
     };
   });
 }

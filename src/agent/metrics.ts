@@ -17,6 +17,7 @@ import { addPlacementSeries } from './telemetry/placement.ts';
 import { addProcessSeries } from './telemetry/process.ts';
 import { counter, gauge } from './telemetry/scraped.ts';
 import { addByzantineFaultSeries } from './telemetry/trust.ts';
+import { vmProblemsOf } from './vm-problems.ts';
 
 const GUEST_STATES = ['running', 'paused', 'fenced', 'incoming', 'outcomeUnknown'] as const;
 const FINAL_PHASES: ReadonlySet<string> = new Set([
@@ -72,6 +73,15 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
     'VMs of the cluster that should run and do not.',
     [],
     (series) => series.set(node.waitingVms?.().length ?? 0),
+  );
+  gauge(
+    registry,
+    'dwcp_vm_problem',
+    '1 for each VM of the cluster that does not do what was asked.',
+    ['guest', 'cause'],
+    (series) => {
+      for (const { vm, cause } of vmProblemsOf(node)) series.set({ guest: vm, cause }, 1);
+    },
   );
   const addGuestGauge = (name: string, help: string, value: (guest: Guest) => number | null) =>
     gauge(registry, name, help, ['guest'], (series) => {

@@ -104,6 +104,8 @@ export interface DwcpNode extends AsyncDisposable {
   waitingVms?(): readonly WaitingVm[];
   /** Whether the log knows of no end of the VM's last run. If so, it may run although no host lists it. */
   mayStillRun?(vm: string): boolean;
+  /** Whether a failover, a restart or autostart may boot a VM that is off. */
+  mayStartByItself?(vm: string): boolean;
   /** When this host's certificate, the CA's certificate and the CRL expire. */
   expiries(): readonly Expiry[];
   /** The content cache's counters. Null without a cache. */

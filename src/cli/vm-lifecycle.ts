@@ -1,9 +1,10 @@
 /**
- * `dwcp vm define`, `undefine`, `start` and `stop`: manage VM definitions, which any host of the
+ * `dwcp vm define`, `undefine`, `start`, `stop` and `resume`: manage VM definitions, which any host of the
  * cluster can start by name.
  */
 import { type Command, Option } from 'commander';
 import type { StopOptions, VmSpec } from '../ports/vms.ts';
+import { lostWriteError } from '../protocols/vms/problems.ts';
 import { DwcpError } from '../util/errors.ts';
 import { shellQuote } from '../util/input/name.ts';
 import { formatBytes, parseBytes } from '../util/units.ts';
@@ -24,6 +25,7 @@ export function addLifecycleCommands(vm: Command): void {
   addUndefineCommand(vm);
   addStartCommand(vm);
   addStopCommand(vm);
+  addResumeCommand(vm);
 }
 
 export async function listDefinedVms(options: ConnectionOptions): Promise<void> {
@@ -47,10 +49,8 @@ export async function listClusterVms(options: ConnectionOptions): Promise<void> 
     ],
   );
   const table = formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows);
-  const waitingToStartLines = vms.flatMap(({ name, waitsFor }) =>
-    waitsFor === undefined ? [] : `${name} should run: ${waitsFor}`,
-  );
-  printResult(options, vms, [table, ...waitingToStartLines].join('\n'));
+  const problemLines = vms.flatMap(({ problems = [] }) => problems.map(({ text }) => text));
+  printResult(options, vms, [table, ...problemLines].join('\n'));
 }
 
 function addDefineCommand(parent: Command): void {
@@ -168,10 +168,31 @@ function addStopCommand(parent: Command): void {
   command.addOption(alreadyOff.conflicts('force'));
   addConnectionOptions(command).action(
     async (vm: string, options: ConnectionOptions & StopOptions) => {
-      const host = await withAgent(options, (client) =>
-        client.stopVm(vm, options.force, options.alreadyOff),
-      );
-      printResult(options, { vm, host }, `${vm} has stopped on ${host}`);
+      const { host, hasLostWrite } = await withAgent(options, async (client) => {
+        const problems = options.force ? (await client.status()).vmProblems : [];
+        return {
+          hasLostWrite: problems.some((each) => each.vm === vm && each.cause === 'ioError'),
+          host: await client.stopVm(vm, options.force, options.alreadyOff),
+        };
+      });
+      const stopped = `${vm} has stopped on ${host}`;
+      if (!hasLostWrite) return printResult(options, { vm, host }, stopped);
+      const { message, hint } = lostWriteError(vm);
+      printResult(options, { vm, host, hasLostWrite }, `${stopped}\nwarning: ${message}. ${hint}`);
     },
   );
+}
+
+function addResumeCommand(parent: Command): void {
+  const description = 'let a paused or sleeping VM continue, wherever it runs';
+  const command = addCommand(
+    parent,
+    'resume <vm>',
+    description,
+    'dwcp vm resume vm1 --config agent.yaml',
+  );
+  addConnectionOptions(command).action(async (vm: string, options: ConnectionOptions) => {
+    const { host } = await withAgent(options, (client) => client.call('resumeVm', { vm }));
+    printResult(options, { vm, host }, `${vm} runs on ${host}`);
+  });
 }

@@ -41,6 +41,7 @@ const copy = optional(fc.record({ checksum: count, mayHaveStaleFiles: flag }));
 export const REQUESTS: Record<CallRequest['type'], fc.Arbitrary<object>> = {
   start: boot,
   admit: boot,
+  resume: fc.record({ vm: name, epoch: count }),
   restart: namedVm,
   stop: fc.record({ vm: name, force: flag, epoch: optional(count) }),
   alreadyOff: fc.record({ vm: name, epoch: optional(count) }),

@@ -27,8 +27,11 @@ test("health reports another host's paused VM and kept copy as problems, with th
   const report = decodeReport(
     encodeReport({
       ...decodeReport(new Uint8Array()),
-      differentVms: ['db', 'a\nb'],
-      keptCopies: ['web'],
+      vmProblems: [
+        { vm: 'db', cause: 'arrivedDifferent' },
+        { vm: 'a\nb', cause: 'ioError' },
+        { vm: 'web', cause: 'keptCopy' },
+      ],
     } as HostReport),
   );
   const record = { ...(report ?? assert.fail()), ageMs: 0, isStale: false };
@@ -52,6 +55,17 @@ test('health reports a dead host as a problem unless it is drained and empty, an
   assert.match(
     warnings.join('\n'),
     /two voters.*\na is drained but still has VMs.*\nd is drained;/,
+  );
+});
+
+test('each VM of an unreachable host is a problem, unless it is already listed as waiting', () => {
+  const waitingVms = () => [{ vm: 'web', waitsFor: 'it is failing over' }];
+  const node = Object.assign(new FakeNode(), { waitingVms });
+  const [member = assert.fail()] = node.groupMembers();
+  node.groupMembers = () => [{ ...member, host: 'b', connected: false, vms: ['db', 'web'] }];
+  assert.match(
+    healthOf(node).problems.join('\n'),
+    /\nweb should run.*\n.*"db" is unknown.*vm claim db --host-is-fenced$/,
   );
 });
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { clusterVms } from '../../src/agent/inventory.ts';
 import { RECOVERY_OPERATOR } from '../../src/protocols/ownership/recovery-record.ts';
-import { mayStillRun } from '../../src/protocols/vms/restart/wanted.ts';
+import { mayStartByItself, mayStillRun } from '../../src/protocols/vms/restart/wanted.ts';
 import { Scene } from '../protocols/vms/scene.ts';
 import { FakeNode } from './fake-node.ts';
 
@@ -18,6 +18,7 @@ function listedState({ log, known }: Scene) {
   const node = Object.assign(new FakeNode(), {
     ownerList: log.list().map((entry) => ({ ...entry, movingTo: null })),
     mayStillRun: (vm: string) => mayStillRun(vm, known),
+    mayStartByItself: (vm: string) => mayStartByItself(vm, known),
   });
   const vms = clusterVms(node, { guests: new Map([['b', []]]), defined: [] });
   return vms.find(({ name }) => name === 'v')?.state;
@@ -37,4 +38,14 @@ test('a VM is listed as stopped after a claim from a fenced host, but as unknown
     return listedState(scene);
   });
   assert.deepEqual(states, ['stopped', 'unknown']);
+});
+
+test('a VM that a failover or autostart may boot is listed as off, and never as stopped', () => {
+  for (const means of ['canFailOver', 'hasAutostart'] as const) {
+    const scene = Object.assign(ranOnB(), { [means]: true });
+    scene.pendingEnds.set('v', { host: 'b', epoch: 1, ending: 'shutDown', bootId: 'now' });
+    assert.equal(listedState(scene), 'off');
+    assert.ok(scene.log.apply({ type: 'unregister', vm: 'v', host: 'b', epoch: 1 }).ok);
+    assert.equal(mayStartByItself('v', scene.known), means === 'hasAutostart');
+  }
 });

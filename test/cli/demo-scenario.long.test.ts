@@ -49,6 +49,7 @@ function clusterOf({
       waitingMoves: 0,
       heldMigrations: [],
       overriddenSettings: [],
+      vmProblems: [],
       warnings: [],
       health: { hasQuorum: true, isReady: true, problems: [], warnings: [] },
       dirtyTracking: 'rehash',

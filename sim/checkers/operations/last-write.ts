@@ -1,6 +1,6 @@
 /**
  * Checks that a VM that boots or resumes sees the last write to its disks, that a resumed copy
- * continues exactly where the VM was, and that a VM paused by its operator does not run. Two
+ * continues exactly where the VM was, and that a VM paused by its operator does not run unasked. Two
  * cases that no agent can detect are exempt:
  *
  * - A claim resumes the frozen copy of a diskless VM, and no host has learned that the VM ran at
@@ -8,8 +8,11 @@
  * - An operator pauses a VM after its migration has begun to pause it.
  */
 import type { GuestStart } from '../../hypervisor/guest-log.ts';
-import type { Site } from '../../operations/site/site.ts';
+import type { Call } from '../../operations/operator/commands.ts';
+import { SECOND_US, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/world.ts';
+
+const LATE_RESUME_US = 60 * SECOND_US;
 
 export class LastWrite {
   readonly #site: Site;
@@ -19,12 +22,20 @@ export class LastWrite {
   readonly #knownOutdated = new Set<number>();
   /** The VMs that were running when their last migration began its switchover, and have not resumed since. */
   readonly #switching = new Set<string>();
+  /** The calls of `vm resume` that have not succeeded, and so may still take effect. */
+  readonly #openResumes = new Map<Call, string>();
   #seen = 0;
 
   constructor(site: Site) {
     this.#site = site;
     const { journal, agents } = site;
-    journal.on('asked', (host, { call: { command } }) => {
+    journal.on('answered', (_, { call, outcome }) => {
+      if (outcome.ok || outcome.error.code === 'ERR_DWCP_GUEST_STATE')
+        this.#openResumes.delete(call);
+    });
+    journal.on('asked', (host, { call }) => {
+      const { command } = call;
+      if (command.type === 'resume') this.#openResumes.set(call, command.vm);
       if (command.type !== 'claim' || command.discardCopy === true) return;
       if (site.hasRunAtOwner(host, command.vm)) return;
       for (const instance of this.#frozen(host, command.vm)) this.#claimed.add(instance);
@@ -53,6 +64,10 @@ export class LastWrite {
         world.sometimes('a paused VM was resumed to shut down', history.isPausedByOperator);
         history.isPausedByOperator = false;
       }
+      if (this.#mayBeResumed(start.vm)) {
+        world.sometimes('a command resumed a paused VM', history.isPausedByOperator);
+        history.isPausedByOperator = false;
+      }
       if (history.isPausedByOperator) return `${start.vm} was paused, and runs on ${start.host}`;
       const flaw = findStartViolation(start);
       if (flaw === null) continue;
@@ -62,6 +77,11 @@ export class LastWrite {
       history.done = start.counter;
     }
     return log.wrongLatePage;
+  }
+
+  #mayBeResumed(vm: string): boolean {
+    const sinceUs = this.#site.world.nowUs - LATE_RESUME_US;
+    return [...this.#openResumes].some(([{ beganUs }, each]) => each === vm && beganUs > sinceUs);
   }
 
   #frozen(host: SimHost, vm: string): readonly number[] {

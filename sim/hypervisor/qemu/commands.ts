@@ -42,9 +42,12 @@ function runStateCommands(qemu: Qemu): Commands {
       qemu.emit('RESET', { guest: false, reason: 'host-qmp-system-reset' });
       if (['paused', 'postmigrate', 'shutdown'].includes(qemu.runState)) qemu.enter('prelaunch');
     },
+    system_wakeup: () => {
+      if (qemu.runState === 'suspended') qemu.enter('running');
+    },
     system_powerdown: () => {
       qemu.emit('POWERDOWN');
-      if (qemu.ignoresPowerButton) return;
+      if (qemu.ignoresPowerButton || qemu.runState === 'suspended') return;
       qemu.after(qemu.simHost.random('guests').between(...SHUTDOWN_US), () => qemu.shutDown());
     },
   };

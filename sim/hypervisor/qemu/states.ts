@@ -9,6 +9,9 @@ export const RUN_STATES = [
   'postmigrate',
   'shutdown',
   'restore-vm',
+  'io-error',
+  'guest-panicked',
+  'suspended',
 ] as const;
 export type RunState = (typeof RUN_STATES)[number];
 

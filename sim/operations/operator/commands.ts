@@ -22,6 +22,7 @@ import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { AdoptDomain } from '../../../src/protocols/vms/domains/adopt.ts';
+import { Resume } from '../../../src/protocols/vms/resume.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
 import type { Completion } from '../../../src/util/errors.ts';
@@ -40,7 +41,7 @@ export type Command =
   | { readonly type: 'setRules'; readonly vm: string; readonly rules: VmRules }
   | { readonly type: 'start'; readonly vm: string; readonly host?: string }
   | { readonly type: 'stop'; readonly vm: string; readonly force: boolean }
-  | { readonly type: 'alreadyOff' | 'release'; readonly vm: string }
+  | { readonly type: 'alreadyOff' | 'release' | 'resume'; readonly vm: string }
   | ({ readonly type: 'claim'; readonly vm: string } & ClaimTerms)
   /** Only a held migration has `ids`, because its operator needs them before it ends. */
   | {
@@ -109,6 +110,8 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
       return vms.run(new Stop(command.vm, command, knowledge), done);
     case 'alreadyOff':
       return vms.run(new Stop(command.vm, { alreadyOff: true }, knowledge), done);
+    case 'resume':
+      return vms.run(new Resume(command.vm, knowledge), done);
     case 'release':
       return vms.release(command.vm, done);
     case 'claim': {

@@ -11,7 +11,7 @@ import { holdEvacuation, holdMigration } from './holds.ts';
 import { maintainHost, rebootHost } from './maintenance.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
-import { pauseAWhile, takeSnapshot } from './monitor.ts';
+import { pauseAWhile, resumeDuringMigration, takeSnapshot } from './monitor.ts';
 import {
   claimTwice,
   failHost,
@@ -48,6 +48,7 @@ const TASKS: Readonly<Record<string, Task>> = {
   crash: { needs: 'restarts', weight: 1, run: (op, { name }) => crash(op, name) },
   redefine: { needs: 'restarts', weight: 1, run: redefine },
   pause: { needs: 'monitor', weight: 3, run: pauseAWhile },
+  resume: { needs: 'monitor', weight: 2, run: resumeDuringMigration },
   snapshot: { needs: 'monitor', weight: 3, run: takeSnapshot },
   mistake: {
     needs: 'mistakes',

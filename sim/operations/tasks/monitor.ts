@@ -2,7 +2,7 @@
 import { posix } from 'node:path';
 import { SimQemu } from '../../hypervisor/qemu/qemu.ts';
 import type { Operator } from '../operator/operator.ts';
-import type { Script } from '../operator/script.ts';
+import { perform, type Script } from '../operator/script.ts';
 import type { CatalogVm } from '../site/catalog.ts';
 import { migrate } from './migrations.ts';
 import { restart } from './vms.ts';
@@ -16,7 +16,22 @@ export function* pauseAWhile(op: Operator, vm: CatalogVm): Script {
   if (op.chance(75) && (yield* migrate(op, vm))?.ok)
     op.site.world.sometimes('a paused VM migrated');
   yield* op.sleep(0.2, 4);
+  if (op.chance(50)) yield* resumeByCommand(op, vm.name);
   resume(op, vm.name);
+}
+
+/** Asks for a resume at any moment of a migration, which pauses and freezes the VM. */
+export function* resumeDuringMigration(op: Operator, vm: CatalogVm): Script {
+  void perform(op.site.world, migrate(op, vm), () => {});
+  for (let attempts = 0; attempts < 5; attempts += 1) {
+    yield* op.sleep(0, 0.1);
+    yield* resumeByCommand(op, vm.name);
+  }
+}
+
+function* resumeByCommand(op: Operator, vm: string): Script {
+  const at = op.pick(op.agents);
+  if (at !== undefined) yield* op.run(at, { type: 'resume', vm });
 }
 
 /** Leaves a VM alone while `dwcp vm list` shows a migration. */

@@ -19,8 +19,7 @@ export function recoveredView({
   frozenMigrations,
 }: RecoveredNodeState): NodeView {
   const view = new NodeView();
-  for (const { reference } of unresponsive)
-    view.unresponsivePidByVm.set(reference.name, reference.pid);
+  for (const { reference } of unresponsive) view.setUnresponsive(reference.name, reference.pid);
   const migrations = [
     ...incoming.map(({ record }) => record.parameters),
     ...[...arrivals, ...frozenMigrations].map(({ record }) => record),

@@ -42,6 +42,7 @@ import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
 import {
+  mayStartByItself,
   mayStillRun,
   unfinishedStopWarnings,
   vmsAwaitingRestart,
@@ -266,6 +267,10 @@ export class RunningNode implements DwcpNode {
 
   mayStillRun(vm: string): boolean {
     return mayStillRun(vm, this.#node.vms.knowledge);
+  }
+
+  mayStartByItself(vm: string): boolean {
+    return mayStartByItself(vm, this.#node.vms.knowledge);
   }
 
   hostProblems(): readonly string[] {

@@ -4,6 +4,7 @@ import type { Guest, WorkloadReport } from '../../ports/hypervisor.ts';
 import { firstAlignedTickUs, nextAlignedTickUs } from '../../util/aligned-ticks.ts';
 import type { NodeView } from '../view/view.ts';
 import type { VmRunReporter } from './custody/run-reports.ts';
+import type { FaultWatch } from './fault-watch.ts';
 import type { GuestState } from './managed-guest.ts';
 import { isStatusCurrent, type ManagedGuest } from './managed-guest.ts';
 import type { NodeContext } from './messages.ts';
@@ -20,6 +21,7 @@ const PENDING_POLLS_MAX = 4;
 export class GuestPoller {
   readonly #guests: ReadonlyMap<string, ManagedGuest>;
   readonly #view: NodeView;
+  readonly #faults: FaultWatch;
   readonly #runReporter: VmRunReporter;
   readonly #guestsWithHeadStart = new WeakSet<Guest>();
   readonly #pendingPollCountByGuest = new WeakMap<Guest, number>();
@@ -28,11 +30,13 @@ export class GuestPoller {
   constructor(
     guests: ReadonlyMap<string, ManagedGuest>,
     view: NodeView,
+    faults: FaultWatch,
     runReporter: VmRunReporter,
   ) {
     this.#guests = guests;
     this.#view = view;
     this.#runReporter = runReporter;
+    this.#faults = faults;
   }
 
   pollAll(context: NodeContext): void {
@@ -44,6 +48,7 @@ export class GuestPoller {
         nowUs >= firstAlignedTickUs(lastPollAtUs, FULL_VM_POLL_INTERVAL_US, managed.pollStaggerUs);
       if (isFullPollDue || !this.#isGuestStatusUnchanged(managed))
         this.pollState(managed.guest, context);
+      if (isFullPollDue) this.#faults.check(managed, context);
       this.#runReporter.poll(managed, context);
     }
     if (this.#guests.size > 0) this.pollLater(context);

@@ -12,6 +12,7 @@ import { reportExit } from './custody/exits.ts';
 import { migratedAwayFault } from './custody/migrated-away.ts';
 import { RELEASE_TIMEOUT_MS, ReleasedVms } from './custody/released-vms.ts';
 import { VmRunReporter } from './custody/run-reports.ts';
+import { FaultWatch } from './fault-watch.ts';
 import { GuestPoller, POLL_INTERVAL_US } from './guest-poller.ts';
 import type { GuestState } from './managed-guest.ts';
 import { firstFreePollOffsetUs, type ManagedGuest, statusOf } from './managed-guest.ts';
@@ -26,12 +27,15 @@ import type {
 import { type NodeActorOptions, reportFault } from './options.ts';
 import type { RecoveredGuest } from './recovery.ts';
 
+const RECORD_REMOVAL_RETRY_US = 10_000_000;
+
 export type ProposeUntilApplied = (command: OwnershipCommand, context: NodeContext) => void;
 
 export class GuestTable {
   readonly #options: NodeActorOptions;
   readonly #proposeUntilApplied: ProposeUntilApplied;
   readonly #vmRunReporter: VmRunReporter;
+  readonly #faults: FaultWatch;
   readonly #poller: GuestPoller;
   readonly #releasedVms: ReleasedVms<NodeContext>;
   readonly #guests = new Map<string, ManagedGuest>();
@@ -42,7 +46,8 @@ export class GuestTable {
     this.#releasedVms = new ReleasedVms(options, proposeUntilApplied);
     const { id, ownership, view, volumes } = options;
     this.#vmRunReporter = new VmRunReporter(id, ownership, view, volumes?.registry);
-    this.#poller = new GuestPoller(this.#guests, view, this.#vmRunReporter);
+    this.#faults = new FaultWatch(view);
+    this.#poller = new GuestPoller(this.#guests, view, this.#faults, this.#vmRunReporter);
   }
 
   get(name: string): ManagedGuest | undefined {
@@ -65,9 +70,15 @@ export class GuestTable {
         return this.#releasedVms.receive(message, context);
       case 'recordRemoved':
         return this.#onRecordRemoved(message, context);
+      case 'removeRecordAgain':
+        return this.#removeRecordAgain(message.name, message.epoch, context);
       case 'observed':
         if (message.state === 'running') this.#pauseIfDifferent(message.guest, context);
+        this.#askForFaultIfChanged(message.guest, message.state, context);
         return this.#onStateObserved(message.guest, message.state, message.workload);
+      case 'faultChecked':
+        if (this.#guests.get(message.guest.reference.name)?.guest !== message.guest) return;
+        return this.#faults.onAnswer(message);
       case 'differenceFound':
         return this.#markDifferent(message, context);
       case 'confirmedState':
@@ -229,15 +240,15 @@ export class GuestTable {
   #onRecordRemoved({ name, epoch, outcome, command }: RecordRemoved, context: NodeContext): void {
     const { id: host, ownership } = this.#options;
     const unregister = { type: 'unregister', vm: name, host, epoch } as const;
+    if (!outcome.ok) {
+      reportFault(this.#options, outcome.error);
+      // The VM stays registered. A restarted agent then manages it again, whereas it would kill a
+      // recorded VM that the log does not know.
+      if (command?.type === 'released') return context.effect(command.done);
+      this.#removeRecordLater(name, epoch, context);
+    }
     if (command === undefined) return this.#proposeUntilApplied(unregister, context);
     const { type, done } = command;
-    if (!outcome.ok) {
-      // The VM's record could not be removed, so keep the VM registered in the log. A restarted
-      // agent then manages it again, whereas it would kill a recorded VM that the log does not
-      // know.
-      reportFault(this.#options, outcome.error);
-      return context.effect(done);
-    }
     if (type === 'released') {
       // The VM may have been adopted again while its record was being removed.
       if (this.#guests.has(name)) return context.effect(done);
@@ -246,6 +257,19 @@ export class GuestTable {
     this.#proposeUntilApplied(unregister, context);
     // Wait for the log, because the caller may use the name on another host next.
     context.effect(() => ownership.propose([unregister], RELEASE_TIMEOUT_MS, done));
+  }
+
+  /** The next agent would take a record that is left for a VM that went down with its host. */
+  #removeRecordLater(name: string, epoch: number, context: NodeContext): void {
+    const message = { type: 'removeRecordAgain', name, epoch } as const;
+    context.setTimer(`remove ${name}`, context.nowUs() + RECORD_REMOVAL_RETRY_US, message);
+  }
+
+  #removeRecordAgain(name: string, epoch: number, context: NodeContext): void {
+    const { id, ownership } = this.#options;
+    const entry = ownership.get(name);
+    const hasLaterRun = this.#guests.has(name) || (entry?.owner === id && entry.epoch > epoch);
+    if (!hasLaterRun) this.ended(name, epoch, context);
   }
 
   /**
@@ -275,7 +299,9 @@ export class GuestTable {
   /** Takes effect at once, and lasts beyond this agent after `storeRecord`. */
   setDifference(managed: ManagedGuest, mark: DifferenceMark | null): void {
     managed.difference = mark;
-    this.#options.view.setDifference(managed.guest.reference.name, mark);
+    const { problems } = this.#options.view;
+    problems.set(managed.guest.reference.name, 'arrivedDifferent', mark === 'arrived');
+    problems.set(managed.guest.reference.name, 'keptCopy', mark === 'kept');
   }
 
   /** Repeated whenever the VM is seen running, which covers a failed pause and an agent's crash. */
@@ -335,12 +361,16 @@ export class GuestTable {
 
   /** Drops the guest from the table and the view. The process and the stored record are the caller's concern. */
   forget(name: string): void {
+    const managed = this.#guests.get(name);
+    if (managed !== undefined) {
+      this.setDifference(managed, null);
+      this.#faults.forget(managed.guest);
+    }
     this.#guests.delete(name);
     this.#options.view.removeGuest(name);
     this.#options.view.processByVm.delete(name);
     this.#options.view.machineFactsByVm.delete(name);
     this.#options.view.vmsExitedInMigration.delete(name);
-    this.#options.view.setDifference(name, null);
   }
 
   /**
@@ -461,6 +491,13 @@ export class GuestTable {
   #store(record: GuestRecord, done: Completion<void>): void {
     const value = encodeRecordValue({ kind: 'guest', value: record });
     this.#options.storage.put(`guest/${record.reference.name}`, value, done);
+  }
+
+  /** Not during a migration, whose own pause must stay short. */
+  #askForFaultIfChanged(guest: Guest, state: GuestState, context: NodeContext): void {
+    const shown = this.#options.view.guests.get(guest.reference.name);
+    const hasChanged = shown?.migrationId === null && shown.state !== state;
+    if (hasChanged && state !== 'fenced') this.#faults.ask(guest, context);
   }
 
   #onStateObserved(guest: Guest, state: GuestState, workload: WorkloadReport | null): void {

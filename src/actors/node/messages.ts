@@ -19,6 +19,7 @@ import type {
   VmOwnership,
 } from '../../ports/ownership/types.ts';
 import type { StoredRecord } from '../../ports/storage.ts';
+import type { VmFault } from '../../ports/vm-problems.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import type { DestinationResult } from '../../protocols/migration/destination.ts';
 import type { DifferenceMark } from '../../protocols/migration/difference.ts';
@@ -87,7 +88,13 @@ export type NodeCommand =
       readonly done: Completion<void>;
     }
   /** Lets a paused guest shut down with its host. Send it right after catching up with the log. */
-  | { readonly type: 'resumeGuest'; readonly guestName: string }
+  /** Send it only right after the log has caught up. */
+  | {
+      readonly type: 'resumeGuest';
+      readonly guestName: string;
+      readonly isHostShutdown?: true;
+      readonly done: Completion<void>;
+    }
   /** Saves a VM's memory for its host's shutdown, which ends its process. */
   | { readonly type: 'saveGuest'; readonly guestName: string; readonly done: Completion<void> }
   | { readonly type: 'release'; readonly guestName: string; readonly done: Completion<void> }
@@ -176,12 +183,20 @@ export interface UnblockedStopOrRelease {
   readonly untilUs?: number;
 }
 
+export interface FaultChecked {
+  readonly type: 'faultChecked';
+  readonly guest: Guest;
+  readonly outcome: Outcome<VmFault | null>;
+}
+
 export type GuestMessage =
+  | FaultChecked
   | RunReportMessage
   | ReleasedVmMessage
   | GuestRecorded
   | GuestReleased
   | RecordRemoved
+  | { readonly type: 'removeRecordAgain'; readonly name: string; readonly epoch: number }
   | { readonly type: 'guestExited'; readonly guest: Guest }
   | { readonly type: 'headStartOver'; readonly name: string }
   | DifferenceFound

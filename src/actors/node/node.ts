@@ -108,7 +108,7 @@ export class NodeState {
     const { hypervisors, recovery, view } = options;
     this.#unresponsiveSearch = new UnresponsiveVmSearch(
       hypervisors,
-      view.unresponsivePidByVm,
+      view,
       recovery.unresponsive,
       context,
     );
@@ -225,7 +225,7 @@ export class NodeState {
       case 'saveGuest':
         return this.#operatorCommands.saveGuest(message.guestName, message.done, context);
       case 'resumeGuest':
-        return this.#operatorCommands.resumeGuest(message.guestName, context);
+        return this.#operatorCommands.resumeGuest(message, context);
       case 'guestExited':
         this.#guests.receive(message, context);
         this.#claims.guestExited(message.guest.reference.name);
@@ -238,8 +238,10 @@ export class NodeState {
       case 'pollReleased':
       case 'releasedQueried':
       case 'recordRemoved':
+      case 'removeRecordAgain':
       case 'headStartOver':
       case 'observed':
+      case 'faultChecked':
       case 'confirmedState':
       case 'imagesRead':
       case 'runReported':

@@ -1,9 +1,11 @@
-/** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, release. */
+/** An operator's commands on the migrations of a node: begin, limit, cancel; and on its VMs: stop, resume, release. */
 
 import { differenceError } from '../../protocols/migration/difference.ts';
 import { countTransfers } from '../../protocols/migration/transfers.ts';
 import { tooManyHeldMigrationsError } from '../../protocols/migration/unholdable.ts';
 import { parkedError } from '../../protocols/vms/parking.ts';
+import { lostWriteError } from '../../protocols/vms/problems.ts';
+import { resumeRefusal } from '../../protocols/vms/resume.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { runStepsWithoutClock } from '../../util/steps.ts';
 import { newDigestKey } from '../ids.ts';
@@ -23,7 +25,7 @@ import type { GuestDescribed, MigrateCommand, NodeContext, NodeMessage } from '.
 import type { MigrationAdmission } from './migrations/admission.ts';
 import type { MigrationQueue } from './migrations/queue.ts';
 import type { SessionTable } from './migrations/sessions.ts';
-import type { NodeActorOptions } from './options.ts';
+import { type NodeActorOptions, reportFault } from './options.ts';
 
 export interface OperatorCommandsDependencies {
   readonly options: NodeActorOptions;
@@ -164,6 +166,9 @@ export class OperatorCommands {
     const { vmm } = guest;
     if (!force && vmm) return context.effect(() => vmm.powerOff(onPowerButtonPressed));
     ends?.add(guestName, epoch, 'stopped');
+    const { options } = this.#dependencies;
+    if (options.view.problems.has(guestName, 'ioError'))
+      context.effect(() => reportFault(options, lostWriteError(guestName)));
     // `kill` does not call the exit listener, so send the `killed` message, which removes the
     // VM's records.
     const killed = context.completion<void>((outcome) => {
@@ -218,14 +223,27 @@ export class OperatorCommands {
     context.effect(() => saver.save(done));
   }
 
-  resumeGuest(name: string, context: NodeContext): void {
-    const { id, ownership } = this.#dependencies.options;
-    const managed = this.#dependencies.guests.get(name);
-    const entry = ownership.get(name);
-    if (managed?.migrationId !== null || entry?.owner !== id || entry.migration !== null) return;
-    if (managed.difference !== null) return;
-    managed.isShuttingDownWithHost = true;
-    context.effect(() => managed.guest.vmm?.unpause(() => {}));
+  resumeGuest(
+    { guestName: vm, isHostShutdown, done }: NodeMessage & { type: 'resumeGuest' },
+    context: NodeContext,
+  ): void {
+    const { id: host, ownership, view } = this.#dependencies.options;
+    const managed = this.#dependencies.guests.get(vm);
+    if (managed === undefined) return this.#refuseUnmanaged(vm, done, context);
+    const process = {
+      vm,
+      host,
+      isMigrating: managed.migrationId !== null,
+      isFrozen:
+        view.guests.get(vm)?.state === 'fenced' || managed.guest.parking?.isLatched === true,
+      problem: view.problems.causeOf(vm),
+    };
+    const refusal = resumeRefusal(process, ownership.get(vm));
+    if (refusal !== null) return context.effect(() => done(failed(refusal)));
+    if (isHostShutdown) managed.isShuttingDownWithHost = true;
+    const { vmm } = managed.guest;
+    // Only a difference pauses a built-in test VM.
+    context.effect(() => (vmm ? vmm.unpause(done) : done(succeeded(undefined))));
   }
 
   cancel(

@@ -2,26 +2,27 @@
  * Retries VMs whose processes are alive but did not respond when the node started. Such a VM may be
  * running, so its name and ownership stay untouched until it responds or exits.
  */
+
 import type { Guest, GuestKind, GuestReference, Hypervisor } from '../../ports/hypervisor.ts';
 import type { ArrivalRecord } from '../../protocols/migration/types.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
+import type { NodeView } from '../view/view.ts';
 import type { FoundGuest, NodeContext, UnresponsiveGuest, VmSearchResult } from './messages.ts';
 
 const SEARCH_RETRY_INTERVAL_US = 5_000_000;
 
 export class UnresponsiveVmSearch {
   readonly #hypervisors: Hypervisors;
-  /** The pids of unresponsive VMs by name. No new VM may take these names. */
-  readonly #unresponsivePidByName: Map<string, number>;
+  readonly #view: NodeView;
 
   constructor(
     hypervisors: Hypervisors,
-    unresponsivePidByName: Map<string, number>,
+    view: NodeView,
     unresponsive: readonly UnresponsiveGuest[],
     context: NodeContext,
   ) {
     this.#hypervisors = hypervisors;
-    this.#unresponsivePidByName = unresponsivePidByName;
+    this.#view = view;
     for (const guest of unresponsive) this.#scheduleRetry(guest, context);
   }
 
@@ -46,7 +47,7 @@ export class UnresponsiveVmSearch {
       this.#scheduleRetry(unresponsive, context);
       return undefined;
     }
-    this.#unresponsivePidByName.delete(unresponsive.reference.name);
+    this.#view.setUnresponsive(unresponsive.reference.name, null);
     return outcome.value;
   }
 

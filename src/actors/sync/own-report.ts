@@ -1,7 +1,7 @@
 /** Builds this host's resource report, and decides which changes must be gossiped immediately. */
 import type { HostReport } from '../../ports/group/host-record.ts';
+import type { ReportedVmProblem } from '../../ports/vm-problems.ts';
 import type { Fencing } from '../../ports/vms.ts';
-import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { SettingValues } from '../../protocols/settings/table.ts';
 import { fenceableHostsOf } from '../../protocols/vms/fence-coverage.ts';
 import type { ProtocolDependencies } from '../protocols.ts';
@@ -11,8 +11,9 @@ const FREE_MEMORY_CHANGE_FRACTION = 0.1;
 const LOAD_CHANGE_FRACTION = 0.25;
 /** Covers the spreading of a report, and a peer whose clock is ahead. */
 const CREDENTIAL_EXPIRY_LEAD_TIME_MS = 300_000;
-/** Keeps the report small. Further VMs appear as these are resolved. */
-const REPORTED_VMS_MAX = 16;
+/** Keeps the report within the size that its receivers accept. */
+const VM_PROBLEMS_BYTES_MAX = 4 * 1024;
+const VM_PROBLEM_FRAMING_BYTES = 10;
 
 export function buildOwnHostReport({
   figures,
@@ -22,13 +23,8 @@ export function buildOwnHostReport({
 }: ProtocolDependencies): HostReport {
   const guests = [...view.guests.values()];
   const guestBytes = guests.reduce((sum, { memoryBytes }) => sum + memoryBytes, 0);
-  const { shutdownStage, differenceByVm } = view;
-  const vmsMarked = (mark: DifferenceMark): string[] =>
-    [...differenceByVm.keys()]
-      .filter((vm) => differenceByVm.get(vm) === mark)
-      .slice(0, REPORTED_VMS_MAX);
-  const [differentVms, keptCopies] = [vmsMarked('arrived'), vmsMarked('kept')];
-  const secondCopies = view.secondCopies.slice(0, REPORTED_VMS_MAX);
+  const { shutdownStage } = view;
+  const vmProblems = thoseThatFit(view.problems.list());
   const report: HostReport = {
     ...figures(),
     labels,
@@ -36,9 +32,7 @@ export function buildOwnHostReport({
     guests: guests.length,
     guestBytes,
     ...(shutdownStage && { shutdown: shutdownStage }),
-    ...(differentVms.length > 0 && { differentVms }),
-    ...(keptCopies.length > 0 && { keptCopies }),
-    ...(secondCopies.length > 0 && { secondCopies }),
+    ...(vmProblems.length > 0 && { vmProblems }),
     ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_LEAD_TIME_MS) && {
       hasExpiringCredentials: true,
     }),
@@ -55,6 +49,14 @@ export function reportedConfiguration(
 ): NodeView['configuration'] {
   const texts = Object.entries(overrides).map(([key, value]) => [key, String(value)]);
   return { settingOverrides: Object.fromEntries(texts), fenceableHosts: fenceableHostsOf(fencing) };
+}
+
+function thoseThatFit(problems: readonly ReportedVmProblem[]): ReportedVmProblem[] {
+  let sizeBytes = 0;
+  return problems.filter(({ vm, cause }) => {
+    sizeBytes += Buffer.byteLength(vm + cause) + VM_PROBLEM_FRAMING_BYTES;
+    return sizeBytes <= VM_PROBLEMS_BYTES_MAX;
+  });
 }
 
 /**

@@ -6,6 +6,7 @@
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
 import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
+import { VM_PROBLEM_CAUSES } from '../../ports/vm-problems.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
 import { BUCKETS_MAX, RECORDS_PER_MESSAGE_MAX } from '../../protocols/sync/records.ts';
 import { EVERY_HOST, REPORTED_FENCE_DEVICES_MAX } from '../../protocols/vms/fence-coverage.ts';
@@ -79,9 +80,11 @@ export function recordFromWire({ report, ageMs, isStale }: dwcp.ShownRecord): Ho
 function reportFromWire(wire: dwcp.RecordReport): HostReport {
   const shutdown = SHUTDOWN_STAGES.find((stage) => stage === wire.shutdown);
   const spaceShortage = (['low', 'full'] as const).find((level) => level === wire.spaceShortage);
-  const differentVms = wire.differentVms.filter(isGuestName);
-  const keptCopies = wire.keptCopies.filter(isGuestName);
-  const secondCopies = wire.secondCopies.filter(isGuestName);
+  const vmProblems = wire.vmProblems
+    .filter(({ vm }) => isGuestName(vm))
+    .map(({ vm, cause }) => {
+      return { vm, cause: VM_PROBLEM_CAUSES.find((known) => known === cause) ?? 'other' };
+    });
   const settingOverrides = replaceControlChars(wire.settingOverrides);
   const fenceableHosts = wire.fenceableHosts
     .filter((host) => host === EVERY_HOST || isNodeId(host))
@@ -100,9 +103,7 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
     ...(shutdown && { shutdown }),
     ...(spaceShortage && { spaceShortage }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
-    ...(differentVms.length > 0 && { differentVms }),
-    ...(keptCopies.length > 0 && { keptCopies }),
-    ...(secondCopies.length > 0 && { secondCopies }),
+    ...(vmProblems.length > 0 && { vmProblems }),
   };
 }
 

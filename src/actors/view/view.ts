@@ -19,7 +19,6 @@ import type { ShutdownStage } from '../../ports/shutdown.ts';
 import type { BulkLink } from '../../ports/transport.ts';
 import { cipherName } from '../../protocols/link/encryption.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
-import type { DifferenceMark } from '../../protocols/migration/difference.ts';
 import type { VmFacts } from '../../protocols/placement/cluster.ts';
 import { DEFAULT_SETTINGS, type SettingValues } from '../../protocols/settings/table.ts';
 import type { DwcpError, Outcome } from '../../util/errors.ts';
@@ -27,6 +26,7 @@ import { migrationIdOfAttempt } from '../ids.ts';
 import { transportOf } from '../link/rdma.ts';
 import type { LinkModeStatus } from '../link/reports.ts';
 import { MigrationFlagTracker } from './migration-flag-tracker.ts';
+import { LocalVmProblems } from './vm-problems.ts';
 
 /** How many finished migrations `migrations()` still lists. */
 const MIGRATIONS_KEPT_MAX = 256;
@@ -104,10 +104,7 @@ export class NodeView {
   shutdownStage: ShutdownStage | null = null;
   /** Called for a change that other hosts must learn at once from this host's report. */
   onReportChanged: () => void = () => {};
-  /** The VMs and frozen copies here that wait for a decision, because a migration found a difference. */
-  readonly differenceByVm: Map<string, DifferenceMark> = new Map();
-  /** The VMs whose name or disk an unmanaged process has here. */
-  secondCopies: readonly string[] = [];
+  readonly problems: LocalVmProblems = new LocalVmProblems(() => this.onReportChanged());
   /** Why each VM that this host is restarting has not started. */
   restartErrorByVm: ReadonlyMap<string, DwcpError> = new Map();
   /** The failure of the last test of each host's fence agent. */
@@ -129,6 +126,7 @@ export class NodeView {
   setGuestStatus(status: GuestStatus): void {
     const before = this.guests.get(status.name);
     this.guests.set(status.name, status);
+    this.problems.set(status.name, 'outcomeUnknown', status.state === 'outcomeUnknown');
     const isUnchanged =
       before?.state === status.state &&
       before.migrationId === status.migrationId &&
@@ -139,6 +137,7 @@ export class NodeView {
 
   removeGuest(guest: string): void {
     this.needsByVm.delete(guest);
+    this.problems.set(guest, 'outcomeUnknown', false);
     if (this.guests.delete(guest)) this.events$.next({ type: 'guest', guest, status: null });
   }
 
@@ -166,16 +165,16 @@ export class NodeView {
     this.onReportChanged();
   }
 
-  setDifference(vm: string, mark: DifferenceMark | null): void {
-    if (mark !== null) this.differenceByVm.set(vm, mark);
-    else if (!this.differenceByVm.delete(vm)) return;
-    this.onReportChanged();
+  /** `pid` is null once the process has answered or exited. */
+  setUnresponsive(vm: string, pid: number | null): void {
+    if (pid === null) this.unresponsivePidByVm.delete(vm);
+    else this.unresponsivePidByVm.set(vm, pid);
+    this.problems.set(vm, 'unresponsive', pid !== null);
   }
 
-  setSecondCopies(vms: readonly string[]): void {
-    if (vms.join() === this.secondCopies.join()) return;
-    this.secondCopies = vms;
-    this.onReportChanged();
+  /** Whether the VM or its frozen copy here waits for a decision, because a migration found a difference. */
+  hasDifference(vm: string): boolean {
+    return this.problems.has(vm, 'arrivedDifferent') || this.isKeptCopy(vm);
   }
 
   /** Why the link to `peer`, although it is up, cannot carry memory or streams. Otherwise null. */
@@ -185,7 +184,7 @@ export class NodeView {
 
   /** Whether this host's process of the VM is a source's frozen copy, which never runs again. */
   isKeptCopy(vm: string): boolean {
-    return this.differenceByVm.get(vm) === 'kept';
+    return this.problems.has(vm, 'keptCopy');
   }
 
   unfinishedMigrations(): readonly MigrationStatus[] {

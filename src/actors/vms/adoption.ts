@@ -3,6 +3,7 @@
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { VmOwnership } from '../../ports/ownership/types.ts';
+import type { ReportedVmProblem } from '../../ports/vm-problems.ts';
 import { type StartVerdict, startVerdict } from '../../protocols/ownership/custody.ts';
 import {
   Adopt,
@@ -149,6 +150,20 @@ export class VmAdopter {
         done(answered);
       },
     );
+  }
+
+  /** The VMs that this host owns, but neither runs nor is known to have ended or released. */
+  strandedVms(): readonly ReportedVmProblem[] {
+    const { ownership, offRecords, checks } = this.#dependencies;
+    return offRecords.listOwnedVms().flatMap((vm): ReportedVmProblem | [] => {
+      const entry = ownership.get(vm);
+      const isBusy = this.#vmsBeingAdopted.has(vm) || checks().knowledge.hasProcess(vm);
+      if (entry === null || isBusy || this.isMigrating(vm)) return [];
+      if (offRecords.get(vm)?.isEnded || offRecords.releasedProcessOf(vm) !== null) return [];
+      if (this.#startVerdictOf(entry) === 'mayRun') return { vm, cause: 'noRecord' };
+      const isInterrupted = entry.by.type === 'registered' && entry.migration === null;
+      return isInterrupted ? { vm, cause: 'startInterrupted' } : [];
+    });
   }
 
   /** As in `DomainKnowledge`. */

@@ -195,8 +195,9 @@ class ShutdownActor {
   }
 
   #resume(vm: string): void {
+    const resume = { guestName: vm, isHostShutdown: true, done: IGNORE_OUTCOME } as const;
     this.#catchUpLog(
-      ({ ok }) => ok && this.#dependencies.node.tell({ type: 'resumeGuest', guestName: vm }),
+      ({ ok }) => ok && this.#dependencies.node.tell({ type: 'resumeGuest', ...resume }),
     );
   }
 

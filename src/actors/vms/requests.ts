@@ -51,6 +51,7 @@ const requestSchema: z.ZodType<VmCallRequest> = z.discriminatedUnion('type', [
     disks: writtenVolumesSchema,
     wantsRefusal: z.boolean().optional(),
   }),
+  z.object({ type: z.literal('resume'), vm: vmNameSchema, epoch: amount }),
   z.object({ type: z.literal('alreadyOff'), vm: vmNameSchema, epoch: optional(amount) }),
   z.object({
     type: z.literal('vouch'),

@@ -1,4 +1,4 @@
-/** The actor that brings this host's reports of ended VMs into the log, and runs `RestartLoop`. */
+/** The actor that reports this host's VMs that have ended or lack a process, and runs `RestartLoop`. */
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { RunReportCommand } from '../../ports/ownership/history.ts';
 import type { OwnershipAnswer } from '../../ports/ownership/types.ts';
@@ -20,11 +20,13 @@ import type { Completion } from '../../util/errors.ts';
 import type { ActorContext, SpawnOptions } from '../host/system.ts';
 import type { VmEndReports } from '../node/custody/end-reports.ts';
 import type { NodeView } from '../view/view.ts';
+import type { VmAdopter } from './adoption.ts';
 import type { FencingDependencies } from './fencing.ts';
 
 export interface RestartDependencies
   extends Pick<FencingDependencies, 'warn' | 'publishStartBlocker'> {
   readonly knowledge: HostKnowledge;
+  readonly adoption: Pick<VmAdopter, 'strandedVms'>;
   readonly arrivalFacts: ArrivalFacts;
   readonly endReports: VmEndReports;
   readonly ownership: Ownership;
@@ -41,6 +43,8 @@ export type RestartMessage =
 type Context = ActorContext<RestartMessage>;
 
 const POLL_INTERVAL_US = 1_000_000;
+/** A VM has no process for a moment whenever it starts, ends or arrives. */
+const STRANDED_GRACE_US = 3_000_000;
 const CONCURRENT_END_REPORTS_MAX = 32;
 
 export function restartActor(
@@ -62,6 +66,7 @@ class RestartActor {
   readonly #dependencies: RestartDependencies;
   readonly #restartLoop: RestartLoop;
   readonly #vmsWithEndReportInFlight = new Set<string>();
+  #strandedSinceUsByVm = new Map<string, number>();
 
   constructor(dependencies: RestartDependencies, context: Context) {
     this.#dependencies = dependencies;
@@ -83,9 +88,22 @@ class RestartActor {
       // While the log is being replayed, definitions and stops may still be missing.
       if (this.#dependencies.ownership.hasCaughtUp?.() === false) return;
       this.#reportPendingRunEnds(context);
+      this.#reportStrandedVms(context.nowUs());
     }
     for (const effect of this.#restartLoop.step({ ...message, nowUs: context.nowUs() }))
       this.#perform(effect, context);
+  }
+
+  #reportStrandedVms(nowUs: number): void {
+    const { adoption, view } = this.#dependencies;
+    const stranded = adoption.strandedVms();
+    const sinceUsOf = (vm: string): number => this.#strandedSinceUsByVm.get(vm) ?? nowUs;
+    this.#strandedSinceUsByVm = new Map(stranded.map(({ vm }) => [vm, sinceUsOf(vm)]));
+    const lasting = stranded.filter(({ vm }) => nowUs - sinceUsOf(vm) >= STRANDED_GRACE_US);
+    for (const cause of ['noRecord', 'startInterrupted'] as const) {
+      const vms = lasting.filter((each) => each.cause === cause).map(({ vm }) => vm);
+      view.problems.setAll(cause, new Set(vms));
+    }
   }
 
   #reportPendingRunEnds(context: Context): void {

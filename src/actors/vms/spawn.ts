@@ -346,6 +346,8 @@ export class VmSubsystem implements StartChecks {
         return tellOrFail(node, { ...action, done }, done);
       case 'unregister':
         return adoption.giveUpOwnership(vm, action.isConfirmedOff, done);
+      case 'resumeGuest':
+        return tellOrFail(node, { ...action, guestName: vm, done }, done);
       case 'stopGuest': {
         const stop = (done: Completion<void>): void =>
           tellOrFail(node, { ...action, guestName: vm, done }, done);

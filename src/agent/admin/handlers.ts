@@ -3,17 +3,22 @@ import type { X509Certificate } from 'node:crypto';
 import type { ServerReadableStream, ServerWritableStream } from '@grpc/grpc-js';
 import type { Logger } from 'pino';
 import type { AdminRpcs, admin } from '#wire';
+import { actorsOf } from '../../actors/assembly/node-actors.ts';
+import { validateGuestName } from '../../actors/options/accept.ts';
 import type { DwcpNode } from '../../api/node.ts';
 import type { GuestHandle, GuestStatus, LinkMode } from '../../api.ts';
 import { libvirtGuest } from '../../hypervisors/libvirt/libvirt-guest.ts';
 import type { Credentials } from '../../identity/credentials.ts';
 import { bestTrackingBackend } from '../../native.ts';
+import type { VmPlace } from '../../ports/vms.ts';
+import { Resume } from '../../protocols/vms/resume.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { healthOf } from '../health.ts';
 import { clusterVms, collectHostReports } from '../inventory.ts';
 import { type RequestLog, requestLog } from '../log/requests.ts';
 import { answerRollout } from '../rollout/wire.ts';
+import { vmProblemsOf } from '../vm-problems.ts';
 import { answerBackup, answerRestore } from './backup.ts';
 import { toGrpcFailure } from './error.ts';
 import type { FollowedMigration } from './follow-cutover.ts';
@@ -63,6 +68,7 @@ export const VM_ACTIONS: Readonly<Partial<Record<MethodName, string>>> = {
   defineAutostartVm: 'defined with autostart',
   startVm: 'started',
   stopVm: 'stopped',
+  resumeVm: 'resumed',
   claim: 'claimed',
   resumeDifferentVm: 'resumed despite its difference',
   discardKeptCopy: 'rid of its frozen copy',
@@ -104,6 +110,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
         overriddenSettings: node.settings
           .list()
           .filter(({ overrides }) => Object.keys(overrides).length > 0),
+        vmProblems: vmProblemsOf(node),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
@@ -182,6 +189,12 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     startVm: ({ vm, host, stateIsLost }) =>
       node.vms.start(vm, { stateIsLost, ...(host && { host }) }),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
+    resumeVm: ({ vm }) => {
+      const { vms, calls } = actorsOf(node);
+      return calls.begin<VmPlace>((done) =>
+        vms.run(new Resume(validateGuestName(vm), vms.knowledge), done),
+      );
+    },
     setVmRules: ({ vm, rulesJson }) => node.placement.setRules(vm, rulesFromWire(rulesJson)),
     listSettings: ({ key }) => answerListSettings(node, key),
     setSetting: (change, operator) => answerChangeSetting(options, change, operator),

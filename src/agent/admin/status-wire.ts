@@ -14,6 +14,7 @@ import type { DirtyTrackingBackend } from '../../ports/memory.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { Setting } from '../../ports/settings.ts';
 import type { Health } from '../health.ts';
+import type { VmProblem } from '../vm-problems.ts';
 import { groupFromWire } from './group-wire.ts';
 import {
   defaultMessage,
@@ -47,6 +48,7 @@ export interface AgentStatus {
   readonly health: Health;
   /** The cluster's settings that some host overrides. */
   readonly overriddenSettings: readonly Setting[];
+  readonly vmProblems: readonly VmProblem[];
 }
 
 export function statusToWire({
@@ -65,6 +67,7 @@ export function statusFromWire({ overriddenSettingsJson, ...wire }: admin.Status
     ...wire,
     overriddenSettings: JSON.parse(overriddenSettingsJson || '[]'),
     health: wire.health ?? defaultMessage(dwcp.AdminHealth),
+    vmProblems: narrowToUnions(wire.vmProblems),
     guests: wire.guests.map(guestFromWire),
     peers: wire.peers.map(peerFromWire),
     group: groupFromWire(wire.group ?? defaultMessage(dwcp.AdminGroup)),

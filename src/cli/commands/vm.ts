@@ -58,7 +58,7 @@ function addListCommand(vm: Command): void {
       status: await client.status(),
       migrations: await client.migrations(),
     }));
-    const { guests, owners } = status;
+    const { guests, owners, vmProblems } = status;
     const ownerOf = (name: string): VmOwner | null => owners.find(({ vm }) => vm === name) ?? null;
     const undecidedMigrations = migrations.filter(({ phase }) => phase === 'outcomeUnknown');
     const rows = guests.map((guest) => [
@@ -92,7 +92,11 @@ function addListCommand(vm: Command): void {
         undecidedMigrations.find(({ migrationId }) => migrationId === guest.migrationId)?.error ??
         null,
     }));
-    const table = [formatTable(header, rows), ...describeSlowDataPaths(guests)].join('\n');
+    const problemLines = vmProblems
+      .filter(({ vm }) => guests.some(({ name }) => name === vm))
+      .map(({ text }) => text);
+    const notes = [...problemLines, ...describeSlowDataPaths(guests)];
+    const table = [formatTable(header, rows), ...notes].join('\n');
     printResult(options, document, withMigrationErrors(table, undecidedMigrations));
   });
 }

@@ -21,6 +21,7 @@ import {
 import type { DomainReference, OutgoingDomainRecord } from '../../ports/libvirt/host.ts';
 import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { OpenImage } from '../../ports/ownership/history.ts';
+import type { VmFault } from '../../ports/vm-problems.ts';
 import { EMPTY_LAUNCH } from '../../ports/vmm/launch-data.ts';
 import type { RamBlock } from '../../ports/vmm/ram.ts';
 import { writesToStorage } from '../../protocols/libvirt/definition.ts';
@@ -35,6 +36,7 @@ import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { pickDiskDescription } from '../vmm/disk-parameters.ts';
 import { QemuStorageHandover } from '../vmm/handover/handover.ts';
 import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
+import { readFault } from '../vmm/run-state.ts';
 import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
 import { DomainDataPathSelector } from './direct/memory.ts';
 import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
@@ -48,10 +50,12 @@ import {
   completeArrival,
   hasCrashed,
   persistArrivedDomain,
+  pressPowerButton,
   readState,
   rollBackMigration,
   saveMemory,
-  unpause,
+  unpauseDomain,
+  wakeDomain,
 } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, stashSnapshotMetadata } from './snapshots.ts';
 import { domainThresholds } from './thresholds.ts';
@@ -71,6 +75,7 @@ export class DomainGuest implements Guest {
   readonly #serialWorkQueue: (() => void)[] = [];
   #isMigrating = false;
   #isKilled = false;
+  #lastFault: VmFault | null = null;
   /** The domain's count at the start of the last `state`, if that found it running. */
   #stateChangeCountAtLastPoll: number | null = null;
   /** The images are asked for every second, and the XML seldom changes. */
@@ -185,12 +190,12 @@ export class DomainGuest implements Guest {
     this.#runSerialized(this.#openOutgoing(options), done);
   }
 
+  fault(done: Completion<VmFault | null>): void {
+    this.#domain.run(this.#readFault(), done);
+  }
+
   powerOff(done: Completion<void>): void {
-    const { id } = this.#domain;
-    this.#domain.ask(
-      (libvirt, onShutdownRequested) => libvirt.shutdown(id, onShutdownRequested),
-      done,
-    );
+    this.#domain.run(pressPowerButton(this.#domain), done);
   }
 
   save(done: Completion<void>): void {
@@ -203,7 +208,7 @@ export class DomainGuest implements Guest {
   }
 
   unpause(done: Completion<void>): void {
-    this.#runSerialized(unpause(this.#domain), done);
+    this.#runSerialized(unpauseDomain(this.#domain), done);
   }
 
   kill(done: Completion<void>): void {
@@ -252,6 +257,16 @@ export class DomainGuest implements Guest {
       this.#runSerialized(this.#detectRamDataPath(), () => {});
     if (isIdle) this.#restoreSnapshotsSoon();
     return isRunning ? 'running' : 'paused';
+  }
+
+  /**
+   * Asks QEMU, because libvirt notices no hang, and forgets the reason for a pause in a migration.
+   * A QEMU that is frozen, or may soon be, would keep libvirtd waiting.
+   */
+  *#readFault(): Steps<VmFault | null> {
+    const domain = this.#domain;
+    if (!this.#isMigrating && !domain.isFrozen()) this.#lastFault = yield* readFault(domain);
+    return this.#lastFault;
   }
 
   *#detectRamDataPath(): Steps<void> {
@@ -375,6 +390,8 @@ export class DomainGuest implements Guest {
     // The log has just accepted this migration, which proves that this host owns the VM.
     yield* this.#finishOrUndoMigration(false);
     if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
+    // libvirt does not report the switchover's pause of a domain that sleeps.
+    yield* wakeDomain(domain);
     domain.updateRecord({ sharedImages: sharedImagesOf(options.launch) });
     this.#isMigrating = true;
     const last = this.#xmlAtLastDescribe;

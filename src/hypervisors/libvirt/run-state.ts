@@ -23,6 +23,7 @@ import {
 } from '../../util/steps.ts';
 import { StateMachineRunner } from '../vmm/machine-runner.ts';
 import { qmpSequenceSteps } from '../vmm/run-qmp-sequence.ts';
+import { notResumableError, unpause, wakeIfAsleep } from '../vmm/run-state.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 
@@ -99,10 +100,27 @@ export function* persistArrivedDomain(domain: Domain, record: IncomingDomainReco
   domain.updateRecord({ incoming: undefined, keeper: undefined });
 }
 
-/** Ends an operator's pause, and no other. */
-export function* unpause(domain: Domain): Steps<void> {
-  if ((yield* readState(domain)).pausedBy !== 'user') return;
-  yield* call<void>((done) => domain.ask((libvirt, next) => libvirt.resume(domain.id, next), done));
+/** QEMU cannot tell an operator's pause from that of a `virsh migrate`. */
+export function* unpauseDomain(domain: Domain): Steps<void> {
+  const { id, host } = domain;
+  if (domain.isFrozen()) throw notResumableError(id.name, 'frozen');
+  if ((yield* readState(domain)).pausedBy === 'migration')
+    throw notResumableError(id.name, 'migrating');
+  const resume = call<void>((done) =>
+    domain.ask((libvirt, next) => libvirt.resume(id, next), done),
+  );
+  yield* unpause(id.name, domain, host.clock, resume);
+}
+
+export function* wakeDomain(domain: Domain): Steps<void> {
+  if ((yield* readState(domain)).state === 'other') yield* wakeIfAsleep(domain, domain.host.clock);
+}
+
+export function* pressPowerButton(domain: Domain): Steps<void> {
+  yield* wakeDomain(domain);
+  yield* call<void>((done) =>
+    domain.ask((libvirt, next) => libvirt.shutdown(domain.id, next), done),
+  );
 }
 
 /** Uses a connection of its own, because the domain's closes when QEMU exits. */

@@ -1,5 +1,6 @@
 /** The report that each host publishes about itself to its cluster. */
 import type { ShutdownStage } from '../shutdown.ts';
+import type { ReportedVmProblem } from '../vm-problems.ts';
 
 /** The part of a host's report that comes from the kernel and the installed software. */
 export interface HostFigures {
@@ -29,12 +30,8 @@ export interface HostReport extends HostFigures {
   readonly shutdown?: ShutdownStage;
   /** Present from five minutes before an expired certificate or CRL disconnects the host. */
   readonly hasExpiringCredentials?: true;
-  /** The VMs that are paused there, because they arrived different. At most 16; absent if none. */
-  readonly differentVms?: string[];
-  /** The VMs whose frozen copies it keeps, because they arrived different on another host. */
-  readonly keptCopies?: string[];
-  /** The running VMs whose name or writable disk an unmanaged process has there. At most 16. */
-  readonly secondCopies?: string[];
+  /** The VMs there that do not do what was asked, as many as fit into 4 KiB. Absent if none. */
+  readonly vmProblems?: ReportedVmProblem[];
 }
 
 /** A host's report as received by this host, after its signature was verified. */

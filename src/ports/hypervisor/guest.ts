@@ -10,6 +10,7 @@ import type {
 import type { GuestKind } from '../guest-kinds.ts';
 import type { OpenImage } from '../ownership/history.ts';
 import type { StorageHandover } from '../storage-handover.ts';
+import type { VmFault } from '../vm-problems.ts';
 import type { Launch } from '../vmm/launch-data.ts';
 import type { PostcopyGuest } from '../vmm/stream.ts';
 import type { OutgoingMigration, OutgoingOptions } from './outgoing.ts';
@@ -75,9 +76,14 @@ export interface VmmGuest {
   lastScanMs(): number;
   /** Takes over a VM that was received before an agent restart, and leaves it paused. */
   arrivePaused(done: Completion<Guest>): void;
-  /** Resumes a VM that its operator paused. The log must have confirmed this host as owner. */
+  /**
+   * Resumes a VM that sleeps, or that its operator, an I/O error or its watchdog paused. Fails for
+   * any other pause. The log must have confirmed this host as owner.
+   */
   unpause(done: Completion<void>): void;
-  /** Presses the VM's power button. The guest may react slowly or not at all. */
+  /** Asks QEMU whether it has paused the VM for a fault. A QEMU that hangs may never answer. */
+  fault(done: Completion<VmFault | null>): void;
+  /** Wakes a sleeping guest, and presses its power button. It may react slowly or not at all. */
   powerOff(done: Completion<void>): void;
   /** After the exit. Null if that cannot be told. */
   hasCrashed(done: Completion<boolean | null>): void;

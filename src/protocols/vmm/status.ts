@@ -1,5 +1,6 @@
 /** Parses QEMU's replies to `query-status` and `query-migrate`. Malformed fields read as absent. */
 
+import type { VmFault } from '../../ports/vm-problems.ts';
 import type { PauseCause } from '../../ports/vmm/process.ts';
 import { DwcpError } from '../../util/errors.ts';
 import { fieldsOf } from './answers.ts';
@@ -38,6 +39,12 @@ const MIGRATABLE_RUN_STATES: ReadonlySet<string> = new Set([
   ...PAUSED_BY_MIGRATION,
   ...['shutdown', 'io-error', 'watchdog', 'guest-panicked'],
 ]);
+const FAULT_BY_RUN_STATE: ReadonlyMap<string, VmFault> = new Map([
+  ['io-error', 'ioError'],
+  ['guest-panicked', 'panicked'],
+  ['watchdog', 'watchdog'],
+  ['internal-error', 'internalError'],
+]);
 
 export function parseMigrationInfo(answer: unknown): MigrationInfo {
   const ram = field(answer, 'ram');
@@ -73,6 +80,15 @@ export function mayBeRunning(answer: unknown): boolean {
 
 export function isLiveRunState(status: string): boolean {
   return LIVE_RUN_STATES.has(status);
+}
+
+/** Never after a migration, which another program may have made, so that the VM runs elsewhere. */
+export function isResumableRunState(status: string): boolean {
+  return ['paused', 'io-error', 'watchdog'].includes(status);
+}
+
+export function faultOfRunState(status: string): VmFault | null {
+  return FAULT_BY_RUN_STATE.get(status) ?? null;
 }
 
 /** Null if a VM in this run state is known to survive a migration. */

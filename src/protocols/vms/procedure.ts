@@ -129,6 +129,7 @@ export type VmRequest =
    */
   | ({ readonly type: 'alreadyOff'; readonly vm: string } & RequestEpochGuard)
   | ({ readonly type: 'start'; readonly vm: string } & BootConsent)
+  | { readonly type: 'resume'; readonly vm: string; readonly epoch: number }
   /** Like `start`, but only while the log says that the VM should run. */
   | { readonly type: 'restart'; readonly vm: string }
   /** Asks whether the receiver could boot the VM. It answers false if that is uncertain. */
@@ -248,6 +249,8 @@ export type VmAction =
   /** Cancels the held migrations from that host to this one. */
   | { readonly type: 'dropCopies'; readonly from: string }
   | { readonly type: 'unregister'; readonly isConfirmedOff: boolean }
+  /** Fails with `resumeRefusal`, or if the VM does not run afterwards. */
+  | { readonly type: 'resumeGuest' }
   | { readonly type: 'stopGuest'; readonly force: boolean };
 
 const DEFINITION_WRITES: readonly VmAction['type'][] = [

@@ -19,7 +19,8 @@ import {
   type VmRequest,
 } from './procedure.ts';
 import { Restart } from './restart/restart.ts';
-import { wouldStopChangeState } from './restart/wanted.ts';
+import { mayStillRun, wouldStopChangeState } from './restart/wanted.ts';
+import { Resume } from './resume.ts';
 import { AttestFencing, DropHeldCopies, FenceForPeer, Takeover } from './takeover.ts';
 
 /**
@@ -53,6 +54,8 @@ export function procedureFor(
       return new Boot(request.vm, knowledge, request);
     case 'restart':
       return new Restart(request.vm, knowledge);
+    case 'resume':
+      return new Resume(request.vm, knowledge, request.epoch);
     case 'guard':
       return new GuardDomain(request, knowledge);
     case 'follow':
@@ -154,7 +157,7 @@ class VmShutdown extends Procedure<ShutdownPhase, void> {
     }
     if (phase === 'recordingStop' && this.knowledge.log().format.hasWantedStates)
       return this.#proposeRunEnd();
-    if (request.type === 'stop' && !isOff) {
+    if (request.type === 'stop' && !isOff && !this.#hasNeverRun()) {
       return this.enter('stopping', { type: 'stopGuest', force: request.force });
     }
     const isConfirmedOff = request.type === 'alreadyOff';
@@ -170,6 +173,15 @@ class VmShutdown extends Procedure<ShutdownPhase, void> {
       command,
       timeoutMs: LOCAL_LOG_APPLY_TIMEOUT_MS,
     });
+  }
+
+  /** The VM is registered here, as after an interrupted start, so a failover would boot it. */
+  #hasNeverRun(): boolean {
+    const { vm, knowledge } = this;
+    const entry = knowledge.log().get(vm);
+    if (entry?.owner !== knowledge.self || entry.by.type === 'migrated') return false;
+    const isHere = knowledge.hasProcess(vm) || knowledge.isStartingOrAdopting(vm);
+    return !isHere && !mayStillRun(vm, knowledge);
   }
 
   #hasEnded(): boolean {

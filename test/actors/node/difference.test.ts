@@ -27,7 +27,7 @@ const resolve = (node: TestNode, decision: DifferenceDecision): Promise<void> =>
   ask(node, (done) => ({ type: 'resolveDifference', guestName: 'vm', decision, done }));
 
 const marks = (...nodes: readonly TestNode[]) =>
-  nodes.map(({ view }) => view.differenceByVm.get('vm'));
+  nodes.map(({ view }) => view.problems.causeOf('vm'));
 
 async function pairThatDamages() {
   const log = newLog();
@@ -55,20 +55,20 @@ async function arrivedDifferent() {
 
 test('the VM stays paused and its copy frozen across restarts, until each is resolved', async () => {
   const { restart, ...first } = await arrivedDifferent();
-  assert.deepEqual(marks(first.a, first.b), ['kept', 'arrived']);
+  assert.deepEqual(marks(first.a, first.b), ['keptCopy', 'arrivedDifferent']);
   const [a, b] = [await restart('a', first.a), await restart('b', first.b)];
   connect(a, b);
   await assert.rejects(migrate(b, { to: 'a' }, 'm2'), /is paused on b/);
   await assert.rejects(ask(a, claimBy('operator')), /a keeps a frozen copy/);
   await assert.rejects(resolve(a, 'resume'), /has no paused VM/);
   await assert.rejects(resolve(b, 'discardCopy'), /keeps no frozen copy/);
-  assert.deepEqual(marks(a, b), ['kept', 'arrived']);
+  assert.deepEqual(marks(a, b), ['keptCopy', 'arrivedDifferent']);
   assert.deepEqual([states(a), states(b)], [['fenced'], ['paused']]);
 
   await resolve(b, 'resume');
   await resolve(a, 'discardCopy');
   const [lastA, lastB] = [await restart('a', a), await restart('b', b)];
-  assert.deepEqual(marks(a, b, lastA, lastB), [undefined, undefined, undefined, undefined]);
+  assert.deepEqual(marks(a, b, lastA, lastB), [null, null, null, null]);
   assert.deepEqual([states(lastA), states(lastB)], [['killed'], ['running']]);
   assert.deepEqual([lastA.view.guests.size, lastA.view.migrations.size], [0, 0]);
   await stop(lastA, lastB);
@@ -78,17 +78,17 @@ test('a source whose agent dies before the comparison ends still keeps its copy'
   const { a, b, restart } = await pairThatDamages();
   connect(a, b).drop('verifyResult');
   migrate(a, { to: 'b' }).catch(() => {});
-  await until(() => marks(b)[0] === 'arrived', 'b finds the difference');
+  await until(() => marks(b)[0] === 'arrivedDifferent', 'b finds the difference');
   const verifyResult = { migrationId: 'm1', comparedPages: 100, differentPages: 1 };
   a.actor.tell({
     type: 'envelope',
     peer: 'b',
     envelope: asReceived(dwcp.Envelope, { to: sessionPath('m1'), verifyResult }),
   });
-  await until(() => marks(a)[0] === 'kept', 'a marks its copy');
+  await until(() => marks(a)[0] === 'keptCopy', 'a marks its copy');
   const restarted = await restart('a', a);
   await assert.rejects(ask(restarted, claimBy('operator')), /a keeps a frozen copy/);
-  assert.deepEqual([marks(restarted), states(restarted)], [['kept'], ['fenced']]);
+  assert.deepEqual([marks(restarted), states(restarted)], [['keptCopy'], ['fenced']]);
   await stop(restarted, b);
 });
 
@@ -122,13 +122,13 @@ test('the VM is not resumed without a quorum', async () => {
   const { log, a, b } = await arrivedDifferent();
   log.hasQuorum = false;
   await assert.rejects(resolve(b, 'resume'), { code: 'ERR_DWCP_NO_QUORUM' });
-  assert.deepEqual([marks(b), states(b)], [['arrived'], ['paused']]);
+  assert.deepEqual([marks(b), states(b)], [['arrivedDifferent'], ['paused']]);
   await stop(a, b);
 });
 
 test('a kept copy whose process ends is forgotten', async () => {
   const { a, b } = await arrivedDifferent();
   for (const copy of a.hypervisor.copies.values()) copy.exitListener?.(null);
-  await until(() => a.view.differenceByVm.size === 0, 'a forgets the copy');
+  await until(() => !a.view.hasDifference('vm'), 'a forgets the copy');
   await stop(a, b);
 });

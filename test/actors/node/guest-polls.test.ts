@@ -52,7 +52,11 @@ function questionsTo(count: number, takeOver: TakeOver): readonly Record<Questio
     const guest: Guest = {
       ...hypervisor.launch(`vm${at}`, 4096),
       state: (done) => answer('state', 'running', done),
-      vmm: { isUnchanged: true, images: (done) => answer('images', [], done) } as VmmGuest,
+      vmm: {
+        isUnchanged: true,
+        fault: (done) => done(succeeded(null)),
+        images: (done) => answer('images', [], done),
+      } as VmmGuest,
     };
     takeOver(table, guest, context);
     return times;

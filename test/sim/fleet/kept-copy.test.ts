@@ -35,7 +35,7 @@ function siteAfterDifference(): Site {
   });
   assert.equal(site.start('a'), 'done');
   site.migrate('a', 'b');
-  site.until(() => site.node('a').view.differenceByVm.get(VM) === 'kept', 'a keeps its copy');
+  site.until(() => site.node('a').view.isKeptCopy(VM), 'a keeps its copy');
   site.waits(1);
   return site;
 }

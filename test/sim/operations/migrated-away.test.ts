@@ -26,6 +26,9 @@ for (const agent of ['up', 'down']) {
         const started = yield* op.run(other, { type: 'start', vm, host: name });
         assert.match(errorTextOf(started), /may still run/);
       }
+      const { vmProblems } =
+        op.members(other).find((each) => each.host === host.name)?.record ?? {};
+      assert.deepEqual(vmProblems, [{ vm, cause: 'noRecord' }]);
       site.copies.vmsOutside.delete(vm);
       assert.equal(errorTextOf(yield* op.run(other, { type: 'alreadyOff', vm })), '');
       assert.equal(errorTextOf(yield* op.run(other, { type: 'start', vm })), '');

@@ -18,7 +18,9 @@ function outcome(meanwhile: (op: Operator, other: string) => Script<unknown>): s
     const writer = { pid: 7, images: copies.of('db')[0]?.process.block.images ?? [] };
     storageOf(other).strayWriters.add(writer);
     yield* op.sleep(6);
-    assert.deepEqual(agents.node(owner)?.view.hostRecordOf(other.name)?.secondCopies, ['db']);
+    assert.deepEqual(agents.node(owner)?.view.hostRecordOf(other.name)?.vmProblems, [
+      { vm: 'db', cause: 'secondCopy' },
+    ]);
     journal.record('strayReported', other, { writer });
     yield* op.run(owner, { type: 'stop', vm: 'db', force: true });
     yield* meanwhile(op, other.name);

@@ -76,6 +76,10 @@ export class VmOffRecords {
     return this.#records.get(vm) ?? null;
   }
 
+  listOwnedVms(): readonly string[] {
+    return [...this.#epochByOwnedVm.keys()];
+  }
+
   listEndedVms(): readonly { readonly vm: string; readonly epoch: number }[] {
     return [...this.#records].flatMap(([vm, { epoch, isEnded }]) => (isEnded ? { vm, epoch } : []));
   }

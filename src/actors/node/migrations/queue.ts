@@ -376,7 +376,7 @@ export class MigrationQueue {
     context: NodeContext,
   ): boolean {
     const { view } = this.#dependencies.options;
-    if (view.differenceByVm.has(migration.command.guestName)) return false;
+    if (view.hasDifference(migration.command.guestName)) return false;
     // The VM is in another migration, or does not respond yet.
     if (
       code === 'ERR_DWCP_GUEST_STATE' ||

@@ -167,10 +167,10 @@ export class WriterWatch {
       const isReleasedHere = knowledge.log().get(vm)?.owner === self && !hasProcess(vm);
       if (isReleasedHere) continue;
       copiedVms.add(vm);
-      if (!view.secondCopies.includes(vm))
+      if (!view.problems.has(vm, 'secondCopy'))
         warn({ vm }, `${describeWriter(writer)} runs here with the ${what} of this VM`);
     }
-    view.setSecondCopies([...copiedVms]);
+    view.problems.setAll('secondCopy', copiedVms);
     this.#compared = { state, writers };
     return writers;
   }

@@ -7,14 +7,17 @@ const STATE_NAMES = { fenced: 'frozen for switchover', outcomeUnknown: 'frozen, 
 const STATE_KINDS = {
   running: 'good',
   stopped: 'quiet',
+  off: 'quiet',
   unreachable: 'bad',
   outcomeUnknown: 'bad',
 };
 
-export function vmState({ state, movingTo, isUnconfirmed, waitsFor }) {
+export function vmState({ state, movingTo, isUnconfirmed, waitsFor, problems }) {
   if (waitsFor) return html`<span class="bad" title=${waitsFor}>should run</span>`;
   if (state === 'migrating') return `migrating to ${movingTo}`;
   const name = state === 'unreachable' ? 'host unreachable' : (STATE_NAMES[state] ?? state);
+  if (problems)
+    return html`<span class="bad" title=${problems.map(({ text }) => text).join('\n')}>${name}, needs attention</span>`;
   return html`<span class=${STATE_KINDS[state] ?? ''}>${name}</span>${isUnconfirmed ? ', unconfirmed' : ''}`;
 }
 
@@ -64,14 +67,19 @@ function hostsTile(hosts) {
 function vmsTile(vms) {
   const count = (...states) => vms.filter(({ state }) => states.includes(state)).length;
   const unreachable = count('unreachable');
-  const others = { unreachable, paused: count('paused'), stopped: count('stopped') };
+  const others = {
+    unreachable,
+    paused: count('paused'),
+    off: count('off'),
+    stopped: count('stopped'),
+  };
   const figure = `${count('running', 'migrating')} of ${vms.length}`;
   return tile(
     '/vms',
     'VMs running',
     figure,
     counted(others) || 'none is stopped',
-    unreachable > 0 ? 'bad' : '',
+    unreachable > 0 || vms.some(({ problems }) => problems) ? 'bad' : '',
   );
 }
 

@@ -74,8 +74,7 @@ function drawVms(vms, { local }) {
   const gap = ({ name }) =>
     typeof gaps.get(name) === 'number' ? `${gaps.get(name).toFixed(0)} ms` : '-';
   const why = ({ name: vm, state }) =>
-    state !== 'stopped' &&
-    state !== 'unreachable' &&
+    !['stopped', 'off', 'unreachable'].includes(state) &&
     html`<a href=${`/why?${new URLSearchParams({ vm })}`}>Where may it run?</a>`;
   return table(
     vms,

@@ -20,6 +20,7 @@ import type {
 } from '../../../ports/hypervisor.ts';
 import type { OpenImage } from '../../../ports/ownership/history.ts';
 import type { QemuLaunch } from '../../../ports/qemu/launch-data.ts';
+import type { VmFault } from '../../../ports/vm-problems.ts';
 import type { MigrationSettings, QemuProcess } from '../../../ports/vmm/process.ts';
 import type { PostcopyGuest } from '../../../ports/vmm/stream.ts';
 import {
@@ -31,7 +32,7 @@ import {
 import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.ts';
-import { parseMigrationInfo } from '../../../protocols/vmm/status.ts';
+import { faultOfRunState, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
@@ -39,6 +40,7 @@ import { QemuStorageHandover } from '../../vmm/handover/handover.ts';
 import { WRITE_THRESHOLD_EVENT } from '../../vmm/handover/qmp-thresholds.ts';
 import { StateMachineRunner } from '../../vmm/machine-runner.ts';
 import { qmpSequenceSteps, startQmpSequenceSteps } from '../../vmm/run-qmp-sequence.ts';
+import { readFault, unpause, wakeIfAsleep } from '../../vmm/run-state.ts';
 import { openOutgoing } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import { GuestDescriber } from './describer.ts';
@@ -68,6 +70,9 @@ export class QemuGuest implements Guest {
   /** The count at the start of the last `state`, if its answer stays valid until a change. */
   #vmChangeCountAtLastPoll: number | null = null;
   #isFirstPoll = true;
+  #pollsInFlight = 0;
+  #lastFault: VmFault | null = null;
+  readonly #faultWaiters: Completion<VmFault | null>[] = [];
   #hasTpmAdoptionFailed = false;
   #onExit: (error: DwcpError | null) => void = () => {};
   #exitResult: { readonly error: DwcpError | null } | null = null;
@@ -138,7 +143,11 @@ export class QemuGuest implements Guest {
   state(done: Completion<GuestState>): void {
     // Read before asking, so that an event that overtakes the answer is not forgotten.
     const changes = this.#possibleVmChangeCount;
+    this.#pollsInFlight += 1;
     runSteps(this.#dependencies.clock, this.#state(), (state) => {
+      this.#pollsInFlight -= 1;
+      for (const waiter of this.#faultWaiters.splice(0))
+        waiter(state.ok ? succeeded(this.#lastFault) : state);
       // No event tells that a process was frozen or thawed.
       const isCacheable = state.ok && state.value !== 'fenced';
       this.#vmChangeCountAtLastPoll = isCacheable && this.memory !== null ? changes : null;
@@ -227,10 +236,14 @@ export class QemuGuest implements Guest {
     );
   }
 
+  /** Shares the answer to a `state` that is under way, which spares an idle QEMU a command. */
+  fault(done: Completion<VmFault | null>): void {
+    if (this.#pollsInFlight > 0) this.#faultWaiters.push(done);
+    else runSteps(this.#dependencies.clock, readFault(this.process), done);
+  }
+
   powerOff(done: Completion<void>): void {
-    this.process.execute('system_powerdown', {}, (powerdownOutcome) =>
-      done(powerdownOutcome.ok ? succeeded(undefined) : powerdownOutcome),
-    );
+    this.#run(this.#powerOff(), done);
   }
 
   pause(done: Completion<void>): void {
@@ -238,7 +251,9 @@ export class QemuGuest implements Guest {
   }
 
   unpause(done: Completion<void>): void {
-    this.#run(this.#unpause(), done);
+    const { process, clock } = this.#dependencies;
+    const resume = qmpSequenceSteps(process, runCommand('cont'));
+    this.#run(unpause(this.reference.name, process, clock, resume), done);
   }
 
   kill(done: Completion<void>): void {
@@ -266,10 +281,11 @@ export class QemuGuest implements Guest {
     if (!this.settings.isRestoring) yield* this.#describer.probeRamOnce();
     // Skip these extra QMP queries during a migration, where they could add to the downtime.
     if (!this.settings.isMigrating) yield* call<void>((done) => this.refreshNeeds(done));
-    const { running } = yield* qmpSequenceSteps(
+    const { running, status } = yield* qmpSequenceSteps(
       process,
-      runCommand<{ readonly running: unknown }>('query-status'),
+      runCommand<{ readonly running: unknown; readonly status: unknown }>('query-status'),
     );
+    this.#lastFault = faultOfRunState(String(status));
     const isRunning = running === true;
     this.#runner.send({
       type: 'polled',
@@ -281,14 +297,9 @@ export class QemuGuest implements Guest {
     return isRunning ? 'running' : 'paused';
   }
 
-  /** Any other state, such as an I/O error or a finished migration, is not an operator's pause. */
-  *#unpause(): Steps<void> {
-    const { status } = yield* qmpSequenceSteps(
-      this.process,
-      runCommand<{ readonly status: unknown }>('query-status'),
-    );
-    if (status === 'paused') yield* qmpSequenceSteps(this.process, runCommand('cont'));
-    if (status === 'suspended') yield* qmpSequenceSteps(this.process, runCommand('system_wakeup'));
+  *#powerOff(): Steps<void> {
+    yield* wakeIfAsleep(this.process, this.#dependencies.clock);
+    yield* qmpSequenceSteps(this.process, runCommand('system_powerdown'));
   }
 
   *#preflight(options: PreflightOptions<QemuLaunch>): Steps<void> {

@@ -1,6 +1,7 @@
 /** Runs the shutdown without an agent, on a real or a simulated host. */
 import type { Clock } from '../../../ports/clock.ts';
 import type { QemuProcess } from '../../../ports/vmm/process.ts';
+import { mayBeRunning, runStateOf } from '../../../protocols/vmm/status.ts';
 import { type ButtonInput, PowerButtons } from '../../../protocols/vms/power-buttons.ts';
 import type { Completion } from '../../../util/errors.ts';
 import { call, runSteps, type Steps } from '../../../util/steps.ts';
@@ -38,9 +39,11 @@ function* pressPowerButton(host: UnmanagedQemus, qemu: string): Steps<'running' 
   try {
     yield* call((done) => monitor.execute('system_powerdown', {}, done));
     const status = yield* call((done) => monitor.execute('query-status', {}, done));
-    return (status as { readonly running?: unknown } | null)?.running === false
-      ? 'paused'
-      : 'running';
+    // The next press reaches a guest that was asleep.
+    if (runStateOf(status) === 'suspended')
+      yield* call((done) => monitor.execute('system_wakeup', {}, done));
+    else if (!mayBeRunning(status)) return 'paused';
+    return 'running';
   } finally {
     monitor.detach();
   }

@@ -64,6 +64,15 @@ export function isRestartWanted(vm: string, knowledge: HostKnowledge): boolean {
   return isForThisHost && end.bootId !== knowledge.bootId;
 }
 
+/** Whether a failover, a restart or autostart may boot a VM that is off, now or later. */
+export function mayStartByItself(vm: string, knowledge: HostKnowledge): boolean {
+  const isOwned = knowledge.log().get(vm) !== null;
+  if (isOwned && knowledge.canFailOver(vm) && !isStopping(vm, knowledge)) return true;
+  const end = lastRunEnd(vm, knowledge);
+  if (end === null || end.ending === 'stopped') return false;
+  return isRestartWanted(vm, knowledge) || isRestartedByLastHost(vm, end, knowledge);
+}
+
 /** A domain that was saved when its host went down was only interrupted, so it needs no autostart. */
 function isRestartedByLastHost(vm: string, { ending }: RunEnd, knowledge: HostKnowledge): boolean {
   const isSaved = knowledge.domains.get(vm)?.spec.isSaved === true;

@@ -1,0 +1,48 @@
+/** The VMs of the cluster that do not do what was asked, for the status, the lists and the metrics. */
+
+import type { DwcpNode } from '../api/node.ts';
+import type { GroupMember } from '../api.ts';
+import type { VmProblemCause } from '../ports/vm-problems.ts';
+import { vmProblemError } from '../protocols/vms/problems.ts';
+import { shellQuote } from '../util/input/name.ts';
+
+export interface VmProblem {
+  readonly vm: string;
+  /** What the VM's host reports, or what this host can tell without it. */
+  readonly cause: VmProblemCause | 'waiting' | 'hostUnreachable';
+  /** The reason and the way out. */
+  readonly text: string;
+}
+
+export function vmProblemsOf(node: DwcpNode): readonly VmProblem[] {
+  const members = node.groupMembers();
+  const waiting = (node.waitingVms?.() ?? []).map(({ vm, waitsFor }): VmProblem => {
+    return { vm, cause: 'waiting', text: `${vm} should run: ${waitsFor}` };
+  });
+  const waitingVms = new Set(waiting.map(({ vm }) => vm));
+  const unreachable = members.filter(isUnreachable).flatMap(unreachableVmsOf);
+  return [
+    ...members.filter((member) => !isUnreachable(member)).flatMap(reportedProblemsOf),
+    ...waiting,
+    ...unreachable.filter(({ vm }) => !waitingVms.has(vm)),
+  ];
+}
+
+export function isUnreachable({ health, connected }: GroupMember): boolean {
+  return health === 'dead' || connected === false;
+}
+
+function reportedProblemsOf({ host, record }: GroupMember): readonly VmProblem[] {
+  return (record?.vmProblems ?? []).map(({ vm, cause }) => {
+    const { message, hint } = vmProblemError(vm, host, cause);
+    return { vm, cause, text: `${message}. ${hint}` };
+  });
+}
+
+function unreachableVmsOf({ host, vms }: GroupMember): readonly VmProblem[] {
+  return vms.map((vm) => ({
+    vm,
+    cause: 'hostUnreachable',
+    text: `the state of "${vm}" is unknown, because ${host} is unreachable. Unless it fails over, bring ${host} back, or power it off and run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`,
+  }));
+}
