@@ -18,8 +18,8 @@ export interface FencingDependencies extends Pick<VmHostServices, 'fence'> {
   readonly knowledge: HostKnowledge;
   readonly settings: Required<Fencing>;
   readonly view: NodeView;
-  /** Whether this or any other host has the means to fence `host`. */
-  readonly canBeFenced: (host: string) => boolean;
+  /** A host without fencing of its own asks the others. */
+  readonly canAnyHostFence: () => boolean;
   readonly objectionToDeviceOf: (host: string) => string | null;
   readonly priorityOf: (vm: string) => VmRules['priority'];
   readonly failOver: (vm: string, done: Completion<void>) => void;
@@ -120,17 +120,17 @@ class FencingActor {
   }
 
   #beginDueFailovers(context: Context): void {
-    const hosts = this.#fencer.hostsDueForFencing.filter(this.#dependencies.canBeFenced);
+    const hosts = this.#fencer.hostsDueForFencing.filter(this.#dependencies.canAnyHostFence);
     // A target needs its own proof, and may have seen the last renewal one poll later.
     const expiredVms = this.#leaseExpiry.expiredVms(POLL_INTERVAL_US);
     this.#stepFailoverQueue({ type: 'due', hosts, expiredVms }, context);
   }
 
   #countdownMs(vm: string): number | null {
-    const { knowledge, canBeFenced } = this.#dependencies;
+    const { knowledge, canAnyHostFence } = this.#dependencies;
     const owner = knowledge.log().get(vm)?.owner ?? '';
     const fencingUs = this.#fencer.countdownUs(owner);
-    const isFenceable = fencingUs !== null && canBeFenced(owner) && knowledge.canFailOver(vm);
+    const isFenceable = fencingUs !== null && canAnyHostFence() && knowledge.canFailOver(vm);
     const leftUs = Math.min(
       this.#leaseExpiry.countdownUs(vm) ?? Infinity,
       isFenceable ? fencingUs : Infinity,

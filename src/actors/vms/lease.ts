@@ -142,11 +142,13 @@ class LeaseActor {
       }
       case 'unpark': {
         const { vm } = effect;
-        const done: Completion<void> = (resumed) =>
-          warn(
-            { vm },
-            resumed.ok ? 'the VM is no longer paused for the lease' : resumed.error.message,
-          );
+        const answer = context.completion<void>(({ ok }) =>
+          ok ? { type: 'poll' } : { type: 'unparkFailed', vm },
+        );
+        const done: Completion<void> = (resumed) => {
+          warn({ vm }, resumed.ok ? 'the VM no longer waits for the lease' : resumed.error.message);
+          answer(resumed);
+        };
         return context.effect(() =>
           tellOrFail(node, { type: 'unpark', guestName: vm, done }, done),
         );

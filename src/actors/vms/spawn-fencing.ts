@@ -47,9 +47,14 @@ export function spawnFencing(
       return knowledge.settings()['fencing.monitorMs'];
     },
   };
-  const canBeFenced = (_: string): boolean => hasFencing(settings);
+  const canAnyHostFence = (): boolean =>
+    hasFencing(settings) ||
+    knowledge
+      .log()
+      .hosts.list()
+      .some(({ host }) => view.hostRecordOf(host)?.fenceableHosts !== undefined);
   view.waitsForFencing = (vm) => {
-    if (!canBeFenced(knowledge.self) || knowledge.isProtected(vm)) return false;
+    if (knowledge.isProtected(vm) || !canAnyHostFence()) return false;
     const needs = knowledge.needsOf(vm);
     return needs.ok && needs.value.diskHost === null;
   };
@@ -71,7 +76,7 @@ export function spawnFencing(
       ...vms,
       settings,
       view,
-      canBeFenced,
+      canAnyHostFence,
       fence: (name, done) =>
         ports.fence(name, (outcome) => {
           if (outcome.ok) vms.onFenced(name);

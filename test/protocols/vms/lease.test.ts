@@ -114,6 +114,15 @@ test('a VM is parked before its deadline, and resumes only after a fresh renewal
   assert.deepEqual(cluster.guarded, [{ reference: PROCESS, deadlineUs: 50e6, isParked: false }]);
 });
 
+test('a VM that fails to resume is tried again after the next renewal', () => {
+  const cluster = cutOff();
+  cluster.runUntil(15);
+  cluster.reconnect();
+  cluster.step({ type: 'unparkFailed', vm: 'v' });
+  cluster.runUntil(25);
+  assert.deepEqual(cluster.events, ['park 13.5', 'unpark 15', 'unpark 17.5']);
+});
+
 test('a VM that could not be parked is left to the guard, and counts as gone down with its host', () => {
   const cluster = cutOff({ canPark: false });
   assert.equal(cluster.holder.isOverdue('v', 0), false);

@@ -36,6 +36,7 @@ export type HolderInput = { readonly nowUs: number } & (
   | { readonly type: 'watched'; readonly outcome: Outcome<Watchdog> }
   | { readonly type: 'renewed'; readonly isCommitted: boolean }
   | { readonly type: 'parked'; readonly attempt: number; readonly isConfirmed: boolean }
+  | { readonly type: 'unparkFailed'; readonly vm: string }
   /** The agent is about to stop. */
   | { readonly type: 'release' }
 );
@@ -120,6 +121,12 @@ export class LeaseHolder {
       case 'parked':
         this.#onParked(input.attempt, input.isConfirmed);
         return [];
+      case 'unparkFailed': {
+        // It is tried again after the next renewal.
+        const phases = this.#vms.get(input.vm)?.phases;
+        if (phases?.is('running')) phases.enter('resuming');
+        return [];
+      }
       case 'release':
         this.#releasedAtUs ??= this.#nowUs;
         return [];

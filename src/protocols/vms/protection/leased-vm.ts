@@ -14,7 +14,7 @@ type Phase = 'new' | 'running' | 'parking' | 'parked' | 'resuming' | 'leaving';
 
 const TRANSITIONS: Transitions<Phase> = {
   new: ['running'],
-  running: ['parking'],
+  running: ['parking', 'resuming'],
   parking: ['parked', 'resuming', 'leaving'],
   parked: ['resuming', 'leaving'],
   resuming: ['running', 'parking', 'leaving'],
