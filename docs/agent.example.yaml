@@ -67,6 +67,8 @@ traces:
 
 flagsFile: null
 
+guardSocket: /run/dwcp-guard/socket
+
 link:
   transport: auto
   requireTransport: false

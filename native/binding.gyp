@@ -204,6 +204,22 @@
       'ldflags': ['-static-libstdc++', '-static-libgcc'],
     },
     {
+      'target_name': 'dwcp-guard',
+      'type': 'executable',
+      'sources': [
+        'guard/flush.cc',
+        'guard/guard.cc',
+        'guard/main.cc',
+        'guard/message.cc',
+        'guard/server.cc',
+        'guard/watchdog.cc',
+        'guard/writers.cc',
+      ],
+      'cflags_cc!': ['-fno-exceptions'],
+      'libraries': ['-pthread'],
+      'ldflags': ['-static-libstdc++', '-static-libgcc'],
+    },
+    {
       'target_name': 'dwcp-guest',
       'type': 'executable',
       'sources': [

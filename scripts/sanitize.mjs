@@ -93,6 +93,13 @@ const runs = [
     args: (time) => fuzzing(time, 4096),
   },
   {
+    name: 'guard_message_fuzz',
+    sanitize: 'fuzzer,address,undefined',
+    files: ['native/fuzz/guard_message_fuzz.cc', 'native/guard/message.cc'],
+    seconds: 10,
+    args: (time) => fuzzing(time, 512),
+  },
+  {
     name: 'qemu_stream_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/qemu_stream_fuzz.cc', ...relay],

@@ -108,6 +108,7 @@ const SECTIONS = {
     'migrations.maxCpuPercent': 'CPU limit for sending; 100 is one core.',
     cache:
       'Keeps pages on disk so that they are not sent here again: `{ dir, maxBytes, secretFile }`. The pages are VM memory, **unencrypted**. Use one secret on all hosts of a tenant: `openssl rand -hex 32`, mode 600.',
+    guardSocket: 'Where [the guard](../internals/guard.md) of protected VMs listens.',
     flagsFile:
       'Rules for [feature flags](../how-to/rollout.md), reloaded when it changes. Without it every flag is on.',
   },

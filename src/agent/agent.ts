@@ -161,6 +161,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     migrationBandwidth: config.migrations.maxBandwidth,
     qemu: config.qemu,
     libvirt: config.libvirt,
+    guardSocket: config.guardSocket,
     ...(config.cache === null ? {} : { contentCache: config.cache }),
     logger,
   };

@@ -17,6 +17,7 @@ import {
 } from '../actors/options/vm-settings.ts';
 import { NODE_DEFAULTS } from '../api.ts';
 import { DEFAULT_CIPHER } from '../ports/encryption.ts';
+import { DEFAULT_GUARD_SOCKET } from '../ports/guard.ts';
 import { DEFAULT_LIBVIRT_SOCKET, LIBVIRT_FEATURES } from '../ports/libvirt/daemon.ts';
 import {
   DEFAULT_ALLOWED_DIRECTORIES,
@@ -170,6 +171,7 @@ export const agentConfigSchema = z.strictObject({
   page: z.strictObject({ actions: z.array(keyword(WEB_UI_ACTIONS)).default([]) }).prefault({}),
   traces: z.strictObject({ endpoint: httpUrl.optional() }).prefault({}),
   flagsFile: path.optional(),
+  guardSocket: absolutePath.default(DEFAULT_GUARD_SOCKET),
   link: z
     .strictObject({
       mode: NODE_OPTIONS.linkMode.default(NODE_DEFAULTS.linkMode),

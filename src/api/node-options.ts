@@ -162,6 +162,8 @@ export interface StartNodeOptions {
   readonly qemu?: QemuBinary;
   /** The libvirtd whose domains this host manages; default: the one at libvirt's usual socket. */
   readonly libvirt?: LibvirtSettings | undefined;
+  /** The socket of this host's guard, which protected VMs need; default `/run/dwcp-guard/socket`. */
+  readonly guardSocket?: string;
   /** The interfaces that defined and incoming VMs may use (default: all), and the network hook. */
   readonly network?: Partial<NetworkSettings>;
   /** A disk cache of pages, so that peers need not resend pages that this host has seen; default none. */

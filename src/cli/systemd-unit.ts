@@ -3,6 +3,7 @@
 import { realpathSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { EXIT_PERMANENT_FAILURE } from '../agent/lifecycle/exit-status.ts';
+import { guardProgramPath, guardUnitFiles } from './guard-unit.ts';
 import { RAM_TMPFS_UNIT, ramTmpfsUnitFiles, tmpfsMountScriptPath } from './ram-unit.ts';
 import { shutdownUnitFiles } from './shutdown-units.ts';
 
@@ -28,12 +29,13 @@ export const PACKAGED_UNIT_DIRECTORY = '/usr/lib/systemd/system';
 
 /**
  * Every unit and drop-in of a host, by its path in systemd's unit directory. The package installs
- * them, and so do `dwcp init` and `dwcp join` without it. Only the agent's unit is enabled and
- * restarted. It pulls in the others, which also starts them at an upgrade.
+ * them, and so do `dwcp init` and `dwcp join` without it. Only the agent's unit is
+ * enabled. It pulls in the others, which also starts them at an upgrade.
  */
 export function systemdFiles(files: ServicePaths): Readonly<Record<string, string>> {
   return {
     [AGENT_UNIT]: agentUnitText(files),
+    ...guardUnitFiles(quoteSystemdArg(guardProgramPath(files.program))),
     ...ramTmpfsUnitFiles(quoteSystemdArg(tmpfsMountScriptPath(files.program))),
     ...shutdownUnitFiles(execLine(files, 'host', 'prepare-shutdown', '--config', files.config)),
   };

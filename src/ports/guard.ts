@@ -7,6 +7,8 @@
 import type { Completion } from '../util/errors.ts';
 import type { GuestReference } from './hypervisor/guest.ts';
 
+export const DEFAULT_GUARD_SOCKET = '/run/dwcp-guard/socket';
+
 export interface Guard {
   /** The clock of the deadlines. It is the same for every agent of one boot, and counts a suspend. */
   nowUs(): number;
@@ -15,6 +17,7 @@ export interface Guard {
   /**
    * Replaces the guard's list, and succeeds once the watchdog backs it. Calls take effect in order,
    * and one that fails may have taken effect. No call saves a VM whose deadline has passed unparked.
+   * An empty list arms nothing, and is answered with the watchdog that a VM would probably get.
    */
   watch(vms: readonly GuardedVm[], done: Completion<Watchdog>): void;
 }

@@ -43,6 +43,7 @@ test('the package contains the native binaries and all their sources, and no tes
     packed.filter((path) => /(?:^|\/)test\/|\.map$|^native\/(?:build|node_modules)\//.test(path)),
     [
       'dwcp-account',
+      'dwcp-guard',
       'dwcp-guest',
       'dwcp-inject',
       'dwcp-rbd-id',
@@ -72,6 +73,7 @@ test('the packaged native binaries link only against the C library', () => {
   for (const name of [
     'dwcp.node',
     'dwcp-account',
+    'dwcp-guard',
     'dwcp-guest',
     'dwcp-inject',
     'dwcp-rbd-id',

@@ -3,9 +3,9 @@ import './hosts/switch.ts';
 import { execFileSync } from 'node:child_process';
 import { closeSync, mkdirSync, openSync } from 'node:fs';
 
-/** Creates `directory` and mounts there. Returns what fails the calls that wait, and unmounts. */
+/** Mounts at `directory`, which it creates if need be. Returns what fails the calls that wait, and unmounts. */
 export function hangMount(directory: string): () => void {
-  mkdirSync(directory);
+  mkdirSync(directory, { recursive: true });
   let server: number | null = openSync('/dev/fuse', 'r+');
   const options = 'fd=3,rootmode=40000,user_id=0,group_id=0';
   execFileSync('mount', ['-cin', '-t', 'fuse', '-o', options, 'hung', directory], {

@@ -8,6 +8,7 @@ import { type LabHost, SOCKET } from './host.ts';
 import { mountedPath, SOURCES } from './software.ts';
 
 const UNITS = '/etc/systemd/system';
+const GUARD_STAND_IN = `${UNITS}/dwcp-guard.service.d/stand-in.conf`;
 /** These would act on the machine's kernel, console or disk. systemd-binfmt even does when it stops. */
 const MASKED = [
   ...['systemd-binfmt.service', 'systemd-pstore.service', 'console-getty.service', 'getty.target'],
@@ -24,6 +25,8 @@ export function provision(host: LabHost, all: readonly LabHost[]): void {
   host.write('/etc/hosts', `127.0.0.1 localhost\n${names.join('')}`);
   host.write('/etc/machine-id', `${randomUUID().replaceAll('-', '')}\n`);
   exposeDaemon(host);
+  // A container shares this machine's kernel, so its guard gets a watchdog that resets nothing.
+  host.write(GUARD_STAND_IN, '[Service]\nEnvironment=DWCP_GUARD_STAND_IN_MS=10000\n');
   for (const unit of MASKED) symlinkSync('/dev/null', host.file(`${UNITS}/${unit}`));
 }
 

@@ -89,6 +89,7 @@ export const NODE_OPTIONS = {
   id: nodeId,
   bulkPort: port,
   dataDir: path,
+  guardSocket: path,
   linkMode,
   streams: z.union([integerInRange({ min: 1, max: 512 }), autoKeyword]),
   threads: z.union([integerInRange({ min: 1, max: 64 }), autoKeyword]),

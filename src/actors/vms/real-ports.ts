@@ -3,6 +3,7 @@
  * operator's fencing command.
  */
 
+import { resolve } from 'node:path';
 import type { StartNodeOptions } from '../../api.ts';
 import { requireMounts } from '../../hypervisors/host/mounts.ts';
 import { UsedMounts } from '../../hypervisors/host/used-mounts.ts';
@@ -23,11 +24,13 @@ import { findNewerOverlay } from '../../hypervisors/vmm/disks/images/overlays.ts
 import { ImageRecords } from '../../hypervisors/vmm/disks/images/records.ts';
 import { realVolumeHost } from '../../hypervisors/vmm/volumes/host.ts';
 import { realProcessInspector } from '../../hypervisors/vmm/volumes/processes.ts';
+import { DEFAULT_GUARD_SOCKET } from '../../ports/guard.ts';
 import type { GuestHandle } from '../../ports/hypervisor.ts';
 import type { NetworkSettings, QemuBinary } from '../../ports/vmm/host.ts';
 import type { VmHostServices, VmSpec } from '../../ports/vms.ts';
 import { kernelBootId } from '../../system/boot-id.ts';
 import { checkFenceDevice, powerOff, runFencingCommand } from '../../system/fencing-command.ts';
+import { socketGuard } from '../../system/guard.ts';
 import { assert } from '../../util/assert.ts';
 import { outcomeOf } from '../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../util/promised.ts';
@@ -45,6 +48,7 @@ export function realVmPorts(options: StartNodeOptions): VmHostServices {
       domainFiles: () => listDomainDiskFiles(options.libvirt?.socket),
     },
     processes: realProcessInspector(),
+    guard: socketGuard(options.guardSocket ?? DEFAULT_GUARD_SOCKET, resolve(dataDir)),
     check: (vm, spec) => {
       const checked = outcomeOf(() => handleFor(vm, spec).check?.());
       return checked.ok ? null : checked.error;

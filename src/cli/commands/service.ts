@@ -21,7 +21,10 @@ export function addServiceCommand(program: Command): void {
     'dwcp service --write /etc/systemd/system',
   )
     .option('--config <file>', `the agent's configuration (${CONFIG_DEFAULT_HELP})`)
-    .option('--write <directory>', 'write it there, with the units for shutdown and shared RAM')
+    .option(
+      '--write <directory>',
+      'write it there, with the units for the guard, shutdown and shared RAM',
+    )
     .action(async (options: ServiceOptions) => {
       const config = resolve(requireConfigFile(options.config));
       const service = { ...servicePaths(config), dataDir: (await loadConfig(config)).dataDir };

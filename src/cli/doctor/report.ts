@@ -13,6 +13,7 @@ import { probeMemory } from './memory.ts';
 import { probeNetwork } from './network.ts';
 import { probeService } from './service.ts';
 import { probeSharedRam } from './shared-ram.ts';
+import { probeWatchdog } from './watchdog.ts';
 
 const STATUS_LABELS = { ok: 'ok  ', warn: 'warn', missing: 'miss' } as const;
 const NAME_COLUMN_WIDTH = 20;
@@ -38,6 +39,7 @@ export function examineHost(host: DoctorHost, options: ExamineOptions): DoctorRe
     ...(host.readText(QEMU_CONF) === null
       ? []
       : [...probeDomains(host, DEFAULT_LIBVIRT_SOCKET), ...probeSharedRam(host)]),
+    probeWatchdog(host),
     ...probeService(host),
   ]);
 }
