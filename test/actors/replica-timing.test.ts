@@ -69,3 +69,11 @@ test('heartbeats satisfy a follower with the timeout of 0.3.0, and are as rare a
   assert.equal(frames, 40, 'each second, a heartbeat to each follower and its reply');
   replicas.end();
 });
+
+test('a replica without a quorum logs its repeated pre-vote once', () => {
+  const replicas = new ReplicaWorld(3, { timing });
+  replicas.onFrame = () => null;
+  replicas.run(10 * SECOND_US);
+  assert.deepEqual(replicas.bootOf('host-0').reports, ['the role changed']);
+  replicas.end();
+});

@@ -84,6 +84,7 @@ class Replica {
   readonly #reads: ReplicaReads;
   readonly #batch = new ProposalBatch();
   readonly #leadershipTransfer = new LeadershipTransfer();
+  #isPreCandidate = false;
   readonly #plausibilityGuard: MessagePlausibilityGuard;
   readonly #statusReporter: ReplicaStatusReporter;
   readonly #nonVoterFeed: ReplicaFeed;
@@ -450,7 +451,10 @@ class Replica {
     this.#proposals.markAllForResend();
     for (const input of leader === null ? [] : this.#reads.retryRejected()) this.#step(input);
     const { group, report } = this.#options;
-    report?.({ group, role, term, leader: this.#leaderName(), reason }, 'the role changed');
+    // Without a quorum the pre-vote repeats, up to several times a second.
+    if (role !== 'preCandidate' || !this.#isPreCandidate)
+      report?.({ group, role, term, leader: this.#leaderName(), reason }, 'the role changed');
+    this.#isPreCandidate = role === 'preCandidate';
     this.#scheduleReconfiguration();
     this.#reportStatus();
   }
