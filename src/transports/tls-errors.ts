@@ -37,11 +37,12 @@ export function dialError(
 }
 
 export function dialTimeoutError(address: HostPort, isTcpConnected: boolean): DwcpError {
+  if (!isTcpConnected) return peerUnreachableError(address, new Error('the connection timed out'));
   // The certificates are the first packets of full size.
-  const why = isTcpConnected
-    ? 'TCP connects, but the TLS handshake timed out: the agent there hangs, or the network drops large packets (check the MTU)'
-    : 'the connection timed out';
-  return peerUnreachableError(address, new Error(why));
+  const what = `${formatAddress(address)} accepts the connection, but the TLS handshake timed out: its agent hangs, or the network drops large packets`;
+  return new DwcpError('ERR_DWCP_TIMEOUT', what, {
+    hint: 'Check that agent, and that both hosts and every switch between them have the same MTU.',
+  });
 }
 
 export function handshakeError(from: string, cause: NodeJS.ErrnoException): DwcpError {

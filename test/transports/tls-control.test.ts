@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { connect as connectTcp } from 'node:net';
+import { once } from 'node:events';
+import { type AddressInfo, connect as connectTcp, createServer } from 'node:net';
 import { after, before, test } from 'node:test';
 import { connect } from 'node:tls';
 import {
@@ -162,6 +163,19 @@ test('idle unauthenticated connections time out', async (t) => {
   socket.on('error', () => {}).resume();
   await until(() => socket.destroyed && own.refused.length > 0);
   assert.equal(own.refused[0]?.error.code, 'ERR_DWCP_TIMEOUT');
+});
+
+test('a dial whose TLS handshake gets no answer suggests the MTU', async (t) => {
+  const identity = await issueNodeIdentity(authority, 'a');
+  const transport = createTlsControlTransport({ identity, handshakeTimeoutMs: 1000 });
+  const silent = createServer((socket) => socket.on('error', () => {}).resume()).listen(0, host);
+  t.after(() => silent.close());
+  await once(silent, 'listening');
+  const { port } = silent.address() as AddressInfo;
+  const error = errorOf(
+    await ask<ControlChannel>((done) => transport.dial({ host, port }, 'b', done)),
+  );
+  assert.deepEqual([error.code, /MTU/.test(error.hint ?? '')], ['ERR_DWCP_TIMEOUT', true]);
 });
 
 test('a port in use and an unreachable peer fail with error codes', async () => {
