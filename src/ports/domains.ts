@@ -134,6 +134,14 @@ export interface DomainHook {
   ): () => void;
 }
 
+export interface DomainStartOptions {
+  /** The domain starts from libvirt's own definition, not from the log's. */
+  readonly isHome: boolean;
+  /** A shared disk, beside which the domain's UEFI variables move first. */
+  readonly nvramNeighbor?: string | undefined;
+  readonly onProgress?: OnProgress;
+}
+
 /** This host's libvirt. A call about a domain waits while the hook runs for that domain. */
 export interface LocalLibvirt {
   readonly hook: DomainHook;
@@ -161,17 +169,8 @@ export interface LocalLibvirt {
   check(name: string, spec: DomainSpec): DwcpError | null;
   /** Fails if this host lacks what `start` would need. Completes with what it may lack. */
   admit(name: string, spec: DomainSpec, isHome: boolean, done: Completion<readonly string[]>): void;
-  /**
-   * Starts the domain: from libvirt's own definition if `isHome`, else from the log's. Fails as
-   * `attach` does.
-   */
-  start(
-    name: string,
-    spec: DomainSpec,
-    isHome: boolean,
-    done: Completion<Guest>,
-    onProgress?: OnProgress,
-  ): void;
+  /** Fails as `attach` does. */
+  start(name: string, spec: DomainSpec, options: DomainStartOptions, done: Completion<Guest>): void;
   /**
    * Takes control of a domain that runs or is starting. After `ERR_DWCP_OUTCOME_UNKNOWN` it may be
    * running; after any other error it is off.

@@ -55,6 +55,8 @@ export interface DiskCopyOptions {
 export interface MigrationRequestOptions extends DiskCopyOptions {
   /** The images that nobody declared shared, but that the destination provably sees. */
   readonly provenShared?: readonly string[];
+  /** A shared disk, beside which a domain's local UEFI variables are to arrive. */
+  readonly nvramNeighbor?: string | undefined;
   readonly mayPostcopy?: boolean;
   /** The migration is to be held, so a VM that cannot take the direct path is refused. */
   readonly hold?: boolean;

@@ -34,7 +34,7 @@ export interface DescriptionForMigration extends GuestDescription {
 /** Gets the VM's current description for a migration with these options. */
 export function* describeForMigration(
   guest: Guest,
-  options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect'>,
+  options: MigrateOptions & Pick<MigrationRequestOptions, 'mayGoDirect' | 'nvramNeighbor'>,
   host: MigrationHostSettings,
 ): Steps<DescriptionForMigration> {
   const { vmm } = guest;

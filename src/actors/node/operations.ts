@@ -54,6 +54,7 @@ export class OperatorCommands {
       return queue.removeAndFail(migrationId, admission.notManagedError(guestName), context);
     const request = {
       ...command.options,
+      nvramNeighbor: host.view.nvramNeighborOf(guestName),
       mayGoDirect: () => host.view.flags.evaluateAndRecord('direct-memory', migrationId),
     };
     const onDescribed = context.completion<DescriptionForMigration>((described) => {

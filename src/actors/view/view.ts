@@ -93,6 +93,8 @@ export class NodeView {
   isLeaseOverdue: (vm: string) => boolean = () => false;
   /** The last answer of this host's guard. Null until a VM here has needed it. */
   guard: Outcome<Watchdog> | null = null;
+  /** The shared disk beside which a VM's UEFI variables must move, so that it can be protected. */
+  nvramNeighborOf: (vm: string) => string | undefined = () => undefined;
   /** Whether a VM that went down with this host during its switchover should boot again. */
   shouldBootLostArrival: (vm: string, epoch: number) => boolean = () => false;
   /** What the embedder does before a VM may run here. */

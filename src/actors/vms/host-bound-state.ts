@@ -1,13 +1,13 @@
 /** Reads from a VM's definition what ties it to one host. It opens no file. */
 
-import { basename, dirname, join } from 'node:path';
+import { dirname } from 'node:path';
 import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
 import { tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
 import { readCommandLine } from '../../hypervisors/vmm/command-line.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
 import type { HostBoundState } from '../../protocols/vms/protection/obstacles.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
-import type { Definition } from '../definitions/definition.ts';
+import { type Definition, writableImagesOf } from '../definitions/definition.ts';
 import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { type DiskLocationFacts, hostWithCurrentDisks } from './boot-spec.ts';
 
@@ -29,6 +29,9 @@ export function hostBoundStateOf(
   const diskHost = hostWithCurrentDisks(vm, definition, facts);
   const disk = localDisks.find((file) => tpm === null || !isDeclaredShared(file, [tpm]));
   const tpmState = tpm === null || isDeclaredShared(tpm, sharedDisks) ? undefined : tpm;
+  const sharedImages = writableImagesOf(args).filter(
+    (file) => sharedDisks.includes(file) && isInDirectory(file),
+  );
   const discs = readCommandLine(args)
     .map(driveSettings)
     .flatMap((drive) => (drive?.get('media') === 'cdrom' && drive.get('file')) || []);
@@ -37,7 +40,7 @@ export function hostBoundStateOf(
     // A migration may have copied a shared disk to a local one.
     disk: diskHost === null ? undefined : (disk ?? (tpmState ? undefined : `on ${diskHost}`)),
     tpmState,
-    disc: findLocalDisc(discs, [...sharedDisks, ...directoriesOf(sharedDisks)]),
+    disc: findLocalDisc(discs, [...sharedDisks, ...sharedImages.map(dirname)]),
   };
 }
 
@@ -47,30 +50,21 @@ function stateOfDomain(spec: DomainSpec, sharedDisks: readonly string[]): HostBo
   const { files, firmwareState, nvram, discs } = contents;
   const isLocal = (file: string): boolean => !isDeclaredShared(file, sharedDisks);
   const disks = files.filter((file) => !firmwareState.includes(file));
-  const directories = directoriesOf(disks.filter((file) => !isLocal(file)));
-  const [directory] = directories;
+  const sharedImages = disks.filter((file) => !isLocal(file) && isInDirectory(file));
   return {
     isDomain: true,
     hasSavedMemory: spec.isSaved,
     disk: disks.find(isLocal),
     tpmState: firmwareState.find((path) => path !== nvram && isLocal(path)),
-    disc: findLocalDisc(discs, [...sharedDisks, ...directories]),
-    ...(nvram !== null &&
-      isLocal(nvram) && {
-        uefiVariables: {
-          path: nvram,
-          sharedPath: directory === undefined ? null : join(directory, basename(nvram)),
-        },
-      }),
+    disc: findLocalDisc(discs, [...sharedDisks, ...sharedImages.map(dirname)]),
+    nvram: nvram !== null && isLocal(nvram) ? nvram : undefined,
+    sharedImage: sharedImages[0],
   };
 }
 
 /** What lies beside a shared image is shared too. That does not hold for a device. */
-function directoriesOf(images: readonly string[]): readonly string[] {
-  return images
-    .filter((file) => file.startsWith('/') && !file.startsWith('/dev/'))
-    .map(dirname)
-    .filter((directory) => directory !== '/');
+function isInDirectory(image: string): boolean {
+  return /^\/(?!dev\/)[^/]+\/./.test(image);
 }
 
 function findLocalDisc(discs: readonly string[], shared: readonly string[]): string | undefined {

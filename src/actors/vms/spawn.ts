@@ -166,6 +166,10 @@ export class VmSubsystem implements StartChecks {
         reconcileDomain: (vm, done) => this.run(new ReconcileDomain(vm, knowledge), done),
       }),
     );
+    dependencies.view.nvramNeighborOf = (vm) =>
+      knowledge.isProtectionWanted(vm)
+        ? knowledge.protectionObstacleOf(vm)?.nvramNeighbor
+        : undefined;
     const arrivalFacts = arrivalFactsOf(knowledge, ports);
     dependencies.view.shouldBootLostArrival = (vm, epoch) =>
       shouldBootLostArrival(vm, epoch, arrivalFacts);

@@ -40,6 +40,7 @@ import { readFault } from '../vmm/run-state.ts';
 import { DEFINITION_XML_FLAGS } from './changed-definition.ts';
 import { DomainDataPathSelector } from './direct/memory.ts';
 import type { DeviceStateMigrationOpener } from './direct/outgoing.ts';
+import { copyLocalNvram } from './disks/nvram.ts';
 import { DomainDisks, sharedImagesOf, writableImagesOf } from './disks/source.ts';
 import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
@@ -367,6 +368,10 @@ export class DomainGuest implements Guest {
     const blocks = yield* call<readonly RamBlock[]>((done) =>
       domain.host.streams.findMemoryBlocks(domain, done),
     );
+    const neighbor = storage.disks.shared.find(({ file }) => file === options.nvramNeighbor)?.file;
+    // QEMU's stream has newer variables, but the destination stores them only once the VM runs.
+    const sharedNvram =
+      neighbor && (yield* copyLocalNvram(domain.host, [live, parseXml(definition)], neighbor));
     const description = {
       ...this.description,
       launch: {
@@ -378,6 +383,7 @@ export class DomainGuest implements Guest {
         definition,
         cookie: cookieText(cookie),
         declaredShared,
+        ...(sharedNvram && { sharedNvram }),
         hasWritableDisks: writesToStorage(live),
       },
       ...(disks.length === 0 ? {} : { disks }),

@@ -14,6 +14,7 @@ import type { DomainLaunch } from '../../ports/libvirt/launch-data.ts';
 import type { XmlElement } from '../../ports/libvirt/xml.ts';
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 import { baseMemoryBytes } from '../../protocols/libvirt/launch.ts';
+import { withNvram } from '../../protocols/libvirt/shared-nvram.ts';
 import { findAll, parseXml, textAt } from '../../protocols/libvirt/xml.ts';
 import { protocolViolation } from '../../protocols/migration/errors.ts';
 import { fieldsOf, listOf } from '../../protocols/vmm/answers.ts';
@@ -197,7 +198,7 @@ export class LibvirtHypervisor implements Hypervisor {
   }
 
   *#admitIncomingXml({ name, launch }: GuestDescription<DomainLaunch>): Steps<AdmittedDomain> {
-    const { uuid, xml, definition } = launch;
+    const { uuid, xml, definition, sharedNvram } = launch;
     if (this.#host.hook.problem) throw this.#host.hook.problem;
     refuseIfDomainActive(this.#host, name);
     const parse = (text: string): XmlElement => {
@@ -206,8 +207,7 @@ export class LibvirtHypervisor implements Hypervisor {
         findAll(root, path).length === 1 && textAt(root, path) === wanted;
       if (!hasSoleValue('name', name) || !hasSoleValue('uuid', uuid))
         throw protocolViolation(`the source sent the XML of another domain than "${name}"`);
-
-      return root;
+      return sharedNvram === undefined ? root : withNvram(root, sharedNvram);
     };
     const admitted = { live: parse(xml), definition: parse(definition) };
     yield* callEach(Object.values(admitted), this.#host.checkXmlAndFiles);

@@ -6,6 +6,7 @@ import type {
   DomainHook,
   DomainOverlay,
   DomainSpec,
+  DomainStartOptions,
   LocalDomain,
   LocalLibvirt,
 } from '../../ports/domains.ts';
@@ -18,14 +19,15 @@ import type {
 } from '../../ports/libvirt/daemon.ts';
 import type { LibvirtDriverHost } from '../../ports/libvirt/host.ts';
 import type { FindUnmetNeeds } from '../../ports/vmm/needs.ts';
-import type { OnProgress } from '../../ports/vmm/progress.ts';
 import { definitionChecksum, writableFilesOfSpec } from '../../protocols/libvirt/definition.ts';
+import { withNvram } from '../../protocols/libvirt/shared-nvram.ts';
 import { formatXml, parseXml } from '../../protocols/libvirt/xml.ts';
 import { missingStateError } from '../../protocols/vms/lost-state.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, sleep, tryCall } from '../../util/steps.ts';
 import { checkHostNeedsAtStart } from './admission.ts';
 import { DEFINITION_XML_FLAGS, keepDefinitionIfChanged } from './changed-definition.ts';
+import { copyLocalNvram } from './disks/nvram.ts';
 
 /** Searches in the background, because storage may be slow or away. */
 export interface OverlaySearch {
@@ -45,6 +47,7 @@ export interface LocalLibvirtDependencies
   readonly keepDefinition: LibvirtDriverHost['keepDefinition'];
   readonly records: Pick<LibvirtDriverHost['records'], 'read'>;
   readonly watchQemuStartProgress?: LibvirtDriverHost['watchQemuStartProgress'];
+  readonly copyNvramBeside?: LibvirtDriverHost['copyNvramBeside'];
   readonly isPresent: () => boolean;
   /** Whether the domain has a managed save image. */
   readonly isSaved: (name: string, done: Completion<boolean>) => void;
@@ -190,12 +193,11 @@ export class HostLibvirt implements LocalLibvirt {
   start(
     name: string,
     spec: DomainSpec,
-    isHome: boolean,
+    options: DomainStartOptions,
     done: Completion<Guest>,
-    onProgress?: OnProgress,
   ): void {
-    const stopProgressWatch = this.#dependencies.watchQemuStartProgress?.(name, onProgress);
-    runSteps(this.#dependencies.clock, this.#start(name, spec, isHome), (started) => {
+    const stopProgressWatch = this.#dependencies.watchQemuStartProgress?.(name, options.onProgress);
+    runSteps(this.#dependencies.clock, this.#start(name, spec, options), (started) => {
       stopProgressWatch?.();
       done(started);
     });
@@ -209,9 +211,9 @@ export class HostLibvirt implements LocalLibvirt {
     );
   }
 
-  *#start(name: string, spec: DomainSpec, isHome: boolean): Steps<Guest> {
+  *#start(name: string, spec: DomainSpec, options: DomainStartOptions): Steps<Guest> {
     const started = yield* this.#withConnection((libvirt) =>
-      this.#defineAndStart(libvirt, name, spec, isHome),
+      this.#defineAndStart(libvirt, name, spec, options),
     );
     // Whatever libvirt answered, only the domain's state tells whether it runs.
     return yield* this.#attach(name, spec.sharedDisks, started ?? domainShutOffError(name));
@@ -222,7 +224,7 @@ export class HostLibvirt implements LocalLibvirt {
     libvirt: LibvirtConnection,
     name: string,
     spec: DomainSpec,
-    isHome: boolean,
+    { isHome, nvramNeighbor }: DomainStartOptions,
   ): Steps<DwcpError | null> {
     const domain = { name, uuid: spec.uuid };
     const localDomain = yield* lookup(libvirt, name);
@@ -242,8 +244,22 @@ export class HostLibvirt implements LocalLibvirt {
       }
       yield* call<DomainId>((next) => libvirt.define(formatXml(parseXml(spec.xml)), next));
     }
+    if (nvramNeighbor !== undefined) yield* this.#moveNvram(libvirt, domain, nvramNeighbor);
     const started = yield* tryCall<void>((next) => libvirt.start(domain, next));
     return started.ok ? null : started.error;
+  }
+
+  *#moveNvram(libvirt: LibvirtConnection, domain: DomainId, neighbor: string): Steps<void> {
+    // Saved memory is restored with the files that it was saved with.
+    if (yield* call<boolean>((next) => this.#dependencies.isSaved(domain.name, next))) return;
+    const xml = yield* call<string>((next) => libvirt.xml(domain, DEFINITION_XML_FLAGS, next));
+    const copy = yield* copyLocalNvram(this.#dependencies, [parseXml(xml)], neighbor);
+    if (copy === undefined) return;
+    const moved = formatXml(withNvram(parseXml(xml), copy));
+    yield* call<DomainId>((next) => libvirt.define(moved, next));
+    // A `virsh start` may have come first, and then writes to the original.
+    if ((yield* stateOf(libvirt, domain.name)).state !== 'off')
+      yield* tryCall<DomainId>((next) => libvirt.define(xml, next));
   }
 
   *#attach(name: string, sharedDisks: readonly string[], errorIfShutOff: DwcpError): Steps<Guest> {

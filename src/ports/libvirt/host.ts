@@ -61,6 +61,11 @@ export interface LibvirtDriverHost {
   hasMigrated(name: string): boolean;
   /** Durably stores a definition that is about to be dropped, and tells the operator where. */
   keepDefinition(id: DomainId, xml: string, done: Completion<void>): void;
+  /**
+   * Durably copies an NVRAM into the directory of a shared disk, and completes with the copy's path.
+   * If that fails, it tells the operator and completes with null. Absent in simulations.
+   */
+  readonly copyNvramBeside?: (nvram: string, disk: string, done: Completion<string | null>) => void;
   /** Reports the progress of the QEMU that libvirt is starting, until the returned function is called. */
   readonly watchQemuStartProgress?: (
     name: string,

@@ -39,5 +39,7 @@ export const domainLaunchSchema = launchSchema.extend({
   declaredShared: z.array(z.string()),
   /** The metadata of snapshots and checkpoints, compressed and in base64. */
   snapshots: z.string().optional(),
+  /** A copy of the NVRAM on shared storage, which the destination is to use instead. */
+  sharedNvram: z.string().optional(),
   portData: portDataSchema.optional(),
 });

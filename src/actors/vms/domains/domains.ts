@@ -252,8 +252,13 @@ export class HostDomains {
   /** Starts a domain that this host has just registered. */
   open(vm: string, spec: DomainSpec, done: Completion<Guest>, onProgress: OnProgress): void {
     const isHome = this.homeHostOf(vm, spec) === this.#dependencies.self;
+    const options = {
+      isHome,
+      onProgress,
+      nvramNeighbor: this.#dependencies.view.nvramNeighborOf(vm),
+    };
     this.#withLibvirt(done, (libvirt) =>
-      libvirt.start(vm, spec, isHome, this.#trackStart(libvirt, vm, spec, done), onProgress),
+      libvirt.start(vm, spec, options, this.#trackStart(libvirt, vm, spec, done)),
     );
   }
 

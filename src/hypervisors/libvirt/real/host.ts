@@ -32,6 +32,7 @@ import { realFindUnmetNeeds } from './needs.ts';
 import { peerXmlChecks } from './peer-xml.ts';
 import { realDomainRam } from './ram.ts';
 import { findQemu } from './running-domains.ts';
+import { copyNvramBeside } from './shared-nvram.ts';
 import { openSnapshotStore } from './snapshots.ts';
 import { realDomainStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
@@ -78,6 +79,8 @@ export function realDomainHost(
     hasMigrated: (name) => hasMigrated(socket, name),
     keepDefinition: (id, xml, done) =>
       completeFromPromise(() => keepDefinition(dataDir, id, xml, options.logger), done),
+    copyNvramBeside: (nvram, disk, done) =>
+      completeFromPromise(() => copyNvramBeside(nvram, disk, options.logger), done),
     watchQemuStartProgress: (name, onProgress) => {
       const pid = (): number | null => {
         const qemuLookup = attempt(() => findQemu(socket, name));

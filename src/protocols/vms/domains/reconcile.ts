@@ -9,6 +9,7 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { shellQuote } from '../../../util/input/name.ts';
 import { withPersistentTpmXml } from '../../libvirt/definition.ts';
+import { withMovedNvramDeclared } from '../../libvirt/shared-nvram.ts';
 import { unconfirmedStartError } from '../../recovery/unconfirmed.ts';
 import {
   type HostKnowledge,
@@ -145,15 +146,17 @@ export class ReconcileDomain extends Procedure<Phase, void> {
       xml === spec.xml && isSaved === spec.isSaved && autostart === logged.autostart;
     if (!isDefinitionUnchanged && !trustsPeers(knowledge)) return notSyncedUnderPbftError(vm);
     const unusedOverlays = unusedOverlaysOf(local, history) ?? spec.unusedOverlays ?? [];
+    const sharedDisks = withMovedNvramDeclared(spec.sharedDisks, firmwareState ?? []);
     const hasSameFiles =
-      JSON.stringify([unusedOverlays, firmwareState ?? []]) ===
-      JSON.stringify([spec.unusedOverlays ?? [], spec.firmwareState ?? []]);
+      JSON.stringify([unusedOverlays, firmwareState ?? [], sharedDisks]) ===
+      JSON.stringify([spec.unusedOverlays ?? [], spec.firmwareState ?? [], spec.sharedDisks]);
     if (
       !(isLoggedHomeHostCurrent && isDefinitionUnchanged && hasSameFiles) &&
       trustsPeers(knowledge)
     ) {
       const epoch = history?.lastEpoch ?? 0;
-      const current = { ...spec, xml, isSaved, firmwareState, unusedOverlays, host: self, epoch };
+      const files = { firmwareState, unusedOverlays, sharedDisks };
+      const current = { ...spec, ...files, xml, isSaved, host: self, epoch };
       return { type: 'putDomain', domain: { spec: current, autostart } };
     }
     // libvirt would try it at boot, before any agent can answer the hook.

@@ -9,8 +9,11 @@ export const PROTECTION_VOTERS_MIN = 3;
 export interface ProtectionObstacle {
   readonly reason: string;
   readonly remedy: string;
-  /** dwcp removes it by itself, so protection may be asked for already. */
-  readonly isPending?: true;
+  /**
+   * Present if only the UEFI variables are in the way: the shared disk that they move beside, at the
+   * VM's next start or migration. Protection may be asked for already.
+   */
+  readonly nvramNeighbor?: string;
 }
 
 /** What a VM needs of its host. Each member names the first such file. */
@@ -20,8 +23,9 @@ export interface HostBoundState {
   readonly disk?: string | undefined;
   readonly disc?: string | undefined;
   readonly tpmState?: string | undefined;
-  /** `sharedPath` is where they would move to, or null if no directory is known to be shared. */
-  readonly uefiVariables?: { readonly path: string; readonly sharedPath: string | null };
+  readonly nvram?: string | undefined;
+  /** A disk in a shared directory. */
+  readonly sharedImage?: string | undefined;
 }
 
 /** `state` is null for a VM without a definition. Returns null if nothing stands in the way. */
@@ -48,7 +52,7 @@ function clusterObstacle(log: OwnershipMachine): ProtectionObstacle | null {
     return {
       reason:
         'the cluster has fewer than three voters, so the loss of one would pause the protected VMs of the other',
-      remedy: 'Add a third host, or a witness that runs no VMs. See: dwcp token --help',
+      remedy: 'Add a third host. One that only votes is enough: dwcp group add HOST --witness',
     };
   if (log.format.hasHostLeases) return null;
   return {
@@ -63,9 +67,9 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
       reason: 'it has no definition from which another host could start it',
       remedy: `Add one with "dwcp vm define ${vm} ...", or for a domain: dwcp vm adopt --libvirt ${vm}`,
     };
-  const { isDomain, disk, disc, tpmState, uefiVariables } = state;
+  const { isDomain, disk, disc, tpmState, nvram, sharedImage } = state;
   const command = isDomain ? `dwcp vm adopt --libvirt ${vm}` : `dwcp vm define ${vm} ...`;
-  const declare = `declare that with: ${command} --shared-disk PATH`;
+  const declare = `declare that, with its other shared paths: ${command} --shared-disk PATH...`;
   if (disk !== undefined)
     return {
       reason: `its disk ${disk} is local`,
@@ -75,7 +79,7 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
     return {
       reason: `its TPM state ${tpmState} is local`,
       remedy: isDomain
-        ? `Stop the VM, move that directory to shared storage, link to it from ${tpmState} on every host, and ${declare}`
+        ? `With the VM stopped, move its TPM's directory to shared storage, and mount that at the same path on every host. With swtpm before 0.8, libvirt then no longer migrates the VM. Then ${declare}`
         : `Stop the VM, move that directory to shared storage, put the TPM's socket into it, and ${declare}`,
     };
   if (disc !== undefined)
@@ -83,20 +87,20 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
       reason: `its disc ${disc} is local`,
       remedy: `${isDomain ? `Eject it with "virsh change-media ${vm} DRIVE --eject --config"` : 'Define the VM without it'}. If every host has it, ${declare}`,
     };
-  if (uefiVariables?.sharedPath === null)
-    return {
-      reason: `its UEFI variables ${uefiVariables.path} are local, and none of its disks is in a shared directory`,
-      remedy: `Give them a directory that every host sees, and ${declare}`,
-    };
   if (state.hasSavedMemory)
     return {
       reason: 'its memory is saved on its host',
       remedy: `Resume it with: dwcp vm start ${vm}`,
     };
-  if (uefiVariables === undefined) return null;
+  if (nvram === undefined) return null;
+  if (sharedImage === undefined)
+    return {
+      reason: `its UEFI variables ${nvram} are local, and none of its disks is in a shared directory`,
+      remedy: `Stop the VM, copy that file to shared storage, name the copy with "virsh edit", and ${declare}`,
+    };
   return {
-    reason: `its UEFI variables move to ${uefiVariables.sharedPath} only at its next start or migration`,
-    remedy: `To finish that now: dwcp migrate ${vm} --to HOST`,
-    isPending: true,
+    reason: 'its UEFI variables are local until dwcp next starts or migrates it',
+    remedy: `Run "dwcp migrate ${vm} --to HOST", or while it is off "dwcp vm start ${vm}". If they stay local, the agent's log says why.`,
+    nvramNeighbor: sharedImage,
   };
 }

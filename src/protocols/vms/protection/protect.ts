@@ -60,7 +60,7 @@ export class SetProtection extends Procedure<Phase, void> {
     const owner = log().get(vm)?.owner;
     if (owner === undefined && !isDefined(vm)) return this.fail(undefinedVmError(vm));
     const obstacle = protectionObstacleOf(vm);
-    if (obstacle?.isPending) return this.#write();
+    if (obstacle?.nvramNeighbor) return this.#write();
     if (obstacle !== null) return this.fail(cannotProtectError(vm, obstacle));
     this.#targetHosts = log()
       .hosts.list()
