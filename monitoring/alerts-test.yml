@@ -5,6 +5,19 @@ evaluation_interval: 30s
 tests:
   - interval: 30s
     input_series:
+      - { series: 'dwcp_vm_survives_host{job="dwcp",instance="a",guest="db",protected="true"}', values: '1 0x20' }
+      - { series: 'dwcp_vm_survives_host{job="dwcp",instance="a",guest="web",protected="false"}', values: '0x20' }
+    alert_rule_test:
+      - { eval_time: 4m, alertname: DwcpProtectedVmAtRisk }
+      - eval_time: 7m
+        alertname: DwcpProtectedVmAtRisk
+        exp_alerts:
+          - exp_labels: { severity: warning, job: dwcp, instance: a, guest: db, protected: 'true' }
+            exp_annotations:
+              summary: db is protected, but would not survive a.
+              description: 'Run "dwcp status" on any host: it says why.'
+  - interval: 30s
+    input_series:
       - { series: 'dwcp_vm_problem{job="dwcp",instance="a",guest="db",cause="ioError"}', values: '1x20' }
       - { series: 'dwcp_vm_problem{job="dwcp",instance="b",guest="db",cause="ioError"}', values: '1x20' }
       - { series: 'dwcp_vm_problem{job="dwcp",instance="a",guest="web",cause="waiting"}', values: '1x20' }
@@ -40,7 +53,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical }
             exp_annotations:
-              summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
+              summary: No host knows a leader, so no VM can start or migrate. Protected VMs pause.
               description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No quorum" in docs/how-to/recovery.md.'
   - interval: 30s
     input_series:
@@ -81,7 +94,7 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: dwcp, instance: a }
             exp_annotations:
-              summary: The agent a is unreachable. Its VMs keep running, but cannot migrate.
+              summary: The agent a is unreachable. Its VMs cannot migrate, and protected ones may fail over.
               description: 'Look at its log: journalctl -u dwcp. See docs/how-to/recovery.md.'
       - { eval_time: 6m, alertname: DwcpMajoritySilent }
       - eval_time: 7m

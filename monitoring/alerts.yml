@@ -8,7 +8,7 @@ groups:
         for: 1m
         labels: { severity: critical }
         annotations:
-          summary: No host knows a leader, so no VM can start or migrate. Running VMs keep running.
+          summary: No host knows a leader, so no VM can start or migrate. Protected VMs pause.
           description: 'Run "dwcp status" on any host: it names the unreachable hosts. See "No quorum" in docs/how-to/recovery.md.'
       - alert: DwcpVmsWaiting
         expr: max(dwcp_vms_waiting{job="dwcp"}) > 0
@@ -31,6 +31,13 @@ groups:
         annotations:
           summary: '{{ $labels.guest }} does not do what was asked ({{ $labels.cause }}).'
           description: 'Run "dwcp vm list --all" on any host: it gives the reason and the way out.'
+      - alert: DwcpProtectedVmAtRisk
+        expr: dwcp_vm_survives_host{job="dwcp",protected="true"} == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.guest }} is protected, but would not survive {{ $labels.instance }}.'
+          description: 'Run "dwcp status" on any host: it says why.'
       - alert: DwcpTwoLeaders
         expr: sum(dwcp_group_is_leader{job="dwcp"}) > 1
         for: 1m
@@ -50,7 +57,7 @@ groups:
         for: 2m
         labels: { severity: warning }
         annotations:
-          summary: 'The agent {{ $labels.instance }} is unreachable. Its VMs keep running, but cannot migrate.'
+          summary: 'The agent {{ $labels.instance }} is unreachable. Its VMs cannot migrate, and protected ones may fail over.'
           description: 'Look at its log: journalctl -u dwcp. See docs/how-to/recovery.md.'
       - alert: DwcpMajoritySilent
         expr: count(up{job="dwcp"} == 0) > count(up{job="dwcp"}) / 2

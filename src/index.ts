@@ -139,6 +139,7 @@ export type {
   StopOptions,
   VmPlace,
   VmSpec,
+  VmSurvival,
   Vms,
   WaitingVm,
 } from './ports/vms.ts';

@@ -219,6 +219,11 @@ export class AdminClient {
     return (await (force ? this.#callSlow(method, request) : this.call(method, request))).host;
   }
 
+  /** Another host may first have to compare the VM's backing files. */
+  async setProtection(vm: string, isWanted: boolean): Promise<void> {
+    await this.#callSlow(isWanted ? 'protectVm' : 'unprotectVm', { vm });
+  }
+
   async setRules(vm: string, rules: VmRules | null): Promise<void> {
     const rulesJson = rules === null ? '' : JSON.stringify(rules);
     await this.call('setVmRules', { vm, rulesJson });

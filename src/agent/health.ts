@@ -3,10 +3,11 @@
 import type { Logger } from 'pino';
 import type { DwcpNode } from '../api/node.ts';
 import type { GroupMember, PeerStatus } from '../api.ts';
+import { survivalWarnings } from './survival.ts';
 import { isUnreachable, type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
 export interface Health {
-  /** Without a quorum no VM starts, stops or migrates. Running VMs keep running. */
+  /** Without a quorum no VM starts, stops or migrates. Running VMs keep running, unless they are protected. */
   readonly hasQuorum: boolean;
   /** This host has a quorum, its mounts and its hook, takes part in decisions, and is not shutting down. */
   readonly isReady: boolean;
@@ -42,6 +43,7 @@ export function healthOf(node: DwcpNode): Health {
     ],
     warnings: [
       ...(voters.length === 2 ? [TWO_VOTERS_WARNING] : []),
+      ...survivalWarnings(node),
       ...members.flatMap(describeLowSpace),
       ...members.flatMap(describeDrainedHost),
       ...members.flatMap(describeHostShutdown),

@@ -3,6 +3,7 @@
 import type { DwcpNode } from '../api/node.ts';
 import type { GuestStatus, VmOwner } from '../api.ts';
 import type { GuestKind } from '../ports/guest-kinds.ts';
+import type { VmSurvival } from '../ports/vms.ts';
 import { type VmProblem, vmProblemsOf } from './vm-problems.ts';
 
 export interface ClusterVm {
@@ -33,6 +34,8 @@ export interface ClusterVm {
   readonly waitsFor?: string;
   /** Present if the VM does not do what was asked. */
   readonly problems?: readonly VmProblem[];
+  /** Present if the VM has an owner, or should be protected. */
+  readonly survival?: VmSurvival;
 }
 
 /** What the hosts said that they run, and the definitions. A host that gave no answer is absent. */
@@ -99,7 +102,8 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
   for (const problem of vmProblemsOf(node))
     problemsByVm.set(problem.vm, [...(problemsByVm.get(problem.vm) ?? []), problem]);
   const names = new Set([...owners.keys(), ...definitionsByVm.keys(), ...localGuests.keys()]);
-  return [...names].sort().map((name) => {
+  return node.vms.survival([...names].sort()).map((survival) => {
+    const name = survival.vm;
     const owner = owners.get(name);
     const definition = definitionsByVm.get(name);
     const guest = guestsByHost.get(owner?.owner ?? node.id)?.get(name);
@@ -118,6 +122,7 @@ export function clusterVms(node: DwcpNode, reports: HostReports): readonly Clust
       isUnconfirmed: definition?.isUnconfirmed === true,
       ...waitReasonsByVm.get(name),
       ...(problems && { problems }),
+      ...((owner || survival.isProtectionWanted) && { survival }),
     };
   });
 }

@@ -83,6 +83,17 @@ function addGuestSeries(registry: Registry, node: DwcpNode): void {
       for (const { vm, cause } of vmProblemsOf(node)) series.set({ guest: vm, cause }, 1);
     },
   );
+  gauge(
+    registry,
+    'dwcp_vm_survives_host',
+    '1 if the VM would fail over if this host died now; protected says whether that was asked for.',
+    ['guest', 'protected'],
+    (series) => {
+      const vms = node.guests().map(({ name }) => name);
+      for (const { vm, isProtectionWanted, wouldSurvive } of node.vms.survival(vms))
+        series.set({ guest: vm, protected: String(isProtectionWanted) }, Number(wouldSurvive));
+    },
+  );
   const addGuestGauge = (name: string, help: string, value: (guest: Guest) => number | null) =>
     gauge(registry, name, help, ['guest'], (series) => {
       for (const guest of node.guests()) {

@@ -20,9 +20,13 @@ export function vmProblemsOf(node: DwcpNode): readonly VmProblem[] {
     return { vm, cause: 'waiting', text: `${vm} should run: ${waitsFor}` };
   });
   const waitingVms = new Set(waiting.map(({ vm }) => vm));
-  const unreachable = members.filter(isUnreachable).flatMap(unreachableVmsOf);
+  const unreachable = members
+    .filter(isUnreachable)
+    .flatMap((member) => unreachableVmsOf(member, node));
   return [
-    ...members.filter((member) => !isUnreachable(member)).flatMap(reportedProblemsOf),
+    ...members
+      .filter((member) => !isUnreachable(member))
+      .flatMap((member) => reportedProblemsOf(member, node)),
     ...waiting,
     ...unreachable.filter(({ vm }) => !waitingVms.has(vm)),
   ];
@@ -32,17 +36,24 @@ export function isUnreachable({ health, connected }: GroupMember): boolean {
   return health === 'dead' || connected === false;
 }
 
-function reportedProblemsOf({ host, record }: GroupMember): readonly VmProblem[] {
-  return (record?.vmProblems ?? []).map(({ vm, cause }) => {
+function reportedProblemsOf({ host, record }: GroupMember, node: DwcpNode): readonly VmProblem[] {
+  const problems = record?.vmProblems ?? [];
+  const unprotected = problems.filter(({ cause }) => cause === 'unprotected').map(({ vm }) => vm);
+  const survivals = unprotected.length === 0 ? [] : node.vms.survival(unprotected);
+  return problems.map(({ vm, cause }) => {
     const { message, hint } = vmProblemError(vm, host, cause);
-    return { vm, cause, text: `${message}. ${hint}` };
+    const obstacle = survivals.find((each) => each.vm === vm)?.obstacle;
+    return { vm, cause, text: obstacle ? `${message}: ${obstacle}` : `${message}. ${hint}` };
   });
 }
 
-function unreachableVmsOf({ host, vms }: GroupMember): readonly VmProblem[] {
-  return vms.map((vm) => ({
-    vm,
-    cause: 'hostUnreachable',
-    text: `the state of "${vm}" is unknown, because ${host} is unreachable. Unless it fails over, bring ${host} back, or power it off and run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`,
-  }));
+function unreachableVmsOf({ host, vms }: GroupMember, node: DwcpNode): readonly VmProblem[] {
+  return node.vms.survival(vms).map(({ vm, countdownMs }) => {
+    const next =
+      countdownMs === null
+        ? `Unless it fails over, bring ${host} back, or power it off and run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`
+        : `It fails over in ${Math.ceil(countdownMs / 1000)} s, unless ${host} returns`;
+    const text = `the state of "${vm}" is unknown, because ${host} is unreachable. ${next}`;
+    return { vm, cause: 'hostUnreachable', text };
+  });
 }

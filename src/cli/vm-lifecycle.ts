@@ -39,16 +39,20 @@ export async function listDefinedVms(options: ConnectionOptions): Promise<void> 
 export async function listClusterVms(options: ConnectionOptions): Promise<void> {
   const vms = await withAgent(options, (client) => client.clusterVms());
   const rows = vms.map(
-    ({ name, state, host, movingTo, kind, memoryBytes, autostart, isUnconfirmed }) => [
+    ({ name, state, host, movingTo, kind, memoryBytes, autostart, isUnconfirmed, survival }) => [
       name,
       isUnconfirmed ? `${state}, unconfirmed` : state,
       movingTo === null ? (host ?? '-') : `${host} -> ${movingTo}`,
       kind ?? '-',
       memoryBytes === null ? '-' : formatBytes(memoryBytes),
       autostart ? 'yes' : '-',
+      survival?.summary ?? '-',
     ],
   );
-  const table = formatTable(['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART'], rows);
+  const table = formatTable(
+    ['NAME', 'STATE', 'HOST', 'KIND', 'MEMORY', 'AUTOSTART', 'FAILOVER'],
+    rows,
+  );
   const problemLines = vms.flatMap(({ problems = [] }) => problems.map(({ text }) => text));
   printResult(options, vms, [table, ...problemLines].join('\n'));
 }

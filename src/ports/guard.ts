@@ -30,9 +30,11 @@ export interface GuardedVm {
   readonly isParked: boolean;
 }
 
+export const WATCHDOG_KINDS = ['hardware', 'software', 'stand-in'] as const;
+
 export interface Watchdog {
   /** `software` covers neither a hung kernel nor a paused host. A `stand-in` resets nothing, and is for tests. */
-  readonly kind: 'hardware' | 'software' | 'stand-in';
+  readonly kind: (typeof WATCHDOG_KINDS)[number];
   /** This long after its deadline, a VM that was not parked can write nothing more. */
   readonly graceMs: number;
 }

@@ -6,6 +6,7 @@ export const VM_PROBLEM_CAUSES = [
   'keptCopy',
   'arrivedDifferent',
   'outcomeUnknown',
+  'leaseExpired',
   'unresponsive',
   'ioError',
   'panicked',
@@ -13,6 +14,7 @@ export const VM_PROBLEM_CAUSES = [
   'internalError',
   'noRecord',
   'startInterrupted',
+  'unprotected',
   'other',
 ] as const;
 

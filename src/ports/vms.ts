@@ -44,6 +44,30 @@ export interface Vms {
   protect(vm: string): Promise<void>;
   /** Undoes `protect`. */
   unprotect(vm: string): Promise<void>;
+  /** Whether each of these VMs would run again if its host died now, as this host sees it. */
+  survival(vms: readonly string[]): readonly VmSurvival[];
+}
+
+/** Whether a VM would [fail over](../how-to/failover.md#see-what-would-survive) if its host died now. */
+export interface VmSurvival {
+  readonly vm: string;
+  /** It has a means of failover, and no `risk`. */
+  readonly wouldSurvive: boolean;
+  /** What would prove that the VM has stopped. Null if nothing would, or if it has no owner. */
+  readonly by: 'lease' | 'fencing' | null;
+  /** Why the failover would not succeed all the same, such as a lack of free memory. */
+  readonly risk: string | null;
+  readonly isProtectionWanted: boolean;
+  /** Why wanted protection is not in effect, and what to do. Null if only a start is missing. */
+  readonly obstacle: string | null;
+  /** Only its host's lease is missing, which normally follows within moments. */
+  readonly isCoverageDue: boolean;
+  /** What backs the lease. `software` covers neither a hung kernel nor a paused host. */
+  readonly watchdog: 'hardware' | 'software' | 'stand-in' | null;
+  /** The time until another host may take the VM over. Null unless its host is silent. */
+  readonly countdownMs: number | null;
+  /** All that in a few words, for a column of a list. */
+  readonly summary: string;
 }
 
 /** The options of {@link Vms.define}. */

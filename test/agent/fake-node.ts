@@ -272,6 +272,19 @@ export class FakeNode implements DwcpNode {
     stop: (vm) => Promise.resolve({ vm, host: 'a' }),
     protect: () => Promise.resolve(),
     unprotect: () => Promise.resolve(),
+    survival: (vms) =>
+      vms.map((vm) => ({
+        vm,
+        wouldSurvive: true,
+        by: 'lease',
+        risk: null,
+        isProtectionWanted: true,
+        obstacle: null,
+        isCoverageDue: false,
+        watchdog: 'software',
+        countdownMs: null,
+        summary: 'by lease',
+      })),
   };
   readonly maintenance: DwcpNode['maintenance'] = {
     drain: () => Promise.resolve(),

@@ -16,6 +16,7 @@ const EXPECTED: readonly (readonly [string, number])[] = [
   ['dwcp_guests{state="fenced"}', 0],
   ['dwcp_guests{state="incoming"}', 0],
   ['dwcp_guests{state="outcomeUnknown"}', 0],
+  ['dwcp_vm_survives_host{guest="vm1",protected="true"}', 1],
   ['dwcp_guest_memory_bytes{guest="vm1"}', 1 << 30],
   ['dwcp_guest_epoch{guest="vm1"}', 5],
   ['dwcp_guest_operations{guest="vm1"}', 777],

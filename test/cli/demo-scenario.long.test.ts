@@ -50,6 +50,7 @@ function clusterOf({
       heldMigrations: [],
       overriddenSettings: [],
       vmProblems: [],
+      survival: [],
       warnings: [],
       health: { hasQuorum: true, isReady: true, problems: [], warnings: [] },
       dirtyTracking: 'rehash',

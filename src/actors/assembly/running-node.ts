@@ -41,6 +41,7 @@ import type { WaitingVm } from '../../ports/vms.ts';
 import type { ModePolicy } from '../../protocols/link/mode-governor.ts';
 import { wasAbsentFromRecovery } from '../../protocols/ownership/recovery-record.ts';
 import { fenceCoverageWarnings } from '../../protocols/vms/fence-coverage.ts';
+import { refuseIfProtectionIsLost } from '../../protocols/vms/protection/cluster-changes.ts';
 import {
   mayStartByItself,
   mayStillRun,
@@ -140,7 +141,7 @@ export class RunningNode implements DwcpNode {
     this.id = options.id;
     this.address = node.ports;
     this.placement = placementFacade(node.placement, dependencies.forecasts, this.#calls);
-    this.vms = vmsFacade(node.vms, this.#calls);
+    this.vms = vmsFacade(node.vms, this.#calls, () => node.members());
     this.domains = domainsFacade(node.vms, this.#calls);
     // A `fault` event would go to the subscriber that threw, which could throw again.
     this.events$ = guardObservable(node.view.events$, 'events$', (error) => this.#report(error));
@@ -234,7 +235,7 @@ export class RunningNode implements DwcpNode {
   changeGroup(change: GroupChange): Promise<readonly GroupMember[]> {
     return this.#calls.ask(this.#node.changes, (done) => ({
       type: 'change',
-      change: validateGroupChange(change),
+      change: refuseIfProtectionIsLost(validateGroupChange(change), this.#node.vms.knowledge),
       done,
     }));
   }

@@ -14,6 +14,7 @@ const CREDENTIAL_EXPIRY_LEAD_TIME_MS = 300_000;
 /** Keeps the report within the size that its receivers accept. */
 const VM_PROBLEMS_BYTES_MAX = 4 * 1024;
 const VM_PROBLEM_FRAMING_BYTES = 10;
+const GUARD_PROBLEM_CHARS_MAX = 400;
 
 export function buildOwnHostReport({
   figures,
@@ -32,6 +33,7 @@ export function buildOwnHostReport({
     guests: guests.length,
     guestBytes,
     ...(shutdownStage && { shutdown: shutdownStage }),
+    ...reportedGuard(view),
     ...(vmProblems.length > 0 && { vmProblems }),
     ...(view.credentialsExpireWithin(CREDENTIAL_EXPIRY_LEAD_TIME_MS) && {
       hasExpiringCredentials: true,
@@ -49,6 +51,13 @@ export function reportedConfiguration(
 ): NodeView['configuration'] {
   const texts = Object.entries(overrides).map(([key, value]) => [key, String(value)]);
   return { settingOverrides: Object.fromEntries(texts), fenceableHosts: fenceableHostsOf(fencing) };
+}
+
+function reportedGuard({ guard }: NodeView): Pick<HostReport, 'watchdog' | 'guardProblem'> {
+  if (guard === null) return {};
+  if (guard.ok) return { watchdog: guard.value.kind };
+  const { message, hint } = guard.error;
+  return { guardProblem: `${message}. ${hint ?? ''}`.slice(0, GUARD_PROBLEM_CHARS_MAX) };
 }
 
 function thoseThatFit(problems: readonly ReportedVmProblem[]): ReportedVmProblem[] {

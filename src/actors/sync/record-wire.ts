@@ -5,6 +5,7 @@
 
 import { dwcp } from '#wire';
 import type { HostRecord, HostReport } from '../../ports/group/host-record.ts';
+import { WATCHDOG_KINDS } from '../../ports/guard.ts';
 import { SHUTDOWN_STAGES } from '../../ports/shutdown.ts';
 import { VM_PROBLEM_CAUSES } from '../../ports/vm-problems.ts';
 import type { RecordMessage, TransmittedRecord } from '../../protocols/sync/record-types.ts';
@@ -85,21 +86,24 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
     .map(({ vm, cause }) => {
       return { vm, cause: VM_PROBLEM_CAUSES.find((known) => known === cause) ?? 'other' };
     });
-  const settingOverrides = replaceControlChars(wire.settingOverrides);
+  const watchdog = WATCHDOG_KINDS.find((kind) => kind === wire.watchdog);
+  const settingOverrides = cleanAll(wire.settingOverrides);
   const fenceableHosts = wire.fenceableHosts
     .filter((host) => host === EVERY_HOST || isNodeId(host))
     .slice(0, REPORTED_FENCE_DEVICES_MAX);
   return {
-    labels: replaceControlChars(wire.labels),
+    labels: cleanAll(wire.labels),
     processors: wire.processors,
     load: Number.isFinite(wire.load) ? wire.load : 0,
     memoryBytes: wire.memoryBytes,
     roomBytes: wire.roomBytes,
     guests: wire.guests,
     guestBytes: wire.guestBytes,
-    versions: replaceControlChars(wire.versions),
+    versions: cleanAll(wire.versions),
     ...(Object.keys(settingOverrides).length > 0 && { settingOverrides }),
     ...(fenceableHosts.length > 0 && { fenceableHosts }),
+    ...(watchdog && { watchdog }),
+    ...(wire.guardProblem && { guardProblem: clean(wire.guardProblem) }),
     ...(shutdown && { shutdown }),
     ...(spaceShortage && { spaceShortage }),
     ...(wire.hasExpiringCredentials && { hasExpiringCredentials: true }),
@@ -108,7 +112,10 @@ function reportFromWire(wire: dwcp.RecordReport): HostReport {
 }
 
 /** Replaces control characters, because another host's text is printed to terminals. */
-function replaceControlChars(texts: Readonly<Record<string, string>>): Record<string, string> {
-  const clean = (text: string): string => text.replace(/\p{Cc}/gu, '?');
+function clean(text: string): string {
+  return text.replace(/\p{Cc}/gu, '?');
+}
+
+function cleanAll(texts: Readonly<Record<string, string>>): Record<string, string> {
   return Object.fromEntries(Object.entries(texts).map(([key, text]) => [clean(key), clean(text)]));
 }

@@ -1,6 +1,7 @@
 /** `node.vms` and `node.domains`. Each command checks its input and runs one procedure. */
 import { refuseMisspelledOptions } from '../../hypervisors/qemu/misspelled.ts';
 import type { Domains } from '../../ports/domains.ts';
+import type { GroupMember } from '../../ports/group/group.ts';
 import type { VmSpec, Vms } from '../../ports/vms.ts';
 import { Define } from '../../protocols/vms/define.ts';
 import type { VmProcedureCore } from '../../protocols/vms/procedure.ts';
@@ -13,7 +14,11 @@ import { validateVmSpec } from '../definitions/definition.ts';
 import { validateGuestName } from '../options/accept.ts';
 import type { VmSubsystem } from './spawn.ts';
 
-export function vmsFacade(vms: VmSubsystem, calls: PendingCalls): Vms {
+export function vmsFacade(
+  vms: VmSubsystem,
+  calls: PendingCalls,
+  members: () => readonly GroupMember[],
+): Vms {
   const { knowledge } = vms;
   const run = <T>(procedure: () => VmProcedureCore<T>): Promise<T> =>
     calls.begin((done) => vms.run(procedure(), done));
@@ -33,6 +38,7 @@ export function vmsFacade(vms: VmSubsystem, calls: PendingCalls): Vms {
       run(() => new Stop(validateGuestName(vm), { ...options }, knowledge)),
     protect: (vm) => run(() => new SetProtection(validateGuestName(vm), true, knowledge)),
     unprotect: (vm) => run(() => new SetProtection(validateGuestName(vm), false, knowledge)),
+    survival: (names) => vms.survivalOf(names, members()),
   };
 }
 

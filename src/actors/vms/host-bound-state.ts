@@ -5,18 +5,30 @@ import { driveSettings } from '../../hypervisors/qemu/launch/drive-names.ts';
 import { tpmDirectoryOf } from '../../hypervisors/qemu/tpm/arguments.ts';
 import { readCommandLine } from '../../hypervisors/vmm/command-line.ts';
 import type { DomainSpec } from '../../ports/domains.ts';
+import type { VmHistory } from '../../ports/ownership/history.ts';
+import type { VmSpec } from '../../ports/vms.ts';
 import type { HostBoundState } from '../../protocols/vms/protection/obstacles.ts';
 import { isDeclaredShared } from '../../protocols/volumes/declared.ts';
+import { attempt } from '../../util/steps.ts';
 import { type Definition, writableImagesOf } from '../definitions/definition.ts';
 import { domainContentsOf } from '../definitions/domain-contents.ts';
 import { type DiskLocationFacts, hostWithCurrentDisks } from './boot-spec.ts';
 
-/** Null if the definition is damaged. */
+type QemuSpec = Extract<VmSpec, { readonly kind: 'qemu' }>;
+
+/** The web UI asks about every VM several times a second. */
+const lastReadingByDefinition = new WeakMap<
+  Definition,
+  { readonly history: VmHistory | null; readonly state: HostBoundState | null }
+>();
+
+/** Null if the definition is missing or damaged. */
 export function hostBoundStateOf(
   vm: string,
-  definition: Definition,
+  definition: Definition | null,
   facts: DiskLocationFacts,
 ): HostBoundState | null {
+  if (definition === null) return null;
   const { spec } = definition;
   if (spec.kind === 'memory') return { isDomain: false };
   if (spec.kind === 'libvirt')
@@ -24,9 +36,18 @@ export function hostBoundStateOf(
       spec,
       (facts.volumes?.withProvenSharedDisks(vm, spec) ?? spec).sharedDisks,
     );
+  const history = facts.machine.histories.get(vm);
+  const last = lastReadingByDefinition.get(definition);
+  if (last?.history === history) return last.state;
+  const read = attempt(() => stateOfQemu(spec, hostWithCurrentDisks(vm, definition, facts)));
+  const state = read.ok ? read.value : null;
+  lastReadingByDefinition.set(definition, { history, state });
+  return state;
+}
+
+function stateOfQemu(spec: QemuSpec, diskHost: string | null): HostBoundState {
   const { args, sharedDisks, localDisks } = spec;
   const tpm = tpmDirectoryOf(args);
-  const diskHost = hostWithCurrentDisks(vm, definition, facts);
   const disk = localDisks.find((file) => tpm === null || !isDeclaredShared(file, [tpm]));
   const tpmState = tpm === null || isDeclaredShared(tpm, sharedDisks) ? undefined : tpm;
   const sharedImages = writableImagesOf(args).filter(

@@ -82,10 +82,8 @@ export function hostKnowledge(
   };
   const isProtectionWanted = (vm: string): boolean => definitions.get(vm)?.wantsProtection === true;
   const protectionObstacleOf = (vm: string): ProtectionObstacle | null => {
-    const state = fromDefinition(vm, (each) =>
-      hostBoundStateOf(vm, each, diskLocationFacts(dependencies)),
-    );
-    return protectionObstacle(vm, state.ok ? state.value : null, applied.machine);
+    const state = hostBoundStateOf(vm, definitions.get(vm), diskLocationFacts(dependencies));
+    return protectionObstacle(vm, state, applied.machine);
   };
   return {
     self,

@@ -8,7 +8,7 @@ import type { Clock } from '../../ports/clock.ts';
 import type { GroupMember } from '../../ports/group/group.ts';
 import type { Guest } from '../../ports/hypervisor.ts';
 import type { HostPort } from '../../ports/transport.ts';
-import type { BackingFileFingerprint, StoredSpec } from '../../ports/vms.ts';
+import type { BackingFileFingerprint, StoredSpec, VmSurvival } from '../../ports/vms.ts';
 import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import { differenceError } from '../../protocols/migration/difference.ts';
 import type { Cluster } from '../../protocols/placement/cluster.ts';
@@ -27,6 +27,7 @@ import type {
   VmProcedureCore,
   VmRequest,
 } from '../../protocols/vms/procedure.ts';
+import { survivalOf } from '../../protocols/vms/protection/survival.ts';
 import { shouldBootLostArrival } from '../../protocols/vms/restart/lost-arrival.ts';
 import { procedureFor, untrustedPeerRefusal } from '../../protocols/vms/serve.ts';
 import { loggedWriterRefusal } from '../../protocols/vms/writers/verdict.ts';
@@ -41,6 +42,7 @@ import {
   DEFINITION_DOCUMENT_KIND,
   type Definition,
   savedHistoryOf,
+  vmFactsOfSpec,
 } from '../definitions/definition.ts';
 import { requiredStateOf } from '../definitions/domain-contents.ts';
 import type { ActorHost, ActorRef } from '../host/system.ts';
@@ -48,10 +50,12 @@ import type { PlacementDependencies, SpawnedPlacement } from '../placement/spawn
 import type { StartChecks } from './adoption.ts';
 import { askAllHosts } from './ask-all.ts';
 import { definitionOf, maybeSnapshottedImages, unloggedSnapshotError } from './boot-spec.ts';
+import { coverageWatchActor } from './coverage-watch.ts';
 import { VmDefinitionReader } from './definition-reader.ts';
 import { HostDomains } from './domains/domains.ts';
 import { domainWatchActor } from './domains/watch.ts';
 import type { FencingDependencies, FencingMessage } from './fencing.ts';
+import { hostBoundStateOf } from './host-bound-state.ts';
 import { type ShutdownDependencies, type ShutdownMessage, shutdownActor } from './host-shutdown.ts';
 import {
   arrivalFactsOf,
@@ -170,6 +174,7 @@ export class VmSubsystem implements StartChecks {
       knowledge.isProtectionWanted(vm)
         ? knowledge.protectionObstacleOf(vm)?.nvramNeighbor
         : undefined;
+    host.spawn(coverageWatchActor(knowledge, dependencies.view));
     const arrivalFacts = arrivalFactsOf(knowledge, ports);
     dependencies.view.shouldBootLostArrival = (vm, epoch) =>
       shouldBootLostArrival(vm, epoch, arrivalFacts);
@@ -222,6 +227,22 @@ export class VmSubsystem implements StartChecks {
 
   recheck(vm: string, plan: StartPlan, wasPrepared: boolean, done: Completion<void>): void {
     runStepsWithoutClock(this.#recheckBeforeStart(vm, plan, wasPrepared), done);
+  }
+
+  survivalOf(vms: readonly string[], members: readonly GroupMember[]): readonly VmSurvival[] {
+    const { view } = this.#dependencies;
+    return survivalOf(vms, {
+      ...this.knowledge,
+      members,
+      hostBoundStateOf: (vm) =>
+        hostBoundStateOf(vm, this.#definitions.get(vm), diskLocationFacts(this.#dependencies)),
+      memoryBytesOf: (vm) => {
+        const spec = this.knowledge.specOf(vm);
+        const facts = outcomeOf(() => spec && vmFactsOfSpec(vm, spec));
+        return (facts.ok && facts.value?.memoryBytes) || 0;
+      },
+      countdownMsOf: (vm) => view.failoverCountdownMs(vm),
+    });
   }
 
   remainingShutdownWaitOf(host: string): Pick<GroupMember, 'shutdownWaitMs'> {

@@ -18,6 +18,7 @@ import { healthOf } from '../health.ts';
 import { clusterVms, collectHostReports } from '../inventory.ts';
 import { type RequestLog, requestLog } from '../log/requests.ts';
 import { answerRollout } from '../rollout/wire.ts';
+import { survivalOfOwnedVms } from '../survival.ts';
 import { vmProblemsOf } from '../vm-problems.ts';
 import { answerBackup, answerRestore } from './backup.ts';
 import { toGrpcFailure } from './error.ts';
@@ -69,6 +70,8 @@ export const VM_ACTIONS: Readonly<Partial<Record<MethodName, string>>> = {
   startVm: 'started',
   stopVm: 'stopped',
   resumeVm: 'resumed',
+  protectVm: 'marked for protection',
+  unprotectVm: 'unprotected',
   claim: 'claimed',
   resumeDifferentVm: 'resumed despite its difference',
   discardKeptCopy: 'rid of its frozen copy',
@@ -111,6 +114,7 @@ export function adminHandlers(options: HandlerOptions): Handlers {
           .list()
           .filter(({ overrides }) => Object.keys(overrides).length > 0),
         vmProblems: vmProblemsOf(node),
+        survival: survivalOfOwnedVms(node),
         waitingMoves: node.migrations().filter(({ isWaiting }) => isWaiting).length,
         heldMigrations: node.migrations().filter(({ hold }) => hold !== null),
       }),
@@ -189,6 +193,8 @@ export function adminHandlers(options: HandlerOptions): Handlers {
     startVm: ({ vm, host, stateIsLost }) =>
       node.vms.start(vm, { stateIsLost, ...(host && { host }) }),
     stopVm: ({ vm, force, alreadyOff }) => node.vms.stop(vm, { force, alreadyOff }),
+    protectVm: ({ vm }) => node.vms.protect(vm),
+    unprotectVm: ({ vm }) => node.vms.unprotect(vm),
     resumeVm: ({ vm }) => {
       const { vms, calls } = actorsOf(node);
       return calls.begin<VmPlace>((done) =>

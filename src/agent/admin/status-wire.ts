@@ -13,6 +13,7 @@ import { LINK_MODES, type LinkMode } from '../../ports/link-mode.ts';
 import type { DirtyTrackingBackend } from '../../ports/memory.ts';
 import type { BulkRdmaCounters } from '../../ports/rdma.ts';
 import type { Setting } from '../../ports/settings.ts';
+import type { VmSurvival } from '../../ports/vms.ts';
 import type { Health } from '../health.ts';
 import type { VmProblem } from '../vm-problems.ts';
 import { groupFromWire } from './group-wire.ts';
@@ -49,23 +50,32 @@ export interface AgentStatus {
   /** The cluster's settings that some host overrides. */
   readonly overriddenSettings: readonly Setting[];
   readonly vmProblems: readonly VmProblem[];
+  /** For each VM of the cluster that has an owner. */
+  readonly survival: readonly VmSurvival[];
 }
 
 export function statusToWire({
   overriddenSettings,
+  survival,
   ...status
 }: AgentStatus): Encodable<admin.Status> {
   return {
     ...status,
     heldMigrations: status.heldMigrations.map(migrationToWire),
     overriddenSettingsJson: JSON.stringify(overriddenSettings),
+    survivalJson: JSON.stringify(survival),
   };
 }
 
-export function statusFromWire({ overriddenSettingsJson, ...wire }: admin.Status): AgentStatus {
+export function statusFromWire({
+  overriddenSettingsJson,
+  survivalJson,
+  ...wire
+}: admin.Status): AgentStatus {
   return {
     ...wire,
     overriddenSettings: JSON.parse(overriddenSettingsJson || '[]'),
+    survival: JSON.parse(survivalJson || '[]'),
     health: wire.health ?? defaultMessage(dwcp.AdminHealth),
     vmProblems: narrowToUnions(wire.vmProblems),
     guests: wire.guests.map(guestFromWire),

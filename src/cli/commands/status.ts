@@ -1,6 +1,7 @@
 import type { Command } from 'commander';
 import type { Health } from '../../agent/health.ts';
 import type { ContentCacheCounters, GroupView, PeerStatus, Problem } from '../../api.ts';
+import type { VmSurvival } from '../../ports/vms.ts';
 import { formatBytes, formatRate } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { describeCluster, describeConsensus } from '../consensus-display.ts';
@@ -51,6 +52,7 @@ export function addStatusCommand(program: Command): void {
       ...describeHealth(health),
       ...describeQueuedMigrations(status.waitingMoves),
       ...describeHeldMigrations(status.heldMigrations),
+      ...describeSurvival(status.survival),
       ...describeGroup(status.group),
       ...describeOverrides(status.overriddenSettings),
       ...describeCache(status.contentCache),
@@ -85,6 +87,11 @@ function describeQueuedMigrations(migrationCount: number): readonly string[] {
   return [
     `${migrationCount === 1 ? '1 migration is' : `${migrationCount} migrations are`} queued; see: dwcp migrations`,
   ];
+}
+
+function describeSurvival(vms: readonly VmSurvival[]): readonly string[] {
+  const count = vms.filter(({ wouldSurvive }) => wouldSurvive).length;
+  return count === 0 ? [] : [`failover: ${count} of ${vms.length} VMs would survive their host`];
 }
 
 function describeGroup(group: GroupView): readonly string[] {

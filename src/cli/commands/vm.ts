@@ -16,6 +16,7 @@ import { withMigrationErrors } from '../migration-faults.ts';
 import { addCommand, formatTable, printResult } from '../output.ts';
 import { addAdoptCommand } from '../vm-adopt.ts';
 import { addLifecycleCommands, listClusterVms, listDefinedVms } from '../vm-lifecycle.ts';
+import { addProtectCommands } from '../vm-protect.ts';
 import { addSetCommand } from './placement/vm-set.ts';
 import { addConfirmCommand } from './recovery.ts';
 
@@ -30,6 +31,7 @@ export function addVmCommands(program: Command): void {
   addListCommand(vm);
   addLifecycleCommands(vm);
   addAdoptCommand(vm);
+  addProtectCommands(vm);
   addReleaseCommand(vm);
   addClaimCommand(vm);
   addResolveCommand(vm);
@@ -60,6 +62,7 @@ function addListCommand(vm: Command): void {
     }));
     const { guests, owners, vmProblems } = status;
     const ownerOf = (name: string): VmOwner | null => owners.find(({ vm }) => vm === name) ?? null;
+    const survivalByVm = new Map(status.survival.map((each) => [each.vm, each]));
     const undecidedMigrations = migrations.filter(({ phase }) => phase === 'outcomeUnknown');
     const rows = guests.map((guest) => [
       guest.name,
@@ -72,6 +75,7 @@ function addListCommand(vm: Command): void {
       guest.migrationId ?? '-',
       guest.pageBytes ? formatBytes(guest.pageBytes) : '-',
       guest.consoles?.join(',') || '-',
+      survivalByVm.get(guest.name)?.summary ?? '-',
     ]);
     const header = [
       'NAME',
@@ -84,10 +88,12 @@ function addListCommand(vm: Command): void {
       'MIGRATION',
       'PAGES',
       'CONSOLE',
+      'FAILOVER',
     ];
     const document = guests.map((guest) => ({
       ...guest,
       owner: ownerOf(guest.name),
+      survival: survivalByVm.get(guest.name) ?? null,
       error:
         undecidedMigrations.find(({ migrationId }) => migrationId === guest.migrationId)?.error ??
         null,

@@ -26,6 +26,10 @@ export interface HostReport extends HostFigures {
   readonly settingOverrides?: Readonly<Record<string, string>>;
   /** The first 32 hosts whose fence devices it knows, or only `*` if it has a fencing command. */
   readonly fenceableHosts?: string[];
+  /** What backs its lease, once a VM there has been protected. */
+  readonly watchdog?: 'hardware' | 'software' | 'stand-in';
+  /** Why its guard last failed, and what to do. */
+  readonly guardProblem?: string;
   /** Present from the start of the host's shutdown until its agent has started again. */
   readonly shutdown?: ShutdownStage;
   /** Present from five minutes before an expired certificate or CRL disconnects the host. */

@@ -49,6 +49,14 @@ export function fenceCoverageWarnings(
     );
 }
 
+export function canAnyFence(members: readonly Member[], victim: string): boolean {
+  return members.some(
+    (each) =>
+      each.host !== victim &&
+      (each.record?.fenceableHosts?.[0] === EVERY_HOST || !lacksDevice(each, victim)),
+  );
+}
+
 function lacksDevice({ host, record }: Member, victim: string): boolean {
   const devices = record?.fenceableHosts ?? [];
   const lastOfFullList = devices[REPORTED_FENCE_DEVICES_MAX - 1];

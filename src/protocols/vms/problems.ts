@@ -58,6 +58,16 @@ export function vmProblemError(vm: string, host: string, cause: VmProblemCause):
         `"${vm}" is off, because its start on ${host} was interrupted`,
         `Run "${command('start')}", or "${command('stop')}" to leave it off`,
       );
+    case 'leaseExpired':
+      return problem(
+        `${isPaused} that host cannot renew its lease`,
+        `It continues once ${host} reaches a quorum, unless it has failed over by then`,
+      );
+    case 'unprotected':
+      return problem(
+        `"${vm}" would not survive ${host}, although it should be protected`,
+        `See why with: ${command('protect')}`,
+      );
     case 'other':
       return problem(
         `"${vm}" has a problem that only a later release can describe`,

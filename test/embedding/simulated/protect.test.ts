@@ -1,7 +1,9 @@
 /** `node.vms.protect` on simulated hosts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { healthOf } from '../../../src/agent/health.ts';
 import type { DwcpNode } from '../../../src/index.ts';
+import { until } from '../../util/until.ts';
 import { runToEnd } from './agents.ts';
 
 const SPEC = { kind: 'memory', memoryBytes: 2 ** 24, dirtyBytesPerSec: 0 } as const;
@@ -41,3 +43,26 @@ test('an unknown VM, one without a definition and a cluster of two are refused',
     { hosts: 2 },
   );
 });
+
+test('protection is not dropped silently by a change of the cluster, or of the definition', () =>
+  runToEnd(
+    async (node) => {
+      await node.vms.define('web', SPEC);
+      await node.vms.start('web', { host: node.id });
+      assert.match(healthOf(node).warnings.join(), /no VM would fail over/);
+      await node.vms.protect('web');
+      assert.deepEqual(healthOf(node).warnings, []);
+      await assert.rejects(node.changeGroup({ type: 'consensus', engine: 'pbft' }), /under PBFT/);
+      await assert.rejects(node.changeGroup({ type: 'remove', host: 'host-2' }), /two voters/);
+
+      const args = ['-m', '16', '-cdrom', '/root/a.iso'];
+      await node.vms.define('web', { kind: 'qemu', args, sharedDisks: [], localDisks: [] });
+      assert.deepEqual(healthOf(node).problems, []);
+      const problems = (): string => healthOf(node).problems.join();
+      await until(problems, 'it is a problem', { withinMs: 20_000, everyMs: 500 });
+      assert.match(problems(), /"web" would not survive host-0.*disc \/root\/a.iso is local/);
+      await node.vms.unprotect('web');
+      await until(() => problems() === '', 'the problem is gone', { everyMs: 500 });
+    },
+    { hosts: 3 },
+  ));

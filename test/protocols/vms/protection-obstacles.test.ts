@@ -2,18 +2,18 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { hostBoundStateOf } from '../../../src/actors/vms/host-bound-state.ts';
 import type { StoredSpec } from '../../../src/ports/vms.ts';
-import { LATEST_FORMAT } from '../../../src/protocols/ownership/formats.ts';
+import { FORMAT_5, LATEST_FORMAT } from '../../../src/protocols/ownership/formats.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { protectionObstacle } from '../../../src/protocols/vms/protection/obstacles.ts';
 import { SetProtection } from '../../../src/protocols/vms/protection/protect.ts';
 import { DwcpError } from '../../../src/util/errors.ts';
 import { BEGIN, DONE, Scene, steps } from './scene.ts';
 
-function logOf({ engine = 'raft', voters = 3, format = LATEST_FORMAT.number } = {}) {
+function logOf({ engine = 'raft', voters = 3, format = LATEST_FORMAT } = {}) {
   return {
     eraVoting: { era: { engine } },
     hosts: { voters: () => Array(voters) },
-    format: { ...LATEST_FORMAT, number: format },
+    format,
   } as unknown as OwnershipMachine;
 }
 
@@ -45,7 +45,7 @@ test('PBFT, two voters and an older format stand in the way of protection', () =
   assert.equal(reasonIn(logOf()), 'none');
   assert.match(reasonIn(logOf({ engine: 'pbft' })), /PBFT/);
   assert.match(reasonIn(logOf({ voters: 2 })), /fewer than three voters/);
-  assert.match(reasonIn(logOf({ format: 5 })), /data format 5/);
+  assert.match(reasonIn(logOf({ format: FORMAT_5 })), /data format 5/);
 });
 
 test('whatever only one host has of a domain is named', () => {

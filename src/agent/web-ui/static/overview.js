@@ -12,6 +12,14 @@ const STATE_KINDS = {
   outcomeUnknown: 'bad',
 };
 
+export function vmFailover({ survival }) {
+  if (survival === undefined) return '-';
+  const { summary, wouldSurvive, obstacle, risk, countdownMs } = survival;
+  const isBad = (obstacle ?? risk ?? countdownMs) !== null;
+  const kind = isBad ? 'bad' : wouldSurvive ? 'good' : 'quiet';
+  return html`<span class=${kind} title=${obstacle ?? risk ?? ''}>${summary}</span>`;
+}
+
 export function vmState({ state, movingTo, isUnconfirmed, waitsFor, problems }) {
   if (waitsFor) return html`<span class="bad" title=${waitsFor}>should run</span>`;
   if (state === 'migrating') return `migrating to ${movingTo}`;
@@ -142,6 +150,7 @@ function drawVms(vms) {
     ['VM', ({ name }) => html`<b>${name}</b>`],
     ['State', vmState],
     ['Host', ({ host }) => host ?? '-'],
+    ['Failover', vmFailover],
     ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],
   ];
   const sorted = vms.toSorted((a, b) => rank(a) - rank(b));

@@ -2,7 +2,7 @@
 import { Chart } from '/page/chart.js';
 import { bytes, rate } from '/page/format.js';
 import { drawHosts } from '/page/hosts.js';
-import { drawOverview, vmState } from '/page/overview.js';
+import { drawOverview, vmFailover, vmState } from '/page/overview.js';
 import { drawFlags, drawPlans } from '/page/steering.js';
 import { html, table } from '/page/table.js';
 
@@ -83,6 +83,7 @@ function drawVms(vms, { local }) {
       ['Owner', ({ host }) => host ?? '-'],
       ['State', vmState],
       ['Kind', ({ kind }) => kind ?? '-'],
+      ['Failover', vmFailover],
       ['Autostart', ({ autostart }) => (autostart ? 'yes' : '-')],
       ['Epoch#', ({ epoch }) => epoch ?? '-'],
       ['Memory#', ({ memoryBytes }) => bytes(memoryBytes)],

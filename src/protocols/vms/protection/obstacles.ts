@@ -79,7 +79,7 @@ function vmObstacle(vm: string, state: HostBoundState | null): ProtectionObstacl
     return {
       reason: `its TPM state ${tpmState} is local`,
       remedy: isDomain
-        ? `With the VM stopped, move its TPM's directory to shared storage, and mount that at the same path on every host. With swtpm before 0.8, libvirt then no longer migrates the VM. Then ${declare}`
+        ? `If the guest keeps no keys there, remove <tpm> with "virsh edit" while it is off. Otherwise stop it, and move that directory to storage that every host mounts at the same path; with swtpm before 0.8, it then cannot migrate. Then ${declare}`
         : `Stop the VM, move that directory to shared storage, put the TPM's socket into it, and ${declare}`,
     };
   if (disc !== undefined)
