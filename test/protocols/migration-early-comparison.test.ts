@@ -39,6 +39,20 @@ test('a page that differs while the VM runs is sent again before the pause', () 
   }
 });
 
+test('the rounds that only shorten the downtime come after the comparison', () => {
+  // At 1 GB/s, the rest takes 100 ms after the first two rounds, and then nothing.
+  const { world, steps } = worldWith({
+    roundReport: (round) => ({
+      sentPages: 250_000,
+      elapsedUs: 1_000_000,
+      remainingBytes: round <= 2 ? 100e6 : 0,
+      stopped: false,
+    }),
+  });
+  while (world.source.phase !== 'stopAndCopy') assert.ok(world.advance(0));
+  assert.deepEqual(steps, ['round', 'compare', 'round', 'round', 'stopAndCopy']);
+});
+
 test('a comparison that a broken link interrupts is repeated from its start', () => {
   const { world, steps } = worldWith({});
   while (!steps.includes('compare')) assert.ok(world.advance(0));

@@ -99,16 +99,22 @@ void PageReceiver::ClearRun(uint64_t first, uint64_t end) {
 }
 
 void PageReceiver::WriteRun(uint64_t first, uint64_t end, const uint8_t* bytes) {
-  // Without a mapping each write is a system call, so the whole run goes at once.
-  if (!region_->mapped()) region_->Write(first, end - first, bytes);
+  if (!region_->mapped()) {
+    // Each write is a system call, so the whole run goes at once.
+    region_->Write(first, end - first, bytes);
+    PageDigest digests[kStripePages];
+    digester_.DigestPages(bytes, end - first, digests);
+    for (uint64_t page = first; page < end; page++) digests_.Set(page, digests[page - first]);
+    return;
+  }
   for (uint64_t page = first; page < end; page++, bytes += kPageBytes) {
-    if (region_->mapped() && digests_[page] == kNeverWritten) {
+    if (digests_[page] == kNeverWritten) {
       // The kernel clears a new page on this first touch, which leaves it in the cache. Stores that
       // bypass the cache would have to evict it first.
       digests_.Set(page, digester_.CopyAndDigest(region_->page(page), bytes));
       continue;
     }
-    if (region_->mapped()) region_->Write(page, 1, bytes);
+    region_->Write(page, 1, bytes);
     digests_.Set(page, digester_.Digest(bytes));
   }
 }

@@ -34,6 +34,11 @@ export interface ConvergenceInput {
   readonly trend: DirtyBytesTrend;
   /** The hypervisor has paused the VM by itself, so the switchover must follow. */
   readonly stopped: boolean;
+  /**
+   * The VM will dirty pages again before it is paused, so a round that only shortens an allowed
+   * downtime would be wasted. Default false.
+   */
+  readonly needsOnlyToFit?: boolean;
 }
 
 export interface ConvergenceDecision {
@@ -96,18 +101,18 @@ export function decideConvergence(input: ConvergenceInput): ConvergenceDecision 
   const remainingText = formatBytes(remainingBytes);
   if (input.stopped) return decision('stopAndCopy', 'the hypervisor paused the VM by itself');
   if (predictedDowntimeMs <= maxDowntimeMs) {
-    const isDowntimeNegligible = sendingMs <= negligibleDowntimeMs(input);
+    const wantsShorterDowntime = !input.needsOnlyToFit && sendingMs > negligibleDowntimeMs(input);
     const isRoundWorthwhile =
       dirtyBytesPerSec / rate < EXTRA_ROUND_DIRTY_RATIO_MAX &&
       !trend.hasFailedToShrink &&
       input.round < ROUNDS_MAX_ONCE_CONVERGED;
-    if (!isDowntimeNegligible && isRoundWorthwhile) {
+    if (wantsShorterDowntime && isRoundWorthwhile) {
       return decision(
         'round',
         `${predictedDowntimeMs} ms of downtime is within the limit, and one more round will reduce it (${ratesText})`,
       );
     }
-    if (!isDowntimeNegligible && trend.shouldAwaitDirtyDip && input.round < PRECOPY_ROUNDS_MAX) {
+    if (wantsShorterDowntime && trend.shouldAwaitDirtyDip && input.round < PRECOPY_ROUNDS_MAX) {
       return decision(
         'round',
         `${remainingText} left is within the limit, but a recent round left only ${formatBytes(trend.recentMinDirtyBytes)}: waiting for another dip`,

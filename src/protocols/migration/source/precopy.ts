@@ -190,7 +190,8 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
     stopped,
   };
   if (hold?.isHeld) return onHeldMigrationRoundDone(state, hold, measurements);
-  applyLadderDecision(state, state.convergenceLadder.decideAfterRound(measurements));
+  const round = { ...measurements, needsOnlyToFit: isEarlyComparisonDue(state) };
+  applyLadderDecision(state, state.convergenceLadder.decideAfterRound(round));
 }
 
 function applyLadderDecision(state: SourceState, decision: LadderDecision): void {
