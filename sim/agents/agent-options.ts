@@ -50,6 +50,8 @@ export interface AgentOptions {
   readonly libvirt: (host: SimHost) => LibvirtMachine | null;
   /** Default: no fencing. */
   readonly fencing?: StartNodeOptions['fencing'];
+  /** Whether a host's configuration has `fencing`. Default: every host's has. */
+  readonly hasFencing?: (host: SimHost) => boolean;
   readonly shutdown?: StartNodeOptions['shutdown'];
   /** Called before each record write or removal. Returning true makes it fail. */
   readonly failsRecord: (host: SimHost) => boolean;

@@ -197,7 +197,7 @@ export class SimAgents {
         dataDir: dataDirOf(host),
         resumeGraceMs: this.#resumeGraceMs,
         protocols: protocols(host),
-        fencing: this.#options.fencing ?? {},
+        fencing: this.#options.hasFencing?.(host) === false ? {} : (this.#options.fencing ?? {}),
         shutdown: this.#options.shutdown ?? {},
         labels: this.#options.labels(host),
         meshHostsMax: this.#options.meshHostsMax,

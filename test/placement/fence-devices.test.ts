@@ -2,10 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { AgentOptions } from '../../sim/agents/agent-options.ts';
 import { memoryGuestIn } from '../../sim/hypervisor/memory-hypervisor.ts';
 import { send } from '../../sim/operations/operator/commands.ts';
 import type { SimHost } from '../../sim/world/world.ts';
-import type { Fencing, PowerState, VmHostServices } from '../../src/ports/vms.ts';
+import type { PowerState, VmHostServices } from '../../src/ports/vms.ts';
 import type { SettingKey } from '../../src/protocols/settings/table.ts';
 import {
   type Completion,
@@ -30,14 +31,16 @@ class Site {
   device: Device;
   #hasPower = true;
 
-  constructor(
-    device: Device,
-    monitorMs = 3_600_000,
-    fencing: Partial<Fencing> = { ...FENCING, monitorMs },
-  ) {
+  constructor(device: Device, monitorMs = 3_600_000, options: Partial<AgentOptions> = {}) {
     this.device = device;
     const vms = (host: SimHost): VmHostServices => this.#ports(host);
-    this.group = new Group(HOSTS, [], [], { fencing, vms }, seed);
+    this.group = new Group(
+      HOSTS,
+      [],
+      [],
+      { fencing: { ...FENCING, monitorMs }, vms, ...options },
+      seed,
+    );
     this.group.until(() => HOSTS.every((name) => this.group.runs(name)), 'all run');
     const node = this.group.node('b');
     this.#succeeds((done) => send(node, { type: 'define', vm: 'db', spec: SPEC }, done));
@@ -56,6 +59,10 @@ class Site {
 
   sets(key: SettingKey, value: number): void {
     this.#succeeds((done) => this.group.node('b').settings.set(key, value, done));
+  }
+
+  drains(host: string): void {
+    this.#succeeds((done) => this.group.node(host).placement.drains.drain(host, done));
   }
 
   awaitsDistrust(): void {
@@ -171,11 +178,23 @@ test('a failing or distrusted device is counted, and a passing failure clears wi
 });
 
 test("the cluster's fencing times apply without a restart", () => {
-  const site = new Site('working', 0, { hosts: FENCING.hosts });
+  const site = new Site('working', 0, { fencing: { hosts: FENCING.hosts } });
   site.sets('fencing.monitorMs', 1_000);
   site.device = 'unreachable';
   site.group.until(() => site.group.node('c').view.failingFenceAgents().length > 0, 'a test', 5);
   site.device = 'working';
   site.sets('fencing.afterMs', 1_000);
   assert.equal(site.failsOver(), true);
+});
+
+test('the only host that knows the device fences, although it neither leads nor takes the VM', () => {
+  for (const [fencer, target] of [
+    ['b', 'c'],
+    ['c', 'b'],
+  ] as const) {
+    const site = new Site('working', 0, { hasFencing: ({ name }) => name === fencer });
+    site.sets('fencing.afterMs', FENCING.afterMs);
+    site.drains(fencer);
+    assert.deepEqual([site.failsOver(), site.boots], [true, ['a', target]]);
+  }
 });
