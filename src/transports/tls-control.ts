@@ -261,7 +261,15 @@ function dial(options: DialOptions): void {
     limits.handshakeTimeoutMs,
   );
   socket.once('secureConnect', () => finish(null));
-  socket.once('error', (error) => finish(dialError(address, expectedPeer, error)));
+  const beganMs = performance.now();
+  socket.once('error', (error: NodeJS.ErrnoException) => {
+    // The peer has the same time limit, and may be the first to give up.
+    const isLate = performance.now() - beganMs > limits.handshakeTimeoutMs / 2;
+    const didPeerGiveUp = isLate && error.code === 'ECONNRESET';
+    finish(
+      didPeerGiveUp ? dialTimeoutError(address, true) : dialError(address, expectedPeer, error),
+    );
+  });
   socket.once('close', () =>
     finish(peerUnreachableError(address, new Error('closed by the peer'))),
   );

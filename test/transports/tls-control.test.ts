@@ -165,18 +165,28 @@ test('idle unauthenticated connections time out', async (t) => {
   assert.equal(own.refused[0]?.error.code, 'ERR_DWCP_TIMEOUT');
 });
 
-test('a dial whose TLS handshake gets no answer suggests the MTU', async (t) => {
-  const identity = await issueNodeIdentity(authority, 'a');
-  const transport = createTlsControlTransport({ identity, handshakeTimeoutMs: 1000 });
-  const silent = createServer((socket) => socket.on('error', () => {}).resume()).listen(0, host);
-  t.after(() => silent.close());
-  await once(silent, 'listening');
-  const { port } = silent.address() as AddressInfo;
-  const error = errorOf(
-    await ask<ControlChannel>((done) => transport.dial({ host, port }, 'b', done)),
-  );
-  assert.deepEqual([error.code, /MTU/.test(error.hint ?? '')], ['ERR_DWCP_TIMEOUT', true]);
-});
+for (const [side, peerTimeoutMs] of [
+  ['this host', 60_000],
+  ['the peer', 600],
+] as const) {
+  test(`a TLS handshake that stalls until ${side} gives up suggests the MTU`, async (t) => {
+    const identity = await issueNodeIdentity(authority, 'a');
+    const transport = createTlsControlTransport({ identity, handshakeTimeoutMs: 1000 });
+    const silent = createServer((socket) => {
+      socket
+        .on('error', () => {})
+        .setTimeout(peerTimeoutMs, () => socket.destroy())
+        .resume();
+    }).listen(0, host);
+    t.after(() => silent.close());
+    await once(silent, 'listening');
+    const { port } = silent.address() as AddressInfo;
+    const error = errorOf(
+      await ask<ControlChannel>((done) => transport.dial({ host, port }, 'b', done)),
+    );
+    assert.deepEqual([error.code, /MTU/.test(error.hint ?? '')], ['ERR_DWCP_TIMEOUT', true]);
+  });
+}
 
 test('a port in use and an unreachable peer fail with error codes', async () => {
   const taken = await ask<ControlListener>((done) =>
