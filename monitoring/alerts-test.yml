@@ -296,7 +296,7 @@ tests:
           - exp_labels: { severity: warning, job: dwcp, instance: a }
             exp_annotations:
               summary: 'a cannot fence 2 hosts, so their VMs may not fail over.'
-              description: 'Run "dwcp status" there: it names the hosts and the errors. See "Automatic failover" in docs/how-to/placement.md.'
+              description: 'Run "dwcp status" there: it names the hosts and the errors. See docs/how-to/failover.md.'
   # The CRL expires 30 days and 10 minutes after the start.
   - interval: 1m
     input_series:

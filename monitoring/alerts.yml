@@ -23,7 +23,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: '{{ $labels.instance }} cannot fence {{ $value }} hosts, so their VMs may not fail over.'
-          description: 'Run "dwcp status" there: it names the hosts and the errors. See "Automatic failover" in docs/how-to/placement.md.'
+          description: 'Run "dwcp status" there: it names the hosts and the errors. See docs/how-to/failover.md.'
       - alert: DwcpVmProblem
         expr: max by (guest, cause) (dwcp_vm_problem{job="dwcp",cause!="waiting"}) > 0
         for: 1m
