@@ -55,10 +55,13 @@ export interface StorageHandover {
 
 /** What a handover needs from the kernel that runs a QEMU. */
 export interface HandoverStorageControl {
+  readonly tpm: TpmControl;
   /** Resolves one of QEMU's file names. */
   resolve(file: string): string;
   /** Writes the host's page cache of these open files to their storage. */
   flush(files: readonly string[], done: Completion<void>): void;
+  /** For a frozen process. Flushes its files and its TPM's, and fails if a write lock is left. */
+  confirmReleased(done: Completion<void>): void;
   /** Fails if the storage of one of the process's images hangs. */
   requireAnswers(done: Completion<void>): void;
   hasCephClient(): boolean;
@@ -66,4 +69,13 @@ export interface HandoverStorageControl {
   readonly cephStaleClientMs: number;
   /** Lets the Ceph client of the frozen process run, and nothing else. That outlives the agent. */
   thawCephClientOnly(done: Completion<void>): void;
+}
+
+/** The process that emulates a QEMU's TPM. Each call is idempotent, and does nothing if there is none. */
+export interface TpmControl {
+  /** Freezes it, and lets another host lock its state. */
+  release(done: Completion<void>): void;
+  /** Takes the lock back, and thaws it. Fails if another host has taken the lock. */
+  reacquire(done: Completion<void>): void;
+  kill(done: Completion<void>): void;
 }

@@ -1,8 +1,9 @@
 /** What an agent does to a process's shared storage at a handover. */
 import type { HandoverStorageControl } from '../../../src/ports/storage-handover.ts';
-import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
+import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 import type { GuestProcess } from '../guest-process.ts';
 import type { HostGuests } from '../host-guests.ts';
+import { holdsDiskLock } from '../qemu/disk-locks.ts';
 
 const FLUSH_US = [100, 50_000] as const;
 
@@ -12,17 +13,29 @@ export function simProcessStorage(
 ): HandoverStorageControl {
   const { world, name } = guests.host;
   const refusal = (what: string) => failed<void>(new DwcpError('ERR_DWCP_STORAGE', what));
+  const succeed = (done: Completion<void>): void => guests.answer(done, () => succeeded(undefined));
+  const flush: HandoverStorageControl['flush'] = (files, done) =>
+    guests.later(FLUSH_US, () => {
+      if (world.buggify('shared storage fails a flush')) return done(refusal('cannot flush'));
+      processOf().catchUp();
+      for (const { image, access } of processOf().block.nodes)
+        if (files.includes(image.path)) access.flush(name);
+      done(succeeded(undefined));
+    });
   return {
+    // The model has no TPM.
+    tpm: { release: succeed, reacquire: succeed, kill: succeed },
     resolve: (file) => file,
-    flush: (files, done) =>
-      guests.later(FLUSH_US, () => {
-        if (world.buggify('shared storage fails a flush')) return done(refusal('cannot flush'));
-        processOf().catchUp();
-        for (const { image, access } of processOf().block.nodes)
-          if (files.includes(image.path)) access.flush(name);
-        done(succeeded(undefined));
-      }),
-    requireAnswers: (done) => guests.answer(done, () => succeeded(undefined)),
+    flush,
+    confirmReleased: (done) => {
+      const process = processOf();
+      if (holdsDiskLock(process)) return guests.answer(done, () => refusal('an image is locked'));
+      flush(
+        process.block.nodes.map(({ image }) => image.path),
+        done,
+      );
+    },
+    requireAnswers: succeed,
     // Far less than in reality, so that a run has time for many migrations.
     cephStaleClientMs: 500,
     hasCephClient: () => processOf().block.nodes.some(({ access }) => access.kind === 'ceph'),

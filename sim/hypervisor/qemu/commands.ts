@@ -4,7 +4,7 @@ import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { refusal } from '../disk/block-node.ts';
 import { type Commands, socketPathOf } from './command.ts';
 import type { QemuCore } from './core.ts';
-import { lockDisks, unlockDisks } from './disk-locks.ts';
+import { hasInactiveDisks, lockDisks, unlockDisks } from './disk-locks.ts';
 import { Receiving } from './receiving.ts';
 import { Sending } from './sending.ts';
 import { isOver } from './states.ts';
@@ -132,6 +132,12 @@ function otherCommands(qemu: Qemu): Commands {
     'blockdev-set-active': ({ active }) => {
       if (qemu.isOld) throw refusal('The command blockdev-set-active has not been found');
       if (active) takeDisks(qemu);
+      else unlockDisks(qemu);
+    },
+    'xen-save-devices-state': () => {
+      if (qemu.runs) return;
+      if (qemu.isOld && hasInactiveDisks(qemu))
+        qemu.exit('bdrv_inactivate_recurse: Assertion failed');
       else unlockDisks(qemu);
     },
     'calc-dirty-rate': () => {},

@@ -10,6 +10,7 @@ import { refusal } from '../disk/block-node.ts';
 import type { Commands } from './command.ts';
 import { commandsOf } from './commands.ts';
 import { QemuCore } from './core.ts';
+import { hasInactiveDisks, lockDisks } from './disk-locks.ts';
 import type { Receiving } from './receiving.ts';
 import type { Sending } from './sending.ts';
 
@@ -29,6 +30,8 @@ export class SimQemu extends QemuCore {
       this.catchUp();
       // QEMU drains all of its disks for a transaction, even an empty one.
       if (name === 'transaction') this.ram?.drain();
+      // An old QEMU activates its disks for an export, even if that then fails.
+      if (name === 'block-export-add' && this.isOld && hasInactiveDisks(this)) lockDisks(this);
       const blockCommand = BLOCK_COMMANDS.get(name);
       if (blockCommand !== undefined) return succeeded(blockCommand(this.block, args));
       const command = this.#commands[name];

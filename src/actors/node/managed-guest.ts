@@ -61,11 +61,14 @@ export function statusOf(
   const { name, kind, pid } = guest.reference;
   const migrationId = managed.migrationId && migrationIdOfAttempt(managed.migrationId);
   const migration = migrationId === null ? null : view.migrations.get(migrationId);
+  // A copy that a migration has frozen may never run again, whatever becomes of the lease.
+  const isParked = guest.parking?.isParked && migrationId === null;
+  const runState = isParked ? 'paused' : state;
   return {
     name,
     ...(kind === 'libvirt' ? { kind: 'qemu', isDomain: true } : { kind }),
     pid,
-    state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : state,
+    state: migration?.phase === 'outcomeUnknown' ? 'outcomeUnknown' : runState,
     memoryBytes: guest.description.memoryBytes,
     pageBytes: details ? details.hostPageBytes : guest.description.pageBytes,
     memory: vmm ? (vmm.memory?.dataPath ?? null) : 'direct',

@@ -156,6 +156,8 @@ export class OperatorCommands {
       const refusal = vmIsMigratingError(`stop "${guestName}"`, migrationId);
       return context.effect(() => done(failed(refusal)));
     }
+    if (!force && guest.vmm && guest.parking?.isParked)
+      return context.effect(() => done(failed(parkedError(guestName, 'shut down'))));
     const ends = isHostShutdown ? null : this.#dependencies.options.endReports;
     if (isHostShutdown) managed.isShuttingDownWithHost = true;
     else managed.isStopping = true;

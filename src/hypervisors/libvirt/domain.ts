@@ -7,10 +7,16 @@ import type {
   HostProcess,
   LibvirtDriverHost,
 } from '../../ports/libvirt/host.ts';
-import type { IgnoreSharedGuard, QmpArguments, Throttle } from '../../ports/vmm/process.ts';
+import type {
+  IgnoreSharedGuard,
+  ParkedFrom,
+  QmpArguments,
+  Throttle,
+} from '../../ports/vmm/process.ts';
 import type { ExceededThreshold } from '../../ports/write-watch.ts';
 import { type Completion, DwcpError, failed, type Outcome, succeeded } from '../../util/errors.ts';
 import { call, runSteps, type Steps, sleep } from '../../util/steps.ts';
+import type { Parking } from '../process/parking.ts';
 import { type MigrationJob, updateRecord } from './job.ts';
 
 const QMP_DRAIN_TIMEOUT_MS = 5_000;
@@ -36,12 +42,15 @@ export class Domain implements DomainQemu {
   readonly process: HostProcess;
   /** Null outside a migration, and for a job that an earlier agent began. */
   job: MigrationJob | null = null;
+  /** Set by the domain's guest. */
+  latch: Pick<Parking, 'isLatched' | 'admits'> | null = null;
   onThresholdExceeded: (event: ExceededThreshold) => void = () => {};
   #connection: LibvirtConnection | null = null;
   readonly #connectionWaiters: Completion<LibvirtConnection>[] = [];
   readonly #exitListeners = new Set<(error: DwcpError) => void>();
   #qmpCommandsInFlight = 0;
   #hasNotedOwnTaint = false;
+  #callsInFlight = 0;
   #isWatchingLifecycle = false;
   #stateChangeCount = 0;
   #isFreezingOrFrozen = false;
@@ -60,6 +69,19 @@ export class Domain implements DomainQemu {
     return this.host.records.read(this.id.name) ?? this.id;
   }
 
+  get parkedFrom(): ParkedFrom | null {
+    const { parked } = this.record;
+    return parked?.pid === this.pid ? parked.from : null;
+  }
+
+  get isFreezingOrFrozen(): boolean {
+    return this.#isFreezingOrFrozen;
+  }
+
+  get hasPendingCalls(): boolean {
+    return this.#callsInFlight > 0;
+  }
+
   /** Rises with whatever may have changed the domain's state. Null while events could be missed. */
   get stateChangeCount(): number | null {
     return this.#isWatchingLifecycle ? this.#stateChangeCount : null;
@@ -74,8 +96,24 @@ export class Domain implements DomainQemu {
     updateRecord(this.host, this.id, changes);
   }
 
-  /** Makes a call outside any job, and connects first if libvirtd has restarted. */
+  /** Makes a call outside any job, and connects first if libvirtd has restarted. Fails while the VM is parked. */
   ask<T>(
+    request: (libvirt: LibvirtConnection, done: Completion<T>) => void,
+    done: Completion<T>,
+  ): void {
+    if (this.#isRefusedByLatch(done)) return;
+    this.#callsInFlight += 1;
+    this.askPastLatch(request, (outcome) => {
+      this.#callsInFlight -= 1;
+      done(outcome);
+    });
+  }
+
+  #isRefusedByLatch(done: Completion<never>): boolean {
+    return this.latch?.isLatched === true && this.process.isAlive() && !this.latch.admits(done);
+  }
+
+  askPastLatch<T>(
     request: (libvirt: LibvirtConnection, done: Completion<T>) => void,
     done: Completion<T>,
   ): void {
@@ -103,6 +141,7 @@ export class Domain implements DomainQemu {
   }
 
   freeze(done: Completion<void>): void {
+    if (this.#isRefusedByLatch(done)) return;
     this.#isFreezingOrFrozen = true;
     this.run(this.#freeze(), done);
   }
@@ -125,6 +164,7 @@ export class Domain implements DomainQemu {
   }
 
   thaw(): void {
+    if (this.latch?.isLatched) return;
     this.#isFreezingOrFrozen = false;
     this.process.thaw();
   }
@@ -134,7 +174,7 @@ export class Domain implements DomainQemu {
   }
 
   throttle(throttle: Throttle, done: Completion<void>): void {
-    this.process.throttle(throttle, done);
+    if (!this.#isRefusedByLatch(done)) this.process.throttle(throttle, done);
   }
 
   liftThrottle(): void {

@@ -29,9 +29,11 @@ import { cookieText } from '../../protocols/libvirt/launch.ts';
 import { parseXml } from '../../protocols/libvirt/xml.ts';
 import { withMemoryLayout } from '../../protocols/vmm/memory-blocks.ts';
 import { checkMigratableRunState } from '../../protocols/vmm/source/prepare.ts';
+import { parkedError } from '../../protocols/vms/parking.ts';
 import { type Completion, DwcpError, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { call, type Steps, tryCall } from '../../util/steps.ts';
+import type { Parking } from '../process/parking.ts';
 import { measureDirtyRate } from '../vmm/dirty-rate.ts';
 import { pickDiskDescription } from '../vmm/disk-parameters.ts';
 import { QemuStorageHandover } from '../vmm/handover/handover.ts';
@@ -46,6 +48,7 @@ import type { Domain } from './domain.ts';
 import { endJob } from './job.ts';
 import { metadataLaunchFields } from './metadata.ts';
 import { DomainOutgoing, type SourceDomain } from './outgoing.ts';
+import { domainParking } from './parking.ts';
 import { removeDomain, SOURCE_MIGRATE_FLAGS } from './removal.ts';
 import {
   completeArrival,
@@ -66,6 +69,7 @@ const NO_DIRECT_PATH_REASON = 'the destination offers no direct path for this do
 export class DomainGuest implements Guest {
   readonly reference: DomainReference;
   readonly description: GuestDescription;
+  readonly parking: Parking;
   readonly handover: QemuStorageHandover;
   readonly vmm: VmmGuest = this;
   readonly saver: MemorySaver = this;
@@ -93,6 +97,8 @@ export class DomainGuest implements Guest {
     const { host, pid } = domain;
     const { clock } = host;
     const { storage } = domain.process;
+    this.parking = domainParking(domain, () => this.#serialWorkQueue.length > 0);
+    domain.latch = this.parking;
     const thresholds = domainThresholds(domain, () => this.#isIdle && domain.job === null);
     this.handover = new QemuStorageHandover({
       vm: name,
@@ -115,7 +121,8 @@ export class DomainGuest implements Guest {
   }
 
   get #isIdle(): boolean {
-    return !this.#isMigrating && !this.#isKilled && this.#serialWorkQueue.length === 0;
+    const isInUse = this.#isMigrating || this.#isKilled || this.parking.isParked;
+    return !isInUse && this.#serialWorkQueue.length === 0;
   }
 
   get memory(): MemoryPath | null {
@@ -129,6 +136,8 @@ export class DomainGuest implements Guest {
   onExit(listener: (error: DwcpError | null) => void): void {
     this.#domain.onExit((error) => {
       listener(this.#isKilled ? null : error);
+      // libvirtd would wait for a frozen swtpm.
+      if (this.parking.isParked) this.#domain.process.storage.tpm.kill(() => {});
       if (!this.#isKilled) this.#runSerialized(this.#cleanUpAfterExit(), () => {});
     });
     this.#domain.exitError();
@@ -178,7 +187,10 @@ export class DomainGuest implements Guest {
   }
 
   unfreeze(done: Completion<void>): void {
-    this.#runSerialized(this.#finishOrUndoMigration(false), done);
+    this.parking.resume(
+      (resumed) => this.#runSerialized(this.#finishOrUndoMigration(false), resumed),
+      done,
+    );
   }
 
   arrivePaused(done: Completion<Guest>): void {
@@ -188,7 +200,7 @@ export class DomainGuest implements Guest {
   }
 
   openOutgoing(options: OutgoingOptions<DomainLaunch>, done: Completion<OutgoingMigration>): void {
-    this.#runSerialized(this.#openOutgoing(options), done);
+    this.#runUnparked('migrate', this.#openOutgoing(options), done);
   }
 
   fault(done: Completion<VmFault | null>): void {
@@ -209,7 +221,7 @@ export class DomainGuest implements Guest {
   }
 
   unpause(done: Completion<void>): void {
-    this.#runSerialized(unpauseDomain(this.#domain), done);
+    this.#runUnparked('resume', unpauseDomain(this.#domain), done);
   }
 
   kill(done: Completion<void>): void {
@@ -245,7 +257,9 @@ export class DomainGuest implements Guest {
       domain.job?.replaceDeadKeeper(domain.host, domain.id);
       return 'fenced';
     }
+    if (this.parking.isLatched) return 'paused';
     const isRunning = (yield* readState(domain)).state === 'running';
+    if (isRunning) this.parking.onSeenRunning();
     const { outgoing, incoming } = domain.record;
     // A VM that runs was never frozen, or is known to be ours. So an earlier agent's job may end.
     const hasLeftoverMigration = isRunning
@@ -425,6 +439,7 @@ export class DomainGuest implements Guest {
   }
 
   *#save(): Steps<void> {
+    if (this.parking.isParked) throw parkedError(this.reference.name, 'save');
     const { incoming, outgoing } = this.#domain.record;
     // QEMU may still be set to leave out the RAM.
     if ((incoming ?? outgoing) !== undefined) throw this.#migrationNotEndedError();
@@ -432,6 +447,7 @@ export class DomainGuest implements Guest {
   }
 
   *#stopManaging(): Steps<void> {
+    if (this.parking.isParked) throw parkedError(this.reference.name, 'release');
     yield* this.#finishOrUndoMigration(false);
     yield* restoreSnapshots(this.#domain);
     this.#domain.host.records.remove(this.reference.name);
@@ -450,6 +466,14 @@ export class DomainGuest implements Guest {
     return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
       hint: 'Check the log of libvirtd, and try again.',
     });
+  }
+
+  /** Unparks outside the queue, because that may have to wait for a turn in it. */
+  #runUnparked<T>(action: string, steps: Steps<T>, done: Completion<T>): void {
+    if (!this.parking.isParked) return this.#runSerialized(steps, done);
+    this.#domain.run(this.parking.requireUnparked(action), (unparked) =>
+      unparked.ok ? this.#runSerialized(steps, done) : done(unparked),
+    );
   }
 
   #runSerialized<T>(steps: Steps<T>, done: Completion<T>): void {

@@ -37,11 +37,13 @@ type LibvirtRequest = (libvirt: LibvirtConnection, done: Completion<void>) => vo
 export function* removeDomain(domain: Domain, isKnownMigrationSource = false): Steps<void> {
   const { host, id } = domain;
   const { incoming, outgoing } = domain.record;
+  const isFrozenForSwitchover = domain.isFrozen() && domain.parkedFrom === null;
   // An agent that has restarted since the freeze only kills the VM.
-  const isMigrationSource = isKnownMigrationSource || (outgoing !== undefined && domain.isFrozen());
+  const isMigrationSource =
+    isKnownMigrationSource || (outgoing !== undefined && isFrozenForSwitchover);
   const isArriving = incoming !== undefined && incoming.hasArrived !== true;
   // The other host has the snapshots then.
-  const hasSnapshotsOnPeer = isArriving || domain.isFrozen();
+  const hasSnapshotsOnPeer = isArriving || isFrozenForSwitchover;
   if (domain.process.isAlive()) yield* killQemu(domain, isArriving);
   // The name may belong to a newer QEMU by now.
   if (host.findQemu(id.name) === null) {
@@ -55,17 +57,21 @@ export function* removeDomain(domain: Domain, isKnownMigrationSource = false): S
 function* killQemu(domain: Domain, isArriving: boolean): Steps<void> {
   const { id, job, process, host } = domain;
   const isFrozen = process.isFrozen();
+  const isParked = domain.parkedFrom !== null;
+  // Before QEMU, or libvirtd would ask the frozen swtpm to save its state, and wait for it.
+  if (isParked) yield* tryCall<void>((done) => process.storage.tpm.kill(done));
   const request: LibvirtRequest = (libvirt, done) => {
     if (isArriving) libvirt.finishMigration(id.name, MIGRATE_FLAGS.live, true, done);
-    else if (isFrozen) libvirt.confirmMigration(id, SOURCE_MIGRATE_FLAGS, false, done);
+    else if (isFrozen && !isParked) libvirt.confirmMigration(id, SOURCE_MIGRATE_FLAGS, false, done);
     else libvirt.destroy(id, done);
   };
   let isAnswered = false;
   const markAnswered = (): void => {
     isAnswered = true;
   };
-  if (job !== null && job.connectionLossError === null) request(job.connection, markAnswered);
-  else domain.ask(request, markAnswered);
+  if (job !== null && job.connectionLossError === null && !isParked)
+    request(job.connection, markAnswered);
+  else domain.askPastLatch(request, markAnswered);
   const awaitAnswerWhile = function* (shouldWait: () => boolean, limitMs: number): Steps<void> {
     const endUs = host.clock.nowUs() + limitMs * 1000;
     while (!isAnswered && shouldWait() && host.clock.nowUs() < endUs)

@@ -124,8 +124,8 @@ export function freeze(identity: ProcessIdentity, done: Completion<void>): void 
   cancelThawRetry(identity);
   const tracer = tracerPidOf(identity.pid);
   if (tracer !== null) {
-    const what = `the VM's process ${identity.pid} cannot be paused for the switchover: process ${tracer} traces it`;
-    const hint = 'End that debugger or strace, and migrate the VM again.';
+    const what = `the VM's process ${identity.pid} cannot be frozen: process ${tracer} traces it`;
+    const hint = 'End that debugger or strace, and try again.';
     setImmediate(() => done(failed(new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint }))));
     return;
   }
@@ -140,7 +140,8 @@ export function freeze(identity: ProcessIdentity, done: Completion<void>): void 
   );
 }
 
-function tracerPidOf(pid: number): string | null {
+/** Takes a thread's id too. */
+export function tracerPidOf(pid: number): string | null {
   try {
     return (
       /^TracerPid:\s+([1-9]\d*)$/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? null

@@ -51,6 +51,24 @@ export function openFileNamesOf(pid: number): readonly string[] {
   return descriptorLinks(pid).filter((link) => /^\/(?!proc\/|sys\/)/.test(link));
 }
 
+export interface FileLock {
+  readonly file: string;
+  readonly firstByte: number;
+  readonly lastByte: number;
+}
+
+/** The byte ranges that a process has locked. It touches none of the files. */
+export function fileLocksOf(pid: number): readonly FileLock[] {
+  return readdirSync(`/proc/${pid}/fdinfo`).flatMap((fd) => {
+    const info = readTextIfPresent(`/proc/${pid}/fdinfo/${fd}`);
+    return [...info.matchAll(/^lock:.* (\d+) (\d+|EOF)$/gm)].map(([, first, last]) => ({
+      file: linkTargetOf(`/proc/${pid}/fd/${fd}`),
+      firstByte: Number(first),
+      lastByte: last === 'EOF' ? Infinity : Number(last),
+    }));
+  });
+}
+
 export interface ListeningSocket {
   readonly name: string;
   /** The socket's link target in `/proc/PID/fd`. */

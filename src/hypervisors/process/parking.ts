@@ -5,9 +5,10 @@ import {
   type ParkingInput,
   ParkingLatch,
   type ParkingStep,
+  parkedError,
 } from '../../protocols/vms/parking.ts';
-import { type Completion, type Outcome, succeeded } from '../../util/errors.ts';
-import { callWithThrowAsFailure } from '../../util/steps.ts';
+import { type Completion, failed, type Outcome, succeeded } from '../../util/errors.ts';
+import { call, callWithThrowAsFailure, type Steps } from '../../util/steps.ts';
 
 type Operation = (done: Completion<void>) => void;
 
@@ -21,6 +22,7 @@ export interface ParkingSteps extends Readonly<Record<ParkingStep, Operation>> {
 }
 
 export class Parking implements GuestParking {
+  readonly #vm: string;
   readonly #latch: ParkingLatch;
   readonly #steps: ParkingSteps;
   readonly #later: (run: () => void) => void;
@@ -32,6 +34,7 @@ export class Parking implements GuestParking {
   #postponedResume: Operation | null = null;
 
   constructor(vm: string, steps: ParkingSteps, later: (run: () => void) => void) {
+    this.#vm = vm;
     this.#latch = new ParkingLatch(vm, steps.wasParked);
     this.#steps = steps;
     this.#later = later;
@@ -39,6 +42,22 @@ export class Parking implements GuestParking {
 
   get isLatched(): boolean {
     return this.#latch.isLatched;
+  }
+
+  get isParked(): boolean {
+    return this.#latch.isParked;
+  }
+
+  /** Whether a call may reach the VM. If not, this fails it. */
+  admits(done: Completion<never>): boolean {
+    if (this.isLatched) this.#later(() => done(failed(parkedError(this.#vm, 'reach'))));
+    return !this.isLatched;
+  }
+
+  /** For a caller that knows this host to own the VM. Undoes the parking of an earlier agent. */
+  *requireUnparked(action: string): Steps<void> {
+    if (this.isLatched) throw parkedError(this.#vm, action);
+    if (this.isParked) yield* call<void>((done) => this.unpark(done));
   }
 
   park(done: Completion<void>): void {

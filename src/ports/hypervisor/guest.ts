@@ -49,6 +49,8 @@ export interface Guest {
 export interface GuestParking {
   /** True from `park` until `unpark` has ended. Nothing else resumes or thaws the VM meanwhile. */
   readonly isLatched: boolean;
+  /** Also true for a VM that an earlier agent parked, until `unfreeze` or `unpark`. */
+  readonly isParked: boolean;
   /**
    * Pauses the VM, flushes and releases its storage, and freezes it. After a success the process
    * writes nothing more, even when it is killed. Idempotent.

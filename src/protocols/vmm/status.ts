@@ -68,6 +68,10 @@ export function isMigrationOver({ status = 'none' }: { readonly status?: string 
   return FINISHED_STATUSES.has(status);
 }
 
+export function isPostcopy({ status }: MigrationInfo): boolean {
+  return status.startsWith('postcopy-');
+}
+
 /** The run state in an answer to `query-status`. */
 export function runStateOf(answer: unknown): string {
   return textField(answer, 'status') ?? 'unknown';

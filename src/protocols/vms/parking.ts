@@ -24,8 +24,8 @@ const TRANSITIONS: Transitions<Phase> = {
   freeze: ['confirm', 'held', ...AFTER_UNPARK],
   confirm: ['held', ...AFTER_UNPARK],
   held: ['pause', 'freeze', ...AFTER_UNPARK],
-  reacquire: ['resume', 'pause', 'free'],
-  resume: ['pause', 'free'],
+  reacquire: ['resume', 'pause', ...AFTER_UNPARK],
+  resume: ['pause', ...AFTER_UNPARK],
 };
 
 export type ParkingInput =
@@ -65,6 +65,11 @@ export class ParkingLatch {
   /** While it is, nothing but the steps may thaw the VM or send it a command. */
   get isLatched(): boolean {
     return !this.#phases.is('free');
+  }
+
+  /** Also true for a VM that an earlier agent parked, or that could not be unparked. */
+  get isParked(): boolean {
+    return this.isLatched || this.#mustUndo;
   }
 
   step(input: ParkingInput): Effects {
@@ -115,7 +120,11 @@ export class ParkingLatch {
 
   #continueUnparking(outcome: Outcome<void>): Effects {
     if (!this.#phases.is('reacquire', 'resume')) return this.#undo();
-    if (!outcome.ok) return this.#lift(outcome);
+    // A timeout is no refusal: QEMU waits as long as its storage does, which may return last.
+    if (!outcome.ok)
+      return outcome.error.code === 'ERR_DWCP_TIMEOUT'
+        ? this.#run('reacquire')
+        : this.#lift(outcome);
     if (this.#phases.is('reacquire')) return this.#run('resume');
     return [...this.#forget(), ...this.#lift(outcome)];
   }

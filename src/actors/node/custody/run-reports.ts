@@ -61,10 +61,10 @@ const REPORT_FLUSH_TIMEOUT_US = 2_000_000;
 /**
  * A run is reported only once its record is stored: after a crash, a data directory that lacks a
  * run which the log has would look like a restored one. A migrating VM is reported until its
- * switchover begins. After that its QEMU may be frozen.
+ * switchover begins. After that its QEMU may be frozen, as a parked VM's is.
  */
-function isReportable({ isRecorded, migrationId }: ManagedGuest, view: NodeView): boolean {
-  if (!isRecorded) return false;
+function isReportable({ guest, isRecorded, migrationId }: ManagedGuest, view: NodeView): boolean {
+  if (!isRecorded || guest.parking?.isParked) return false;
   if (migrationId === null || view.isHeld(migrationId)) return true;
   const phase = view.migrations.get(migrationIdOfAttempt(migrationId))?.phase;
   return phase === 'preflight' || phase === 'precopy';

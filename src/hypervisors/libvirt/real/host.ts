@@ -36,6 +36,7 @@ import { copyNvramBeside } from './shared-nvram.ts';
 import { openSnapshotStore } from './snapshots.ts';
 import { realDomainStreams } from './streams.ts';
 import { realSwitchPorts } from './switch-ports.ts';
+import { findSwtpm } from './swtpm.ts';
 
 const SIGTERM_BIT = 1n << 14n;
 
@@ -99,7 +100,7 @@ function hostProcess({ pid, startTicks }: ProcessId): HostProcess {
   const id = { pid, startTicks };
   const throttle = new ThreadThrottle(pid);
   return {
-    storage: processStorage(id),
+    storage: processStorage(id, async () => findSwtpm(pid)),
     isAlive: () => isAlive(id),
     isFrozen: () => allThreadsStopped(id),
     hasPendingSigterm: () => {

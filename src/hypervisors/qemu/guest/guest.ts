@@ -33,8 +33,10 @@ import { isDisconnection } from '../../../protocols/vmm/machine.ts';
 import { runCommand } from '../../../protocols/vmm/qmp-sequence.ts';
 import { checkMigratableRunState } from '../../../protocols/vmm/source/prepare.ts';
 import { faultOfRunState, parseMigrationInfo } from '../../../protocols/vmm/status.ts';
+import { parkedError } from '../../../protocols/vms/parking.ts';
 import { type Completion, DwcpError, type Outcome, succeeded } from '../../../util/errors.ts';
 import { attempt, call, runSteps, type Steps, tryCall } from '../../../util/steps.ts';
+import type { Parking } from '../../process/parking.ts';
 import { measureDirtyRate } from '../../vmm/dirty-rate.ts';
 import { QemuStorageHandover } from '../../vmm/handover/handover.ts';
 import { WRITE_THRESHOLD_EVENT } from '../../vmm/handover/qmp-thresholds.ts';
@@ -44,6 +46,7 @@ import { readFault, unpause, wakeIfAsleep } from '../../vmm/run-state.ts';
 import { openOutgoing } from '../source/open.ts';
 import type { QemuGuestDependencies } from './dependencies.ts';
 import { GuestDescriber } from './describer.ts';
+import { LatchedProcess } from './latched-process.ts';
 import { MigrationSettingsRestorer } from './settings-restorer.ts';
 import { ShutdownWatch } from './shutdown-watch.ts';
 
@@ -51,6 +54,7 @@ export class QemuGuest implements Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
   readonly process: QemuProcess;
+  readonly parking: Parking;
   readonly settings: MigrationSettingsRestorer;
   readonly handover: QemuStorageHandover;
   readonly vmm: VmmGuest = this;
@@ -77,8 +81,13 @@ export class QemuGuest implements Guest {
   #onExit: (error: DwcpError | null) => void = () => {};
   #exitResult: { readonly error: DwcpError | null } | null = null;
 
-  constructor(dependencies: QemuGuestDependencies) {
-    const { process, clock } = dependencies;
+  constructor(unlatched: QemuGuestDependencies) {
+    const { clock, files, memory } = unlatched;
+    const process = new LatchedProcess(unlatched.process, files, clock, (run) =>
+      memory.host.later(run),
+    );
+    const dependencies = { ...unlatched, process };
+    this.parking = process.parking;
     this.reference = process.reference;
     this.description = dependencies.description;
     this.process = process;
@@ -103,7 +112,7 @@ export class QemuGuest implements Guest {
   }
 
   get isUnchanged(): boolean {
-    return this.#vmChangeCountAtLastPoll === this.#possibleVmChangeCount;
+    return !this.parking.isParked && this.#vmChangeCountAtLastPoll === this.#possibleVmChangeCount;
   }
 
   get hostPageBytes(): number | null {
@@ -181,7 +190,7 @@ export class QemuGuest implements Guest {
   }
 
   unfreeze(done: Completion<void>): void {
-    this.#run(this.#unfreeze(), done);
+    this.parking.resume((resumed) => this.#run(this.#unfreeze(), resumed), done);
   }
 
   arrivePaused(done: Completion<Guest>): void {
@@ -275,6 +284,7 @@ export class QemuGuest implements Guest {
     const exitError = process.exitError();
     if (exitError !== null) throw exitError;
     if (process.isFrozen()) return 'fenced';
+    if (this.parking.isLatched) return 'paused';
     if (this.#isFirstPoll && process.pauseCause() === 'own') this.#restoreSettingsIfDue();
     this.#isFirstPoll = false;
     // A VM that has just arrived needs the processors, and the probe stops it for a moment.
@@ -287,6 +297,7 @@ export class QemuGuest implements Guest {
     );
     this.#lastFault = faultOfRunState(String(status));
     const isRunning = running === true;
+    if (isRunning) this.parking.onSeenRunning();
     this.#runner.send({
       type: 'polled',
       runs: isRunning,
@@ -362,6 +373,7 @@ export class QemuGuest implements Guest {
   }
 
   *#openOutgoing(options: OutgoingOptions<QemuLaunch>): Steps<OutgoingMigration> {
+    yield* this.parking.requireUnparked('migrate');
     // An adoption that a slow disk delays must not take effect after the next owner's.
     yield* tryCall<void>((done) => this.#adoptTpmState(done));
     if (this.#runState.isResumingAfterMigration) {
@@ -379,8 +391,12 @@ export class QemuGuest implements Guest {
     const vm = {
       ...this.#dependencies,
       reclaim: (done: Completion<void>) =>
-        this.#run(
-          this.#rollBackMigration((recorded) => this.#recordEndOfMigration(recorded)),
+        this.parking.resume(
+          (resumed) =>
+            this.#run(
+              this.#rollBackMigration((recorded) => this.#recordEndOfMigration(recorded)),
+              resumed,
+            ),
           done,
         ),
       kill: (done: Completion<void>) => this.kill(done),
@@ -399,6 +415,7 @@ export class QemuGuest implements Guest {
   }
 
   *#stopManaging(): Steps<void> {
+    if (this.parking.isParked) throw parkedError(this.reference.name, 'release');
     yield* this.settings.restore();
     this.#dependencies.files.release();
     this.detach();

@@ -10,6 +10,7 @@ import { fileChangeStampOf, REAL_RECORD_FILES } from '../../host/records.ts';
 import { kill } from '../../process/control.ts';
 import { commandLine, workingDirectoryOf } from '../../process/find.ts';
 import { isHang, pathExists, storage } from '../../storage/storage.ts';
+import type { FindSwtpm } from '../../vmm/handover/tpm.ts';
 import { tpmSocketOf } from './arguments.ts';
 import { allSwtpms, realSocketPath, type Swtpm, swtpmsListeningAt } from './find-swtpm.ts';
 import { TpmState } from './state.ts';
@@ -89,6 +90,12 @@ export async function recordSwtpm(
   const swtpm = await findServingSwtpm(socket, pid);
   if (swtpm !== null) writeTpmRecord(runDirectory, swtpm);
   return swtpm;
+}
+
+export async function findSwtpmOfQemu(runDirectory: string, pid: number): ReturnType<FindSwtpm> {
+  const swtpm =
+    (await readTpmRecord(runDirectory, pid)) ?? (await recordSwtpm(runDirectory, pid, []));
+  return swtpm ?? (tpmSocketOf(commandLine(pid).slice(1)) === null ? null : 'unknown');
 }
 
 export function tpmStateOf(

@@ -6,21 +6,35 @@ import { fileURLToPath } from 'node:url';
 import type { HandoverStorageControl } from '../../../ports/storage-handover.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
-import { cephThreadIds, type ProcessIdentity } from '../../process/control.ts';
-import { linkTargetOf, openFdPathsOf, workingDirectoryOf } from '../../process/find.ts';
+import { cephThreadIds, type ProcessIdentity, tracerPidOf } from '../../process/control.ts';
+import { fileLocksOf, linkTargetOf, openFdPathsOf, workingDirectoryOf } from '../../process/find.ts';
 import { storage, withFile } from '../../storage/storage.ts';
 import { resolveImagePath } from '../inventory.ts';
 import { requireOpenFilesAnswer } from '../open-storage.ts';
+import { type FindSwtpm, SwtpmControl } from './tpm.ts';
 
 const CEPH_UNLOCK_PROGRAM_PATH = fileURLToPath(
   new URL('../../../../../native/build/Release/dwcp-release', import.meta.url),
 );
 
-export function processStorage(identity: ProcessIdentity): HandoverStorageControl {
+/** QEMU locks this byte of an image while it may write to it. */
+const WRITE_LOCK_BYTE = 101;
+
+export function processStorage(
+  identity: ProcessIdentity,
+  findSwtpm: FindSwtpm = async () => null,
+): HandoverStorageControl {
   const { pid } = identity;
+  const tpm = new SwtpmControl(findSwtpm);
   return {
+    tpm,
     resolve: (file) => resolveImagePath(file, workingDirectoryOf(pid)),
     flush: (files, done) => completeFromPromise(() => flushOpenFiles(pid, files), done),
+    confirmReleased: (done) =>
+      completeFromPromise(async () => {
+        refuseWriteLocks(pid);
+        await Promise.all([flushOpenFiles(pid, null), tpm.confirmReleased()]);
+      }, done),
     requireAnswers: (done) =>
       completeFromPromise(() => requireOpenFilesAnswer(pid, 'images'), done),
     // Ceph's default of 30 s, and the time for which a source may linger.
@@ -31,7 +45,18 @@ export function processStorage(identity: ProcessIdentity): HandoverStorageContro
   };
 }
 
-async function flushOpenFiles(pid: number, files: readonly string[]): Promise<void> {
+function refuseWriteLocks(pid: number): void {
+  // A lock on a whole file, such as the pid file, is not an image's.
+  const lock = fileLocksOf(pid).find(
+    ({ firstByte, lastByte }) =>
+      firstByte > 0 && firstByte <= WRITE_LOCK_BYTE && WRITE_LOCK_BYTE <= lastByte,
+  );
+  if (lock !== undefined)
+    throw new DwcpError('ERR_DWCP_STORAGE', `QEMU still has its write lock on ${lock.file}`);
+}
+
+/** Null stands for all of the process's files. */
+async function flushOpenFiles(pid: number, files: readonly string[] | null): Promise<void> {
   try {
     for (const descriptor of await descriptorPathsOf(pid, files)) {
       await withFile(descriptor, constants.O_RDONLY, (file) =>
@@ -39,7 +64,7 @@ async function flushOpenFiles(pid: number, files: readonly string[]): Promise<vo
       );
     }
   } catch (error) {
-    const what = `cannot flush the source host's cache of ${files.join(', ')}: ${toDwcpError(error).message}`;
+    const what = `cannot flush the source host's cache of ${files?.join(', ') ?? "the VM's files"}: ${toDwcpError(error).message}`;
     const hint = 'Check that storage on the source. With cache=none, QEMU flushes it by itself.';
     throw new DwcpError('ERR_DWCP_STORAGE', what, { hint });
   }
@@ -56,7 +81,7 @@ function ignoreUnsyncableError(error: NodeJS.ErrnoException): void {
  */
 async function descriptorPathsOf(
   pid: number,
-  files: readonly string[],
+  files: readonly string[] | null,
 ): Promise<readonly string[]> {
   const paths = openFdPathsOf(pid)?.filter((path) => linkTargetOf(path).startsWith('/'));
   if (paths === undefined)
@@ -68,9 +93,9 @@ async function descriptorPathsOf(
     await Promise.all(paths.map(async (path) => [await pageCacheKeyOf(path), path] as const)),
   );
   descriptorByCacheKey.delete(null);
-  const wantedPageCacheKeys = await Promise.all(files.map(pageCacheKeyOf));
+  const wantedPageCacheKeys = await Promise.all((files ?? []).map(pageCacheKeyOf));
   const found = wantedPageCacheKeys.flatMap((cache) => descriptorByCacheKey.get(cache) ?? []);
-  return found.length === files.length ? found : [...descriptorByCacheKey.values()];
+  return found.length === files?.length ? found : [...descriptorByCacheKey.values()];
 }
 
 /** Identifies a file's page cache. All nodes of a block device have the same one. */
@@ -87,6 +112,8 @@ async function pageCacheKeyOf(path: string): Promise<string | null> {
 function startCephUnlockProgram(pid: number, threads: readonly string[]): Promise<void> {
   return new Promise((resolve, reject) => {
     if (threads.length === 0) throw new Error('QEMU has no threads of a Ceph client');
+    // It still runs, from the switchover or from an earlier parking.
+    if (threads.every((id) => tracerPidOf(Number(id)) !== null)) return resolve();
     const child = spawn(CEPH_UNLOCK_PROGRAM_PATH, [String(pid), ...threads], {
       detached: true,
       env: {},

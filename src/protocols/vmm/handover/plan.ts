@@ -30,8 +30,8 @@ export function* planStorageHandover(
   facts: StorageHandoverFacts,
 ): QmpSequence<StorageHandoverPlan> {
   const nodes = yield* queryBlockNodes();
-  const noFlushNodes = nodes.filter(({ cache }) => fieldsOf(cache)['no-flush'] === true);
-  refuseUnsafeWriteCaches(facts.vm, noFlushNodes);
+  const noFlushNodes = nodes.filter(isNeverFlushed);
+  refuseUnsafeWriteCaches(`migrate "${facts.vm}"`, nodes);
   // Read-only nodes count too: the guest wrote to a backing file until its snapshot.
   const files = sharedFiles(noFlushNodes, facts);
   const [unflushedWritableFile] = sharedFiles(noFlushNodes.filter(isWritable), facts);
@@ -61,14 +61,19 @@ function sharedFiles(nodes: readonly Fields[], facts: StorageHandoverFacts): rea
     .filter((file) => !facts.copiedFiles.includes(file) && !TEMPORARY_OVERLAY_PATTERN.test(file));
 }
 
-function refuseUnsafeWriteCaches(vm: string, noFlushNodes: readonly Fields[]): void {
-  const node = noFlushNodes
+export function refuseUnsafeWriteCaches(action: string, nodes: readonly Fields[]): void {
+  const node = nodes
+    .filter(isNeverFlushed)
     .filter(isWritable)
     .find(({ drv, cache }) => WRITE_CACHING_DRIVERS.has(drv) && fieldsOf(cache)['direct'] !== true);
   if (node === undefined) return;
-  const what = `cannot migrate "${vm}": QEMU caches its writes to ${displayName(textOf(node['file']))} and never flushes them (cache=unsafe), so the destination would read stale data`;
+  const what = `cannot ${action}: QEMU caches its writes to ${displayName(textOf(node['file']))} and never flushes them (cache=unsafe), so another host would read stale data`;
   const hint = 'Set cache=none or cache=writeback for that disk, and restart the VM.';
   throw new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
+}
+
+function isNeverFlushed({ cache }: Fields): boolean {
+  return fieldsOf(cache)['no-flush'] === true;
 }
 
 function isWritable({ ro }: Fields): boolean {

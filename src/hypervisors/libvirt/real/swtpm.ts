@@ -1,0 +1,18 @@
+/** Finds the swtpm that libvirt has started for a domain. Its pid file lies beside its socket. */
+import { identifyProcess } from '../../process/control.ts';
+import { commandLine, readTextIfPresent } from '../../process/find.ts';
+import { OptionSettings } from '../../vmm/command-line.ts';
+import type { ServingSwtpm } from '../../vmm/handover/tpm.ts';
+
+export function findSwtpm(qemuPid: number): ServingSwtpm | 'unknown' | null {
+  const chardev = commandLine(qemuPid).find((arg) => arg.startsWith('socket,id=chrtpm,'));
+  if (chardev === undefined) return null;
+  const socket = OptionSettings.read(chardev, 'backend').get('path') ?? '';
+  if (!socket.endsWith('-swtpm.sock')) return 'unknown';
+  const pid = Number.parseInt(readTextIfPresent(socket.replace(/sock$/, 'pid')), 10);
+  const process = pid > 0 ? identifyProcess(pid) : null;
+  const args = process === null ? [] : commandLine(pid);
+  if (process === null || !args.includes('--tpmstate')) return 'unknown';
+  const state = OptionSettings.read(args[args.indexOf('--tpmstate') + 1] ?? '', 'dir');
+  return { process, statePath: state.get('dir') };
+}

@@ -1,0 +1,153 @@
+/** Parks a real QEMU of each supported release, and starts a second one on its storage. */
+import assert from 'node:assert/strict';
+import { execFileSync, spawnSync } from 'node:child_process';
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { dirname, join } from 'node:path';
+import { after, type TestContext, test } from 'node:test';
+import { qemuGuest, qemuHypervisor } from '../../src/hypervisors/qemu/driver/qemu-guest.ts';
+import type { RealQemuGuest } from '../../src/hypervisors/qemu/real/guest.ts';
+import type { QemuBinary } from '../../src/ports/vmm/host.ts';
+import { toPromise } from '../../src/util/promised.ts';
+import { makeQcow2 } from '../disks/images.ts';
+import { until } from '../util/until.ts';
+
+const root = mkdtempSync(join(tmpdir(), 'dwcp-parking-'));
+after(() => rmSync(root, { recursive: true, force: true }));
+const firmware = join(root, 'counter.bin');
+execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
+
+const park = (guest: RealQemuGuest) => toPromise<void>((done) => guest.parking.park(done));
+const unpark = (guest: RealQemuGuest) => toPromise<void>((done) => guest.parking.unpark(done));
+const kill = (guest: RealQemuGuest) => toPromise<void>((done) => guest.kill(done));
+const ask = <T>(guest: RealQemuGuest, command: string, args = {}): Promise<T> =>
+  guest.qmp().then((qmp) => qmp.ask(command, args) as Promise<T>);
+const statusOf = async (guest: RealQemuGuest) =>
+  (await ask<{ status: string }>(guest, 'query-status')).status;
+const diskIo = (guest: RealQemuGuest, io: string) =>
+  ask<string>(guest, 'human-monitor-command', { 'command-line': `qemu-io disk "${io}"` });
+
+/** A VM whose last write is still in QEMU's cache. `start` boots another copy, as another host would. */
+async function startVm(t: TestContext, qemu: QemuBinary, hasTpm = false) {
+  const directory = mkdtempSync(join(root, 'vm-'));
+  const disk = await makeQcow2(join(directory, 'disk.qcow2'), 2 ** 24);
+  const tpm = join(directory, 'tpm');
+  mkdirSync(tpm);
+  const args = [
+    ...['-machine', 'pc,accel=tcg', '-m', '16', '-nodefaults', '-display', 'none'],
+    ...['-bios', firmware, '-drive', `if=virtio,id=disk,format=qcow2,cache=unsafe,file=${disk}`],
+    ...(hasTpm
+      ? ['-chardev', `socket,id=c,path=${tpm}/s`, '-tpmdev', 'emulator,id=t,chardev=c']
+      : []),
+    ...(hasTpm ? ['-device', 'tpm-tis,tpmdev=t'] : []),
+  ];
+  const start = async (dataDir = mkdtempSync(join(directory, 'host-'))) => {
+    const handle = qemuGuest({ name: 'vm', args, qemu, mayCreateTpm: true });
+    const guest = (await handle.open({ dataDir })) as RealQemuGuest;
+    t.after(() => kill(guest));
+    return guest;
+  };
+  const dataDir = join(directory, 'host');
+  const guest = await start(dataDir);
+  await diskIo(guest, 'write -P 7 1M 64k');
+  const restartAgent = async (): Promise<RealQemuGuest> => {
+    guest.detach();
+    const adopted = (await toPromise<unknown>((done) =>
+      qemuHypervisor({ dataDir, qemu }).adopt(guest.reference, done),
+    )) as RealQemuGuest;
+    t.after(() => adopted.detach());
+    return adopted;
+  };
+  return { guest, disk, tpm, start, restartAgent };
+}
+
+for (const suite of [['--suite', 'bookworm'], []]) {
+  const found = execFileSync('node', ['scripts/qemu.mjs', ...suite], { encoding: 'utf8' });
+  const { version, ...qemu } = JSON.parse(found) as QemuBinary & { version: string };
+
+  test(`QEMU ${version}: a second QEMU starts on a parked VM's disk, which the first never writes to again`, async (t) => {
+    const { guest, disk, start } = await startVm(t, qemu);
+    await assert.rejects(start(), /lock/);
+    await park(guest);
+    await toPromise<void>((done) => guest.unfreeze(done));
+    await park(guest);
+    assert.ok(guest.process.isFrozen());
+    assert.equal(spawnSync('qemu-io', ['-c', 'read -P 7 1M 64k', disk]).status, 0);
+
+    const successor = await start();
+    await diskIo(successor, 'write -P 8 2M 64k');
+    await assert.rejects(unpark(guest), /lock/);
+    assert.equal(await statusOf(guest), 'paused');
+    await kill(successor);
+    const image = readFileSync(disk);
+    process.kill(guest.reference.pid, 'SIGTERM');
+    await until(() => guest.process.exitError() !== null, 'the first QEMU exits');
+    assert.ok(image.equals(readFileSync(disk)));
+  });
+
+  test(`QEMU ${version}: unpark takes the locks back, and leaves a VM running or paused as it was`, async (t) => {
+    const { guest, start } = await startVm(t, qemu);
+    for (const status of ['running', 'paused', 'paused']) {
+      if (status === 'paused') await ask(guest, 'stop');
+      await park(guest);
+      await unpark(guest);
+      assert.equal(await statusOf(guest), status);
+      await assert.rejects(start(), /lock/);
+    }
+    await toPromise<void>((done) => guest.unpause(done));
+    await Promise.all([assert.rejects(park(guest), /was not parked/), unpark(guest)]);
+    assert.equal(await statusOf(guest), 'running');
+    assert.equal(await diskIo(guest, 'write -q 0 4k'), '');
+  });
+
+  test(`QEMU ${version}: a VM is parked in the middle of a migration, and after one that has completed`, async (t) => {
+    const { guest, start } = await startVm(t, qemu);
+    const migrate = async (bytesPerSec: number, status: string): Promise<void> => {
+      await ask(guest, 'migrate-set-parameters', { 'max-bandwidth': bytesPerSec });
+      await ask(guest, 'migrate', { uri: 'exec:cat > /dev/null' });
+      const hasReached = async () =>
+        (await ask<{ status: string }>(guest, 'query-migrate')).status === status;
+      await until(hasReached, `the migration is ${status}`);
+    };
+    await migrate(1024, 'active');
+    await park(guest);
+    await unpark(guest);
+    assert.equal(await statusOf(guest), 'running');
+    await migrate(2 ** 30, 'completed');
+    await park(guest);
+    await start();
+  });
+
+  test(`QEMU ${version}: the next agent finds a VM and its TPM parked, and resumes both`, async (t) => {
+    const { guest, tpm, restartAgent } = await startVm(t, qemu, true);
+    await park(guest);
+    const adopted = await restartAgent();
+    assert.ok(adopted.parking.isParked);
+    await toPromise<void>((done) => adopted.unfreeze(done));
+    assert.deepEqual([await statusOf(adopted), adopted.parking.isParked], ['running', false]);
+    assert.equal(startSecondSwtpm(tpm), false);
+  });
+
+  test(`QEMU ${version}: another swtpm gets a parked VM's state, and killing that VM leaves it current`, async (t) => {
+    const { guest, tpm } = await startVm(t, qemu, true);
+    await park(guest);
+    assert.equal(startSecondSwtpm(tpm), true);
+    await assert.rejects(unpark(guest), /another swtpm has used/);
+    await kill(guest);
+    assert.ok(!existsSync(join(stateDirectoryOf(tpm), 'left')));
+  });
+}
+
+function stateDirectoryOf(tpm: string): string {
+  return dirname(realpathSync(join(tpm, 'tpm2-00.permall')));
+}
+
+/** Whether it got the lock. If so, it runs until its time is up. */
+function startSecondSwtpm(tpm: string): boolean {
+  const state = ['--tpmstate', `dir=${stateDirectoryOf(tpm)}`, '--flags', 'not-need-init'];
+  const { stderr } = spawnSync('swtpm', ['chardev', '--tpm2', '--fd', '3', ...state], {
+    stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
+    timeout: 1_000,
+  });
+  return !/lock/i.test(String(stderr));
+}
