@@ -155,7 +155,7 @@ test('when a resume times out on a CPU-starved VM, its state is polled and the r
 
 test('a parked test VM stays frozen through a late request to resume it, and runs after unpark', async () => {
   const guest = await startGuest(10 * 2 ** 20);
-  const { parking = assert.fail() } = guest;
+  const { parking } = guest;
   await ask<void>((done) => parking.park(done));
   await ask<void>((done) => guest.unfreeze(done));
   await ask<void>((done) => parking.park(done));

@@ -24,8 +24,8 @@ export class FaultWatch {
     const { name } = guest.reference;
     const state = this.#view.guests.get(name)?.state;
     const isFrozen = state !== 'running' && state !== 'paused';
-    const isFrozenByDwcp = migrationId !== null || guest.parking?.isLatched === true;
-    if (hasExited || (isFrozen ? isFrozenByDwcp : !guest.vmm)) return this.forget(guest);
+    const isExempt = guest.parking.isParked || (isFrozen ? migrationId !== null : !guest.vmm);
+    if (hasExited || isExempt) return this.forget(guest);
     const unansweredCount = this.#unansweredCountByGuest.get(guest) ?? 0;
     this.#unansweredCountByGuest.set(guest, unansweredCount + 1);
     if (unansweredCount >= UNANSWERED_CHECKS_MAX)
@@ -35,7 +35,7 @@ export class FaultWatch {
 
   ask(guest: Guest, context: NodeContext): void {
     const { vmm } = guest;
-    if (vmm === undefined || this.#askedGuests.has(guest)) return;
+    if (vmm === undefined || guest.parking.isParked || this.#askedGuests.has(guest)) return;
     this.#askedGuests.add(guest);
     const answered = context.completion<VmFault | null>((outcome) => {
       return { type: 'faultChecked', guest, outcome };

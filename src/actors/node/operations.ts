@@ -156,7 +156,7 @@ export class OperatorCommands {
       const refusal = vmIsMigratingError(`stop "${guestName}"`, migrationId);
       return context.effect(() => done(failed(refusal)));
     }
-    if (!force && guest.vmm && guest.parking?.isParked)
+    if (!force && guest.vmm && guest.parking.isParked)
       return context.effect(() => done(failed(parkedError(guestName, 'shut down'))));
     const ends = isHostShutdown ? null : this.#dependencies.options.endReports;
     if (isHostShutdown) managed.isShuttingDownWithHost = true;
@@ -201,12 +201,7 @@ export class OperatorCommands {
     const { guests, sessions } = this.#dependencies;
     const guest = guests.get(guestName)?.guest;
     if (guest === undefined) return this.#refuseUnmanaged(guestName, done, context);
-    const { parking } = guest;
-    if (parking === undefined) {
-      const error = new DwcpError('ERR_DWCP_UNSUPPORTED', `"${guestName}" cannot be parked`);
-      return context.effect(() => done(type === 'park' ? failed(error) : succeeded(undefined)));
-    }
-    context.effect(() => parking[type](done));
+    context.effect(() => guest.parking[type](done));
     if (type === 'unpark') return;
     const reason = parkedError(guestName, 'migrate');
     sessions.sourceSessionOf(guestName)?.ref.tell({ type: 'cancel', reason, done: () => {} });
@@ -237,8 +232,7 @@ export class OperatorCommands {
       vm,
       host,
       isMigrating: managed.migrationId !== null,
-      isFrozen:
-        view.guests.get(vm)?.state === 'fenced' || managed.guest.parking?.isLatched === true,
+      isFrozen: view.guests.get(vm)?.state === 'fenced' || managed.guest.parking.isLatched,
       problem: view.problems.causeOf(vm),
     };
     const refusal = resumeRefusal(process, ownership.get(vm));

@@ -23,7 +23,6 @@ import type { Qmp, QmpListener } from '../vmm/qmp.ts';
 import { removeRunDirectory } from '../vmm/run-directory.ts';
 import { SocketPassingQmp } from './passed-sockets.ts';
 import { RunDirectoryRecords } from './run-directory.ts';
-import { findSwtpmOfQemu } from './tpm/record.ts';
 
 /**
  * How long to wait for QEMU to exit after its QMP socket closes. If it is still alive after that,
@@ -66,7 +65,7 @@ export class RealQemuProcess implements QemuProcess {
     needsPassedSockets = false,
   ) {
     this.reference = reference;
-    this.storage = processStorage(reference, () => findSwtpmOfQemu(runDirectory, reference.pid));
+    this.storage = processStorage(reference);
     this.runDirectory = runDirectory;
     this.#throttle = new ThreadThrottle(reference.pid);
     this.#socketPasser = needsPassedSockets ? new SocketPassingQmp(runDirectory) : null;

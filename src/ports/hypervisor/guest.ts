@@ -18,7 +18,7 @@ import type { OutgoingMigration, OutgoingOptions } from './outgoing.ts';
 export interface Guest {
   readonly reference: GuestReference;
   readonly description: GuestDescription;
-  readonly parking?: GuestParking;
+  readonly parking: GuestParking;
   readonly vmm?: VmmGuest;
   readonly handover?: StorageHandover;
   readonly details?: GuestDetails;

@@ -155,6 +155,6 @@ export class ParkingLatch {
 export function parkedError(vm: string, action: string): DwcpError {
   const what = `cannot ${action} "${vm}": it is paused, because its host cannot renew its lease`;
   return new DwcpError('ERR_DWCP_GUEST_STATE', what, {
-    hint: 'It resumes by itself once its host reaches a quorum, unless another host has taken it over. See: dwcp status',
+    hint: 'It continues once its host reaches a quorum, unless it has failed over by then.',
   });
 }

@@ -3,6 +3,7 @@
  * agent's restart.
  */
 
+import { Parking } from '../../../src/hypervisors/process/parking.ts';
 import type {
   Guest,
   GuestDescription,
@@ -126,9 +127,23 @@ export class SimulatedHypervisor implements Hypervisor {
       copy.state = state;
       this.#answer(done, undefined);
     };
+    const skip = (done: Completion<void>): void => this.#answer(done, undefined);
+    const steps = {
+      wasParked: false,
+      release: skip,
+      confirm: skip,
+      reacquire: skip,
+      forget: () => {},
+      isFrozen: () => copy.state === 'fenced',
+      pause: (done: Completion<void>) => become('paused', done),
+      freeze: (done: Completion<void>) => become('fenced', done),
+      resume: (done: Completion<void>) => become('running', done),
+    };
+    const parking = new Parking(copy.reference.name, steps, this.#options.defer);
     return {
       reference: copy.reference,
       description: copy.description,
+      parking,
       onExit: (listener) => {
         copy.exitListener = listener;
       },
@@ -139,7 +154,7 @@ export class SimulatedHypervisor implements Hypervisor {
       },
       preflight: (_options, done) => this.#answer(done, undefined),
       pause: (done) => become('paused', done),
-      unfreeze: (done) => become('running', done),
+      unfreeze: (done) => parking.resume(steps.resume, done),
       openOutgoing: (_options, done) => this.#answer(done, this.#outgoing(copy, become)),
       kill: (done) => become('killed', done),
       detach: () => {},

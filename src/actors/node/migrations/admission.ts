@@ -35,7 +35,7 @@ export class MigrationAdmission {
   refusalToSend(guestName: string, to: string): DwcpError | null {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return this.notManagedError(guestName);
-    if (managed.guest.parking?.isLatched) return parkedError(guestName, 'migrate');
+    if (managed.guest.parking.isLatched) return parkedError(guestName, 'migrate');
     if (managed.difference) return differenceError(guestName, this.#options.id, managed.difference);
     if (managed.migrationId !== null) {
       const what = `"${guestName}" is already in migration ${managed.migrationId}`;

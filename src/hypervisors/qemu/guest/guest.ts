@@ -260,9 +260,7 @@ export class QemuGuest implements Guest {
   }
 
   unpause(done: Completion<void>): void {
-    const { process, clock } = this.#dependencies;
-    const resume = qmpSequenceSteps(process, runCommand('cont'));
-    this.#run(unpause(this.reference.name, process, clock, resume), done);
+    this.#run(this.#unpause(), done);
   }
 
   kill(done: Completion<void>): void {
@@ -306,6 +304,13 @@ export class QemuGuest implements Guest {
     if (isRunning && this.#hasTpmAdoptionFailed && !this.settings.isMigrating)
       this.#adoptTpmState(() => {});
     return isRunning ? 'running' : 'paused';
+  }
+
+  *#unpause(): Steps<void> {
+    const { process, clock } = this.#dependencies;
+    yield* this.parking.requireUnparked('resume');
+    const resume = qmpSequenceSteps(process, runCommand('cont'));
+    yield* unpause(this.reference.name, process, clock, resume);
   }
 
   *#powerOff(): Steps<void> {

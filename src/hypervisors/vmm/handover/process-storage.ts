@@ -7,7 +7,12 @@ import type { HandoverStorageControl } from '../../../ports/storage-handover.ts'
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toDwcpError } from '../../../util/promised.ts';
 import { cephThreadIds, type ProcessIdentity, tracerPidOf } from '../../process/control.ts';
-import { fileLocksOf, linkTargetOf, openFdPathsOf, workingDirectoryOf } from '../../process/find.ts';
+import {
+  fileLocksOf,
+  linkTargetOf,
+  openFdPathsOf,
+  workingDirectoryOf,
+} from '../../process/find.ts';
 import { storage, withFile } from '../../storage/storage.ts';
 import { resolveImagePath } from '../inventory.ts';
 import { requireOpenFilesAnswer } from '../open-storage.ts';
