@@ -70,7 +70,7 @@ export class SimDomain {
     if (this.isCleaningUp) return { state: 'running', pausedBy: null };
     if (qemu === null) return { state: 'off', pausedBy: null, ...this.#lastExit };
     if (qemu.runs) return { state: 'running', pausedBy: null };
-    if (qemu.runState === 'suspended') return { state: 'other', pausedBy: null };
+    if (qemu.runState === 'suspended') return { state: 'asleep', pausedBy: null };
     const isSwitched = qemu.runState === 'finish-migrate' || qemu.runState === 'postmigrate';
     const isOwn =
       isIncoming(job) || qemu.runState === 'prelaunch' || (isSwitched && this.wasRunning);

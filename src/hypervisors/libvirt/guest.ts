@@ -59,7 +59,6 @@ import {
   rollBackMigration,
   saveMemory,
   unpauseDomain,
-  wakeDomain,
 } from './run-state.ts';
 import { readSnapshots, restoreSnapshots, stashSnapshotMetadata } from './snapshots.ts';
 import { domainThresholds } from './thresholds.ts';
@@ -410,8 +409,6 @@ export class DomainGuest implements Guest {
     // The log has just accepted this migration, which proves that this host owns the VM.
     yield* this.#finishOrUndoMigration(false);
     if (domain.record.incoming !== undefined) throw this.#migrationNotEndedError();
-    // libvirt does not report the switchover's pause of a domain that sleeps.
-    yield* wakeDomain(domain);
     domain.updateRecord({ sharedImages: sharedImagesOf(options.launch) });
     this.#isMigrating = true;
     const last = this.#xmlAtLastDescribe;

@@ -40,6 +40,7 @@ export function rollBackMigration(domain: Domain, record: OutgoingDomainRecord):
     abortJob: (done) => domain.ask<void>((libvirt, next) => libvirt.abortJob(id, next), done),
     endJob: (done) => domain.run(endJob(host, id.name, domain.job), done),
     resume: (done) => domain.ask<void>((libvirt, next) => libvirt.resume(id, next), done),
+    resumeAsleep: (done) => domain.execute('cont', {}, done),
     restoreSettings: (done) => domain.run(restoreMigrationSettings(domain, record), done),
     forget: synchronousOperation(domain, () => {
       domain.job = null;
@@ -112,12 +113,11 @@ export function* unpauseDomain(domain: Domain): Steps<void> {
   yield* unpause(id.name, domain, host.clock, resume);
 }
 
-export function* wakeDomain(domain: Domain): Steps<void> {
-  if ((yield* readState(domain)).state === 'other') yield* wakeIfAsleep(domain, domain.host.clock);
-}
-
+/** libvirt calls a domain running that has arrived asleep, so only QEMU can tell. */
 export function* pressPowerButton(domain: Domain): Steps<void> {
-  yield* wakeDomain(domain);
+  if (!domain.isFrozen()) yield* wakeIfAsleep(domain, domain.host.clock);
+  // A guest may power off as it wakes up.
+  if (domain.exitError() !== null) return;
   yield* call<void>((done) =>
     domain.ask((libvirt, next) => libvirt.shutdown(domain.id, next), done),
   );

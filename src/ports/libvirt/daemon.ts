@@ -55,7 +55,8 @@ export interface DomainId {
 }
 
 export interface DomainState {
-  readonly state: 'running' | 'paused' | 'off' | 'other';
+  /** A domain stays `asleep` (ACPI S3) even when a migration pauses its QEMU. */
+  readonly state: 'running' | 'paused' | 'asleep' | 'off' | 'other';
   /** Why it is paused: by an operator, by a migration or at its start, or otherwise (an I/O error). */
   readonly pausedBy: 'user' | 'migration' | 'other' | null;
   /** Present if it is off, and libvirt knows why. */

@@ -20,6 +20,8 @@ export type RollbackOperation =
   | 'wait'
   | 'readState'
   | 'resume'
+  /** Sends `cont`, because libvirt refuses to resume a domain that sleeps. It sleeps on. */
+  | 'resumeAsleep'
   | 'restoreSettings'
   | 'forget';
 
@@ -33,7 +35,8 @@ const TRANSITIONS: Transitions<RollbackOperation | 'start'> = {
   endJob: ['checkJob'],
   checkJob: ['wait', 'readState'],
   wait: ['checkJob'],
-  readState: ['resume', 'restoreSettings', 'wait'],
+  readState: ['resume', 'resumeAsleep', 'restoreSettings', 'wait'],
+  resumeAsleep: ['restoreSettings', 'wait'],
   resume: ['restoreSettings', 'wait'],
   restoreSettings: ['forget', 'wait'],
   forget: [],
@@ -82,11 +85,13 @@ export class MigrationRollback implements Machine<Input, Effect> {
       case 'checkJob':
         return this.#startOperation(outcome.value === true ? 'wait' : 'readState');
       case 'readState': {
-        const shouldResume =
-          this.#wasRunning && (outcome.value as DomainState).pausedBy === 'migration';
+        const { state, pausedBy } = outcome.value as DomainState;
+        if (this.#wasRunning && state === 'asleep') return this.#startOperation('resumeAsleep');
+        const shouldResume = this.#wasRunning && pausedBy === 'migration';
         return this.#startOperation(shouldResume ? 'resume' : 'restoreSettings');
       }
       case 'resume':
+      case 'resumeAsleep':
         return this.#startOperation('restoreSettings');
       case 'restoreSettings':
         return this.#startOperation('forget');

@@ -230,7 +230,8 @@ export class DomainSource {
   #advance(answer: unknown, nowUs: number): Effects {
     switch (this.#phases.current) {
       case 'checking': {
-        const wasRunning = (answer as DomainState).state === 'running';
+        const { state } = answer as DomainState;
+        const wasRunning = state === 'running' || state === 'asleep';
         this.#wasRunning = wasRunning;
         return this.#enter('recordingRunning', {
           type: 'recordRunning',
@@ -267,7 +268,7 @@ export class DomainSource {
       case 'freezing':
         return this.#enter('confirming', { type: 'readState', tag: 'confirming' });
       default:
-        if ((answer as DomainState).state !== 'paused')
+        if (!['paused', 'asleep'].includes((answer as DomainState).state))
           return this.#fail(vmStillRunningError(this.#vm));
         this.#pendingRequest = null;
         return this.#enter('frozen', requestSucceeded('freezeForSwitchover'));

@@ -14,6 +14,7 @@ import { DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
 
 const RUNNING = { state: 'running', pausedBy: null };
 const PAUSED = { state: 'paused', pausedBy: 'migration' };
+const ASLEEP = { state: 'asleep', pausedBy: null };
 const DOWN = new DwcpError('ERR_DWCP_CLOSED', 'libvirtd is down');
 const GONE = new DwcpError('ERR_DWCP_GUEST_FAILED', 'QEMU has exited');
 
@@ -64,9 +65,10 @@ test("a domain is never frozen for switchover before libvirt's Perform phase has
   );
 });
 
-test("a domain counts as frozen only if the migration job's connection then reports it paused", () => {
+test("a domain counts as frozen only if the migration job's connection then reports it paused or asleep", () => {
   for (const [state, isFrozen] of [
     [PAUSED, true],
+    [ASLEEP, true],
     [RUNNING, false],
     [DOWN, false],
   ] as const) {
@@ -139,6 +141,10 @@ test('an abort thaws the QEMU process, and waits for libvirtd and its job before
     story(new MigrationRollback(true), { checkJob: [DOWN, true, false], readState: [PAUSED] }),
     'thaw abortJob endJob checkJob wait checkJob wait checkJob readState resume restoreSettings forget ok',
   );
+});
+
+test('an abort lets the QEMU of a sleeping domain continue, so that the guest can be woken', () => {
+  assert.match(story(new MigrationRollback(true), { readState: [ASLEEP] }), /resumeAsleep .* ok$/);
 });
 
 test("an abort does not undo an operator's pause", () => {

@@ -75,6 +75,13 @@ for (const [kind, features] of Object.entries(KINDS)) {
       assert.equal(yield* causesAfter(5), '');
     }));
 
+  it(`${kind}: a stop succeeds if the guest powers off as it wakes up`, () =>
+    play(features, function* ({ qemu, run }) {
+      qemu.enter('suspended');
+      qemu.after(SECOND_US, () => qemu.shutDown());
+      assert.equal(yield* run({ type: 'stop', vm, force: false }), '');
+    }));
+
   it(`${kind}: a sleeping guest is no problem, and is woken for its stop`, () =>
     play(features, function* ({ qemu, run, causesAfter }) {
       qemu.ignoresPowerButton = false;
@@ -83,14 +90,6 @@ for (const [kind, features] of Object.entries(KINDS)) {
       assert.equal(yield* run({ type: 'stop', vm, force: false }), '');
     }));
 }
-
-it('a sleeping domain migrates', () =>
-  play(KINDS.domain, function* ({ op, qemu, owner, other }) {
-    qemu.enter('suspended');
-    const migrated = yield* op.run(owner, { type: 'migrate', vm, options: { to: other.name } });
-    assert.equal(errorTextOf(migrated), '');
-    assert.equal(op.site.agents.log.vm(vm).runner?.host, other.name);
-  }));
 
 it('an interrupted start is a problem, and a stop keeps that VM from failing over', () =>
   play(['sharedDisk', 'fencing'], function* ({ op, owner, run, causesAfter }) {

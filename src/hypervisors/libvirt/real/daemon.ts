@@ -89,6 +89,7 @@ const STATE_BY_CODE: Readonly<Record<number, DomainState['state']>> = {
   1: 'running',
   3: 'paused',
   5: 'off',
+  7: 'asleep',
 };
 /** By libvirt's reason for being off: shut down, destroyed, crashed, migrated, saved, reverted. */
 const IS_CRASH_BY_SHUTOFF_REASON: Readonly<Record<number, boolean>> = {

@@ -315,6 +315,8 @@ export class QemuGuest implements Guest {
 
   *#powerOff(): Steps<void> {
     yield* wakeIfAsleep(this.process, this.#dependencies.clock);
+    // A guest may power off as it wakes up.
+    if (this.process.exitError() !== null) return;
     yield* qmpSequenceSteps(this.process, runCommand('system_powerdown'));
   }
 
