@@ -31,14 +31,21 @@ type WithoutTime<Input> = Input extends unknown ? Omit<Input, 'nowUs'> : never;
 
 export type LeaseMessage =
   | WithoutTime<Exclude<HolderInput, { readonly type: 'release' }>>
+  | { readonly type: 'list'; readonly attempt: number }
+  | { readonly type: 'listFailed'; readonly attempt: number }
   /** Ends the lease before the agent stops, or else parks the VMs. Always succeeds. */
   | { readonly type: 'release'; readonly done: Completion<void> };
 
 type Context = ActorContext<LeaseMessage>;
 
 const IDLE_POLL_INTERVAL_US = 1_000_000;
+const LIST_ATTEMPTS_MAX = 5;
+const LIST_RETRY_US = 300_000;
 const POLLS_PER_LEASE = 40;
 const POLL_INTERVAL_MAX_US = 500_000;
+const PARKED_TEXT = 'the VM is paused, because this host cannot renew its lease';
+const NOT_PARKED_TEXT = 'the VM could not be paused, and is killed unless the lease is renewed';
+const UNPARKED_TEXT = 'the VM no longer waits for the lease';
 
 export function leaseActor(
   dependencies: LeaseDependencies,
@@ -57,6 +64,7 @@ export function leaseActor(
 class LeaseActor {
   readonly #dependencies: LeaseDependencies;
   readonly #holder: LeaseHolder;
+  readonly #lastTextByVm = new Map<string, string>();
   readonly #releaseWaiters: Completion<void>[] = [];
 
   constructor(dependencies: LeaseDependencies, context: Context) {
@@ -76,15 +84,17 @@ class LeaseActor {
         if (event.type === 'guest' && knowledge.isProtected(event.guest)) poll(null);
       }),
     );
-    const onListed = context.completion<readonly GuardedVm[]>((listed) => ({
-      type: 'inherited',
-      vms: listed.ok ? listed.value : [],
-    }));
-    context.effect(() => guard.list(onListed));
+    this.#askForInheritedVms(1, context);
   }
 
   receive(message: LeaseMessage, context: Context): void {
     const { guard, knowledge } = this.#dependencies;
+    if (message.type === 'list') return this.#askForInheritedVms(message.attempt, context);
+    if (message.type === 'listFailed')
+      return context.setTimer('list', context.nowUs() + LIST_RETRY_US, {
+        ...message,
+        type: 'list',
+      });
     if (message.type === 'release') this.#releaseWaiters.push(message.done);
     if (message.type === 'watched') this.#showGuard(message.outcome, context);
     for (const effect of this.#holder.step({ ...message, nowUs: guard.nowUs() }))
@@ -92,11 +102,22 @@ class LeaseActor {
     if (this.#holder.isReleased)
       for (const done of this.#releaseWaiters.splice(0))
         context.effect(() => done(succeeded(undefined)));
+    if (this.#holder.isIdle) this.#lastTextByVm.clear();
     const leaseUs = knowledge.settings()['failover.leaseMs'] * 1000;
     const intervalUs = this.#holder.isIdle
       ? IDLE_POLL_INTERVAL_US
       : Math.min(POLL_INTERVAL_MAX_US, Math.round(leaseUs / POLLS_PER_LEASE));
     context.setTimer('poll', nextAlignedTickUs(context.nowUs(), intervalUs), { type: 'poll' });
+  }
+
+  /** A guard that is just being restarted refuses for a moment. */
+  #askForInheritedVms(attempt: number, context: Context): void {
+    const done = context.completion<readonly GuardedVm[]>((listed) =>
+      listed.ok || attempt === LIST_ATTEMPTS_MAX
+        ? { type: 'inherited', vms: listed.ok ? listed.value : [] }
+        : { type: 'listFailed', attempt: attempt + 1 },
+    );
+    context.effect(() => this.#dependencies.guard.list(done));
   }
 
   #showGuard(outcome: Outcome<Watchdog>, context: Context): void {
@@ -109,8 +130,14 @@ class LeaseActor {
     });
   }
 
+  /** Parking and resuming are retried, and would repeat their failures. */
+  #logOnce(vm: string, text: string): void {
+    if (this.#lastTextByVm.get(vm) !== text) this.#dependencies.warn({ vm }, text);
+    this.#lastTextByVm.set(vm, text);
+  }
+
   #perform(effect: HolderEffect, context: Context): void {
-    const { guard, ownership, node, warn } = this.#dependencies;
+    const { guard, ownership, node } = this.#dependencies;
     switch (effect.type) {
       case 'watch': {
         const done = context.completion<Watchdog>((outcome) => ({ type: 'watched', outcome }));
@@ -131,14 +158,13 @@ class LeaseActor {
           isConfirmed: ok,
         }));
         const done: Completion<void> = (parked) => {
-          if (!parked.ok)
-            warn({ vm }, `it will be killed unless the lease is renewed: ${parked.error.message}`);
+          this.#logOnce(
+            vm,
+            parked.ok ? PARKED_TEXT : `${NOT_PARKED_TEXT}: ${parked.error.message}`,
+          );
           answer(parked);
         };
-        return context.effect(() => {
-          warn({ vm }, 'pausing the VM, because this host cannot renew its lease');
-          tellOrFail(node, { type: 'park', guestName: vm, done }, done);
-        });
+        return context.effect(() => tellOrFail(node, { type: 'park', guestName: vm, done }, done));
       }
       case 'unpark': {
         const { vm } = effect;
@@ -146,7 +172,7 @@ class LeaseActor {
           ok ? { type: 'poll' } : { type: 'unparkFailed', vm },
         );
         const done: Completion<void> = (resumed) => {
-          warn({ vm }, resumed.ok ? 'the VM no longer waits for the lease' : resumed.error.message);
+          this.#logOnce(vm, resumed.ok ? UNPARKED_TEXT : resumed.error.message);
           answer(resumed);
         };
         return context.effect(() =>

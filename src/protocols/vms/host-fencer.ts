@@ -86,6 +86,8 @@ export function shutdownWaitMs(
 export const FENCING_FAILED_CODE = 'ERR_DWCP_FENCING';
 /** The code of a refusal by a host that has no means of fencing at all. */
 export const NO_FENCING_COMMAND_CODE = 'ERR_DWCP_UNSUPPORTED';
+/** The code of a refusal to use a device that lies. No other host is asked, which may have it untested. */
+export const DISTRUSTED_DEVICE_CODE = 'ERR_DWCP_CONFIG';
 
 export function cannotFence({ code }: DwcpError): boolean {
   return code === FENCING_FAILED_CODE || code === NO_FENCING_COMMAND_CODE;
@@ -199,9 +201,9 @@ export class HostFencer<Asker> {
     if (deadHost === undefined || this.#remainingUs(deadHost) > 0) {
       return [this.#refuse(request, owner, 'fencing.afterMs has not passed')];
     }
-    // Not FENCING_FAILED_CODE: a peer would be asked, which may have the same device untested.
     const objection = this.#objectionToDeviceOf(owner);
-    if (objection !== null) return [this.#refuse(request, owner, objection)];
+    if (objection !== null)
+      return [this.#refuse(request, owner, objection, DISTRUSTED_DEVICE_CODE)];
     if (deadHost.phases.is('fenced')) return this.#answer(deadHost, [request]);
     if (deadHost.phases.is('dead') && this.#isInShutdownGrace(owner)) {
       return [

@@ -7,7 +7,7 @@ import type { StoredSpec } from '../../ports/vms.ts';
 import { assert } from '../../util/assert.ts';
 import { DwcpError, failed, type Outcome } from '../../util/errors.ts';
 import { bootAction, hostUnavailableRefusal, restartNoLongerWantedError } from './boot.ts';
-import { cannotFence } from './host-fencer.ts';
+import { cannotFence, DISTRUSTED_DEVICE_CODE } from './host-fencer.ts';
 import {
   type FenceProof,
   type HostKnowledge,
@@ -57,7 +57,9 @@ export class Takeover extends Procedure<TakeoverPhase, void> {
         remainingPeers: hosts.filter((host) => host !== self && isLinkUpTo(host)),
       };
     }
-    const by = this.#peerFencing?.remainingPeers.shift();
+    // A peer that distrusts the device must not be overruled by one that has not tested it.
+    const isObjection = input.error.code === DISTRUSTED_DEVICE_CODE;
+    const by = isObjection ? undefined : this.#peerFencing?.remainingPeers.shift();
     if (by !== undefined) return this.enter('fencing', { type: 'fenceOwner', by });
     if (log().hostLeases.covers(this.vm)) return this.fail(leaseNotExpiredError(this.vm, self));
     return this.fail(this.#peerFencing?.failure ?? input.error);

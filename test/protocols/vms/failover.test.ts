@@ -4,7 +4,10 @@ import type { VmRules } from '../../../src/ports/placement.ts';
 import { OwnershipMachine } from '../../../src/protocols/ownership/machine.ts';
 import { Failover } from '../../../src/protocols/vms/failover.ts';
 import { FailoverQueue } from '../../../src/protocols/vms/failover-queue.ts';
-import { FENCING_FAILED_CODE } from '../../../src/protocols/vms/host-fencer.ts';
+import {
+  DISTRUSTED_DEVICE_CODE,
+  FENCING_FAILED_CODE,
+} from '../../../src/protocols/vms/host-fencer.ts';
 import type { VmInput } from '../../../src/protocols/vms/procedure.ts';
 import { AttestFencing, Takeover } from '../../../src/protocols/vms/takeover.ts';
 import { DwcpError, failed } from '../../../src/util/errors.ts';
@@ -48,6 +51,12 @@ describe('the failover target', () => {
     assert.deepEqual(takeover.step(broken), [{ type: 'fenceOwner', by: 'c' }]);
     assert.deepEqual(takeover.step(FAILED), [{ type: 'fenceOwner', by: 'd' }]);
     assert.deepEqual(steps(takeover, FENCED, broken), ['claim', FENCING_FAILED_CODE]);
+    const objection = new DwcpError(DISTRUSTED_DEVICE_CODE, 'it says off for a running host');
+    const overruled = fencing(Object.assign(new Scene(), { log }));
+    assert.deepEqual(steps(overruled, broken, { type: 'failed', error: objection }), [
+      'fenceOwner',
+      FENCING_FAILED_CODE,
+    ]);
     const distrustful = fencing(Object.assign(new Scene(), { log, engine: 'pbft' }));
     assert.equal(shown(distrustful.step(broken)), FENCING_FAILED_CODE);
   });

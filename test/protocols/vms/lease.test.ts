@@ -129,6 +129,9 @@ test('a VM that could not be parked is left to the guard, and counts as gone dow
   cluster.runUntil(19);
   assert.deepEqual(cluster.guarded, [{ reference: PROCESS, deadlineUs: 20e6, isParked: false }]);
   assert.ok(cluster.holder.isOverdue('v', 20e6));
+  cluster.canPark = true;
+  cluster.runUntil(20);
+  assert.ok(cluster.guarded[0]?.isParked, 'parking is tried again');
 });
 
 test('a lease expires after its length, the grace and a tenth, and its VM never resumes after a claim', () => {

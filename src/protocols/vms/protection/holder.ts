@@ -85,8 +85,7 @@ export class LeaseHolder {
 
   /** After `release`: nothing more can be done for the VMs. */
   get isReleased(): boolean {
-    const isSettled = (vm: LeasedVm): boolean =>
-      vm.phases.is('parked') || (vm.phases.is('parking') && vm.parkAttempt === null);
+    const isSettled = (vm: LeasedVm): boolean => vm.phases.is('parked') || vm.hasFailedToPark;
     const isGuardTold = this.#hasInherited && this.#watchedVms === null && this.#watchDueUs !== 0;
     const areVmsSettled = this.#isReleaseOverdue() && [...this.#vms.values()].every(isSettled);
     return this.#releasedAtUs !== null && isGuardTold && (this.#vms.size === 0 || areVmsSettled);
@@ -109,7 +108,7 @@ export class LeaseHolder {
   #receive(input: HolderInput): readonly HolderEffect[] {
     switch (input.type) {
       case 'poll':
-        return [];
+        return this.#retryFailedParks();
       case 'inherited':
         return this.#inherit(input.vms);
       case 'watched':
@@ -209,6 +208,12 @@ export class LeaseHolder {
   #parkOverdueVms(): readonly HolderEffect[] {
     return [...this.#vms.values()]
       .filter((vm) => vm.phases.is('running', 'resuming') && !this.#mayRun(vm))
+      .map((vm) => this.#park(vm));
+  }
+
+  #retryFailedParks(): readonly HolderEffect[] {
+    return [...this.#vms.values()]
+      .filter((vm) => vm.hasFailedToPark && this.#nowUs < vm.deadlineUs)
       .map((vm) => this.#park(vm));
   }
 

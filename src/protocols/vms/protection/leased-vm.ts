@@ -15,7 +15,7 @@ type Phase = 'new' | 'running' | 'parking' | 'parked' | 'resuming' | 'leaving';
 const TRANSITIONS: Transitions<Phase> = {
   new: ['running'],
   running: ['parking', 'resuming'],
-  parking: ['parked', 'resuming', 'leaving'],
+  parking: ['parking', 'parked', 'resuming', 'leaving'],
   parked: ['resuming', 'leaving'],
   resuming: ['running', 'parking', 'leaving'],
   leaving: [],
@@ -60,6 +60,10 @@ export class LeasedVm {
   /** The node keeps it from running. */
   get isHeld(): boolean {
     return !this.phases.is('new', 'running');
+  }
+
+  get hasFailedToPark(): boolean {
+    return this.phases.is('parking') && this.parkAttempt === null;
   }
 
   /** Never shortens the deadline, because the guard may know only the longer one. */
