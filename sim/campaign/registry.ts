@@ -37,6 +37,7 @@ const scenarios = new Map<string, () => Promise<AnyScenario>>([
   ['byzantine', async () => (await import('../scenarios/byzantine.ts')).byzantineScenario()],
   ['eras', async () => (await import('../scenarios/eras.ts')).erasScenario()],
   ['operations', async () => (await import('../scenarios/operations.ts')).operationsScenario()],
+  ['failover', async () => (await import('../scenarios/failover.ts')).failoverScenario()],
   ['fleet', async () => (await import('../scenarios/fleet.ts')).fleetScenario()],
 ]);
 

@@ -54,6 +54,8 @@ const SHARES = {
   strayWriters: 90,
   /** The run ends with long sequences that faults at random do not produce. */
   epilogue: 8,
+  /** VMs are protected by leases. Every seed of the scenario `failover` has this. */
+  protection: 0,
 } as const;
 
 export type Feature = keyof typeof SHARES;

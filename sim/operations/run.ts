@@ -16,6 +16,7 @@ import { SECOND_US, Site } from './site/site.ts';
 import { drawTask } from './tasks/choice.ts';
 import { takeBackups } from './tasks/directories.ts';
 import { endHolds } from './tasks/holds.ts';
+import { protectVms } from './tasks/leases.ts';
 import { bringUp } from './tasks/recovery.ts';
 import { install } from './tasks/vms.ts';
 
@@ -83,6 +84,7 @@ export class OperationsRun {
     for (const vm of site.vms) yield* install(op, vm);
     if (site.features.has('lostDirectories')) yield* takeBackups(op);
     for (const { name } of site.vms) yield* bringUp(op, name);
+    if (site.protection !== null) yield* protectVms(op);
     this.#phase = 'operating';
     site.isCalm = this.#isHealed;
   }

@@ -17,17 +17,23 @@ const FAULTS_MAX = [0, 4, 4, 12, 30];
 
 export interface OperationsOptions {
   /** Default: drawn for each seed. */
-  readonly features?: readonly Feature[];
+  readonly features?: readonly Feature[] | ((world: World) => ReadonlySet<Feature>);
   /** Called at the start of each run, so that a test can plant a fault. */
   readonly onRun?: (run: OperationsRun) => void;
 }
 
-export function operationsScenario({ features, onRun }: OperationsOptions = {}): Scenario<null> {
+export function operationsScenario({
+  features = drawFeatures,
+  onRun,
+}: OperationsOptions = {}): Scenario<null> {
   const runs = new WeakMap<World, OperationsRun>();
   const runOf = (world: World): OperationsRun => {
     const known = runs.get(world);
     if (known !== undefined) return known;
-    const run = new OperationsRun(world, features ? new Set(features) : drawFeatures(world));
+    const run = new OperationsRun(
+      world,
+      typeof features === 'function' ? features(world) : new Set(features),
+    );
     runs.set(world, run);
     onRun?.(run);
     return run;
@@ -63,6 +69,7 @@ export function operationsScenario({ features, onRun }: OperationsOptions = {}):
       // other checkers.
       rule('copies', ({ site }) => site.copies.poll() ?? null),
       rule('one-runner', ({ checks }) => checks.oneRunner.check()?.message ?? null),
+      rule('leases', ({ checks }) => checks.leaseClaims.check()),
       rule('last-write', ({ checks }) => checks.lastWrite.check()),
       rule('held-copies', ({ checks }) => checks.heldCopies.check()),
       rule('devices-left', ({ site }) => frozenTooEarly(site.agents.log)),

@@ -8,6 +8,7 @@ import type { Copy } from '../../operations/journal.ts';
 import type { Command } from '../../operations/operator/commands.ts';
 import { SECOND_US, type Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/world.ts';
+import type { LeaseClaims } from './leases.ts';
 import { isShutdownOverdue } from './shutdowns.ts';
 
 /** A stop whose answer was lost, or a guest that is slow to shut down, may take effect this much later. */
@@ -21,6 +22,7 @@ const REFUSALS: readonly string[] = [
 
 export class HealthyVms {
   readonly #site: Site;
+  readonly #leaseClaims: LeaseClaims;
   /**
    * By VM, the destination copy that holds the current state but has not run yet, as after
    * migrating a paused VM.
@@ -43,8 +45,9 @@ export class HealthyVms {
   /** Hosts that an operator has declared fenced. */
   readonly #declaredFenced = new Set<string>();
 
-  constructor(site: Site) {
+  constructor(site: Site, leaseClaims: LeaseClaims) {
     this.#site = site;
+    this.#leaseClaims = leaseClaims;
     const { journal, copies, world } = site;
     journal.on('booting', (host, { vm }) => {
       this.#booting.add(`${host.name} ${vm}`);
@@ -132,6 +135,7 @@ export class HealthyVms {
     });
     if (
       isStopped ||
+      this.#leaseClaims.isSuperseded(copy) ||
       this.#mayEndWithHost(host, copy) ||
       process.missingPages.size > 0 ||
       this.#unrecorded.has(copy) ||

@@ -3,6 +3,7 @@
  * host often refuses a wrong step, which would hide it from the checkers of outcomes.
  */
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
+import { isFailoverOperator } from '../../../src/protocols/ownership/host-leases.ts';
 import type { Call } from '../../operations/operator/commands.ts';
 import type { Site } from '../../operations/site/site.ts';
 import type { SimHost } from '../../world/world.ts';
@@ -25,7 +26,7 @@ export function watchHostRules(site: Site): void {
       judge('keeps-quorum', host, risksQuorum(site, host, command));
     if (command.type !== 'claim') return;
     judge('no-old-copy', host, revivesCopy(site, host, command));
-    if (command.operator !== 'fencing')
+    if (!isFailoverOperator(command.operator))
       judge('claims-as-told', host, exceedsOrders(site, host, command, [...open]));
   });
   journal.on('booting', (host, { vm }) => judge('owner-first', host, lacksEpoch(site, host, vm)));

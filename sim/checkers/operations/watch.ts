@@ -21,6 +21,7 @@ import { watchHolds } from './holds.ts';
 import { watchHostRules } from './host-rules.ts';
 import { watchImageRecords, watchImageReports } from './images.ts';
 import { LastWrite } from './last-write.ts';
+import { LeaseClaims } from './leases.ts';
 import { watchStrayWriters } from './one-writer.ts';
 import { watchPlans } from './plans.ts';
 import { watchStates } from './same-state.ts';
@@ -31,6 +32,7 @@ import { Unanswered } from './unanswered.ts';
 export interface SiteChecks {
   readonly oneRunner: OneRunner;
   readonly lastWrite: LastWrite;
+  readonly leaseClaims: LeaseClaims;
   readonly custody: Custody;
   readonly heldCopies: HeldCopies;
   readonly unanswered: Unanswered;
@@ -38,7 +40,8 @@ export interface SiteChecks {
 
 export function watchSite(site: Site): SiteChecks {
   const custody = new Custody(site);
-  new HealthyVms(site);
+  const leaseClaims = new LeaseClaims(site);
+  new HealthyVms(site, leaseClaims);
   for (const watch of [
     watchAnswers,
     watchCoreRules,
@@ -62,6 +65,7 @@ export function watchSite(site: Site): SiteChecks {
   return {
     oneRunner: new OneRunner(site.agents.log),
     lastWrite: new LastWrite(site),
+    leaseClaims,
     custody,
     heldCopies: watchHolds(site),
     unanswered: new Unanswered(site),

@@ -23,6 +23,7 @@ import { hangSharedStorage, rewireFenceDevice } from './devices.ts';
 import { drill } from './drills.ts';
 import { epilogue } from './epilogue/epilogue.ts';
 import { runRandomIncident } from './incidents.ts';
+import { leaseDrill } from './leases.ts';
 import { rebootDrill, reopenHosts } from './maintenance.ts';
 import { shutdownDrill } from './reboots.ts';
 import { awaitRestarts, endDrill } from './restarts.ts';
@@ -80,6 +81,12 @@ export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Scr
       60,
       holds(op, () => libvirtLeftover(site)),
     );
+  if (site.protection !== null) {
+    yield* leaseDrill(op);
+    yield* demand(op, 'quorum-commits', 150, () => repairCluster(op));
+    yield* demand(op, 'way-out', 60, () => startAll(op, custody));
+    return null;
+  }
   if (site.features.has('hungStorage')) yield* hangSharedStorage(op);
   if (site.features.has('fenceDevices')) {
     yield* rewireFenceDevice(op);

@@ -22,6 +22,7 @@ import type { ShutdownProgress } from '../../../src/ports/shutdown.ts';
 import type { VmPlace, VmSpec } from '../../../src/ports/vms.ts';
 import { Define } from '../../../src/protocols/vms/define.ts';
 import { AdoptDomain } from '../../../src/protocols/vms/domains/adopt.ts';
+import { SetProtection } from '../../../src/protocols/vms/protection/protect.ts';
 import { Resume } from '../../../src/protocols/vms/resume.ts';
 import { Start } from '../../../src/protocols/vms/start.ts';
 import { Stop } from '../../../src/protocols/vms/stop.ts';
@@ -56,6 +57,10 @@ export type Command =
   | { readonly type: 'stopPlan' | 'cutoverPlan'; readonly planId: string }
   | { readonly type: 'recover'; readonly isDryRun: boolean }
   | { readonly type: 'backup' }
+  | { readonly type: 'protect'; readonly vm: string; readonly isWanted: boolean }
+  | { readonly type: 'setLease'; readonly leaseMs: number }
+  /** What an agent does when it is told to stop. */
+  | { readonly type: 'releaseLease' }
   | { readonly type: 'restore'; readonly text: string }
   | { readonly type: 'confirm'; readonly vm: string }
   | { readonly type: 'group'; readonly change: GroupChange };
@@ -137,6 +142,12 @@ export function send(node: SpawnedNode, command: Command, done: Completion<unkno
       return tell(placement.actor, { ...command, type: 'stop', done });
     case 'recover':
       return recovery.recover(OPERATOR, command.isDryRun, done);
+    case 'protect':
+      return vms.run(new SetProtection(command.vm, command.isWanted, knowledge), done);
+    case 'setLease':
+      return node.settings.set('failover.leaseMs', command.leaseMs, done);
+    case 'releaseLease':
+      return vms.releaseLease(done);
     case 'backup':
       return recovery.backups.take(done);
     case 'restore':

@@ -11,11 +11,13 @@ import { storageOf } from '../../hypervisor/disk/storage.ts';
 import type { SimHost } from '../../world/world.ts';
 import type { Copies } from './copies.ts';
 import type { SiteLibvirt } from './libvirt.ts';
+import type { SiteProtection } from './protection.ts';
 
 interface MachineSite {
   readonly agents: SimAgents;
   readonly copies: Copies;
   readonly libvirt: SiteLibvirt | null;
+  readonly protection: SiteProtection | null;
 }
 
 export class Machine {
@@ -88,6 +90,7 @@ export class Machine {
     this.powerLosses += 1;
     storageOf(this.host).losePower();
     this.#site.libvirt?.on(this.host).losePower();
+    this.#site.protection?.guardOf(this.host).losePower();
     for (const copy of this.#site.copies.on(this.host)) this.#site.copies.kill(copy);
     this.isHung = false;
     this.isIsolated = false;

@@ -31,6 +31,7 @@ import { Copies } from './copies.ts';
 import { checkFenceDevice, fencingOf, runFencingCommand } from './fencing-device.ts';
 import { SiteLibvirt } from './libvirt.ts';
 import { Machine } from './machine.ts';
+import { SiteProtection } from './protection.ts';
 import { Starts } from './starts.ts';
 
 export const SECOND_US = 1_000_000;
@@ -59,6 +60,8 @@ export class Site {
   readonly absences: Absences = new Absences(this);
   /** Null at a site without domains. */
   readonly libvirt: SiteLibvirt | null;
+  /** Null at a site without protected VMs. */
+  readonly protection: SiteProtection | null;
   readonly vms: readonly CatalogVm[];
   /** The VMs whose current disks an operator has named by hand. */
   readonly redefinedVms: Set<string> = new Set();
@@ -88,6 +91,7 @@ export class Site {
       ...firstVoters(world, features),
       electionMs: ELECTION_MS[random.below(ELECTION_MS.length)] as number,
     };
+    this.protection = features.has('protection') ? new SiteProtection(this) : null;
     this.machines = world.hosts.map((host) => new Machine(this, host, group));
     this.agents = new SimAgents(world, {
       streams: 1,
@@ -152,13 +156,16 @@ export class Site {
     node.view.events$.subscribe((event) => this.journal.record('event', host, { event }));
     node.ownership.onChange((vm, now) => this.journal.record('entry', host, { vm, now }));
     const propose = node.ownership.propose.bind(node.ownership);
+    const after = (delayUs: number | undefined, run: () => void): void =>
+      delayUs ? void host.after(delayUs, 'late', run) : run();
     node.ownership.propose = (commands, timeoutMs, done) => {
       for (const command of commands) this.journal.record('proposed', host, { command });
       const onDecided: typeof done = (outcome) => {
         for (const command of commands) this.journal.record('decided', host, { command });
-        done(outcome);
+        after(this.protection?.answerDelayUs(host, commands[0]), () => done(outcome));
       };
-      propose(commands, timeoutMs, onDecided);
+      const send = (): void => propose(commands, timeoutMs, onDecided);
+      after(this.protection?.sendDelayUs(host, commands[0]), send);
     };
     this.journal.record('agentStarted', host, { node });
   }
@@ -187,6 +194,7 @@ export class Site {
     return {
       bootId: `${this.machine(host).powerLosses}`,
       check: () => null,
+      ...(this.protection && { guard: this.protection.guardOf(host) }),
       ...(this.features.has('reboots') && {
         checkMounts: (_vm, _spec, _templates, done) => this.#checkMounts(host, done),
       }),

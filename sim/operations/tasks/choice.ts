@@ -8,6 +8,7 @@ import { changeEngine, changeVoters, leaveTogether } from './cluster.ts';
 import { loseDirectory, reinstallVoters, takeBackups } from './directories.ts';
 import { beginDisaster } from './disaster.ts';
 import { holdEvacuation, holdMigration } from './holds.ts';
+import { changeProtection, outlastLease } from './leases.ts';
 import { maintainHost, rebootHost } from './maintenance.ts';
 import { migrate } from './migrations.ts';
 import { makeMistake } from './mistakes.ts';
@@ -67,6 +68,8 @@ const TASKS: Readonly<Record<string, Task>> = {
     altersCluster: true,
     run: (op, { name }) => hangAndReturn(op, name),
   },
+  outlastLease: { needs: 'protection', weight: 30, run: outlastLease },
+  changeProtection: { needs: 'protection', weight: 5, run: changeProtection },
   shutDown: { needs: 'shutdowns', weight: 1, run: shutDownSite },
   backUp: { needs: 'lostDirectories', weight: 1, altersCluster: true, run: takeBackups },
   loseDirectory: {

@@ -36,9 +36,10 @@ export function* startMissingVm(op: Operator): Script {
     op.agents.some((host) => ['running', 'paused'].includes(op.listed(host, vm)?.state ?? ''));
   const down = op.pick(op.site.vms.filter(({ name }) => !isUp(name)));
   if (down === undefined) return;
-  // Operators mostly leave the VM of a dead host to the site's fencing.
+  // Operators mostly leave the VM of a dead host to the site's fencing or leases.
   const isOwned = op.agents.some((host) => op.ownerOf(host, down.name) !== null);
-  if (isOwned && op.site.features.has('fencing') && op.chance(90)) return;
+  const failsOver = op.site.features.has('fencing') || op.site.protection !== null;
+  if (isOwned && failsOver && op.chance(90)) return;
   yield* bringUp(op, down.name);
 }
 

@@ -1,0 +1,58 @@
+/**
+ * Checks that a VM is claimed for an expired lease only once its old process is gone or frozen, and
+ * that this process never runs again. A guard may know only protected VMs, and must be told the truth.
+ */
+import type { Copy } from '../../operations/journal.ts';
+import type { Site } from '../../operations/site/site.ts';
+
+export class LeaseClaims {
+  readonly #site: Site;
+  /** The processes whose VM was claimed from under them. */
+  #superseded: readonly Copy[] = [];
+
+  constructor(site: Site) {
+    this.#site = site;
+    const { journal, copies, world } = site;
+    const judged = new Set<string>();
+    const everProtected = new Set<string>();
+    journal.on('asked', (_, { call: { command } }) => {
+      if (command.type === 'protect') everProtected.add(command.vm);
+    });
+    journal.on('proposed', (host, { command }) => {
+      const stranger =
+        command.type === 'renew' && command.vms.find(({ vm }) => !everProtected.has(vm));
+      if (stranger) world.violate('leases', `${host.name} covers the unprotected ${stranger.vm}`);
+    });
+    journal.on('entry', (_, { vm, now }) => {
+      if (now?.by.type !== 'claimed' || now.by.operator !== 'lease') return;
+      // Only the first host to apply a claim counts, because the others may do so much later.
+      if (judged.has(`${vm} ${now.epoch}`)) return;
+      judged.add(`${vm} ${now.epoch}`);
+      const { from } = now.by;
+      const oldCopies = copies.of(vm).filter(({ process }) => process.host === from);
+      world.sometimes('a VM was claimed for an expired lease');
+      world.sometimes('a parked VM was claimed', oldCopies.length > 0);
+      this.#superseded = [...this.#superseded, ...oldCopies];
+    });
+  }
+
+  isSuperseded(copy: Copy): boolean {
+    return this.#superseded.includes(copy);
+  }
+
+  check(): string | null {
+    const { protection, world, machines } = this.#site;
+    if (protection === null) return null;
+    const loose = this.#superseded.find(({ process }) => process.isAlive && !process.isFrozen);
+    if (loose && !machines[loose.process.simHost.index]?.isIsolated)
+      return `${loose.process.vm} was claimed, and its process on ${loose.process.host} is not frozen`;
+    for (const host of world.hosts) {
+      const guard = protection.guardOf(host);
+      const thawed = guard.vms.find(
+        (vm) => vm.isParked && guard.copyOf(vm)?.process.isFrozen === false,
+      );
+      if (thawed) return `the guard of ${host.name} takes ${thawed.reference.name} for parked`;
+    }
+    return null;
+  }
+}

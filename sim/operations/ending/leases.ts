@@ -1,0 +1,78 @@
+/** What a healthy cluster owes to its protected VMs, without any operator. */
+import type { SimHost } from '../../world/world.ts';
+import type { Operator } from '../operator/operator.ts';
+import type { Script } from '../operator/script.ts';
+import { mayRunOn } from '../site/catalog.ts';
+import { SECOND_US } from '../site/site.ts';
+import { protectionOf, stopAgentInOrder, whileCutOff } from '../tasks/leases.ts';
+import { demand, holds } from './demand.ts';
+
+/** Returns whether the VM must keep its process. */
+type Drill = (op: Operator, host: SimHost, expirySeconds: number) => Script<boolean>;
+
+const CHECKER = 'protection';
+const OFF_US = 300 * SECOND_US;
+/** For a dead leader's election, the survey and the boot. */
+const FAILOVER_SECONDS = 15;
+
+const DRILLS: readonly Drill[] = [
+  function* powerCut(op, host) {
+    op.site.machine(host).powerOff(OFF_US, true);
+    yield* op.sleep(0);
+    return false;
+  },
+  function* hungAgent(op, host) {
+    op.site.machine(host).hang(OFF_US);
+    yield* op.sleep(0);
+    return false;
+  },
+  function* powerCutOfAllHosts(op) {
+    for (const machine of op.site.machines) machine.powerOff(op.drawUs(1, 10), true);
+    yield* op.sleep(10);
+    return false;
+  },
+  function* networkOutage(op, _, expirySeconds) {
+    yield* whileCutOff(op, op.site.world.hosts, op.sleep(2 * expirySeconds));
+    return true;
+  },
+  function* upgrade(op, host, expirySeconds) {
+    // Fencing would power the host off.
+    const seconds = op.site.features.has('fencing') ? 1 : 2 * expirySeconds;
+    yield* stopAgentInOrder(op, host, seconds);
+    yield* op.sleep(seconds + 2);
+    return true;
+  },
+];
+
+export function* leaseDrill(op: Operator): Script {
+  const { site } = op;
+  const { leaseMs, expirySeconds } = protectionOf(op);
+  const isProtected = (vm: string): boolean =>
+    op.agents.every((host) => site.agents.node(host)?.vms.knowledge.isProtected(vm));
+  const entry = op.pick(site.vms.filter(({ name }) => isProtected(name)));
+  const host = entry && op.hostOf(entry.name);
+  if (!entry || !host || !op.agents.some((other) => other !== host && mayRunOn(entry, other)))
+    return;
+  const { name: vm } = entry;
+  yield* op.run(host, { type: 'setLease', leaseMs });
+  const uncovered = (): string | null => {
+    const lease = site.agents.node(host)?.log.machine.hostLeases.covering(vm);
+    return lease?.expiryMs === leaseMs + protectionOf(op).graceMs ? null : `${vm} is not covered`;
+  };
+  yield* demand(op, CHECKER, 20, holds(op, uncovered));
+  const [before] = site.copies.of(vm);
+  const drill = op.pick(DRILLS) as Drill;
+  const keepsProcess = yield* drill(op, host, expirySeconds);
+  const problem = (): string | null => {
+    const runner = site.copies.of(vm).find(({ process }) => process.isExecuting);
+    if (runner === undefined) return `${vm} does not run after: ${drill.name}`;
+    // Ceph's lock cannot be released from a process that cannot be traced, so that VM is killed.
+    if (runner !== before && before?.process.block.isUntraceable) return null;
+    return (runner === before) === keepsProcess
+      ? null
+      : `${vm} has the wrong process: ${drill.name}`;
+  };
+  yield* demand(op, CHECKER, expirySeconds + FAILOVER_SECONDS, holds(op, problem));
+  site.world.sometimes(`a protected VM ran again after: ${drill.name}`);
+  for (const machine of site.machines) machine.endOutageEarly();
+}

@@ -1,0 +1,113 @@
+/** Failures that last about as long as a lease, and what operators do to protected VMs. */
+import type { SimHost } from '../../world/world.ts';
+import type { Operator } from '../operator/operator.ts';
+import { type Script, wait } from '../operator/script.ts';
+import type { CatalogVm } from '../site/catalog.ts';
+import { LEASES_MS, type SiteProtection } from '../site/protection.ts';
+import { isWhole } from './outages.ts';
+
+type Failure = (op: Operator, host: SimHost, seconds: number) => Script<unknown>;
+
+export function protectionOf({ site }: Operator): SiteProtection {
+  return site.protection as SiteProtection;
+}
+
+/** The VM with a local disk cannot be protected, and `web` is at times left unprotected. */
+export function* protectVms(op: Operator): Script {
+  const host = op.site.world.hostAt(0);
+  const { leaseMs } = protectionOf(op);
+  while (!(yield* op.run(host, { type: 'setLease', leaseMs })).ok) yield* op.sleep(0.3);
+  for (const { name: vm } of op.site.vms)
+    if (vm !== 'web' || op.chance(70)) yield* op.run(host, { type: 'protect', vm, isWanted: true });
+}
+
+export function* changeProtection(op: Operator, { name: vm }: CatalogVm): Script {
+  const at = op.pick(op.agents);
+  if (at === undefined) return;
+  if (op.chance(50)) {
+    yield* op.run(at, { type: 'setLease', leaseMs: op.pick(LEASES_MS) as number });
+    return;
+  }
+  yield* op.run(at, { type: 'protect', vm, isWanted: false });
+  yield* op.sleep(0, 3);
+  yield* op.run(at, { type: 'protect', vm, isWanted: true });
+}
+
+export function* outlastLease(op: Operator, { name: vm }: CatalogVm): Script {
+  const host = op.hostOf(vm);
+  if (host === undefined || !isWhole(op)) return;
+  const { expirySeconds } = protectionOf(op);
+  const seconds = op.drawUs(0.3 * expirySeconds, 1.6 * expirySeconds) / 1e6;
+  yield* (op.pick(FAILURES) as Failure)(op, host, seconds);
+}
+
+const FAILURES: readonly Failure[] = [
+  (op, host, seconds) => whileCutOff(op, [host], op.sleep(seconds)),
+  (op, _, seconds) => whileCutOff(op, op.site.world.hosts, op.sleep(seconds)),
+  (op, host, seconds) => whileCutOff(op, [host], restartAgent(op, host, seconds)),
+  function* (op, host, seconds) {
+    op.site.machine(host).hang(Math.round(seconds * 1e6));
+    yield* op.sleep(0);
+  },
+  function* (op, host) {
+    protectionOf(op).guardOf(host).kill();
+    yield* op.sleep(0);
+  },
+  stopAgentInOrder,
+  hangAfterLateAnswer,
+  returnDuringClaim,
+  returnDuringClaim,
+];
+
+/** Cuts each of `hosts` off from all others, but not from the storage. */
+export function* whileCutOff(op: Operator, hosts: readonly SimHost[], work: Script): Script {
+  const { network } = op.site.world;
+  for (const { index } of hosts) network.cut([index], false, 1);
+  try {
+    yield* work;
+  } finally {
+    for (const { index } of hosts) network.cut([index], false, -1);
+  }
+}
+
+function* restartAgent(op: Operator, host: SimHost, seconds: number): Script {
+  yield* op.sleep(0, seconds / 2);
+  if (op.chance(50)) yield* stopAgentInOrder(op, host, 1);
+  else op.site.machine(host).stopAgent(op.drawUs(0, 1));
+  yield* op.sleep(seconds / 2);
+}
+
+export function* stopAgentInOrder(op: Operator, host: SimHost, seconds: number): Script {
+  if ((yield* op.run(host, { type: 'releaseLease' })).ok)
+    op.site.machine(host).stopAgent(Math.round(seconds * 1e6));
+}
+
+/** The agent hangs just after it has learned, almost too late, of a committed renewal. */
+function* hangAfterLateAnswer(op: Operator, host: SimHost, seconds: number): Script {
+  const { leaseMs, lateRenewalUsByHost } = protectionOf(op);
+  lateRenewalUsByHost.set(host, leaseMs * 500);
+  yield* op.sleep((leaseMs * (1 / 2 + 1 / 8)) / 1000);
+  op.site.machine(host).hang(Math.round(2 * seconds * 1e6));
+}
+
+/** A host stalls as it claims a VM, and the owner comes back meanwhile, perhaps with a new agent. */
+function* returnDuringClaim(op: Operator, owner: SimHost): Script {
+  const { site } = op;
+  const claim = wait<void>((resume) => {
+    let isArmed = true;
+    const disarm = (): void => {
+      if (isArmed) resume();
+      isArmed = false;
+    };
+    const timeoutUs = Math.round(2e6 * protectionOf(op).expirySeconds);
+    site.world.schedule(site.world.nowUs + timeoutUs, 'sleep', 'operator', null, disarm);
+    site.journal.on('proposed', (claimant, { command }) => {
+      if (!isArmed || site.isCalm || command.type !== 'claim') return;
+      const resumeAtUs = site.world.nowUs + op.drawUs(2, 8);
+      site.protection?.heldClaimsUntilUs.set(claimant, resumeAtUs);
+      if (op.chance(50)) site.machine(owner).stopAgent(0);
+      disarm();
+    });
+  });
+  yield* whileCutOff(op, [owner], claim);
+}
