@@ -4,9 +4,19 @@
  */
 import type { Guard, GuardedVm, Watchdog } from '../../../src/ports/guard.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../../src/util/errors.ts';
-import type { SimHost } from '../../world/world.ts';
+import type { SimHost, World } from '../../world/world.ts';
 import type { Copy } from '../journal.ts';
-import type { Site } from './site.ts';
+import type { Copies } from './copies.ts';
+
+export interface GuardSite {
+  readonly world: World;
+  readonly copies: Copies;
+  readonly isCalm: boolean;
+  machine(host: SimHost): {
+    readonly powerLosses: number;
+    powerOff(forUs: number, silently: boolean): void;
+  };
+}
 
 const PPM = 1_000_000;
 /** Two hosts may drift in opposite directions, which nearly uses up the lease's allowance. */
@@ -17,13 +27,13 @@ const LATE_ANSWER_MAX_US = 800_000;
 export class SimGuard implements Guard {
   /** How fast this host's clocks run. */
   readonly driftPpm: number;
-  readonly #site: Site;
+  readonly #site: GuardSite;
   readonly #host: SimHost;
   readonly #graceMs: number;
   #vms: readonly GuardedVm[] = [];
   #isDead = false;
 
-  constructor(site: Site, host: SimHost, graceMs: number) {
+  constructor(site: GuardSite, host: SimHost, graceMs: number) {
     this.#site = site;
     this.#host = host;
     this.#graceMs = graceMs;

@@ -1,8 +1,8 @@
 /** What a site with protected VMs has besides: a guard on each host, and late answers from the log. */
 import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import type { SimHost } from '../../world/world.ts';
-import { SimGuard } from './guard.ts';
-import type { Site } from './site.ts';
+import type { Journal } from '../journal.ts';
+import { type GuardSite, SimGuard } from './guard.ts';
 
 /** Short ones, so that a run has time for several failovers. */
 export const LEASES_MS: readonly number[] = [4_000, 6_000, 12_000];
@@ -16,16 +16,16 @@ export class SiteProtection {
   readonly lateRenewalUsByHost: Map<SimHost, number> = new Map();
   /** The claims of each of these hosts reach the log no sooner than this. */
   readonly heldClaimsUntilUs: Map<SimHost, number> = new Map();
-  readonly #site: Site;
+  readonly #site: GuardSite;
   readonly #guards: readonly SimGuard[];
 
-  constructor(site: Site) {
+  constructor(site: GuardSite, journal: Journal) {
     const random = site.world.random('protection');
     this.#site = site;
     this.leaseMs = LEASES_MS[random.below(LEASES_MS.length)] as number;
     this.graceMs = GRACES_MS[random.below(GRACES_MS.length)] as number;
     this.#guards = site.world.hosts.map((host) => new SimGuard(site, host, this.graceMs));
-    site.journal.on('agentStarted', (host) => host.clock.setDrift(this.guardOf(host).driftPpm));
+    journal.on('agentStarted', (host) => host.clock.setDrift(this.guardOf(host).driftPpm));
   }
 
   /** About how long after its last renewal a host loses its VMs. */

@@ -91,7 +91,7 @@ export class Site {
       ...firstVoters(world, features),
       electionMs: ELECTION_MS[random.below(ELECTION_MS.length)] as number,
     };
-    this.protection = features.has('protection') ? new SiteProtection(this) : null;
+    this.protection = features.has('protection') ? new SiteProtection(this, this.journal) : null;
     this.machines = world.hosts.map((host) => new Machine(this, host, group));
     this.agents = new SimAgents(world, {
       streams: 1,
