@@ -103,7 +103,8 @@ async function awaitLeases(
 
 function describeResult(result: Result): string {
   const { vm } = result;
-  if (result.result === 'failed') return `${result.error.message}\n  ${result.error.hint}`;
+  if (result.result === 'failed')
+    return [result.error.message, result.error.hint ?? []].flat().join('\n  ');
   const { obstacle, risk } = result.survival ?? {};
   if (result.result === 'unprotected') return `${vm} is no longer protected`;
   if (result.result === 'pending') return `${vm} is not protected yet: ${obstacle}`;
