@@ -113,12 +113,10 @@ export class MigrationAdmission {
     const managed = this.#guests.get(guestName);
     if (managed === undefined) return null;
     if (managed.difference) return differenceError(guestName, id, managed.difference);
-    const what = `"${id}" already has a VM named "${guestName}"`;
-    const hint =
-      managed.migrationId === null
-        ? `Choose another destination, or check that VM on ${id} with: dwcp vm list`
-        : `Its migration away from ${id} has not ended yet. Wait for it: dwcp migrations`;
-    return new DwcpError('ERR_DWCP_GUEST_STATE', what, { hint });
+    if (managed.migrationId !== null) return stillLeavingError(guestName, id);
+    return new DwcpError('ERR_DWCP_GUEST_STATE', `"${id}" already has a VM named "${guestName}"`, {
+      hint: `Choose another destination, or check that VM on ${id} with: dwcp vm list`,
+    });
   }
 
   /** Whether this host is at its limit of concurrent migrations, incoming and outgoing together. */
@@ -132,6 +130,16 @@ export function concurrentMigrationLimitError({ id, view }: NodeActorOptions): D
   const what = `"${id}" is at its limit of ${max} concurrent migrations`;
   return new DwcpError('ERR_DWCP_LIMIT', what, {
     hint: 'Wait for one to end, or raise the setting migrations.concurrent.',
+  });
+}
+
+/**
+ * A migration ends at its destination before its source has destroyed the old copy, so one that
+ * leads back may come too early. The code makes it wait in its queue, as for any busy host.
+ */
+function stillLeavingError(guestName: string, host: string): DwcpError {
+  return new DwcpError('ERR_DWCP_LIMIT', `"${host}" still has its copy of "${guestName}"`, {
+    hint: `Its migration away from ${host} has not ended yet. Wait for it: dwcp migrations`,
   });
 }
 

@@ -463,8 +463,8 @@ export class MigrationQueue {
       (each) => each.command.options.to === to && this.#isLinkFull(each),
     );
     if (isBlockedByFullLink) return `the link to "${to}" carries as many disks as it can`;
-    const busyHost = this.#retryAtUsByBusyPeer.has(to) ? to : options.id;
-    return `"${busyHost}" is at its limit of concurrent migrations`;
+    if (this.#retryAtUsByBusyPeer.has(to)) return `"${to}" is busy with other migrations`;
+    return `"${options.id}" is at its limit of concurrent migrations`;
   }
 }
 

@@ -27,7 +27,7 @@ type VerifyResult = MigrationMessage & { type: 'verifyResult' };
  * How long to wait for the destination's next verification result. After the commit, a timeout only
  * skips the verification, because the VM already runs elsewhere.
  */
-const VERIFY_TIMEOUT_US = 120_000_000;
+export const VERIFY_TIMEOUT_US = 120_000_000;
 /**
  * A shorter timeout for comparing the two hosts' pages, used if the link broke after the VM was
  * frozen. The destination may then have given up comparing and never answer. The source should not
