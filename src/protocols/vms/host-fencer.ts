@@ -137,11 +137,18 @@ export class HostFencer<Asker> {
   }
 
   step(input: HostFencerInput<Asker>): Effects<Asker> {
-    this.#clock.advance(input.nowUs);
+    this.#advanceClock(input.nowUs);
     const pollEffects = this.#poll();
     if (input.type === 'poll') return pollEffects;
     if (input.type === 'prove') return [...pollEffects, ...this.#onFenceRequest(input)];
     return [...pollEffects, ...this.#onCommandEnded(input.run, input.outcome)];
+  }
+
+  #advanceClock(nowUs: number): void {
+    this.#clock.advance(nowUs);
+    const waitUs = this.#settings.afterMs * 1000;
+    for (const each of this.#deadHosts.values())
+      each.waitingSinceUs = this.#clock.allowForOutage(each.waitingSinceUs, waitUs);
   }
 
   #poll(): Effects<Asker> {

@@ -5,16 +5,12 @@
 
 import type { HostKnowledge } from './procedure.ts';
 
-/** More than a few elections. After such an outage the other hosts may still be coming back. */
-const LONG_OUTAGE_US = 10_000_000;
-
 export class QuorumClock {
   readonly #group: HostKnowledge['group'];
   #hasQuorum = false;
   #lastStepUs: number | null = null;
   #outageUs = 0;
   #nowUs = 0;
-  #lastLongOutageUs = 0;
 
   constructor({ group }: Pick<HostKnowledge, 'group'>) {
     this.#group = group;
@@ -25,7 +21,7 @@ export class QuorumClock {
     return this.#hasQuorum;
   }
 
-  /** Only for use with `elapsedSince`. */
+  /** Only for use with `elapsedSince` and `allowForOutage`. */
   get nowUs(): number {
     return this.#nowUs;
   }
@@ -42,11 +38,18 @@ export class QuorumClock {
       return;
     }
     this.#outageUs += stepUs;
-    if (this.#outageUs > LONG_OUTAGE_US) this.#lastLongOutageUs = this.#nowUs;
   }
 
-  /** Begins again at zero after a long outage. */
   elapsedSince(startUs: number): number {
-    return this.#nowUs - Math.max(startUs, this.#lastLongOutageUs);
+    return this.#nowUs - startUs;
+  }
+
+  /**
+   * The new start of a wait, after each `advance`. Hosts need time to come back from an outage, so
+   * the wait lasts at least as long again as the outage did, up to its whole length.
+   */
+  allowForOutage(startUs: number, waitUs: number): number {
+    if (this.#outageUs === 0) return startUs;
+    return Math.max(startUs, this.#nowUs - Math.max(0, waitUs - this.#outageUs));
   }
 }

@@ -122,7 +122,7 @@ test('an election pauses the countdown, and forgets no fencing', () => {
   const elect = () => {
     scene.leader = null;
     scene.poll();
-    Object.assign(scene, { nowUs: scene.nowUs + 2_000_000, leader: 'c' });
+    Object.assign(scene, { nowUs: scene.nowUs + 900, leader: 'c' });
     scene.poll();
   };
   scene.nowUs = 9_000;
@@ -136,18 +136,23 @@ test('an election pauses the countdown, and forgets no fencing', () => {
   assert.equal(scene.prove('w'), 'w off under 1');
 });
 
-test('after a long outage a dead host gets its whole time again', () => {
-  const scene = new FenceScene();
-  scene.nowUs = 9_000;
-  scene.poll();
-  scene.leader = null;
-  scene.poll();
-  Object.assign(scene, { nowUs: 60_000_000, leader: 'c' });
-  scene.poll();
-  scene.nowUs += 9_999;
-  assert.match(scene.prove('v'), /has not passed/);
-  scene.nowUs += 1;
-  assert.equal(scene.prove('v'), 'runCommand 1');
+test('after an outage a dead host gets as long again to return, up to its whole time', () => {
+  for (const [outageUs, waitUs] of [
+    [4_000, 4_000],
+    [60_000_000, 10_000],
+  ] as const) {
+    const scene = new FenceScene();
+    scene.nowUs = 9_000;
+    scene.poll();
+    scene.leader = null;
+    scene.poll();
+    Object.assign(scene, { nowUs: scene.nowUs + outageUs, leader: 'c' });
+    scene.poll();
+    scene.nowUs += waitUs - 1;
+    assert.match(scene.prove('v'), /has not passed/);
+    scene.nowUs += 1;
+    assert.equal(scene.prove('v'), 'runCommand 1');
+  }
 });
 
 test('a host that loses its quorum kills its fence command, and runs it again without a new wait', () => {

@@ -164,6 +164,8 @@ test('a renewal or a start of the agent that comes first defeats a claim', () =>
 test('time without a leader never counts, and after a long outage the count begins again', () => {
   for (const [outageSeconds, expirySeconds] of [
     [5, 49.5],
+    [12, 56.5],
+    [20, 71],
     [180, 254.5],
   ] as const) {
     const cluster = cutOff();

@@ -15,7 +15,7 @@ const OVERDUE_FRACTION = 0.2;
 export class LeaseExpiry {
   readonly #knowledge: HostKnowledge;
   readonly #clock: QuorumClock;
-  #firstSeenUsByRenewal: ReadonlyMap<number, number> = new Map();
+  #startUsByRenewal: ReadonlyMap<number, number> = new Map();
 
   constructor(knowledge: HostKnowledge) {
     this.#knowledge = knowledge;
@@ -24,10 +24,10 @@ export class LeaseExpiry {
 
   poll(nowUs: number): void {
     this.#clock.advance(nowUs);
-    this.#firstSeenUsByRenewal = new Map(
-      this.#leasesOfOthers().map(({ renewal }) => [
-        renewal,
-        this.#firstSeenUsByRenewal.get(renewal) ?? this.#clock.nowUs,
+    this.#startUsByRenewal = new Map(
+      this.#leasesOfOthers().map((lease) => [
+        lease.renewal,
+        this.#clock.allowForOutage(this.#startUs(lease), waitUsFor(lease)),
       ]),
     );
   }
@@ -61,11 +61,19 @@ export class LeaseExpiry {
     return [...log().hostLeases.byHost].flatMap(([host, lease]) => (host === self ? [] : lease));
   }
 
-  #elapsedUs({ renewal }: HostLease): number {
-    return this.#clock.elapsedSince(this.#firstSeenUsByRenewal.get(renewal) ?? this.#clock.nowUs);
+  #startUs({ renewal }: HostLease): number {
+    return this.#startUsByRenewal.get(renewal) ?? this.#clock.nowUs;
+  }
+
+  #elapsedUs(lease: HostLease): number {
+    return this.#clock.elapsedSince(this.#startUs(lease));
   }
 
   #remainingUs(lease: HostLease): number {
-    return lease.expiryMs * 1000 * DRIFT_FACTOR - this.#elapsedUs(lease);
+    return waitUsFor(lease) - this.#elapsedUs(lease);
   }
+}
+
+function waitUsFor({ expiryMs }: HostLease): number {
+  return expiryMs * 1000 * DRIFT_FACTOR;
 }
