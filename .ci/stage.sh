@@ -4,6 +4,7 @@
 stage_limit_seconds=${stage_limit_seconds:-3600}
 stage_results=()
 stage_failures=0
+background_name_by_pid=()
 
 # `timeout` puts each stage in its own process group, which neither Ctrl-C nor a signal to this script reaches.
 stop_stages() {
@@ -25,18 +26,21 @@ stage() {
   record "$1" $status $((SECONDS - began))
 }
 
-# background_stage NAME COMMAND...: runs until await_background, on the processor time that other stages leave.
+# background_stage NAME COMMAND...: runs beside the later stages, until await_background.
 background_stage() {
   echo "ci: $1, in the background: ${*:2}"
-  timeout --kill-after=10 "$stage_limit_seconds" nice -n 19 "${@:2}" &
-  background_name=$1 background_pid=$!
+  timeout --kill-after=10 "$stage_limit_seconds" "${@:2}" &
+  background_name_by_pid[$!]=$1
 }
 
-# The time that it reports is only this wait.
+# The times that it reports are only these waits.
 await_background() {
-  local began=$SECONDS status=0
-  wait "$background_pid" || status=$?
-  record "$background_name" $status $((SECONDS - began))
+  local pid began status
+  for pid in "${!background_name_by_pid[@]}"; do
+    began=$SECONDS status=0
+    wait "$pid" || status=$?
+    record "${background_name_by_pid[pid]}" $status $((SECONDS - began))
+  done
 }
 
 # record NAME STATUS SECONDS

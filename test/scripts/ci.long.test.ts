@@ -59,7 +59,7 @@ test('the CI gate runs npm test with the list of allowed skips, and passes when 
   const { status, said: output } = gate('nothing');
   assert.equal(status, 0, output);
   assert.match(output, /^ran test with .*\/\.ci\/allowed-skips\.json$/m);
-  assert.match(output, /0 of 6 stages failed/);
+  assert.match(output, /0 of 7 stages failed/);
 });
 
 test('a failing stage fails the CI gate, is not retried, and does not prevent later stages from running', () => {
@@ -68,13 +68,14 @@ test('a failing stage fails the CI gate, is not retried, and does not prevent la
   assert.equal(output.match(/^ran scripts\/check/gm)?.length, 1);
   assert.match(output, /lint and types: FAILED with status 3/);
   assert.match(output, /long tests of the promise: passed/);
-  assert.match(output, /1 of 6 stages failed/);
+  assert.match(output, /1 of 7 stages failed/);
 });
 
 test('a stage that fails in the background fails the CI gate', () => {
-  const { status, said: output } = gate('*run?raft*');
+  const { status, said: output } = gate('*run?raft*|scripts/test.mjs?test/lab/*');
   assert.equal(status, 1);
   assert.match(output, /seeds: FAILED with status 1/);
+  assert.match(output, /cluster of stock hosts: FAILED with status 3/);
 });
 
 test('without usable KVM, the CI gate runs the firmware test in the KVM lab', () => {

@@ -34,6 +34,8 @@ export interface LabOptions {
   readonly packages?: readonly string[];
   /** False leaves it to `startAgents`. */
   readonly agents?: boolean;
+  /** Leaves the election timeout as `dwcp init` sets it, although the hosts share a few cores. */
+  readonly hasDefaultElection?: boolean;
   /** Merged into each agent's configuration. */
   readonly settings?: Settings;
   /** The same, where they differ between hosts. */
@@ -140,7 +142,8 @@ export class LibvirtCluster {
     const listen = ({ address, number }: LabHost): string[] =>
       network === 'switch' ? [] : ['--listen', `${address}:${7000 + 10 * number}`];
     // All hosts share a few cores, and a busy leader must not look dead.
-    const election = ['--election-ms', emulated.length > 0 ? '10000' : '3000'];
+    const electionMs = emulated.length > 0 ? '10000' : '3000';
+    const election = this.#options.hasDefaultElection ? [] : ['--election-ms', electionMs];
     const init = ['init', ...others, ...election, ...listen(this.host(first)), '--json'];
     for (const { host, token } of JSON.parse(await this.dwcp(first, ...init)).tokens) {
       this.#options.signal?.throwIfAborted();

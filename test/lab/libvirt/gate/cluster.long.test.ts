@@ -1,20 +1,23 @@
 /** What the gate checks on three stock hosts. The tests share one cluster, whose set-up is slow. */
-import { after, before, test } from 'node:test';
+import { after, before, type TestContext, test } from 'node:test';
 import { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
-import { migratesTwice } from './example.ts';
+import { failsOver, migratesTwice } from './example.ts';
 import { followsVirsh } from './lifecycle.ts';
 import { survivesAbortAndPause } from './migrate.ts';
 import { refusesUnknownOverlay } from './monitor-snapshot.ts';
 
-const lab = new LibvirtCluster({ nfs: false });
+const lab = new LibvirtCluster({ nfs: false, hasDefaultElection: true });
 before(() => lab.start());
 after(() => lab.stop());
 
 /** Runs a test on hosts without domains, and shows their journals if it fails. */
-function testOnLab(name: string, body: (lab: LibvirtCluster) => Promise<void>): void {
-  test(name, async () => {
+function testOnLab(
+  name: string,
+  body: (lab: LibvirtCluster, t: TestContext) => Promise<void>,
+): void {
+  test(name, async (t) => {
     await removeDomains();
-    await body(lab).catch(async (error: unknown) => {
+    await body(lab, t).catch(async (error: unknown) => {
       console.error(await lab.journals());
       throw error;
     });
@@ -32,8 +35,11 @@ async function removeDomains(): Promise<void> {
 }
 
 testOnLab(
-  'a stock domain migrates twice, the second time directly, with no file edited',
-  migratesTwice,
+  'a stock domain migrates twice, and fails over within a minute, with no file edited',
+  async (_, t) => {
+    await migratesTwice(lab);
+    await failsOver(lab, t);
+  },
 );
 for (const dataPath of ['stream', 'direct'] as const) {
   testOnLab(`on the ${dataPath} path, a domain survives an abort, and stays paused if it was`, () =>

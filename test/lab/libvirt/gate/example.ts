@@ -1,44 +1,89 @@
 /** The tutorial's libvirt part, on hosts that have only had the package installed, init and join. */
 import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
+import { SHARED } from '../../../../bench/libvirt/cluster/host.ts';
 import type { LibvirtCluster } from '../../../../bench/libvirt/cluster/lab.ts';
-import { keepsWriting, virtInstall } from '../../../../bench/libvirt/cluster/virt-install.ts';
+import {
+  keepsWriting,
+  readLedger,
+  virtInstall,
+} from '../../../../bench/libvirt/cluster/virt-install.ts';
 import type { MigrationReceipt } from '../../../../src/api.ts';
-import { untilEqual } from '../../../util/until.ts';
+import { until, untilEqual } from '../../../util/until.ts';
 import { TUTORIAL_COMMANDS } from './tutorial-commands.ts';
 
+const IMAGE = `${SHARED}/web.qcow2`;
+/** The README's promise. The lease takes 46 s of it on any machine, and the rest is for a busy one. */
+const FAILOVER_SEC_MAX = 60;
+
+function runOn(lab: LibvirtCluster, host: string, command: string): Promise<string> {
+  return lab.dwcp(host, ...command.replace('host-', '').replace('/srv/shared', SHARED).split(' '));
+}
+
+/** Leaves the domain `web` running on c. */
 export async function migratesTwice(lab: LibvirtCluster): Promise<void> {
-  const image = `${lab.shared}/web.qcow2`;
-  await virtInstall(lab.host('a'), 'web', image);
+  await virtInstall(lab.host('a'), 'web', IMAGE);
   const { adopt, migrate, migrateAgain, drain, restore } = TUTORIAL_COMMANDS;
-  const run = (host: string, command: string): Promise<string> =>
-    lab.dwcp(host, ...command.replace('host-', '').replace('/srv/shared', lab.shared).split(' '));
-  await assert.rejects(run('b', 'host drain a --dry-run'), /does not manage: web/);
-  await run('a', adopt);
+  await assert.rejects(runOn(lab, 'b', 'host drain a --dry-run'), /does not manage: web/);
+  await runOn(lab, 'a', adopt);
 
   for (const [command, from, to, dataPath] of [
     [migrate, 'a', 'b', 'stream'],
     [migrateAgain, 'b', 'c', 'direct'],
   ] as const) {
-    const json = await run(from, `${command} --json`);
+    const json = await runOn(lab, from, `${command} --json`);
     const { memory, verified } = JSON.parse(json.split('\n').at(-1) ?? '')
       .receipt as MigrationReceipt;
     assert.deepEqual({ memory, verified }, { memory: dataPath, verified: true }, json);
     const left = () => lab.host(from).virsh('list', '--all', '--name');
     await untilEqual(left, '', `the domain has left ${from}`);
-    const { boots } = await keepsWriting(lab.host(to), image);
+    const { boots } = await keepsWriting(lab.host(to), IMAGE);
     assert.equal(boots, 1);
-    assert.equal(await lab.host(to).run('stat', '-c%U', image), 'libvirt-qemu');
+    assert.equal(await lab.host(to).run('stat', '-c%U', IMAGE), 'libvirt-qemu');
   }
 
   const domainsOnC = () => lab.host('c').virsh('list', '--all', '--name');
-  await run('a', drain);
+  await runOn(lab, 'a', drain);
   await untilEqual(domainsOnC, '', 'the domain has left the drained host');
-  await run('a', restore);
+  await runOn(lab, 'a', restore);
   await untilEqual(domainsOnC, 'web', 'the domain is back');
-  assert.equal((await keepsWriting(lab.host('c'), image)).boots, 1);
+  assert.equal((await keepsWriting(lab.host('c'), IMAGE)).boots, 1);
 
   for (const host of lab.hosts) {
     const edited = await host.sh('dpkg --verify $(dpkg -S /etc/libvirt/*.conf | cut -d: -f1)');
     assert.equal(edited, '', `libvirt's files on ${host.name} are as Debian ships them`);
   }
+}
+
+export async function failsOver(lab: LibvirtCluster, t: TestContext): Promise<void> {
+  const [a, b, c] = [lab.host('a'), lab.host('b'), lab.host('c')];
+  assert.match(await runOn(lab, 'a', TUTORIAL_COMMANDS.protect), /^web is protected on c/);
+
+  const cutMs = performance.now();
+  const elapsedSec = (): number => Math.round((performance.now() - cutMs) / 100) / 10;
+  await lab.powerOff('c');
+  const atCut = await readLedger(a, IMAGE);
+  const hostsWithQemu = () => lab.hosts.filter((host) => host.qemuPid('web') !== null);
+  const target = await until(() => hostsWithQemu()[0], 'web fails over', { everyMs: 500 });
+  const startedSec = elapsedSec();
+  const booted = async () => {
+    const ledger = await readLedger(b, IMAGE);
+    return ledger.boots > atCut.boots && ledger;
+  };
+  const atBoot = await until(booted, 'its guest boots', { everyMs: 250 });
+  const bootedSec = elapsedSec();
+  t.diagnostic(
+    `after the power cut, QEMU started in ${startedSec} s, and its guest wrote in ${bootedSec} s`,
+  );
+  assert.ok(bootedSec <= FAILOVER_SEC_MAX, `the failover took ${bootedSec} s`);
+  assert.ok(atBoot.writes >= atCut.writes, 'no write is lost');
+
+  await lab.powerOn('c');
+  await assert.rejects(c.virsh('start', 'web'), /dwcp: "web" is owned by|failed to get domain/);
+  await untilEqual(() => c.virsh('list', '--all', '--name'), '', 'c drops its definition');
+  assert.equal((await keepsWriting(target, IMAGE)).boots, atCut.boots + 1);
+  assert.deepEqual(
+    hostsWithQemu().map(({ name }) => name),
+    [target.name],
+  );
 }

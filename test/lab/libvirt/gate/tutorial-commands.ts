@@ -5,4 +5,5 @@ export const TUTORIAL_COMMANDS = {
   migrateAgain: 'migrate web --to host-c',
   drain: 'host drain host-c',
   restore: 'host restore host-c',
+  protect: 'vm protect --all',
 } as const;
