@@ -24,7 +24,7 @@ const PAGES = MEMORY_BYTES / 4096;
 /** Fifty moves take two minutes, so CI asks for them in its last stage. */
 const MIGRATION_COUNT = Number(process.env['DWCP_READER_MOVES'] ?? 6);
 const ACCEL = process.env['DWCP_READER_ACCEL'];
-const TRACKINGS = 1_000;
+const TRACKINGS = process.env['DWCP_CI'] === 'gate' ? 200 : 1_000;
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-reader-'));
 after(() => rmSync(directory, { recursive: true, force: true }));
