@@ -46,7 +46,7 @@ const DRILLS: readonly Drill[] = [
 
 export function* leaseDrill(op: Operator): Script {
   const { site } = op;
-  const { leaseMs, expirySeconds } = protectionOf(op);
+  const { leaseMs, graceMs, expirySeconds } = protectionOf(op);
   const isProtected = (vm: string): boolean =>
     op.agents.every((host) => site.agents.node(host)?.vms.knowledge.isProtected(vm));
   const entry = op.pick(site.vms.filter(({ name }) => isProtected(name)));
@@ -57,7 +57,8 @@ export function* leaseDrill(op: Operator): Script {
   yield* op.run(host, { type: 'setLease', leaseMs });
   const uncovered = (): string | null => {
     const lease = site.agents.node(host)?.log.machine.hostLeases.covering(vm);
-    return lease?.expiryMs === leaseMs + protectionOf(op).graceMs ? null : `${vm} is not covered`;
+    // A longer lease of the time of the faults must have run out.
+    return lease && lease.expiryMs <= leaseMs + graceMs ? null : `${vm} is not covered`;
   };
   yield* demand(op, CHECKER, 20, holds(op, uncovered));
   const [before] = site.copies.of(vm);

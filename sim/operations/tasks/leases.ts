@@ -1,4 +1,5 @@
 /** Failures that last about as long as a lease, and what operators do to protected VMs. */
+import type { OwnershipCommand } from '../../../src/ports/ownership/types.ts';
 import type { SimHost } from '../../world/world.ts';
 import type { Operator } from '../operator/operator.ts';
 import { type Script, wait } from '../operator/script.ts';
@@ -55,6 +56,7 @@ const FAILURES: readonly Failure[] = [
   },
   stopAgentInOrder,
   hangAfterLateAnswer,
+  hangAfterLateAnswer,
   returnDuringClaim,
   returnDuringClaim,
 ];
@@ -82,32 +84,45 @@ export function* stopAgentInOrder(op: Operator, host: SimHost, seconds: number):
     op.site.machine(host).stopAgent(Math.round(seconds * 1e6));
 }
 
-/** The agent hangs just after it has learned, almost too late, of a committed renewal. */
+/** The agent hangs just after it has learned, almost too late, of its last committed renewal. */
 function* hangAfterLateAnswer(op: Operator, host: SimHost, seconds: number): Script {
   const { leaseMs, lateRenewalUsByHost } = protectionOf(op);
-  lateRenewalUsByHost.set(host, leaseMs * 500);
-  yield* op.sleep((leaseMs * (1 / 2 + 1 / 8)) / 1000);
+  const lateSeconds = (0.6 * leaseMs) / 1000;
+  lateRenewalUsByHost.set(host, Math.round(lateSeconds * 1e6));
+  yield* awaitCommand(op, 'decided', (by, { type }) => by === host && type === 'renew');
+  yield* whileCutOff(op, [host], op.sleep(lateSeconds + 0.01));
   op.site.machine(host).hang(Math.round(2 * seconds * 1e6));
 }
 
-/** A host stalls as it claims a VM, and the owner comes back meanwhile, perhaps with a new agent. */
+/** A claim is slow to reach the log, and the owner comes back meanwhile, perhaps with a new agent. */
 function* returnDuringClaim(op: Operator, owner: SimHost): Script {
   const { site } = op;
-  const claim = wait<void>((resume) => {
-    let isArmed = true;
-    const disarm = (): void => {
-      if (isArmed) resume();
-      isArmed = false;
-    };
-    const timeoutUs = Math.round(2e6 * protectionOf(op).expirySeconds);
-    site.world.schedule(site.world.nowUs + timeoutUs, 'sleep', 'operator', null, disarm);
-    site.journal.on('proposed', (claimant, { command }) => {
-      if (!isArmed || site.isCalm || command.type !== 'claim') return;
-      const resumeAtUs = site.world.nowUs + op.drawUs(2, 8);
-      site.protection?.heldClaimsUntilUs.set(claimant, resumeAtUs);
-      if (op.chance(50)) site.machine(owner).stopAgent(0);
-      disarm();
-    });
+  const claim = awaitCommand(op, 'proposed', (claimant, { type }) => {
+    if (type !== 'claim') return false;
+    protectionOf(op).heldClaimsUntilUs.set(claimant, site.world.nowUs + op.drawUs(2, 8));
+    return true;
   });
   yield* whileCutOff(op, [owner], claim);
+  if (op.chance(50)) site.machine(owner).stopAgent(0);
+}
+
+/** Gives up after a while, because another fault may prevent the command. */
+function* awaitCommand(
+  op: Operator,
+  stage: 'proposed' | 'decided',
+  isAwaited: (host: SimHost, command: OwnershipCommand) => boolean,
+): Script {
+  const { site } = op;
+  yield* wait<void>((resume) => {
+    let isWaiting = true;
+    const end = (): void => {
+      if (isWaiting) resume();
+      isWaiting = false;
+    };
+    const timeoutUs = Math.round(2e6 * protectionOf(op).expirySeconds);
+    site.world.schedule(site.world.nowUs + timeoutUs, 'sleep', 'operator', null, end);
+    site.journal.on(stage, (host, { command }) => {
+      if (isWaiting && !site.isCalm && isAwaited(host, command)) end();
+    });
+  });
 }
