@@ -109,7 +109,11 @@ test('the full CI run includes every command of the CI gate, or a more thorough 
   const full = gate('nothing', 'full');
   assert.equal(full.status, 0, full.said);
   const inFull = commandsOf(full.said);
+  const [promise, cluster] = ['--only-listed .ci/promise.json', 'test/lab/libvirt/gate/cluster'];
+  const wholePromise = new RegExp(`${promise} --except test/kvm/firmware$`);
   const larger: Readonly<Record<string, RegExp>> = {
+    [`scripts/test.mjs ${cluster}`]: wholePromise,
+    [`scripts/test.mjs ${promise} --except test/kvm/firmware,${cluster}`]: wholePromise,
     'scripts/test.mjs test/kvm/firmware': /^run test:kvm-firmware$/,
   };
   // The gate builds these in advance, and the full run when a test needs them. Seeds have their own test.
@@ -252,7 +256,7 @@ test('the CI gate runs every stage, regardless of the saved results of a full ru
   assert.equal(full(['quick']).status, 0);
   const { said: output } = run(root, ['.ci/run']);
   assert.match(output, /^ran test in gate$/m);
-  assert.match(output, /0 of 6 stages failed/);
+  assert.match(output, /0 of 7 stages failed/);
 });
 
 test('a skipped test fails the run unless the list of allowed skips has its name, its skip message and a reason', () => {
