@@ -81,7 +81,11 @@ class FencingActor {
     this.#fencer = new HostFencer(knowledge, settings, objectionToDeviceOf);
     this.#failoverQueue = new FailoverQueue(knowledge, priorityOf);
     this.#leaseExpiry = new LeaseExpiry(knowledge);
-    view.expiredRenewalOf = (vm) => this.#leaseExpiry.expiredRenewalOf(vm);
+    view.expiredRenewalOf = (vm) => {
+      // As of the last poll, a target would often refuse the leader's first attempt.
+      this.#leaseExpiry.poll(context.nowUs());
+      return this.#leaseExpiry.expiredRenewalOf(vm);
+    };
     view.failoverCountdownMs = (vm) => this.#countdownMs(vm);
     schedulePoll(context);
   }
