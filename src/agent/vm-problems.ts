@@ -48,10 +48,11 @@ function reportedProblemsOf({ host, record }: GroupMember, node: DwcpNode): read
 }
 
 function unreachableVmsOf({ host, vms }: GroupMember, node: DwcpNode): readonly VmProblem[] {
-  return node.vms.survival(vms).map(({ vm, countdownMs }) => {
+  return node.vms.survival(vms).map(({ vm, by, countdownMs }) => {
+    const outlook = by === null ? 'It will not fail over, so' : 'Unless it fails over,';
     const next =
       countdownMs === null
-        ? `Unless it fails over, bring ${host} back, or power it off and run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`
+        ? `${outlook} bring ${host} back, or power it off and run: dwcp vm claim ${shellQuote(vm)} --host-is-fenced`
         : `It fails over in ${Math.ceil(countdownMs / 1000)} s, unless ${host} returns`;
     const text = `the state of "${vm}" is unknown, because ${host} is unreachable. ${next}`;
     return { vm, cause: 'hostUnreachable', text };

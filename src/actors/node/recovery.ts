@@ -318,6 +318,6 @@ function isSameProcess(one: GuestReference, other: GuestReference): boolean {
 
 function processGoneError({ name, pid }: GuestReference): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `the process of "${name}" (pid ${pid}) is gone`, {
-    hint: 'The VM ended while its agent was down. Check with "dwcp status" that no other host runs it, then start it again.',
+    hint: 'The VM ended while its agent was down. "dwcp vm list --all" says whether it runs elsewhere, will be restarted, or waits for "dwcp vm start".',
   });
 }
