@@ -31,6 +31,16 @@ export function diskBehaviour(open: OpenFixture): void {
     await source.ask('cont');
   });
 
+  test('a paused VM releases its disk lock when its device state is saved for Xen', async (t) => {
+    const { source, destination } = await (await migrate(open(t), { vm })).loaded();
+    await source.ask('migrate_cancel');
+    await source.waitForEvent('RESUME');
+    await source.ask('stop');
+    await source.ask('xen-save-devices-state', { filename: '/dev/null', live: true });
+    await destination.ask('cont');
+    await source.refuses('cont', {}, /lock/);
+  });
+
   test('a transaction may be empty, and bitmap names must be unique', async (t) => {
     const qemu = await boot(open(t), vm);
     await qemu.ask('transaction', { actions: [] });

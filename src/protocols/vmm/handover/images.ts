@@ -31,7 +31,8 @@ export function* releaseImages(vm: string): QmpSequence<void> {
 
 /** Also for a VM that stays paused, so that no other QEMU can open its images. */
 export function* reacquireImages(): QmpSequence<void> {
-  if (yield* hasMigrationReleasedImages()) return;
+  // A migration's destination may have them by now. Its abort takes them back.
+  if (isPausedByMigration(runStateOf(yield* runCommand('query-status')))) return;
   if (!(yield* trySetActive(true))) yield* activateByExport();
 }
 
@@ -56,7 +57,6 @@ function* activateByExport(): QmpSequence<void> {
   }
 }
 
-/** Only resuming the VM takes those back, because the destination may have them by now. */
 function* hasMigrationReleasedImages(): QmpSequence<boolean> {
   const [state, answer] = yield* runCommands(command('query-status'), command('query-migrate'));
   const migration = parseMigrationInfo(answer);
