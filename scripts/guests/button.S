@@ -1,5 +1,5 @@
 # A firmware guest for the machine type `pc`. It rewrites 128 pages without end, and powers off when the power button is
-# pressed. With the symbol IGNORES_BUTTON it does not.
+# pressed. With the symbol IGNORES_BUTTON it does not, and with SUSPENDS it goes to sleep instead.
         .code16
         .set PM, 0x600                  # ACPI's registers: status at +0, enable at +2, control at +4
         .set BUTTON, 0x100
@@ -30,7 +30,11 @@ page:   mov %bx, %ds
         test $BUTTON, %ax
         jz round
         mov $PM + 4, %dx
+.ifdef SUSPENDS
+        mov $0x2400, %ax                # sleep state 1 is "suspend to RAM"
+.else
         mov $0x2000, %ax                # sleep state 0 is "off"
+.endif
         out %ax, %dx
         jmp round
 

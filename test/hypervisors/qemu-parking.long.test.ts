@@ -1,7 +1,15 @@
 /** Parks a real QEMU of each supported release, and starts a second one on its storage. */
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, realpathSync, rmSync } from 'node:fs';
+import {
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  realpathSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
@@ -14,8 +22,11 @@ import { until } from '../util/until.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'dwcp-parking-'));
 after(() => rmSync(root, { recursive: true, force: true }));
-const firmware = join(root, 'counter.bin');
-execFileSync('node', ['scripts/guests/counter.mjs', firmware]);
+const [firmware, writer] = [join(root, 'button.bin'), join(root, 'writer.bin')];
+execFileSync('node', ['scripts/guests/counter.mjs', firmware, 'button', 'SUSPENDS=1']);
+execFileSync('node', ['scripts/guests/counter.mjs', writer, 'writer']);
+
+const MACHINE = ['-machine', 'pc,accel=tcg', '-m', '16', '-nodefaults', '-display', 'none'];
 
 const park = (guest: RealQemuGuest) => toPromise<void>((done) => guest.parking.park(done));
 const unpark = (guest: RealQemuGuest) => toPromise<void>((done) => guest.parking.unpark(done));
@@ -34,7 +45,7 @@ async function startVm(t: TestContext, qemu: QemuBinary, hasTpm = false) {
   const tpm = join(directory, 'tpm');
   mkdirSync(tpm);
   const args = [
-    ...['-machine', 'pc,accel=tcg', '-m', '16', '-nodefaults', '-display', 'none'],
+    ...MACHINE,
     ...['-bios', firmware, '-drive', `if=virtio,id=disk,format=qcow2,cache=unsafe,file=${disk}`],
     ...(hasTpm
       ? ['-chardev', `socket,id=c,path=${tpm}/s`, '-tpmdev', 'emulator,id=t,chardev=c']
@@ -59,6 +70,21 @@ async function startVm(t: TestContext, qemu: QemuBinary, hasTpm = false) {
     return adopted;
   };
   return { guest, disk, tpm, start, restartAgent };
+}
+
+/** A VM that writes to its disk until that fails. An unallocated place leaves metadata to flush. */
+async function startFailingVm(t: TestContext, qemu: QemuBinary, isAllocated: boolean) {
+  const dataDir = mkdtempSync(join(root, 'vm-'));
+  const disk = await makeQcow2(join(dataDir, 'disk.qcow2'), 2 ** 24);
+  if (isAllocated) execFileSync('qemu-io', ['-c', 'write -P 0 0 64k', disk]);
+  const rules = join(dataDir, 'rules');
+  writeFileSync(rules, '[inject-error]\nevent = "write_aio"\niotype = "write"\nerrno = "28"\n');
+  const drive = `if=ide,format=qcow2,file=blkdebug:${rules}:${disk}`;
+  const args = [...MACHINE, '-bios', writer, '-drive', drive];
+  const guest = (await qemuGuest({ name: 'vm', args, qemu }).open({ dataDir })) as RealQemuGuest;
+  t.after(() => kill(guest));
+  await until(async () => (await statusOf(guest)) === 'io-error', 'a write fails');
+  return guest;
 }
 
 for (const suite of [['--suite', 'bookworm'], []]) {
@@ -116,6 +142,30 @@ for (const suite of [['--suite', 'bookworm'], []]) {
     await migrate(2 ** 30, 'completed');
     await park(guest);
     await start();
+  });
+
+  test(`QEMU ${version}: a sleeping VM is parked, and sleeps on afterwards`, async (t) => {
+    const { guest, start } = await startVm(t, qemu);
+    await until(async () => {
+      await ask(guest, 'system_powerdown');
+      return (await statusOf(guest)) === 'suspended';
+    }, 'the guest sleeps');
+    await park(guest);
+    await kill(await start());
+    await unpark(guest);
+    assert.equal(await statusOf(guest), 'suspended');
+    await assert.rejects(start(), /lock/);
+  });
+
+  test(`QEMU ${version}: a VM with an I/O error is parked, unless QEMU still has a write to flush`, async (t) => {
+    const flushed = await startFailingVm(t, qemu, true);
+    await park(flushed);
+    await unpark(flushed);
+    assert.equal(await statusOf(flushed), 'io-error');
+    const unflushed = await startFailingVm(t, qemu, false);
+    await assert.rejects(park(unflushed), /inactivate/);
+    await unpark(unflushed);
+    assert.equal(await statusOf(unflushed), 'io-error');
   });
 
   test(`QEMU ${version}: the next agent finds a VM and its TPM parked, and resumes both`, async (t) => {
