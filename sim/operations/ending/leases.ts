@@ -14,6 +14,7 @@ const CHECKER = 'protection';
 const OFF_US = 300 * SECOND_US;
 /** For a dead leader's election, the survey and the boot. */
 const FAILOVER_SECONDS = 15;
+const WRITER_REPORT_SECONDS = 3;
 
 const DRILLS: readonly Drill[] = [
   function* powerCut(op, host) {
@@ -61,6 +62,8 @@ export function* leaseDrill(op: Operator): Script {
     return lease && lease.expiryMs <= leaseMs + graceMs ? null : `${vm} is not covered`;
   };
   yield* demand(op, CHECKER, 20, holds(op, uncovered));
+  // A host that dies at once may still be reported with a stray writer that has just been ended.
+  yield* op.sleep(WRITER_REPORT_SECONDS);
   const [before] = site.copies.of(vm);
   const drill = op.pick(DRILLS) as Drill;
   const keepsProcess = yield* drill(op, host, expirySeconds);

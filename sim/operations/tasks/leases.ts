@@ -80,8 +80,13 @@ function* restartAgent(op: Operator, host: SimHost, seconds: number): Script {
 }
 
 export function* stopAgentInOrder(op: Operator, host: SimHost, seconds: number): Script {
-  if ((yield* op.run(host, { type: 'releaseLease' })).ok)
-    op.site.machine(host).stopAgent(Math.round(seconds * 1e6));
+  // The agent exits even if the operator has left by then.
+  yield* wait<void>((resume) =>
+    op.begin(host, { type: 'releaseLease' }, ({ ok }) => {
+      if (ok) op.site.machine(host).stopAgent(Math.round(seconds * 1e6));
+      resume();
+    }),
+  );
 }
 
 /** The agent hangs just after it has learned, almost too late, of its last committed renewal. */
