@@ -20,13 +20,13 @@
         'crypto/encryptor.cc',
         # codec
         'binding/codec_binding.cc',
-        'codec/baselines.cc',
         'codec/byte_codec.cc',
         'codec/chooser.cc',
         'codec/delta.cc',
         'codec/entropy.cc',
         'codec/page_decoder.cc',
         'codec/page_encoder.cc',
+        'codec/page_history.cc',
         'codec/payload_codec.cc',
         'codec/records.cc',
         # cache

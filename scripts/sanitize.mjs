@@ -124,6 +124,13 @@ const runs = [
     args: (time) => fuzzing(time, 40000),
   },
   {
+    name: 'delta_fuzz',
+    sanitize: 'fuzzer,address,undefined',
+    files: ['native/fuzz/delta_fuzz.cc', 'native/codec/delta.cc', ...memory],
+    seconds: 10,
+    args: (time) => [...fuzzing(time, 4200), '-len_control=0'],
+  },
+  {
     name: 'cache_fuzz',
     sanitize: 'fuzzer,address,undefined',
     files: ['native/fuzz/cache_fuzz.cc', 'native/engine/content_exchange.cc', ...cache, ...memory],

@@ -6,7 +6,6 @@
 
 #include "binding/codec_policy.h"
 #include "codec/chooser.h"
-#include "codec/delta.h"
 #include "codec/page_decoder.h"
 #include "codec/page_encoder.h"
 #include "codec/thread_time.h"
@@ -160,50 +159,11 @@ Napi::Value EncodeSample(const Napi::CallbackInfo& info) {
   return result;
 }
 
-Napi::Uint8Array Page(const Napi::CallbackInfo& info, size_t index) {
-  const auto bytes = info[index].As<Napi::Uint8Array>();
-  if (bytes.ByteLength() != kPageBytes) {
-    throw Napi::RangeError::New(info.Env(), "a page must be 4096 bytes long");
-  }
-  return bytes;
-}
-
-// differentWords(a, b, scalar): returns the indices of the 64-bit words that differ.
-Napi::Value DifferentWordsOf(const Napi::CallbackInfo& info) {
-  const bool scalar = info[2].As<Napi::Boolean>();
-  const auto run = scalar ? scalar::DifferentWords : DifferentWords;
-  const WordSet set = run(Page(info, 0).Data(), Page(info, 1).Data());
-  Napi::Array words = Napi::Array::New(info.Env());
-  for (uint32_t i = 0; i < kPageWords; i++) {
-    if ((set.bits[i / 64] >> i % 64 & 1) != 0) words.Set(words.Length(), i);
-  }
-  return words;
-}
-
-// encodeDelta(base, page): returns the delta, or null if the pages differ too much.
-Napi::Value Delta(const Napi::CallbackInfo& info) {
-  uint8_t out[kDeltaBytesMax];
-  const int bytes = EncodeDelta(Page(info, 0).Data(), Page(info, 1).Data(), out);
-  if (bytes < 0) return info.Env().Null();
-  return Napi::Buffer<uint8_t>::Copy(info.Env(), out, static_cast<size_t>(bytes));
-}
-
-// applyDelta(page, delta): changes the page in place. Returns false for a malformed delta.
-Napi::Value Apply(const Napi::CallbackInfo& info) {
-  const auto delta = info[1].As<Napi::Uint8Array>();
-  const bool fine = CheckDelta(delta.Data(), delta.ByteLength());
-  if (fine) ApplyDelta(Page(info, 0).Data(), delta.Data(), delta.ByteLength());
-  return Napi::Boolean::New(info.Env(), fine);
-}
-
 }  // namespace
 
 void RegisterCodec(Napi::Env env, Napi::Object exports) {
   exports.Set("CodecChooser", ChooserWrap::Define(env));
   exports.Set("encodeSample", Napi::Function::New<EncodeSample>(env));
-  exports.Set("differentWords", Napi::Function::New<DifferentWordsOf>(env));
-  exports.Set("encodeDelta", Napi::Function::New<Delta>(env));
-  exports.Set("applyDelta", Napi::Function::New<Apply>(env));
 }
 
 }  // namespace dwcp

@@ -53,7 +53,7 @@ constexpr double kBiasStep = 1.0 / 8, kBiasMax = 2;
 constexpr double kBusyShare = 0.75;
 // A codec is affordable while the backlog keeps the wire busy for as long as this many chunks take.
 constexpr double kReserveChunks = 4;
-// Below this rate, copying a page takes a few percent of the time that the link needs for it.
+// Below this rate, the backlog does not bound the choice of a codec.
 constexpr double kSlowLinkRate = 20e6;
 constexpr double kAlwaysCompressedBelow = kTypicalProfiles[kLz4Step].rate / 2;
 // One thread of zstd can fill a link below this rate.
@@ -149,7 +149,7 @@ Codec CodecChooser::ForByteStream() const {
 // at once. The best rate usually lies between two codecs, and alternating mixes them.
 void CodecChooser::AdjustBias(bool is_link_full) {
   // A slow receiver fills the queue too, and no codec helps against that.
-  is_link_full_ = is_link_full && is_wire_busy_;
+  const bool is_wire_full = is_link_full && is_wire_busy_;
   const size_t best = BestStep();
   if (best < kLz4Step) return;
   // Where there is time for a thorough codec, the link waits for something else, such as storage.
@@ -157,7 +157,7 @@ void CodecChooser::AdjustBias(bool is_link_full) {
   const size_t least = best >= kThoroughStep ? kZstdStep : kLz4Step;
   // The steps above the thorough one cost several times as much, for a few percent.
   const double most = best < kThoroughStep ? kBiasMax : 1;
-  bias_ = std::clamp(bias_ + (is_link_full_ ? kBiasStep : -kBiasStep),
+  bias_ = std::clamp(bias_ + (is_wire_full ? kBiasStep : -kBiasStep),
                      -static_cast<double>(best - least), most);
 }
 
@@ -180,8 +180,6 @@ size_t CodecChooser::StepInTime(size_t step, uint64_t backlog_bytes) const {
   while (step > kZstdStep && !is_affordable(step)) step--;
   return step == kLz4Step && is_wire_busy_ && is_affordable(kZstdStep) ? kZstdStep : step;
 }
-
-bool CodecChooser::has_time() const { return is_link_full_ && wire_rate_ < kSlowLinkRate; }
 
 CodecTrial CodecChooser::Next(std::optional<uint64_t> backlog_bytes) {
   if (policy_.kind != CodecPolicy::Kind::kAdaptive) return {Best(), {}};

@@ -32,8 +32,6 @@ class CodecChooser {
   // Says, for a chunk, whether the encoders had to wait for the link or the link has to wait for
   // them. Next is biased to stronger or cheaper codecs than Best, until neither waits.
   void AdjustBias(bool is_link_full);
-  // Whether the processors have time for work that saves few bytes.
-  bool has_time() const;
   // Returns the codec with the highest estimated throughput, or the one that the policy prescribes.
   CodecChoice Best() const;
   // Returns the codec for a byte stream, whose chunks are too small to be measured.
@@ -86,8 +84,7 @@ class CodecChooser {
   // Moving sums of the CPU time and the elapsed time spent on encoding. They start equal, which
   // assumes that encoder threads never wait for a CPU.
   double cpu_us_ = 100e3, took_us_ = 100e3;
-  double bias_ = 0;  // in steps of kCodecLadder
-  bool is_link_full_ = true;
+  double bias_ = 0;           // in steps of kCodecLadder
   bool is_wire_busy_ = true;  // in the last interval
   uint32_t turns_ = 0;
   // Measurements of recent chunks, scaled to what LZ4 would have achieved on them. Every codec's

@@ -1,29 +1,46 @@
-// XOR delta encoding of a page. A delta is a list of runs. Each run is a token (words to skip, run
-// length) followed by the XOR of the old and new words. Applying a delta XORs them again.
+// A delta carries the cells of a page that have changed (see memory/page_grid.h). Its record is the
+// new page's digest, a mask of rows, a mask of columns, and then each cell where these cross.
 #pragma once
 #include <cstddef>
 #include <cstdint>
+#include <optional>
 
 #include "engine/frame.h"
+#include "memory/page_digester.h"
 
 namespace dwcp {
 
-constexpr size_t kPageWords = 512;
+// The cells that lie in one of these rows and in one of these columns.
+struct ChangedCells {
+  static ChangedCells Between(const GridHashes& before, const GridHashes& after);
+  bool empty() const { return rows == 0 && columns == 0; }
+  size_t bytes() const;
 
-// Bit i of the result: word i of the two pages differs.
-struct WordSet {
-  uint64_t bits[kPageWords / 64];
+  uint16_t rows, columns;
 };
-WordSet DifferentWords(const void* a, const void* b);
-namespace scalar {
-WordSet DifferentWords(const void* a, const void* b);
-}
 
-// Bytes written to `out`, at most kDeltaBytesMax, or -1 when the pages differ too much.
-int EncodeDelta(const void* base, const void* page, uint8_t* out);
-// Whether `delta` is well formed and stays inside a page.
-bool CheckDelta(const uint8_t* delta, size_t bytes);
-// Turns `page` from the base into the new version. Precondition: CheckDelta accepted `delta`.
-void ApplyDelta(void* page, const uint8_t* delta, size_t bytes);
+// Returns the record's length. Precondition: the cells take at most kDeltaBytesMax, and `out` does
+// not overlap `page`.
+size_t WriteDelta(uint8_t* out, const uint8_t* page, PageDigest digest, ChangedCells cells);
+
+// A checked record of kind kDelta or kXorDelta. It points into the payload.
+class DeltaRecord {
+ public:
+  // Returns nothing unless the `bytes` at `record` begin with a well-formed record.
+  static std::optional<DeltaRecord> Read(EntryKind kind, const uint8_t* record, size_t bytes);
+
+  size_t bytes() const { return bytes_; }
+  // Turns the page's previous version into the new one. Returns the digest that it must then have,
+  // which is the only proof that `page` was that version.
+  PageDigest ApplyTo(uint8_t* page) const;
+
+ private:
+  DeltaRecord(EntryKind kind, const uint8_t* record, size_t bytes)
+      : kind_(kind), record_(record), bytes_(bytes) {}
+
+  EntryKind kind_;
+  const uint8_t* record_;
+  size_t bytes_;
+};
 
 }  // namespace dwcp

@@ -1,5 +1,5 @@
-// Finds a page that the peer already has under another number. It keeps only digests, so it covers
-// far more pages than the copies of `Baselines`. The peer checks the digest again before it copies.
+// Finds a page that the peer already has under another number. The peer checks the digest again
+// before it copies.
 //
 // Verification uses the same digests, so it would not notice a collision among millions of pages.
 // A duplicate must therefore have the same CRC too.
@@ -22,7 +22,7 @@ class Duplicates {
  public:
   explicit Duplicates(uint64_t page_count)
       : buckets_(std::min(kBucketsMax, page_count / 3 + 1)), tag_of_(page_count) {
-    buckets_.ExpectRandomAccess();
+    buckets_.UseHugePages();
   }
 
   // Records that `page` is sent with this digest in chunk `seq`. Returns another page that was last

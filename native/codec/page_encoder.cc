@@ -44,60 +44,56 @@ void PageEncoder::Name(uint64_t page, EntryKind kind) {
 
 void PageEncoder::Add(uint64_t page, const void* bytes) {
   if (IsZeroPage(bytes)) {
-    if (context_.baselines != nullptr) context_.baselines->Forget(page);
+    if (context_.history != nullptr) context_.history->Forget(page);
     Name(page, EntryKind::kZero);
     result_.zero++;
     return;
   }
-  uint8_t* copy = payload_.get() + result_.raw_bytes;
-  const PageCrc crc = CopyPageWithCrc(copy, bytes);
-  Baselines* baselines = context_.baselines;
-  PageDigest digest = 0;
-  std::optional<uint32_t> duplicate;
-  if (baselines != nullptr) {
-    if (context_.whole) baselines->Forget(page);
-    digest = baselines->digester().Digest(copy);
-    duplicate =
-        baselines->duplicates().RecordAndFind(page, digest, crc, context_.seq, context_.acked_seq);
-  }
-  if (AddDelta(page, digest)) {
-    Name(page, EntryKind::kDelta);
-    result_.delta++;
-  } else if (!context_.whole && duplicate) {
-    WriteCopy(copy, {*duplicate, digest});
-    result_.raw_bytes += kCopyBytes;
-    Name(page, EntryKind::kCopy);
-    result_.copied++;
-  } else if (!context_.whole && AddKnown(crc)) {
-    Name(page, EntryKind::kKnown);
-    result_.known++;
-  } else {
-    Name(page, EntryKind::kWhole);
-    result_.whole++;
-    result_.raw_bytes += kPageBytes;
-  }
+  const PageCrc crc = CopyPageWithCrc(payload_.get() + result_.raw_bytes, bytes);
+  if (AddFromHistory(page, crc) || AddKnown(page, crc)) return;
+  Name(page, EntryKind::kWhole);
+  result_.whole++;
+  result_.raw_bytes += kPageBytes;
 }
 
-bool PageEncoder::AddDelta(uint64_t page, PageDigest digest) {
-  if (context_.baselines == nullptr) return false;
+bool PageEncoder::AddFromHistory(uint64_t page, PageCrc crc) {
+  PageHistory* history = context_.history;
+  if (history == nullptr) return false;
   uint8_t* record = payload_.get() + result_.raw_bytes;
-  uint8_t runs[kDeltaBytesMax];
-  PageDigest base;
-  const int bytes = context_.baselines->Advance(page, context_.seq, context_.acked_seq, record,
-                                                digest, runs, &base, context_.has_time);
-  if (bytes < 0) return false;
-  WriteDeltaHeader(record, base, digest, static_cast<uint16_t>(bytes));
-  std::memcpy(record + kDeltaHeaderBytes, runs, static_cast<size_t>(bytes));
-  result_.raw_bytes += kDeltaHeaderBytes + static_cast<uint32_t>(bytes);
+  const PageDigest digest = history->digester().Digest(record);
+  if (context_.whole) history->Forget(page);
+  std::optional<uint32_t> original =
+      history->duplicates().RecordAndFind(page, digest, crc, context_.seq, context_.acked_seq);
+  const std::optional<ChangedCells> changed =
+      history->Advance(page, context_.seq, context_.acked_seq, record);
+  if (context_.whole) return false;
+  // An unchanged page is not left out: it may be sent again because the peer's memory differs.
+  if (changed && changed->empty()) original = static_cast<uint32_t>(page);
+  if (original) {
+    WriteCopy(record, {*original, digest});
+    Name(page, EntryKind::kCopy);
+    result_.copied++;
+    result_.raw_bytes += kCopyBytes;
+    return true;
+  }
+  if (!changed || changed->bytes() > kDeltaBytesMax || !context_.peer_reads_deltas) return false;
+  uint8_t delta[kDeltaHeaderBytes + kDeltaBytesMax];
+  const size_t bytes = WriteDelta(delta, record, digest, *changed);
+  std::memcpy(record, delta, bytes);
+  Name(page, EntryKind::kDelta);
+  result_.delta++;
+  result_.raw_bytes += static_cast<uint32_t>(bytes);
   return true;
 }
 
-bool PageEncoder::AddKnown(PageCrc crc) {
-  if (context_.filter == nullptr) return false;
+bool PageEncoder::AddKnown(uint64_t page, PageCrc crc) {
+  if (context_.filter == nullptr || context_.whole) return false;
   uint8_t* record = payload_.get() + result_.raw_bytes;
   ContentHash hash;
   if (!context_.filter->Holds(record, crc, &hash)) return false;
   std::memcpy(record, hash.data(), hash.size());
+  Name(page, EntryKind::kKnown);
+  result_.known++;
   result_.raw_bytes += kKnownBytes;
   return true;
 }

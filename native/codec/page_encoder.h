@@ -1,27 +1,27 @@
-// Builds the map and the payload of one chunk. Each page takes its cheapest form: zero, delta,
-// copy, known content or whole. The codec then compresses the payload. Each thread has its own
+// Builds the map and the payload of one chunk. Each page takes its cheapest form: zero, copy,
+// delta, known content or whole. The codec then compresses the payload. Each thread has its own
 // encoder.
 #pragma once
 #include <cstddef>
 #include <cstdint>
 #include <memory>
 
-#include "codec/baselines.h"
 #include "codec/content.h"
+#include "codec/page_history.h"
 #include "codec/payload_codec.h"
 #include "engine/frame.h"
 
 namespace dwcp {
 
-// What the encoder may use to avoid sending a page in full: earlier sent versions for deltas
-// (`baselines`), and knowledge of the peer's cache (`filter`). Either may be null.
+// What the encoder may use to avoid sending a page in full: what was sent before (`history`),
+// and knowledge of the peer's cache (`filter`). Either may be null.
 struct EncodeContext {
-  Baselines* baselines = nullptr;
+  PageHistory* history = nullptr;
   ContentFilter* filter = nullptr;
   uint64_t seq = 0;
   uint64_t acked_seq = 0;  // every chunk up to here was acknowledged
   bool whole = false;      // the peer refused these pages, so send them in full
-  bool has_time = true;    // the link limits the transfer, and not the processors
+  bool peer_reads_deltas = true;
 };
 
 struct EncodedPages {
@@ -61,8 +61,9 @@ class PageEncoder {
 
  private:
   void Name(uint64_t page, EntryKind kind);
-  bool AddDelta(uint64_t page, PageDigest digest);
-  bool AddKnown(PageCrc crc);
+  // These two replace the page at the end of the payload with a shorter record, if they can.
+  bool AddFromHistory(uint64_t page, PageCrc crc);
+  bool AddKnown(uint64_t page, PageCrc crc);
   void Encode(const CodecTrial& trial, uint8_t* out);
   // Compresses the payload into `out` and returns its size. If compression gains too little,
   // returns the uncompressed size, and `out` must be ignored.

@@ -33,8 +33,8 @@ struct CodecCost {
 struct CodecPolicy {
   enum class Kind : uint8_t { kRaw, kFixed, kAdaptive };
   Kind kind = Kind::kRaw;
-  CodecChoice fixed;            // kFixed only
-  uint64_t baseline_bytes = 0;  // kAdaptive only: memory per transfer for delta base pages
+  CodecChoice fixed;  // kFixed only
+  bool peer_reads_deltas = true;
   // kAdaptive only: the rate from which the chooser starts. 0 keeps its present estimate.
   uint64_t wire_bytes_per_sec = 0;
 };

@@ -10,16 +10,6 @@
 
 namespace dwcp {
 
-struct DeltaRecord {
-  PageDigest base;
-  PageDigest result;
-  const uint8_t* runs;
-  uint16_t bytes;
-};
-void WriteDeltaHeader(uint8_t* out, PageDigest base, PageDigest result, uint16_t bytes);
-// Precondition: CheckRecords accepted the payload.
-DeltaRecord ReadDelta(const uint8_t* record);
-
 struct CopyRecord {
   uint32_t page;  // unchecked: a hostile peer may send any value
   PageDigest digest;

@@ -37,7 +37,7 @@ PageHasher& HasherFor(const DiskSecret& secret) {
 
 DiskContents::DiskContents(const DiskSecret& secret, uint64_t page_count)
     : secret_(secret), slots_(std::min(kSlotsMax, 2 * page_count)) {
-  slots_.ExpectRandomAccess();
+  slots_.UseHugePages();
 }
 
 DiskContents::DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image)

@@ -79,18 +79,25 @@ enum class Codec : uint8_t { kNone = 0, kLz4 = 1, kZstd = 2, kZstdDictionary = 3
 // The sizes of the payload records; see EntryKind. A delta longer than kDeltaBytesMax saves too
 // little, so the whole page is sent instead.
 constexpr uint32_t kKnownBytes = 32;
-constexpr uint32_t kDeltaHeaderBytes = 8 + 8 + 2;
-constexpr uint32_t kDeltaBytesMax = 2048;
+constexpr uint32_t kDeltaHeaderBytes = 8 + 2 + 2;
+constexpr uint32_t kDeltaBytesMax = 3072;
+constexpr uint32_t kXorDeltaHeaderBytes = 8 + 8 + 2;
+constexpr uint32_t kXorDeltaBytesMax = 2048;
 constexpr uint32_t kCopyBytes = 4 + 8;
 
 // The kind of record that the payload has, before compression, for each page of a run.
 enum class EntryKind : uint8_t {
-  kWhole = 0,  // 4096 bytes
-  kKnown = 1,  // 32 bytes: the strong hash of a content that the receiver has
-  kDelta = 2,  // base digest, result digest, u16 length, that many bytes
-  kCopy = 3,   // u32 number of another page of the transfer, its digest
-  kZero = 8,   // nothing
+  kWhole = 0,     // 4096 bytes
+  kKnown = 1,     // 32 bytes: the strong hash of a content that the receiver has
+  kXorDelta = 2,  // sent only by 0.3.0; see codec/xor_delta.h
+  kCopy = 3,      // u32 number of a page of the transfer, its digest; its own number if unchanged
+  kDelta = 4,     // the changed cells; see codec/delta.h
+  kZero = 8,      // nothing
 };
+
+constexpr bool IsDelta(EntryKind kind) {
+  return kind == EntryKind::kDelta || kind == EntryKind::kXorDelta;
+}
 
 // A registered memory range (address, length, rkey) that the peer may write to with RDMA. In
 // kZeroCopyGrant only the length is given, which is that of the whole region.

@@ -33,10 +33,12 @@ void Walk(const std::vector<dwcp::MapEntry>& map, const uint8_t* records, uint32
           std::memcpy(page, at, dwcp::kKnownBytes);
           at += dwcp::kKnownBytes;
           break;
-        case dwcp::EntryKind::kDelta: {
-          const dwcp::DeltaRecord delta = dwcp::ReadDelta(at);
-          dwcp::ApplyDelta(page, delta.runs, delta.bytes);
-          at += dwcp::kDeltaHeaderBytes + delta.bytes;
+        case dwcp::EntryKind::kDelta:
+        case dwcp::EntryKind::kXorDelta: {
+          const auto delta = dwcp::DeltaRecord::Read(entry.kind(), at, records + raw_bytes - at);
+          Require(delta.has_value());
+          delta->ApplyTo(page);
+          at += delta->bytes();
           break;
         }
         case dwcp::EntryKind::kCopy:

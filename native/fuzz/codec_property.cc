@@ -5,6 +5,7 @@
 #include <cstdlib>
 #include <cstring>
 #include <random>
+#include <set>
 #include <vector>
 
 #include "codec/delta.h"
@@ -36,7 +37,7 @@ class Round {
         tally_(tally),
         from_(dwcp::Region::Scratch(kPages * kPageBytes)),
         to_(kPages * kPageBytes, 0x77) {
-    baselines_ = std::make_shared<dwcp::Baselines>(kPages, random_() % 4 * 512 * 1024, digester_);
+    history_ = std::make_unique<dwcp::PageHistory>(kPages, random_() % 4 * 128, digester_);
   }
 
   void Run() {
@@ -45,7 +46,9 @@ class Round {
       for (uint64_t i = random_() % 40; i > 0; i--) {
         content_.Learn(From(random_() % kPages), random_() % 4 != 0);
       }
-      if (random_() % 2 == 0) To(random_() % kPages)[random_() % kPageBytes] ^= 1;
+      damaged_.clear();
+      if (random_() % 2 == 0) damaged_.insert(random_() % kPages);
+      for (const uint64_t page : damaged_) To(page)[random_() % kPageBytes] ^= 1;
       std::vector<uint32_t> all(kPages);
       for (uint32_t page = 0; page < kPages; page++) all[page] = page;
       std::vector<uint32_t> missing = Carry(all, false);
@@ -91,7 +94,7 @@ class Round {
       seq_++;
       // Usually, all earlier chunks count as acknowledged.
       const uint64_t acked = random_() % 16 == 0 ? 0 : seq_ - 1;
-      encoder_.Begin(map.data(), chunk_bytes, {baselines_.get(), &content_, seq_, acked, whole});
+      encoder_.Begin(map.data(), chunk_bytes, {history_.get(), &content_, seq_, acked, whole});
       while (next < pages.size() && !encoder_.full()) {
         encoder_.Add(pages[next], From(pages[next]));
         next++;
@@ -117,7 +120,7 @@ class Round {
       tally_.copied += built.copied;
       if (built.codec != dwcp::Codec::kNone) tally_.compressed += built.whole;
     }
-    for (const uint32_t page : missing) baselines_->Forget(page);
+    for (const uint32_t page : missing) history_->Forget(page);
     return missing;
   }
   dwcp::CodecChoice Draw() {
@@ -150,14 +153,12 @@ class Round {
             missing->push_back(page);
           }
         } else {
-          const dwcp::DeltaRecord delta = dwcp::ReadDelta(at);
-          at += dwcp::kDeltaHeaderBytes + delta.bytes;
-          if (digester_.Digest(To(page)) != delta.base) {
-            missing->push_back(page);
-            continue;
-          }
-          dwcp::ApplyDelta(To(page), delta.runs, delta.bytes);
-          if (digester_.Digest(To(page)) != delta.result) Die("a delta gives another page", seed_);
+          const auto delta = dwcp::DeltaRecord::Read(entry.kind(), at, kPageBytes);
+          at += delta->bytes();
+          const dwcp::PageDigest digest = delta->ApplyTo(To(page));
+          if (digester_.Digest(To(page)) == digest) continue;
+          if (damaged_.count(page) == 0) Die("a delta gives another page", seed_);
+          missing->push_back(page);
         }
       }
     }
@@ -168,38 +169,21 @@ class Round {
   Tally& tally_;
   std::shared_ptr<dwcp::Region> from_;
   std::vector<uint8_t> to_;
+  std::set<uint64_t> damaged_;  // at the receiver, before this batch
   const dwcp::PageDigester digester_ = dwcp::PageDigester::Random();
-  std::shared_ptr<dwcp::Baselines> baselines_;
+  std::unique_ptr<dwcp::PageHistory> history_;
   dwcp::MemoryContent content_;
   dwcp::PageEncoder encoder_;
   dwcp::PageDecoder decoder_;
   uint64_t seq_ = 0;
 };
 
-void FewPagesAreKeptWithoutTime() {
-  constexpr uint64_t kMany = 8192;
-  const auto region = dwcp::Region::Scratch(kMany * kPageBytes);
-  dwcp::Baselines baselines(kMany, kMany * kPageBytes, dwcp::PageDigester::Random());
-  uint64_t seq = 0;
-  const auto is_delta = [&](uint64_t page) {
-    uint8_t runs[dwcp::kDeltaBytesMax];
-    dwcp::PageDigest base;
-    seq++;
-    return baselines.Advance(page, seq, seq - 1, region->page(0), 1, runs, &base, false) >= 0;
-  };
-  for (uint64_t page = 0; page < kMany; page++) is_delta(page);
-  if (baselines.bytes() != 16 << 20) Die("the first round does not keep 16 MiB", 0);
-  if (is_delta(kMany - 1) || !is_delta(kMany - 1)) Die("a page is not kept when resent", 0);
-}
-
 void KernelsAgree(Random& random, uint64_t seed) {
-  alignas(32) uint8_t a[kPageBytes], b[kPageBytes];
-  for (uint8_t& byte : a) byte = static_cast<uint8_t>(random());
-  std::memcpy(b, a, sizeof b);
-  for (uint64_t i = random() % 600; i > 0; i--) b[random() % kPageBytes] ^= 1;
-  const dwcp::WordSet fast = dwcp::DifferentWords(a, b);
-  const dwcp::WordSet slow = dwcp::scalar::DifferentWords(a, b);
-  if (std::memcmp(&fast, &slow, sizeof fast) != 0)
+  static const dwcp::PageDigester digester = dwcp::PageDigester::Random();
+  uint8_t page[kPageBytes];
+  for (uint8_t& byte : page) byte = static_cast<uint8_t>(random());
+  const dwcp::GridHashes fast = digester.HashGrid(page), slow = digester.HashGridScalar(page);
+  if (!dwcp::ChangedCells::Between(fast, slow).empty())
     Die("the SIMD and scalar versions disagree", seed);
 }
 
@@ -211,7 +195,6 @@ int main(int count, char** arguments) {
   fprintf(stderr, "codec_property: first seed %llu\n", static_cast<unsigned long long>(seed));
   using Clock = std::chrono::steady_clock;
   const auto end = Clock::now() + std::chrono::duration<double>(seconds);
-  FewPagesAreKeptWithoutTime();
   Tally tally;
   while (Clock::now() < end) {
     Random random(seed);

@@ -290,9 +290,9 @@ class Round {
     using Kind = dwcp::CodecPolicy::Kind;
     const uint64_t kind = random_() % 4;
     if (kind == 0) return {};
-    if (kind == 1) return {Kind::kFixed, {dwcp::Codec::kLz4, 1}, 0};
-    if (kind == 2) return {Kind::kFixed, {dwcp::Codec::kZstd, static_cast<int>(random_() % 6)}, 0};
-    return {Kind::kAdaptive, {}, random_() % 2 == 0 ? 1u << 20 : 64u << 20};
+    if (kind == 1) return {Kind::kFixed, {dwcp::Codec::kLz4, 1}};
+    if (kind == 2) return {Kind::kFixed, {dwcp::Codec::kZstd, static_cast<int>(random_() % 6)}};
+    return {Kind::kAdaptive, {}, random_() % 4 != 0};
   }
   std::unique_ptr<ByteEnds> Carry(Side& source, Side& target, int source_link, int target_link,
                                   uint64_t window_bytes, const std::string& directory) {

@@ -60,14 +60,17 @@ std::shared_ptr<const Key> Expand(const uint8_t* short_key) {
   return key;
 }
 
+// One term of an NH sum: that of the page's words `at` and `at + 1`.
+uint64_t Product(const uint32_t* key, const void* page, size_t at) {
+  uint32_t pair[2];
+  std::memcpy(pair, static_cast<const uint8_t*>(page) + at * sizeof(uint32_t), sizeof pair);
+  return uint64_t{pair[0] + key[at]} * (pair[1] + key[at + 1]);
+}
+
 Sums SumScalar(const Key& key, const void* page) {
   Sums sums{};
   for (size_t at = 0; at < kWords; at += 2) {
-    uint32_t pair[2];
-    std::memcpy(pair, static_cast<const uint8_t*>(page) + at * sizeof(uint32_t), sizeof pair);
-    for (size_t k = 0; k < kSums; k++) {
-      sums[k] += uint64_t{pair[0] + key.nh[k][at]} * (pair[1] + key.nh[k][at + 1]);
-    }
+    for (size_t k = 0; k < kSums; k++) sums[k] += Product(key.nh[k], page, at);
   }
   return sums;
 }
@@ -77,7 +80,38 @@ PageDigest Fold(const Key& key, const Sums& sums) {
   return static_cast<PageDigest>((product + key.fold[2]) >> 64);
 }
 
+// A row or column has one NH sum, which a multiply-shift hash cuts to 32 bits.
+uint32_t Shorten(const Key& key, uint64_t sum) {
+  return static_cast<uint32_t>(sum * (static_cast<uint64_t>(key.fold[0]) | 1) >> 32);
+}
+
 #if defined(__x86_64__)
+__attribute__((target("avx2"))) GridHashes HashGridAvx2(const Key& key, const void* page) {
+  // A vector holds two cells, and each gives two products.
+  constexpr size_t kVectorsPerRow = kGridSide / 2;
+  GridHashes hashes;
+  __v4du columns[kVectorsPerRow] = {};
+  for (size_t row = 0; row < kGridSide; row++) {
+    __v4du sum = {};
+#pragma GCC unroll 8
+    for (size_t i = 0; i < kVectorsPerRow; i++) {
+      const size_t at = row * kVectorsPerRow + i;
+      const __m256i words = _mm256_loadu_si256(static_cast<const __m256i*>(page) + at);
+      const __m256i keys = _mm256_load_si256(reinterpret_cast<const __m256i*>(key.nh[0]) + at);
+      const __m256i pairs = _mm256_add_epi32(words, keys);
+      const __m256i products = _mm256_mul_epu32(pairs, _mm256_srli_epi64(pairs, 32));
+      sum += reinterpret_cast<__v4du>(products);
+      columns[i] += reinterpret_cast<__v4du>(products);
+    }
+    hashes.rows[row] = Shorten(key, sum[0] + sum[1] + sum[2] + sum[3]);
+  }
+  for (size_t i = 0; i < kVectorsPerRow; i++) {
+    hashes.columns[2 * i] = Shorten(key, columns[i][0] + columns[i][1]);
+    hashes.columns[2 * i + 1] = Shorten(key, columns[i][2] + columns[i][3]);
+  }
+  return hashes;
+}
+
 // Digests `kPages` pages that lie `stride` pages apart. `copy` is for a single page.
 template <size_t kPages, bool kCopies>
 __attribute__((target("avx2"))) std::array<PageDigest, kPages> DigestAvx2(const Key& key,
@@ -172,6 +206,30 @@ PageDigest PageDigester::CopyAndDigest(void* target, const void* page) const {
 
 PageDigest PageDigester::DigestScalar(const void* page) const {
   return Fold(*key_, SumScalar(*key_, page));
+}
+
+GridHashes PageDigester::HashGrid(const void* page) const {
+#if defined(__x86_64__)
+  if (__builtin_cpu_supports("avx2")) return HashGridAvx2(*key_, page);
+#endif
+  return HashGridScalar(page);
+}
+
+GridHashes PageDigester::HashGridScalar(const void* page) const {
+  static_assert(kGridSide * kGridSide * kCellBytes == kPageBytes, "the grid covers a page");
+  uint64_t rows[kGridSide] = {}, columns[kGridSide] = {};
+  for (size_t at = 0; at < kWords; at += 2) {
+    const size_t cell = at * sizeof(uint32_t) / kCellBytes;
+    const uint64_t product = Product(key_->nh[0], page, at);
+    rows[cell / kGridSide] += product;
+    columns[cell % kGridSide] += product;
+  }
+  GridHashes hashes;
+  for (size_t i = 0; i < kGridSide; i++) {
+    hashes.rows[i] = Shorten(*key_, rows[i]);
+    hashes.columns[i] = Shorten(*key_, columns[i]);
+  }
+  return hashes;
 }
 
 }  // namespace dwcp

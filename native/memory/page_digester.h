@@ -12,6 +12,8 @@
 #include <cstdint>
 #include <memory>
 
+#include "memory/page_grid.h"
+
 namespace dwcp {
 
 using PageDigest = uint64_t;
@@ -35,8 +37,11 @@ class PageDigester {
   void DigestPages(const uint8_t* pages, size_t count, PageDigest* digests) const;
   // Copies `page`, which must not change meanwhile, and returns its digest. Reads it only once.
   PageDigest CopyAndDigest(void* target, const void* page) const;
-  // The same result without SIMD, for tests.
+  // Two different rows, or columns, have the same hash with a chance below 2^-30.
+  GridHashes HashGrid(const void* page) const;
+  // The same results without SIMD, for tests.
   PageDigest DigestScalar(const void* page) const;
+  GridHashes HashGridScalar(const void* page) const;
   PageDigest zero_page_digest() const { return zero_page_digest_; }
 
   struct Key;

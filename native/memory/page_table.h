@@ -39,8 +39,8 @@ class PageTable {
     }
   }
   uint64_t size() const { return size_; }
-  // For a hash table. Its first uses would otherwise each wait for two page faults.
-  void ExpectRandomAccess() {
+  // Saves page faults in a table that fills densely, such as a hash table.
+  void UseHugePages() {
     const size_t bytes = values_.get_deleter().mapped_bytes;
     if (bytes > 0) (void)madvise(values_.get(), bytes, MADV_HUGEPAGE);
   }

@@ -69,9 +69,6 @@ export interface CodecAddon {
     chunkBytes: number,
     wireBytesPerSec: number,
   ): SampleEncodingStats;
-  differentWords(a: Uint8Array, b: Uint8Array, usesScalarCode: boolean): readonly number[];
-  encodeDelta(base: Uint8Array, page: Uint8Array): Uint8Array | null;
-  applyDelta(page: Uint8Array, delta: Uint8Array): boolean;
 }
 
 const addon = untypedAddon as CodecAddon;
@@ -93,5 +90,3 @@ export function encodeSample(options: EncodeSampleOptions): SampleEncodingStats 
 }
 
 export const CodecChooser = addon.CodecChooser;
-export const pageDeltaCodec: Pick<CodecAddon, 'differentWords' | 'encodeDelta' | 'applyDelta'> =
-  addon;

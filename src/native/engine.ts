@@ -79,7 +79,7 @@ export interface NativeEngine {
     kind: string,
     codec: string,
     level: number,
-    baselineBytes: number,
+    peerReadsDeltas: boolean,
     wireBytesPerSec: number,
   ): void;
   /** Returns a transfer, or null if the link cannot be probed now. */
@@ -114,6 +114,7 @@ export interface NativeEngine {
     profile: string,
     isZeroCopy: boolean,
     digestKey: Uint8Array | null,
+    hashedPagesMax: number | undefined,
   ): HandleOrErrno;
   receivePages(
     link: number,

@@ -232,8 +232,8 @@ export type CodecPolicy =
   | { readonly kind: 'fixed'; readonly codec: 'lz4' | 'zstd'; readonly level: number }
   | {
       readonly kind: 'adaptive';
-      /** Memory per transfer for the page versions that deltas refer to. Default 256 MiB. 0 disables deltas. */
-      readonly baselineBytes?: number;
+      /** Default true. A peer of 0.3.0 does not, and gets changed pages whole. */
+      readonly peerReadsDeltas?: boolean;
       /** The lower of the network's rate and the bandwidth limit. Absent if neither is known. */
       readonly wireBytesPerSec?: number;
     };

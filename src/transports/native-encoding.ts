@@ -1,21 +1,17 @@
 /** The native engine's calls that set a link's encoding, and probe its rate for that. */
 import type { NativeEngine } from '../native.ts';
 import type { BandwidthProbe, CodecPolicy } from '../ports/transport.ts';
-import { assert, assertSafeInteger } from '../util/assert.ts';
+import { assert } from '../util/assert.ts';
 
 /** The highest level of zstd. */
 const ZSTD_LEVEL_MAX = 22;
-const DEFAULT_DELTA_BASELINE_BYTES = 256 * 2 ** 20;
 
 export function setCodecPolicy(engine: NativeEngine, link: number, policy: CodecPolicy): void {
   const { kind } = policy;
   const { codec, level } = kind === 'fixed' ? policy : { codec: '', level: 0 };
-  const baselineBytes =
-    kind === 'adaptive' ? (policy.baselineBytes ?? DEFAULT_DELTA_BASELINE_BYTES) : 0;
   assert(Number.isInteger(level) && level >= 0 && level <= ZSTD_LEVEL_MAX, `no level ${level}`);
-  assertSafeInteger(baselineBytes, 'baselineBytes');
-  const wireBytesPerSec = kind === 'adaptive' ? (policy.wireBytesPerSec ?? 0) : 0;
-  engine.setCodecPolicy(link, kind, codec, level, baselineBytes, wireBytesPerSec);
+  const { peerReadsDeltas = true, wireBytesPerSec = 0 } = kind === 'adaptive' ? policy : {};
+  engine.setCodecPolicy(link, kind, codec, level, peerReadsDeltas, wireBytesPerSec);
 }
 
 export function openBandwidthProbe(

@@ -170,7 +170,16 @@ export class NativeBulkLink implements BulkLink {
     const { transferId, epoch, region, profile = 'v3', isZeroCopy = false } = options;
     const key = digestKeyBytes(options.digestKey);
     const handle = this.#requireHandle(
-      this.#engine.sendPages(this.id, transferId, epoch, region, profile, isZeroCopy, key),
+      this.#engine.sendPages(
+        this.id,
+        transferId,
+        epoch,
+        region,
+        profile,
+        isZeroCopy,
+        key,
+        options.hashedPagesMax,
+      ),
     );
     let lastCounters = NO_SEND_COUNTERS;
     const counters = (): PageSendCounters => {

@@ -56,7 +56,6 @@ export const NO_SEND_COUNTERS: PageSendCounters = {
   wireBytes: 0,
   ackedBytes: 0,
   pendingPages: 0,
-  baselineBytes: 0,
 };
 
 export const NO_BYTE_COUNTERS: ByteCounters = { localBytes: 0, ackedBytes: 0, wireBytes: 0 };

@@ -56,9 +56,12 @@ test('a cluster of 0.3.0 is upgraded host by host, while its VMs run and migrate
   /** `asked` passes each request on to the host that has the VM. */
   const migrateAll = async (asked: Host, to: Host, isToOldHost = false): Promise<void> => {
     for (const [vm, [, memory]] of Object.entries(VMS)) {
+      // A limit makes the link encode, and the two releases write deltas differently.
+      const limit = vm === 'test' ? { maxBandwidth: 2 ** 24 } : {};
       const receipt = await group.ask(asked, (client) =>
-        client.migrate(vm, { to, maxDowntimeMs: 5000 }, () => {}),
+        client.migrate(vm, { to, maxDowntimeMs: 5000, ...limit }, () => {}),
       );
+      if (vm === 'test') assert.equal(receipt.deltaPages > 0, !isToOldHost, `deltas to ${to}`);
       assert.deepEqual(
         [vm, receipt.verified, receipt.memory],
         [vm, isToOldHost ? null : true, memory],

@@ -1,4 +1,4 @@
-/** Refused pages, with one side played by hand. The receiver has no digest key. */
+/** Refused pages, with one side played by hand. */
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
@@ -6,7 +6,6 @@ import {
   createPageSet,
   createRegion,
   fillRegionWithTestPages,
-  pageDeltaCodec,
   pageKernels,
 } from '../../src/native.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
@@ -18,25 +17,27 @@ import { RawPeer } from './raw-peer.ts';
 
 const NAME = { transferId: 1, epoch: 1 };
 /** `EntryKind` of `native/engine/frame.h`. */
-const KIND = { whole: 0, known: 1, delta: 2, copy: 3 } as const;
+const KIND = { whole: 0, known: 1, xorDelta: 2, copy: 3, delta: 4 } as const;
 const FIRST = Buffer.alloc(PAGE_BYTES, 'first');
 const SECOND = changed(FIRST, { offset: 8, bytes: Uint8Array.of(1) });
 const THIRD = changed(SECOND, { offset: 800, bytes: Uint8Array.of(1) });
 const UNKNOWN_CONTENT = Buffer.alloc(32);
 
-function digestOf(page: Buffer): Buffer {
-  return Buffer.from(BigUint64Array.of(pageKernels.digestPage(page, false, null)).buffer);
+function digestOf(page: Buffer, key: Buffer | null = Buffer.from(DIGEST_KEY, 'hex')): Buffer {
+  return Buffer.from(BigUint64Array.of(pageKernels.digestPage(page, false, key)).buffer);
 }
 
-function deltaRecord(base: Buffer, result: Buffer): Buffer {
-  const runs = pageDeltaCodec.encodeDelta(base, result) ?? assert.fail('no delta');
-  return Buffer.concat([digestOf(base), digestOf(result), Buffer.of(runs.length, 0), runs]);
+/** A delta that carries one cell of `result`. */
+function deltaRecord(result: Buffer, offset: number, digest = digestOf(result)): Buffer {
+  const cell = Math.floor(offset / 16);
+  const masks = Buffer.from(Uint16Array.of(1 << (cell >> 4), 1 << (cell % 16)).buffer);
+  return Buffer.concat([digest, masks, result.subarray(cell * 16, (cell + 1) * 16)]);
 }
 
-async function openReceiver(t: TestContext) {
+async function openReceiver(t: TestContext, key: object = { digestKey: DIGEST_KEY }) {
   const pair = await pairUp({ streams: 1 });
   const region = createRegion({ name: 'to', sizeBytes: 2 * PAGE_BYTES });
-  const receiver = pair.target.receivePages({ ...NAME, region }, () => {});
+  const receiver = pair.target.receivePages({ ...NAME, ...key, region }, () => {});
   const peer = new RawPeer(pair.port);
   t.after(() => {
     for (const each of [peer, receiver, pair, region]) each.close();
@@ -67,19 +68,38 @@ async function openReceiver(t: TestContext) {
 test("a page delta is applied if the receiver accepted the page's previous version, and refused if it did not", async (t) => {
   const { receiver, send, firstPage } = await openReceiver(t);
   await send(1, 0, KIND.whole, THIRD);
-  await send(2, 0, KIND.delta, deltaRecord(THIRD, FIRST));
-  assert.ok(firstPage().equals(FIRST));
+  await send(2, 0, KIND.delta, deltaRecord(SECOND, 800));
+  assert.ok(firstPage().equals(SECOND));
   await send(3, 0, KIND.known, UNKNOWN_CONTENT);
-  await send(4, 0, KIND.delta, deltaRecord(FIRST, SECOND));
-  assert.ok(firstPage().equals(FIRST));
+  await send(4, 0, KIND.delta, deltaRecord(FIRST, 8));
+  assert.ok(firstPage().equals(SECOND));
   assert.equal(receiver.counters().refusedPages, 2);
 });
 
-test('without a digest key, a page sent as a copy of another is refused, because equal digests then prove nothing', async (t) => {
-  const { receiver, send } = await openReceiver(t);
+test('a delta that lacks a changed cell, as after a collision of hashes, is refused and writes nothing', async (t) => {
+  const { receiver, send, firstPage } = await openReceiver(t);
   await send(1, 0, KIND.whole, FIRST);
-  await send(2, 1, KIND.copy, Buffer.concat([Buffer.alloc(4), digestOf(FIRST)]));
+  await send(2, 0, KIND.delta, deltaRecord(THIRD, 800));
+  assert.ok(firstPage().equals(FIRST));
   assert.equal(receiver.counters().refusedPages, 1);
+});
+
+test('the XOR delta of a sender of 0.3.0 is applied', async (t) => {
+  const { send, firstPage } = await openReceiver(t);
+  await send(1, 0, KIND.whole, FIRST);
+  // Ten bytes of runs: skip one word, and XOR the next.
+  const word = FIRST.subarray(8, 16).map((byte, at) => byte ^ SECOND.readUInt8(8 + at));
+  const runs = Buffer.of(10, 0, 1, 0, ...word);
+  await send(2, 0, KIND.xorDelta, Buffer.concat([digestOf(FIRST), digestOf(SECOND), runs]));
+  assert.ok(firstPage().equals(SECOND));
+});
+
+test('without a digest key, copies and deltas are refused, because equal digests then prove nothing', async (t) => {
+  const { receiver, send } = await openReceiver(t, {});
+  await send(1, 0, KIND.whole, FIRST);
+  await send(2, 1, KIND.copy, Buffer.concat([Buffer.alloc(4), digestOf(FIRST, null)]));
+  await send(3, 0, KIND.delta, deltaRecord(SECOND, 8, digestOf(SECOND, null)));
+  assert.equal(receiver.counters().refusedPages, 2);
 });
 
 test('a transfer is complete only when no chunk is missing and each refused page has arrived in a newer chunk', async (t) => {
@@ -109,9 +129,9 @@ test('the sender resends all pages that the receiver refused, even if the refusa
   pages.addAll();
   // Only a page that went as a delta or a reference may be refused.
   await until(() => {
-    const { pendingPages, deltaPages } = sender.counters();
-    if (pendingPages === 0 && deltaPages < 2) sender.send(pages);
-    return pendingPages === 0 && deltaPages >= 2;
+    const { pendingPages, duplicatePages } = sender.counters();
+    if (pendingPages === 0 && duplicatePages < 2) sender.send(pages);
+    return pendingPages === 0 && duplicatePages >= 2;
   });
   const { rawBytes } = sender.counters();
   const peer = new RawPeer(pair.port);

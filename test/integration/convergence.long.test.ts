@@ -2,7 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MigrationProgress } from '../../src/api.ts';
 import type { DemoClient } from '../../src/lab/cluster.ts';
-import { startCluster } from '../util/cluster.ts';
+import { PAGE_BYTES } from '../../src/util/pages.ts';
+import { clientOf, startCluster } from '../util/cluster.ts';
 
 const MIB = 2 ** 20;
 async function onCluster(work: (a: DemoClient) => Promise<void>): Promise<void> {
@@ -29,6 +30,26 @@ test('stronger compression lets a VM with small but constant page changes conver
     assert.equal(receipt.verified, true);
     assert.equal(receipt.steps[0], 'compress more');
   }));
+
+test('a VM that makes small writes all over its RAM sends each page whole only once', async (t) => {
+  const cluster = await startCluster();
+  t.after(() => cluster.stop());
+  const a = clientOf(cluster, 'a');
+  const memoryBytes = 384 * MIB;
+  await a.startGuest('memory', 'vm', { memoryBytes, dirtyBytesPerSec: 600 * MIB, zeroShare: 0 });
+  // The limit makes the link encode, and gives the guest time to write to every page.
+  const limits = { maxDowntimeMs: 60_000, maxBandwidth: 64 * MIB };
+  const receipt = await a.migrate('vm', { to: 'b', ...limits }, () => {});
+  const summary = JSON.stringify(receipt);
+  assert.equal(receipt.verified, true);
+  assert.ok(receipt.deltaPages * PAGE_BYTES > 256 * MIB, summary);
+  assert.ok(
+    (receipt.rawPages + receipt.compressedPages) * PAGE_BYTES < 1.01 * memoryBytes,
+    summary,
+  );
+  // The guest writes to eight cells of a page.
+  assert.ok(receipt.wireBytes < 1.01 * memoryBytes + receipt.deltaPages * 160, summary);
+});
 
 test('a migration that cannot converge fails with an error that lists the remedies tried, and the VM keeps running', () =>
   onCluster(async (a) => {

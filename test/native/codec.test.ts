@@ -6,11 +6,8 @@ import {
   CodecChooser,
   type CodecChunkResult,
   encodeSample,
-  pageDeltaCodec,
 } from '../../src/native.ts';
-import { PAGE_BYTES } from '../../src/util/pages.ts';
 import { fc } from '../util/fast-check.ts';
-import { seed } from '../util/seed.ts';
 
 const MIB = 2 ** 20;
 
@@ -259,45 +256,6 @@ test('adaptive mode occasionally tries a neighbouring compression level on the s
   for (let i = 0; i < 100; i += 1) {
     assert.deepEqual(chooser.next(), { codec: 'zstd', level: 3, rival: null });
   }
-});
-
-test('the SIMD and scalar kernels find the same differing words between two pages', () => {
-  for (let i = 0; i < 200; i += 1) {
-    const page = randomBytes(PAGE_BYTES);
-    const other = Buffer.from(page);
-    for (let edits = i * 3; edits > 0; edits -= 1) {
-      const at = (seed + i * 7919 + edits * 104_729) % PAGE_BYTES;
-      other[at] = (other[at] as number) ^ 1;
-    }
-    const words = pageDeltaCodec.differentWords(page, other, true);
-    assert.deepEqual(pageDeltaCodec.differentWords(page, other, false), words);
-    const dumb: number[] = [];
-    for (let word = 0; word < PAGE_BYTES / 8; word += 1) {
-      const range = [word * 8, word * 8 + 8] as const;
-      if (!page.subarray(...range).equals(other.subarray(...range))) dumb.push(word);
-    }
-    assert.deepEqual(words, dumb);
-  }
-});
-
-test('applying a delta reconstructs the page, and a malformed delta is rejected without changing the page', () => {
-  let deltas = 0;
-  for (let edits = 0; edits < 400; edits += 1) {
-    const base = randomBytes(PAGE_BYTES);
-    const page = Buffer.from(base);
-    for (let i = 0; i < edits; i += 1) randomBytes(1).copy(page, (i * 97 * 8) % PAGE_BYTES);
-    const delta = pageDeltaCodec.encodeDelta(base, page);
-    if (delta === null) continue;
-    deltas += 1;
-    const built = Buffer.from(base);
-    assert.ok(pageDeltaCodec.applyDelta(built, delta));
-    assert.ok(built.equals(page));
-    if (delta.length === 0) continue;
-    assert.ok(!pageDeltaCodec.applyDelta(built, delta.subarray(0, delta.length - 1)));
-    assert.ok(built.equals(page));
-  }
-  assert.ok(deltas > 150, `${deltas} deltas`);
-  assert.ok(!pageDeltaCodec.applyDelta(Buffer.alloc(PAGE_BYTES), Buffer.alloc(2048, 0xff)));
 });
 
 test('encoding a sample accounts for every page and shrinks the compressible ones, under every policy', () => {

@@ -126,7 +126,7 @@ describe('a simulated chunk', () => {
       { kind: 'zero' },
       { kind: 'whole', bytes: memory.page(2) },
       { kind: 'known', content: 2 ** 52 + 1 },
-      { kind: 'delta', base: 3, result: 4, changes },
+      { kind: 'delta', result: 4, changes },
     ];
     const pages = [0, 1, 2, 5, 8];
     const frame = encodePages({ transferId: 8, epoch: 2 }, 3, pages, records);

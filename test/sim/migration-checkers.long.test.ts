@@ -94,7 +94,7 @@ test('a destination that fails to report pages it already has is caught when an 
   });
 });
 
-test('a delta that is applied without checking its base page is caught when it is written', () => {
+test('a delta that is applied without checking its result is caught when it is written', () => {
   assertCaught('landings', PageReceiving.prototype, 'fits', () => () => true);
 });
 

@@ -14,8 +14,12 @@ import {
   joinRegions,
   type NativeRegion,
 } from '../../src/native.ts';
-import type { TransferProfile } from '../../src/ports/transfer-profile.ts';
-import type { CodecPolicy, PageReceiver, PageSendCounters } from '../../src/ports/transport.ts';
+import type {
+  CodecPolicy,
+  PageReceiver,
+  PageSendCounters,
+  PageSendOptions,
+} from '../../src/ports/transport.ts';
 import { expandDigests } from '../../src/protocols/migration/digest-runs.ts';
 import { PAGE_BYTES } from '../../src/util/pages.ts';
 import {
@@ -52,7 +56,7 @@ test('random and zero pages arrive bit-exact under every codec policy, with at m
 });
 
 test('only the changed small pages of a huge page are resent', async (t) => {
-  const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
+  const world = await World.start({ kind: 'raw' }, { isCoarse: true });
   t.after(() => world.close());
   world.write(0, randomBytes(8 * MIB));
   const first = await world.send();
@@ -63,7 +67,7 @@ test('only the changed small pages of a huge page are resent', async (t) => {
 });
 
 test('changing any one bit in a small page of a huge page causes that page to be resent', async (t) => {
-  const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
+  const world = await World.start({ kind: 'raw' }, { isCoarse: true });
   t.after(() => world.close());
   const bytes = randomBytes(8 * MIB);
   world.write(0, bytes);
@@ -76,7 +80,7 @@ test('changing any one bit in a small page of a huge page causes that page to be
 });
 
 test('a small page of a huge page that reverts to its old content is resent, however the new content was sent', async (t) => {
-  const world = await World.start({ kind: 'raw' }, 2, 'v3', true);
+  const world = await World.start({ kind: 'raw' }, { isCoarse: true });
   t.after(() => world.close());
   const old = randomBytes(8 * MIB);
   const steps: readonly (readonly [Uint8Array, CodecPolicy])[] = [
@@ -131,11 +135,12 @@ test('a page that changed slightly after it was acknowledged is sent as a delta'
     world.write(0, randomBytes(8 * MIB));
     const first = await world.send();
     assert.equal(first.deltaPages, 0);
-    assert.equal(first.baselineBytes, 8 * MIB);
     for (let page = 0; page < 2048; page += 1) world.write(page * PAGE_BYTES + 8, randomBytes(16));
     const second = await world.send();
     assert.equal(second.deltaPages, 2048);
-    assert.ok(second.wireBytes - first.wireBytes < MIB, `${second.wireBytes - first.wireBytes}`);
+    // Each write touches two cells.
+    const spent = second.wireBytes - first.wireBytes;
+    assert.ok(spent < 2048 * 64, `${spent} bytes`);
     world.write(0, Buffer.alloc(4 * MIB));
     world.write(4 * MIB, randomBytes(4 * MIB));
     const third = await world.send();
@@ -148,28 +153,52 @@ test('a page that changed slightly after it was acknowledged is sent as a delta'
   }
 });
 
-test('the delta cache is bounded, and keeps the pages that change repeatedly', async () => {
-  const world = await World.start({ kind: 'adaptive', baselineBytes: 2 * MIB });
-  try {
-    world.write(0, randomBytes(8 * MIB));
-    let last = await world.send();
-    for (let round = 0; round < 6; round += 1) {
-      for (let page = 1024; page < 1280; page += 1) {
-        world.write(page * PAGE_BYTES, randomBytes(8));
-      }
-      const now = await world.send(1024, 256);
-      assert.ok(now.baselineBytes <= 2 * MIB);
-      if (round === 5) assert.ok(now.deltaPages - last.deltaPages > 200, `${now.deltaPages}`);
-      last = now;
-    }
-  } finally {
-    world.close();
+test('where hashes do not fit for every page, half go to the first pages and half to those that are sent again', async (t) => {
+  const world = await World.start({ kind: 'adaptive' }, { hashedPagesMax: 512 });
+  t.after(() => world.close());
+  world.write(0, randomBytes(8 * MIB));
+  let last = await world.send();
+  for (const expected of [256, 512, 512]) {
+    for (let page = 0; page < 2048; page += 1) world.write(page * PAGE_BYTES, randomBytes(8));
+    const now = await world.send();
+    assert.equal(now.deltaPages - last.deltaPages, expected);
+    last = now;
   }
 });
 
+for (const peerReadsDeltas of [true, false]) {
+  test(`unchanged pages take a few bytes, and repair memory that differs, for a peer that reads ${peerReadsDeltas ? '' : 'no '}deltas`, async (t) => {
+    const world = await World.start({ kind: 'adaptive', peerReadsDeltas }, { isCoarse: true });
+    t.after(() => world.close());
+    world.write(0, randomBytes(8 * MIB));
+    const first = await world.send();
+    world.write(700 * PAGE_BYTES + 5, randomBytes(8));
+    world.damage(900 * PAGE_BYTES);
+    const second = await world.send();
+    assert.deepEqual(
+      [second.duplicatePages, second.deltaPages, world.refusedPages()],
+      [2047, peerReadsDeltas ? 1 : 0, 1],
+    );
+    assert.ok(second.wireBytes - first.wireBytes < 2048 * 24, JSON.stringify(second));
+  });
+}
+
+test('a page that went as a copy of another is the base of a delta, and one that went as zeros is not', async (t) => {
+  const world = await World.start({ kind: 'adaptive' });
+  t.after(() => world.close());
+  const page = randomBytes(PAGE_BYTES);
+  world.write(0, Buffer.concat([page, page]));
+  await world.send();
+  world.write(PAGE_BYTES, Buffer.concat([Buffer.alloc(PAGE_BYTES), page]));
+  assert.equal((await world.send(1, 2)).duplicatePages, 1);
+  world.write(PAGE_BYTES, page);
+  for (const at of [1, 2]) world.write(at * PAGE_BYTES + 99, randomBytes(8));
+  assert.deepEqual([(await world.send(1, 2)).deltaPages, world.refusedPages()], [1, 0]);
+});
+
 test('a page that the peer has at another page number is copied there, unless the original has changed', async (t) => {
-  // Duplicates are found far beyond the pages that are kept for deltas.
-  const world = await World.start({ kind: 'adaptive', baselineBytes: 16 * PAGE_BYTES });
+  // Duplicates are found far beyond the pages that have hashes for deltas.
+  const world = await World.start({ kind: 'adaptive' }, { hashedPagesMax: 16 });
   t.after(() => world.close());
   const bytes = randomBytes(2 * MIB);
   world.write(0, bytes);
@@ -203,7 +232,7 @@ test('a delta whose base the receiver no longer has is rejected, and the page is
 });
 
 test('memory arrives intact although policies change between and during batches and streams fail', async () => {
-  const world = await World.start({ kind: 'adaptive' }, 4);
+  const world = await World.start({ kind: 'adaptive' }, { streams: 4 });
   try {
     world.write(0, textOf(4 * MIB));
     world.write(4 * MIB, randomBytes(2 * MIB));
@@ -225,14 +254,13 @@ test('memory arrives intact although policies change between and during batches 
 });
 
 test("a transfer with profile v1 uses one stream, whole pages and zstd, regardless of the link's settings", async () => {
-  const world = await World.start({ kind: 'adaptive' }, 3, 'v1');
+  const world = await World.start({ kind: 'adaptive' }, { streams: 3, profile: 'v1' });
   try {
     world.write(0, textOf(8 * MIB));
     await world.send();
     world.write(5000, randomBytes(8));
     const counters = await world.send();
     assert.deepEqual([counters.compressedPages, counters.deltaPages], [4096, 0]);
-    assert.equal(counters.baselineBytes, 0);
     const carried = world.pair.source.lanes().lanes.map(({ ackedBytes }) => ackedBytes > 0);
     assert.deepEqual(carried.sort(), [false, false, true]);
   } finally {
@@ -250,6 +278,11 @@ function textOf(bytes: number): Buffer {
   return Buffer.from(lines.join('')).subarray(0, bytes);
 }
 
+interface WorldOptions extends Pick<PageSendOptions, 'profile' | 'hashedPagesMax'> {
+  readonly streams?: number;
+  readonly isCoarse?: boolean;
+}
+
 /** One transfer of 8 MiB whose every batch is compared page by page, in memory and in digests. */
 class World {
   readonly pair: Pair;
@@ -258,21 +291,12 @@ class World {
   readonly #receiver: PageReceiver;
   readonly #send: (pages: ReturnType<typeof createPageSet>) => Promise<PageSendCounters>;
 
-  static async start(
-    policy: CodecPolicy,
-    streams = 2,
-    profile: TransferProfile = 'v3',
-    isCoarse = false,
-  ): Promise<World> {
-    return new World(await pairUp({ streams, chunkBytes: MIB }), policy, profile, isCoarse);
+  static async start(policy: CodecPolicy, options: WorldOptions = {}): Promise<World> {
+    const pair = await pairUp({ streams: options.streams ?? 2, chunkBytes: MIB });
+    return new World(pair, policy, options);
   }
 
-  private constructor(
-    pair: Pair,
-    policy: CodecPolicy,
-    profile: TransferProfile,
-    tracksPerHugePage: boolean,
-  ) {
+  private constructor(pair: Pair, policy: CodecPolicy, options: WorldOptions) {
     this.pair = pair;
     pair.source.setCodecPolicy(policy);
     const name = { transferId: 9, epoch: 1, digestKey: DIGEST_KEY };
@@ -280,8 +304,8 @@ class World {
     this.#receiver = pair.target.receivePages({ ...name, region: this.#to }, ({ error }) =>
       settle.fail(error),
     );
-    const region = joinRegions([this.#from], { tracksPerHugePage });
-    const sender = pair.source.sendPages({ ...name, profile, region }, (event) => {
+    const region = joinRegions([this.#from], { tracksPerHugePage: options.isCoarse ?? false });
+    const sender = pair.source.sendPages({ ...name, ...options, region }, (event) => {
       if (event.type === 'failed') settle.fail(event.error);
       else settle.done(event.counters);
     });

@@ -181,7 +181,6 @@ Napi::Value EngineWrap::SendCounters(const Napi::CallbackInfo& info) {
   Set(out, "wireBytes", counters.wire_bytes);
   Set(out, "ackedBytes", counters.acked_bytes);
   Set(out, "pendingPages", counters.pending_pages);
-  Set(out, "baselineBytes", counters.baseline_bytes);
   Set(out, "indexedBytes", counters.indexed_bytes);
   Set(out, "referencedBytes", counters.referenced_bytes);
   Set(out, "localBytes", counters.local_bytes);

@@ -40,10 +40,11 @@ Napi::Value EngineWrap::SendPages(const Napi::CallbackInfo& info) {
                                              std::move(region), std::move(digester));
   const std::string profile = info[4].As<Napi::String>();
   if (profile == "v1") {
-    sender->UsePolicy({CodecPolicy::Kind::kFixed, {Codec::kZstd, 3}, 0});
+    sender->UsePolicy({CodecPolicy::Kind::kFixed, {Codec::kZstd, 3}});
     sender->UseOneStream();
   }
   if (info[5].As<Napi::Boolean>()) sender->AllowZeroCopy();
+  if (info[7].IsNumber()) sender->LimitHashedPages(info[7].As<Napi::Number>().Uint32Value());
   const bool added = link->AddSender(std::move(sender));
   return HandleOrErrno(info.Env(), added ? handle : -ENOSPC);
 }

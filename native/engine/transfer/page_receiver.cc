@@ -12,7 +12,7 @@ namespace {
 
 // Whether a record refers to data that the receiver might not have.
 bool MayBeMissing(EntryKind kind) {
-  return kind == EntryKind::kKnown || kind == EntryKind::kDelta || kind == EntryKind::kCopy;
+  return kind == EntryKind::kKnown || IsDelta(kind) || kind == EntryKind::kCopy;
 }
 
 }  // namespace
@@ -133,20 +133,19 @@ PageReceiver::WriteResult PageReceiver::WriteRebuiltPage(uint64_t seq, uint64_t 
 }
 
 // Applies a delta to the page's current content. The result is built in a scratch page and verified
-// first, so that a wrong page is never written.
+// first, so that a wrong page is never written. That check needs a secret key.
 //
 // The sender bases a delta on the last acknowledged version, which we have unless we refused it. So
 // a delta for a refused page (`refused_pages_`) is rejected outright.
 PageReceiver::WriteResult PageReceiver::WriteDeltaPage(uint64_t seq, uint64_t page,
                                                        const DeltaRecord& delta, uint8_t* built) {
   std::lock_guard<std::mutex> lock(StripeOf(page));
-  bool is_built = !refused_pages_.Has(page) && digests_[page] == delta.base;
-  if (is_built) {
-    region_->Read(page, built);
-    ApplyDelta(built, delta.runs, delta.bytes);
-    is_built = digester_.Digest(built) == delta.result;
+  if (!digester_.is_secret() || digests_[page] == kNeverWritten || refused_pages_.Has(page)) {
+    return WriteRebuiltPage(seq, page, nullptr, kNeverWritten);
   }
-  return WriteRebuiltPage(seq, page, is_built ? built : nullptr, delta.result);
+  region_->Read(page, built);
+  const PageDigest digest = delta.ApplyTo(built);
+  return WriteRebuiltPage(seq, page, digester_.Digest(built) == digest ? built : nullptr, digest);
 }
 
 PageReceiver::WriteResult PageReceiver::WriteCachedPage(uint64_t seq, uint64_t page,
@@ -157,9 +156,9 @@ PageReceiver::WriteResult PageReceiver::WriteCachedPage(uint64_t seq, uint64_t p
   return WriteRebuiltPage(seq, page, has ? built : nullptr, digest);
 }
 
-// Fills `page` by copying another page of the same memory region. The other page may have changed
-// since the sender referred to it, so its digest is verified. That check needs a secret key, so
-// a transfer without one refuses every such copy.
+// Fills `page` by copying a page of the same memory region, which is `page` itself if the sender
+// found it unchanged. The original may have changed since the sender referred to it, so its digest
+// is verified. That check needs a secret key, so a transfer without one refuses every such copy.
 PageReceiver::WriteResult PageReceiver::WriteCopiedPage(uint64_t seq, uint64_t page,
                                                         const CopyRecord& copy, uint8_t* built) {
   bool has = digester_.is_secret() && copy.page < region_->page_count();
@@ -216,9 +215,10 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
             write_result = WriteCopiedPage(header.seq, page, ReadCopy(source), built);
             source += kCopyBytes;
           } else {
-            const DeltaRecord delta = ReadDelta(source);
-            write_result = WriteDeltaPage(header.seq, page, delta, built);
-            source += kDeltaHeaderBytes + delta.bytes;
+            const auto delta = DeltaRecord::Read(entry.kind(), source, source_end - source);
+            DWCP_CHECK(delta.has_value(), "records are checked before they are written");
+            write_result = WriteDeltaPage(header.seq, page, *delta, built);
+            source += delta->bytes();
           }
           chunk.Count(page, write_result);
         }

@@ -152,10 +152,9 @@ PayloadKind PageSender::BufferFor(const Stream* stream) const {
 }
 
 bool PageSender::Build(Buffer* buffer, Stream* stream) {
-  // Discard the stored copies of sent pages on which deltas are based (`baselines_`), since this
-  // path sends pages without updating them. They are large, so they are moved to a local variable
-  // and freed outside the engine's lock.
-  std::shared_ptr<Baselines> baselines = std::move(baselines_);
+  // This path sends pages without updating the history. That is large, so it is moved to a local
+  // variable and freed outside the engine's lock.
+  std::shared_ptr<PageHistory> history = std::move(history_);
   pages_per_chunk_ = 0;
   if (MayBuildZeroCopy(stream)) {
     BuildZeroCopy(buffer, stream);
@@ -178,7 +177,7 @@ bool PageSender::Build(Buffer* buffer, Stream* stream) {
   uint64_t page = slice.first;
   {
     Engine::Unlocked unlocked(link_->engine());
-    baselines.reset();
+    history.reset();
     MapWriter map(buffer->map());
     while (page < slice.end && built.whole < raw_pages_max && !map.full()) {
       const uint64_t next = Advance(slice, page);
@@ -271,12 +270,12 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const uint32_t chunk_bytes = NextChunkBytes();
   // Send deltas and references to duplicate pages only under a secret key. Otherwise the receiver
   // could not verify the rebuilt pages.
-  const uint64_t baseline_bytes = digester_.is_secret() ? chooser.policy().baseline_bytes : 0;
-  if (baseline_bytes == 0) baselines_.reset();
-  if (baseline_bytes > 0 && baselines_ == nullptr) {
-    baselines_ = std::make_shared<Baselines>(page_count(), baseline_bytes, digester_);
+  if (!digester_.is_secret() || chooser.policy().kind != CodecPolicy::Kind::kAdaptive) {
+    history_.reset();
+  } else if (history_ == nullptr) {
+    history_ = std::make_shared<PageHistory>(page_count(), hashed_pages_max_, digester_);
   }
-  const std::shared_ptr<Baselines> baselines = baselines_;
+  const std::shared_ptr<PageHistory> history = history_;
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
                          references_ != nullptr ? references_->index() : nullptr);
   const uint64_t backlog = backlog_bytes();
@@ -292,8 +291,9 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   const Slice slice = TakeSlice(chunk_bytes, nullptr);
   const uint64_t seq = core_.Reserve(kChunkFrameOverhead + chunk_bytes, -1);
   Keep(seq, buffer);
-  const EncodeContext context{baselines.get(),    &filter,         seq,
-                              core_.cumulative(), slice.is_resend, chooser.has_time()};
+  const EncodeContext context{
+      history.get(),      &filter,         seq,
+      core_.cumulative(), slice.is_resend, chooser.policy().peer_reads_deltas};
   EncodedPages built;
   uint64_t page = slice.first;
   uint64_t cpu_us, took_us;
@@ -345,7 +345,7 @@ bool PageSender::OnRefused(uint64_t first, const uint32_t* pages, size_t count) 
     return true;
   }
   const auto on_refusal = [this](uint32_t page) {
-    if (baselines_ != nullptr) baselines_->Forget(page);
+    if (history_ != nullptr) history_->Forget(page);
     if (references_ != nullptr && references_->Refused(page)) return;
     if (link_->filter() != nullptr) link_->filter()->Refused();
   };
@@ -386,7 +386,6 @@ SendCounters PageSender::counters() const {
   SendCounters counters = counters_;
   counters.wire_bytes = wire_bytes_;
   counters.pending_pages = batches_.pending_pages() + (queue_ ? queue_->waiting_pages() : 0);
-  counters.baseline_bytes = baselines_ == nullptr ? 0 : baselines_->bytes();
   if (references_ != nullptr) {
     counters.indexed_bytes = references_->indexed_bytes();
     counters.referenced_bytes = references_->referenced_bytes();

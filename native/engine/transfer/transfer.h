@@ -36,7 +36,7 @@ class Stream;
 struct SendCounters {
   uint64_t zero_pages = 0, duplicate_pages = 0, delta_pages = 0, compressed_pages = 0;
   uint64_t raw_pages = 0, raw_bytes = 0, wire_bytes = 0, acked_bytes = 0;
-  uint64_t pending_pages = 0, local_bytes = 0, compressed_bytes = 0, baseline_bytes = 0;
+  uint64_t pending_pages = 0, local_bytes = 0, compressed_bytes = 0;
   uint64_t indexed_bytes = 0, referenced_bytes = 0;
 };
 
@@ -148,6 +148,8 @@ class PageSender final : public Sender {
              std::shared_ptr<Region> region, PageDigester digester);
   // Overrides the link's codec policy and disables the content cache. Call before the first chunk.
   void UsePolicy(const CodecPolicy& policy);
+  // Lowers the bound of the PageHistory. Call before the first chunk.
+  void LimitHashedPages(uint32_t pages) { hashed_pages_max_ = pages; }
   void AllowZeroCopy() { allows_zero_copy_ = true; }
   void WindowRefused(Buffer* buffer, Stream* stream) override;
   // Queues a batch of pages. Returns false if too many batches are queued.
@@ -222,7 +224,8 @@ class PageSender final : public Sender {
   uint32_t pages_per_chunk_ = 0;
   CodecChooser& chooser() const;
   std::unique_ptr<CodecChooser> own_chooser_;
-  std::shared_ptr<Baselines> baselines_;
+  uint32_t hashed_pages_max_ = PageHistory::kHashedPagesMax;
+  std::shared_ptr<PageHistory> history_;
   // Digests of the pages already sent. Where writes are tracked per huge page, most pages reported
   // dirty are unchanged, and these digests let them be skipped. Discarded whenever a chunk is built
   // without updating them.

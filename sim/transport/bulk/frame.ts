@@ -10,23 +10,22 @@ const MAGIC = 0x42435744;
 const TAG_AT = 36;
 const KIND_SHIFT = 28;
 const PAGE_MASK = (1 << KIND_SHIFT) - 1;
-const KINDS = { whole: 0, known: 1, delta: 2, zero: 8 } as const;
+const KINDS = { whole: 0, known: 1, delta: 4, zero: 8 } as const;
 const KNOWN_BYTES = 8;
-const DELTA_HEADER_BYTES = 20;
+const DELTA_HEADER_BYTES = 12;
 
 export interface ChunkName {
   readonly transferId: number;
   readonly epoch: number;
 }
 
-/** One page in a chunk. `content`, `base` and `result` are fingerprints. */
+/** One page in a chunk. `content` and `result` are fingerprints. */
 export type PageRecord =
   | { readonly kind: 'zero' }
   | { readonly kind: 'whole'; readonly bytes: Uint8Array }
   | { readonly kind: 'known'; readonly content: number }
   | {
       readonly kind: 'delta';
-      readonly base: number;
       readonly result: number;
       /** Pairs of word index and new value. */
       readonly changes: Uint32Array;
@@ -86,9 +85,8 @@ function writeRecord(frame: Uint8Array, view: DataView, at: number, record: Page
   if (record.kind === 'whole') frame.set(record.bytes, at);
   if (record.kind === 'known') view.setFloat64(at, record.content);
   if (record.kind !== 'delta') return;
-  view.setFloat64(at, record.base);
-  view.setFloat64(at + 8, record.result);
-  view.setUint32(at + 16, record.changes.length);
+  view.setFloat64(at, record.result);
+  view.setUint32(at + 8, record.changes.length);
   for (const [index, word] of record.changes.entries()) {
     view.setUint32(at + DELTA_HEADER_BYTES + index * 4, word);
   }
@@ -140,11 +138,11 @@ function readRecord(frame: Uint8Array, view: DataView, at: number, kind: number)
   if (kind === KINDS.zero) return { kind: 'zero' };
   if (kind === KINDS.known) return { kind: 'known', content: view.getFloat64(at) };
   if (kind === KINDS.whole) return { kind: 'whole', bytes: frame.subarray(at, at + PAGE_BYTES) };
-  const changes = new Uint32Array(view.getUint32(at + 16));
+  const changes = new Uint32Array(view.getUint32(at + 8));
   for (let index = 0; index < changes.length; index += 1) {
     changes[index] = view.getUint32(at + DELTA_HEADER_BYTES + index * 4);
   }
-  return { kind: 'delta', base: view.getFloat64(at), result: view.getFloat64(at + 8), changes };
+  return { kind: 'delta', result: view.getFloat64(at), changes };
 }
 
 /** A tag for traces. Equal frames have equal tags. */

@@ -138,10 +138,9 @@ export class PageReceiving implements Receiving, PageReceiver {
     return content === expected;
   }
 
-  /** Applies a delta to a copy. Returns null unless base and result match their fingerprints. */
-  #applyDelta(page: number, { base, result, changes }: Delta): PageContent | null {
+  /** Applies a delta to a copy. Returns null unless the result matches its fingerprint. */
+  #applyDelta(page: number, { result, changes }: Delta): PageContent | null {
     const words = wordsOf(this.#region.memory.page(page)).slice();
-    if (!this.fits(fingerprintOf(words), base)) return null;
     for (let at = 0; at < changes.length; at += 2) {
       words[changes[at] as number] = changes[at + 1] as number;
     }

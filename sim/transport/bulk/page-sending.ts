@@ -12,13 +12,13 @@ import { assert } from '../../../src/util/assert.ts';
 import type { DwcpError } from '../../../src/util/errors.ts';
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { SimPageSet, type SimRegion } from '../../hypervisor/memory.ts';
-import { SimBaselines } from './baselines.ts';
 import { fingerprintOf, wordsOf, ZERO_CONTENT } from './fingerprint.ts';
 import { encodePages, type PageRecord } from './frame.ts';
+import { SimPageHistory } from './page-history.ts';
 import { Sending, type TransferHost } from './sending.ts';
 
-/** Fewer pages than a guest has, so that eviction happens. */
-const BASELINES_MAX = 48;
+/** Fewer pages than a guest has, so that some pages get no hashes. */
+const HASHED_PAGES_MAX = 48;
 
 export class PageSending extends Sending implements PageSender {
   readonly #region: SimRegion;
@@ -30,7 +30,7 @@ export class PageSending extends Sending implements PageSender {
   readonly #chunks = new Map<number, { readonly pages: number; readonly named: number }>();
   readonly #counts = { zero: 0, known: 0, delta: 0, whole: 0 };
   #ackedPages = 0;
-  #baselines: SimBaselines | null = null;
+  #history: SimPageHistory | null = null;
   /** The fingerprints of the pages that the peer's cache probably holds. */
   readonly #likelyCachedFingerprints: Set<number>;
 
@@ -67,7 +67,6 @@ export class PageSending extends Sending implements PageSender {
       rawPages: whole,
       // Compression is not simulated, because no rule of the protocol depends on it.
       compressedPages: 0,
-      baselineBytes: this.#baselines?.bytes ?? 0,
       rawBytes: (known + delta + whole) * PAGE_BYTES,
       wireBytes: this.wireBytes,
       ackedBytes: this.#ackedPages * PAGE_BYTES,
@@ -83,7 +82,7 @@ export class PageSending extends Sending implements PageSender {
   override refused(first: number, pages: readonly number[]): number | null {
     const newlyRefused = this.failed ? [] : this.#batches.refused(first, pages);
     if (newlyRefused === null) return null;
-    for (const page of newlyRefused) this.#baselines?.forget(page);
+    for (const page of newlyRefused) this.#history?.forget(page);
     this.host.kick();
     return this.#batches.refusalsReceived();
   }
@@ -138,18 +137,19 @@ export class PageSending extends Sending implements PageSender {
 
   #record(page: number, seq: number, isWhole: boolean, contents: number[]): PageRecord {
     const { memory } = this.#region;
-    const baselines = this.#currentBaselines();
+    const history = this.#currentHistory();
     if (memory.isZero(page)) {
       contents.push(ZERO_CONTENT);
-      baselines?.forget(page);
+      history?.forget(page);
       this.#counts.zero += 1;
       return { kind: 'zero' };
     }
     const words = wordsOf(memory.page(page));
     const content = fingerprintOf(words);
     contents.push(content);
-    if (isWhole) baselines?.forget(page);
-    const delta = baselines?.advance(page, seq, this.core.cumulative(), words, content) ?? null;
+    if (isWhole) history?.forget(page);
+    const changes = history?.advance(page, seq, this.core.cumulative(), words) ?? null;
+    const delta = changes && ({ kind: 'delta', result: content, changes } as const);
     const isRaw = isWhole || this.#isPlain || this.host.codec.kind === 'raw';
     const named = isRaw ? null : (delta ?? this.#known(content));
     if (named === null) {
@@ -161,11 +161,11 @@ export class PageSending extends Sending implements PageSender {
     return named;
   }
 
-  /** Baselines are dropped outside the adaptive policy, where they would become stale. */
-  #currentBaselines(): SimBaselines | null {
-    if (this.host.codec.kind !== 'adaptive' || this.#isPlain) this.#baselines = null;
-    else this.#baselines ??= new SimBaselines(BASELINES_MAX);
-    return this.#baselines;
+  /** The history is dropped outside the adaptive policy, where it would become stale. */
+  #currentHistory(): SimPageHistory | null {
+    if (this.host.codec.kind !== 'adaptive' || this.#isPlain) this.#history = null;
+    else this.#history ??= new SimPageHistory(HASHED_PAGES_MAX);
+    return this.#history;
   }
 
   #known(content: number): PageRecord | null {

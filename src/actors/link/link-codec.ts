@@ -2,6 +2,7 @@
 
 import type { LinkMode } from '../../ports/link-mode.ts';
 import type { BandwidthProbe, BulkLink } from '../../ports/transport.ts';
+import { PROTOCOL_VERSION as PROTOCOL_VERSION_OF_0_3_0 } from '../../protocols/compat/json-calls.ts';
 import {
   chooseEncoding,
   type EncodingFacts,
@@ -26,6 +27,7 @@ export class LinkCodecSelector {
   readonly #migrationIdsForcingEncoding = new Set<string>();
   #settings: CodecSettings;
   #bulk: BulkLink | null = null;
+  #peerReadsDeltas = false;
   #activeProbe: { readonly probe: BandwidthProbe; readonly startedAtUs: number } | null = null;
 
   constructor(links: LinksOptions, peer: string, mode: LinkMode) {
@@ -35,8 +37,9 @@ export class LinkCodecSelector {
   }
 
   /** Takes a new bulk link. What was learned over the last one is kept. */
-  prepare(bulk: BulkLink): void {
+  prepare(bulk: BulkLink, protocolVersion: number): void {
     this.#bulk = bulk;
+    this.#peerReadsDeltas = protocolVersion > PROTOCOL_VERSION_OF_0_3_0;
     this.#applyCodecPolicy();
   }
 
@@ -118,6 +121,7 @@ export class LinkCodecSelector {
     return {
       ...this.#settings,
       networkBytesPerSec,
+      peerReadsDeltas: this.#peerReadsDeltas,
       isEncodingForced: this.#migrationIdsForcingEncoding.size > 0,
     };
   }

@@ -102,9 +102,9 @@ export class LinkModeController {
   }
 
   /** Applies the current mode's settings to a new bulk link. */
-  prepare(bulk: BulkLink): void {
+  prepare(bulk: BulkLink, protocolVersion: number): void {
     this.#applyLinkSettings(bulk, this.#settings);
-    this.codecSelector.prepare(bulk);
+    this.codecSelector.prepare(bulk, protocolVersion);
   }
 
   /** Starts sampling for a new session. If the peer does not support modes, each side keeps its current mode. */

@@ -52,13 +52,13 @@ export class ReusableBulkLink {
     return current.bulk.setKeys(keys) ? current.bulk : null;
   }
 
-  #open(keys: BulkKeys | null, { peerIncarnation }: LinkAgreement): BulkLink {
+  #open(keys: BulkKeys | null, { peerIncarnation, version }: LinkAgreement): BulkLink {
     this.#current?.bulk.close();
     const { windowBytes, bulk: transport } = this.#linksOptions;
     const { startBytes: chunkBytes } = this.#modeController.settings.chunk;
     const bulk = transport.openLink({ peer: this.#peer, windowBytes, chunkBytes, keys });
     bulk.setMaxBandwidth(this.#maxBytesPerSec);
-    this.#modeController.prepare(bulk);
+    this.#modeController.prepare(bulk, version);
     this.#current = { bulk, peerIncarnation };
     return bulk;
   }

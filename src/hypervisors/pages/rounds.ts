@@ -160,7 +160,7 @@ export class PageRounds implements SentPages {
   }
 
   progress(): TransferProgress {
-    const { baselineBytes: _, pendingPages, ...counters } = this.#sender.counters();
+    const { pendingPages, ...counters } = this.#sender.counters();
     const remainingBytes =
       (pendingPages + (this.#round?.firstRoundSlices?.remainingPages ?? 0)) * PAGE_BYTES;
     const zeroPages = counters.zeroPages + (this.#firstRoundSlices?.skippedPages ?? 0);

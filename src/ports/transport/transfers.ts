@@ -27,6 +27,8 @@ export interface PageSendOptions extends TransferIdentity {
    * delta or as a reference to an identical page.
    */
   readonly digestKey?: DigestKey;
+  /** The most pages that can be sent as deltas. Each takes 132 bytes. Default and at most 2^24. */
+  readonly hashedPagesMax?: number;
 }
 
 export interface PageSender {
@@ -69,8 +71,6 @@ export interface PageSendCounters extends PageClasses, SharedDiskReadCounters {
   /** Page bytes the receiver acknowledged, zero pages included. */
   readonly ackedBytes: number;
   readonly pendingPages: number;
-  /** The memory used for the page versions that deltas refer to. */
-  readonly baselineBytes: number;
 }
 
 export type SendEvent =

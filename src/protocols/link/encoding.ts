@@ -26,6 +26,7 @@ export interface EncodingFacts {
   readonly limitBytesPerSec: number;
   /** A migration that does not converge has asked for encoding. */
   readonly isEncodingForced: boolean;
+  readonly peerReadsDeltas: boolean;
 }
 
 /** About what one core encodes. A wire that carries more gains little, and loses zero-copy. */
@@ -41,7 +42,11 @@ export function chooseEncoding(facts: EncodingFacts): CodecPolicy {
     facts.networkBytesPerSec ?? Infinity,
     facts.limitBytesPerSec || Infinity,
   );
-  return { kind: 'adaptive', ...(wireRate < Infinity && { wireBytesPerSec: wireRate }) };
+  return {
+    kind: 'adaptive',
+    peerReadsDeltas: facts.peerReadsDeltas,
+    ...(wireRate < Infinity && { wireBytesPerSec: wireRate }),
+  };
 }
 
 /**

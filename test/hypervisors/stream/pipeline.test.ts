@@ -86,6 +86,30 @@ for (const encodes of [false, true]) {
   });
 }
 
+test('pages that QEMU sends again with small changes travel as deltas', async (t) => {
+  const pages = 200;
+  const ram = randomBytes(pages * PAGE_BYTES);
+  const pass = () =>
+    Array.from({ length: pages }, (_, page) => {
+      randomBytes(8).copy(ram, page * PAGE_BYTES + page);
+      return record('ram', page, ram.subarray(page * PAGE_BYTES, (page + 1) * PAGE_BYTES));
+    });
+  const [first, second] = [pass(), pass()];
+  const wanted = new Loader(t).push(streamOf({ ram: pages }, [...first, ...second]));
+  const secondAt = wanted.bytes.indexOf(second[0] ?? assert.fail());
+  const qemu = startFakeQemu(t);
+  const options = { ramPages: pages, encodes: true };
+  const { stream, events, carrier } = await openPipeline(t, qemu, options);
+  stream.write(wanted.bytes.subarray(0, secondAt));
+  await until(() => carrier.counters().pages?.rawBytes === ram.length, 'the first pass is sent');
+  await until(() => carrier.counters().waitingBytes === 0, 'it is acknowledged');
+  stream.write(wanted.bytes.subarray(secondAt));
+  await until(() => qemu.loader.devices.equals(DEVICES) || events.length > 0, 'it is loaded');
+  assertSameRam(qemu.loader, wanted);
+  const { rawPages, deltaPages } = carrier.counters().pages ?? assert.fail();
+  assert.deepEqual([rawPages, deltaPages], [pages, pages]);
+});
+
 test('a rescan sends the pages that changed after QEMU sent them, and no others', async (t) => {
   // More than one slice of the scan, and more changes than the queue takes at once.
   const [pages, changedPages] = [17_001, 700];

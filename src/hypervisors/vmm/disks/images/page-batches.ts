@@ -16,6 +16,8 @@ import { PAGE_BYTES } from '../../../../util/pages.ts';
 import { formatBytes } from '../../../../util/units.ts';
 
 const IN_FLIGHT_BATCHES_MAX = 4;
+/** Little of a disk is sent twice, so its hashes for deltas get only 264 MiB. */
+const HASHED_PAGES_MAX = 2 ** 21;
 
 export class PageBatchSender {
   readonly region: NativeRegion;
@@ -31,8 +33,9 @@ export class PageBatchSender {
   constructor({ link, ...name }: DiskTransferOptions, pageCount: number) {
     this.#pageCount = pageCount;
     this.region = reserveSparseRegion(pageCount);
-    this.#sender = link.sendPages({ ...name, region: this.region }, (event) =>
-      this.#onSendEvent(event),
+    this.#sender = link.sendPages(
+      { ...name, region: this.region, hashedPagesMax: HASHED_PAGES_MAX },
+      (event) => this.#onSendEvent(event),
     );
   }
 
