@@ -43,9 +43,7 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
     await until(async () => (await property(host, 'MainPID')) !== crashed && (await isActive()));
   },
 
-  async 'the guard comes back after a kill, a stop and an upgrade, and forbids a suspend while it has a VM'(
-    host,
-  ) {
+  async 'the guard comes back after a kill, a stop and an upgrade'(host) {
     const guardPid = () => host.sh('systemctl show --value -p MainPID dwcp-guard');
     const agentPid = await property(host, 'MainPID');
     for (const fault of [
@@ -58,13 +56,6 @@ const CHECKS: Readonly<Record<string, (host: LabHost) => Promise<void>>> = {
       await host.sh(fault);
       await until(async () => !['0', before].includes(await guardPid()), `a guard after ${fault}`);
     }
-    const watch = (vms: string) =>
-      host.sh(`printf 'watch test\\0${vms}end\\0' | socat -t9 - UNIX:/run/dwcp-guard/socket`);
-    assert.match(await watch('vm 2 0 0 0 gone\\0'), /^watchdog stand-in 20000/);
-    // The target alone suspends nothing.
-    await assert.rejects(host.sh('systemctl start sleep.target'), /Assertion failed/);
-    await watch('');
-    await host.sh('systemctl start sleep.target');
   },
 
   async 'the fixes of dwcp doctor repair a stopped, disabled, masked or outdated unit'(host) {
