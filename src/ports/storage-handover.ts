@@ -73,9 +73,9 @@ export interface HandoverStorageControl {
 
 /** The process that emulates a QEMU's TPM. Each call is idempotent, and does nothing if there is none. */
 export interface TpmControl {
-  /** Freezes it, and lets another host lock its state. */
-  release(done: Completion<void>): void;
-  /** Takes the lock back, and thaws it. Fails if another host has taken the lock. */
-  reacquire(done: Completion<void>): void;
+  /** Fails if it would keep the lock on its state while its VM is parked. */
+  requireReleasable(done: Completion<void>): void;
+  freeze(done: Completion<void>): void;
+  thaw(done: Completion<void>): void;
   kill(done: Completion<void>): void;
 }

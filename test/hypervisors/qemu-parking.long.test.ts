@@ -168,23 +168,27 @@ for (const suite of [['--suite', 'bookworm'], []]) {
     assert.equal(await statusOf(unflushed), 'io-error');
   });
 
-  test(`QEMU ${version}: the next agent finds a VM and its TPM parked, and resumes both`, async (t) => {
-    const { guest, tpm, restartAgent } = await startVm(t, qemu, true);
+  test(`QEMU ${version}: the next agent finds a VM parked, and resumes it`, async (t) => {
+    const { guest, restartAgent } = await startVm(t, qemu);
     await park(guest);
     const adopted = await restartAgent();
     assert.ok(adopted.parking.isParked);
     await toPromise<void>((done) => adopted.unfreeze(done));
     assert.deepEqual([await statusOf(adopted), adopted.parking.isParked], ['running', false]);
-    assert.equal(startSecondSwtpm(tpm), false);
   });
 
-  test(`QEMU ${version}: another swtpm gets a parked VM's state, and killing that VM leaves it current`, async (t) => {
-    const { guest, tpm } = await startVm(t, qemu, true);
-    await park(guest);
-    assert.equal(startSecondSwtpm(tpm), true);
-    await assert.rejects(unpark(guest), /another swtpm has used/);
+  test(`QEMU ${version}: a VM whose swtpm cannot release its lock is not parked, and keeps running with its locks`, async (t) => {
+    const { guest, disk, tpm } = await startVm(t, qemu, true);
+    await assert.rejects(park(guest), /its swtpm cannot release its lock/);
+    assert.ok(!guest.process.isFrozen());
+    assert.equal(startSecondSwtpm(tpm), false);
+    assert.match(String(spawnSync('qemu-io', ['-c', 'read 0 4k', disk]).stderr), /lock/);
+    await unpark(guest);
+    assert.equal(await statusOf(guest), 'running');
+    await assert.rejects(park(guest));
     await kill(guest);
     assert.ok(!existsSync(join(stateDirectoryOf(tpm), 'left')));
+    assert.equal(startSecondSwtpm(tpm), true);
   });
 }
 

@@ -24,7 +24,7 @@ export function simProcessStorage(
     });
   return {
     // The model has no TPM.
-    tpm: { release: succeed, reacquire: succeed, kill: succeed },
+    tpm: { requireReleasable: succeed, freeze: succeed, thaw: succeed, kill: succeed },
     resolve: (file) => file,
     flush,
     confirmReleased: (done) => {

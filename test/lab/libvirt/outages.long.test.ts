@@ -12,6 +12,8 @@ const TPM_STATES = '/var/lib/libvirt/swtpm';
 const PLAIN_IMAGE = `${SHARED}/plain.qcow2`;
 /** `raw`, `qcow2` and `uefi` are domains, and `plain` is a QEMU that dwcp starts. */
 const PROTECTED = ['raw', 'qcow2', 'uefi', 'plain'] as const;
+/** The swtpm of `uefi` cannot release its lock, so an outage kills that VM. */
+const PARKABLE = PROTECTED.filter((vm) => vm !== 'uefi');
 const UNPROTECTED_BY_HOST = { a: 'idle-a', c: 'idle-c' } as const;
 
 const lab = new LibvirtCluster({ hasDefaultElection: true });
@@ -107,32 +109,33 @@ async function pauseCounts(): Promise<readonly number[]> {
   return journals.map((journal) => journal.split('cannot renew its lease').length - 1);
 }
 
-test('after three minutes without any link, every protected VM continues with its memory', async () => {
-  const original = processes();
+test('after three minutes without any link, every protected VM runs again, with its memory if it could be paused', async () => {
+  const original = processes(PARKABLE);
   for (const host of ['a', 'b']) await lab.cut(host);
   await keepWorking(Object.values(UNPROTECTED_BY_HOST), 30);
   const output = serialOutput(lab.host('a'), 'raw');
   await keepWorking(Object.values(UNPROTECTED_BY_HOST), 150);
   assert.equal(serialOutput(lab.host('a'), 'raw'), output, 'a protected VM is paused');
+  assert.deepEqual(copiesOf('uefi'), []);
 
   for (const host of ['a', 'b']) await lab.heal(host);
   await allIsWell();
-  assert.deepEqual(processes(), original);
+  assert.deepEqual(processes(PARKABLE), original);
   await assertUnprotectedNeverPaused();
 });
 
 test('the VMs of a host that is cut off fail over, and their paused copies are killed when it returns', async () => {
   const vms = ['qcow2', 'uefi', 'plain'];
   await lab.cut('c');
-  const isTakenOver = (vm: string) => copiesOf(vm).length === 2;
+  const elsewhere = (vm: string) =>
+    copiesOf(vm).flatMap(({ host, pid }) => (host.name === 'c' ? [] : pid));
+  const isTakenOver = (vm: string) => elsewhere(vm).length === 1;
   await until(() => vms.every(isTakenOver), 'each has a new process', SLOWLY);
   await keepWorking(['raw', 'idle-c'], 10);
   assert.match(
     await lab.dwcp('a', 'vm', 'list', '--all'),
     /"idle-c" is unknown.*will not fail over/,
   );
-  const elsewhere = (vm: string) =>
-    copiesOf(vm).flatMap(({ host, pid }) => (host.name === 'c' ? [] : pid));
   const successors = vms.map(elsewhere);
   const output = serialOutput(lab.host('c'), 'qcow2');
 

@@ -19,15 +19,11 @@ for (const release of [12, 13] as const) {
     await withLibvirtCluster({ release, dwcp: 'checkout' }, async (lab) => {
       const a = lab.host('a');
       const names = ['web', 'idle'];
-      await a.run('mkdir', `${SHARED}/swtpm`);
-      for (const host of lab.hosts)
-        await host.run('mount', '--bind', '--mkdir', `${SHARED}/swtpm`, '/var/lib/libvirt/swtpm');
-      await lab.launch('a', { name: 'web', disk, tpm: true });
+      await lab.launch('a', { name: 'web', disk });
       await lab.launch('a', { name: 'idle', disk });
       await lab.launch('a', { name: 'other' });
       await a.virsh('suspend', 'idle');
-      const shared = ['--shared-disk', SHARED, '--shared-disk', '/var/lib/libvirt/swtpm'];
-      for (const name of names) await lab.dwcp('a', 'vm', 'adopt', '--libvirt', name, ...shared);
+      for (const name of names) await lab.dwcp('a', 'vm', 'adopt', '--libvirt', name, '--shared-disk', SHARED);
       await lab.dwcp('a', 'vm', 'protect', ...names);
       const pids = names.map((name) => a.qemuPid(name));
       const untilParked = () =>
@@ -63,10 +59,7 @@ for (const release of [12, 13] as const) {
       await lab.heal('a');
       const isCleanedUp = async () => (await a.virsh('list', '--all', '--name')) === 'other';
       await until(isCleanedUp, 'the parked copies are removed', SLOWLY);
-      assert.deepEqual(a.pids(/^swtpm/), []);
       assert.equal(statSync(a.file(imageOf({ name: 'web', disk }))).uid, QEMU_UID);
-      const uuid = await successor.virsh('domuuid', 'web');
-      await a.run('test', '-s', `${SHARED}/swtpm/${uuid}/tpm2/tpm2-00.permall`);
       await lab.countsOn(successor.name, 'web');
     });
   });

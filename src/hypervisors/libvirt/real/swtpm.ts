@@ -14,5 +14,5 @@ export function findSwtpm(qemuPid: number): ServingSwtpm | 'unknown' | null {
   const args = process === null ? [] : commandLine(pid);
   if (process === null || !args.includes('--tpmstate')) return 'unknown';
   const state = OptionSettings.read(args[args.indexOf('--tpmstate') + 1] ?? '', 'dir');
-  return { process, statePath: state.get('dir') };
+  return { process, statePath: state.get('dir'), handsOverLock: args.includes('--migration') };
 }

@@ -34,6 +34,8 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
   let mustResume = false;
 
   function* pause(): Steps<void> {
+    // A VM that cannot be parked runs on until its deadline, which a renewal may still move.
+    yield* call<void>((done) => storage.tpm.requireReleasable(done));
     const deadlineUs = clock.nowUs() + MIGRATION_END_TIMEOUT_US;
     qemu.liftThrottle();
     let isRunning = yield* qemu.settle();
@@ -52,9 +54,9 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
 
   function* release(): Steps<void> {
     // An earlier attempt may have frozen the swtpm, for which an old QEMU would wait.
-    yield* call<void>((done) => storage.tpm.reacquire(done));
+    yield* call<void>((done) => storage.tpm.thaw(done));
     yield* qmpSequenceSteps(qemu, releaseImages(vm));
-    yield* call<void>((done) => storage.tpm.release(done));
+    yield* call<void>((done) => storage.tpm.freeze(done));
   }
 
   function* confirm(): Steps<void> {
@@ -63,7 +65,7 @@ export function qemuParkingSteps(vm: string, qemu: ParkableQemu, clock: Clock): 
   }
 
   function* reacquire(): Steps<void> {
-    yield* call<void>((done) => storage.tpm.reacquire(done));
+    yield* call<void>((done) => storage.tpm.thaw(done));
     qemu.thaw();
     mustResume = false;
     const parkedFrom = qemu.parkedFrom();
