@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { it } from 'node:test';
 import type { OwnershipCommand } from '../../src/ports/ownership/types.ts';
+import { localProcessVerdict } from '../../src/protocols/ownership/custody.ts';
 import { OwnershipMachine } from '../../src/protocols/ownership/machine.ts';
 import { absentHosts, isEpochFromRecovery } from '../../src/protocols/ownership/recovery-record.ts';
 import { buildStartNonce } from '../../src/protocols/ownership/start-nonce.ts';
@@ -105,6 +106,18 @@ it('a recovery plan leaves a frozen copy to the operator, unless the VM is known
   assert.ok(machine.list().every(isEpochFromRecovery));
   const ran = { type: 'ran', vm: 'vm', epoch: 2, host: 'c', images: [] } as const;
   assert.equal(fate(logOf(...A_TO_C, ran), survivor('a', copy(1, true))), 'absent c');
+});
+
+it('a recovery plan ends a parked VM, which the absent hosts may have failed over', () => {
+  const machine = logOf(startOn('a'));
+  const parked = { copies: [{ vm: 'vm', epoch: 1, isFrozen: false, isParked: true }] };
+  assert.equal(fate(machine, survivor('a', parked)), 'stopped undefined');
+  const process = { host: 'a', epoch: 1, wasStartedBeforeLog: false };
+  const lastEpoch = machine.histories.get('vm')?.lastEpoch ?? 0;
+  assert.equal(localProcessVerdict(process, null, lastEpoch), 'kill');
+  assert.notEqual(unconfirmedStartError('vm', machine), null);
+  const successor = survivor('b', copy(2));
+  assert.equal(fate(logOf(startOn('a')), survivor('a', parked), successor), 'running b');
 });
 
 it("a recovery plan frees a surviving host's VM only if that host knows that the VM has ended", () => {

@@ -77,7 +77,9 @@ const inquiryMessageSchema = z.object({
       leader: nameSchema.nullable(),
       linked: z.array(nameSchema),
       isRecovering: z.boolean(),
-      copies: z.array(vmEpochSchema.extend({ isFrozen: z.boolean() })),
+      copies: z.array(
+        vmEpochSchema.extend({ isFrozen: z.boolean(), isParked: z.boolean().optional() }),
+      ),
       ended: z.array(vmEpochSchema),
     })
     .optional(),
@@ -206,7 +208,8 @@ class Recoverer {
     const { self, directoryId, log, view, offRecords } = this.#dependencies;
     const { appliedIndex, leader } = log.group();
     const managed = [...view.guests.values()].map(({ name: vm, epoch, state }) => {
-      return { vm, epoch, isFrozen: state === 'fenced' || state === 'outcomeUnknown' };
+      const isFrozen = state === 'fenced' || state === 'outcomeUnknown';
+      return { vm, epoch, isFrozen, isParked: !isFrozen && view.isLeaseOverdue(vm) };
     });
     // A destination that has applied its commit resumes the VM, but lists it only afterwards.
     const arrivingVms = [...view.migrations.values()].flatMap(({ guest: vm, side, phase }) => {

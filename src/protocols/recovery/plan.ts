@@ -2,9 +2,9 @@
  * Computes the state with which a cluster goes on after it permanently lost its quorum.
  *
  * The surviving log may lack commits, and its end may never have been committed. So the processes
- * on the surviving hosts count for more than the log, no frozen copy resumes by itself, and every
- * epoch jumps past any that the absent hosts can have used. The surviving voters all keep their
- * vote, so that of two simultaneous recoveries at most one gets a quorum.
+ * on the surviving hosts count for more than the log, no frozen or parked copy resumes by itself,
+ * and every epoch jumps past any that the absent hosts can have used. The surviving voters all keep
+ * their vote, so that of two simultaneous recoveries at most one gets a quorum.
  */
 
 import { VM_DEFINITION_PREFIX, type VmOwnership } from '../../ports/ownership/types.ts';
@@ -87,9 +87,14 @@ export function applyForcedRecovery(
       wasMovingTo: previousMigrationTarget,
     });
     const { owner, state } = recoveredVm;
-    if (owner === null) continue;
-    // The lost commit may have copied its disks, and the VM may end before its host says so.
     const { lastEpoch = Infinity } = machine.histories.get(vm) ?? {};
+    if (owner === null) {
+      // Its host kills a process that is older than the VM's history.
+      const parked = vmCopies.find((copy) => copy.isParked && copy.epoch >= lastEpoch);
+      if (parked) machine.histories.onForcedRecovery({ vm, owner: parked.host, epoch });
+      continue;
+    }
+    // The lost commit may have copied its disks, and the VM may end before its host says so.
     if (
       state === 'running' &&
       vmCopies.some((copy) => copy.host === owner && copy.epoch > lastEpoch)
@@ -158,6 +163,7 @@ function recoveredVmOf(
   const [newestCopy] = copies
     .filter(isCurrent)
     .sort((a, b) => b.epoch - a.epoch || Number(a.isFrozen) - Number(b.isFrozen));
+  if (newestCopy?.isParked) return { owner: null, state: 'stopped' };
   if (newestCopy !== undefined)
     return { owner: newestCopy.host, state: newestCopy.isFrozen ? 'frozen' : 'running' };
   if (entry === null) return { owner: null, state: 'stopped' };

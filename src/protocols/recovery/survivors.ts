@@ -11,6 +11,8 @@ export interface SurvivingVmProcess {
   readonly epoch: number;
   /** Frozen for switchover, so the VM may have run elsewhere since. */
   readonly isFrozen: boolean;
+  /** Its lease has lapsed, so the absent hosts may have failed the VM over, and written to its disks. */
+  readonly isParked?: boolean | undefined;
 }
 
 export interface Survivor {

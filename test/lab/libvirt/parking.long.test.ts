@@ -23,7 +23,8 @@ for (const release of [12, 13] as const) {
       await lab.launch('a', { name: 'idle', disk });
       await lab.launch('a', { name: 'other' });
       await a.virsh('suspend', 'idle');
-      for (const name of names) await lab.dwcp('a', 'vm', 'adopt', '--libvirt', name, '--shared-disk', SHARED);
+      for (const name of names)
+        await lab.dwcp('a', 'vm', 'adopt', '--libvirt', name, '--shared-disk', SHARED);
       await lab.dwcp('a', 'vm', 'protect', ...names);
       const pids = names.map((name) => a.qemuPid(name));
       const untilParked = () =>

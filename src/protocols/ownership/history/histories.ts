@@ -96,8 +96,8 @@ export class VmHistories {
     this.#updateHistory(vm, { unreportedOn: host, revision: ++this.#lastRevision });
   }
 
-  /** A forced recovery gave the VM a new epoch, without stopping it or taking it from a host. */
-  onForcedRecovery({ vm, owner, epoch }: VmOwnership): void {
+  /** A forced recovery gave the VM a new epoch, without taking it from a host. */
+  onForcedRecovery({ vm, owner, epoch }: Pick<VmOwnership, 'vm' | 'owner' | 'epoch'>): void {
     const before = this.get(vm) ?? EMPTY_HISTORY;
     const clearedFields = { migratedFrom: null, claimedFrom: null, copyingMigration: null };
     this.#historyByVm.set(vm, { ...before, ...clearedFields, lastEpoch: epoch, lastOwner: owner });
