@@ -202,6 +202,20 @@ test('an agent that stops ends its lease and touches no VM, or parks it if it ha
   assert.ok(alone.holder.isReleased && alone.guarded[0]?.isParked);
 });
 
+test('an agent that stops waits for a guard that is restarting, but not for one that stays away', () => {
+  const [restarting, gone] = [new Cluster(), new Cluster()];
+  for (const cluster of [restarting, gone]) {
+    cluster.hasGuard = false;
+    cluster.step({ type: 'release' });
+    assert.equal(cluster.holder.isReleased, false);
+  }
+  restarting.hasGuard = true;
+  restarting.runUntil(1);
+  assert.deepEqual([restarting.holder.isReleased, restarting.guarded], [true, []]);
+  gone.runUntil(3);
+  assert.ok(gone.holder.isReleased);
+});
+
 test('a VM stays with the guard until the log no longer covers it', () => {
   const cluster = Object.assign(cutOff(), { isProtected: false });
   cluster.runUntil(15);

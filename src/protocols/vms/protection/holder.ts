@@ -86,7 +86,11 @@ export class LeaseHolder {
   /** After `release`: nothing more can be done for the VMs. */
   get isReleased(): boolean {
     const isSettled = (vm: LeasedVm): boolean => vm.phases.is('parked') || vm.hasFailedToPark;
-    const isGuardTold = this.#hasInherited && this.#watchedVms === null && this.#watchDueUs !== 0;
+    // A guard that is just restarting still has its deadlines, so a failed call is repeated.
+    const isWatchDue = this.#isReleaseOverdue()
+      ? this.#watchDueUs === 0
+      : this.#watchDueUs !== null;
+    const isGuardTold = this.#hasInherited && this.#watchedVms === null && !isWatchDue;
     const areVmsSettled = this.#isReleaseOverdue() && [...this.#vms.values()].every(isSettled);
     return this.#releasedAtUs !== null && isGuardTold && (this.#vms.size === 0 || areVmsSettled);
   }
