@@ -136,6 +136,7 @@ export class HealthyVms {
     if (
       isStopped ||
       this.#leaseClaims.isSuperseded(copy) ||
+      this.#leaseClaims.isParkedThroughRecovery(copy) ||
       this.#mayEndWithHost(host, copy) ||
       process.missingPages.size > 0 ||
       this.#unrecorded.has(copy) ||

@@ -9,6 +9,8 @@ export class LeaseClaims {
   readonly #site: Site;
   /** The processes whose VM was claimed from under them. */
   #superseded: readonly Copy[] = [];
+  /** For each guarded process, how many recoveries there had been when another was asked for. */
+  readonly #earlierRecoveriesByCopy = new Map<Copy, number>();
 
   constructor(site: Site) {
     this.#site = site;
@@ -17,6 +19,7 @@ export class LeaseClaims {
     const everProtected = new Set<string>();
     journal.on('asked', (_, { call: { command } }) => {
       if (command.type === 'protect') everProtected.add(command.vm);
+      if (command.type === 'recover') this.#noteGuardedCopies();
     });
     journal.on('proposed', (host, { command }) => {
       const stranger =
@@ -38,6 +41,21 @@ export class LeaseClaims {
 
   isSuperseded(copy: Copy): boolean {
     return this.#superseded.includes(copy);
+  }
+
+  /** A forced recovery ends a parked process, because it cannot know whether that was claimed. */
+  isParkedThroughRecovery(copy: Copy): boolean {
+    const { absences, copies } = this.#site;
+    const earlierRecoveries = this.#earlierRecoveriesByCopy.get(copy) ?? Infinity;
+    return absences.recoveries > earlierRecoveries && !copies.wasExecuting(copy);
+  }
+
+  #noteGuardedCopies(): void {
+    const { protection, absences, world } = this.#site;
+    for (const guard of world.hosts.flatMap((host) => protection?.guardOf(host) ?? []))
+      for (const copy of guard.vms.flatMap((vm) => guard.copyOf(vm) ?? []))
+        if (!this.isParkedThroughRecovery(copy))
+          this.#earlierRecoveriesByCopy.set(copy, absences.recoveries);
   }
 
   check(): string | null {
