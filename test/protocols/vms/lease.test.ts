@@ -243,6 +243,14 @@ test("a restarted agent without a quorum parks its predecessor's VM in time", ()
   assert.deepEqual(cluster.events, ['park 8.5', 'unpark 20.5']);
 });
 
+test('a parked VM that does not answer a restarted agent at once is held as soon as it does', () => {
+  const left = { reference: PROCESS, deadlineUs: 0, isParked: true };
+  const cluster = new Cluster([left], { hasBegun: false, canPark: false });
+  cluster.canPark = true;
+  cluster.runUntil(5);
+  assert.deepEqual([cluster.events, cluster.guarded], [['park 0', 'park 0.5'], [left]]);
+});
+
 test('the log refuses late renewals, and keeps the leases in its snapshots', () => {
   const { log } = new Cluster();
   const vms = [{ vm: 'v', epoch: 1 }];

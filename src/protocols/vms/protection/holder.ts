@@ -146,9 +146,8 @@ export class LeaseHolder {
       vm.phases.enter('running');
       this.#add(vm);
       if (!isParked) return [];
-      const effect = this.#park(vm);
       vm.phases.enter('parked');
-      return effect;
+      return this.#park(vm);
     });
   }
 
@@ -215,9 +214,13 @@ export class LeaseHolder {
       .map((vm) => this.#park(vm));
   }
 
+  /** That includes an inherited VM that had not answered this agent yet. */
   #retryFailedParks(): readonly HolderEffect[] {
     return [...this.#vms.values()]
-      .filter((vm) => vm.hasFailedToPark && this.#nowUs < vm.deadlineUs)
+      .filter((vm) => vm.hasFailedToPark)
+      .filter(
+        (vm) => vm.phases.is('parked') || (vm.phases.is('parking') && this.#nowUs < vm.deadlineUs),
+      )
       .map((vm) => this.#park(vm));
   }
 
@@ -230,7 +233,8 @@ export class LeaseHolder {
   }
 
   #park(vm: LeasedVm): HolderEffect {
-    vm.phases.enter('parking');
+    if (!vm.phases.is('parking', 'parked')) vm.phases.enter('parking');
+    vm.hasFailedToPark = false;
     this.#parkCount += 1;
     vm.parkAttempt = this.#parkCount;
     return { type: 'park', vm: vm.name, attempt: vm.parkAttempt };
@@ -240,6 +244,7 @@ export class LeaseHolder {
     const vm = [...this.#vms.values()].find(({ parkAttempt }) => parkAttempt === attempt);
     if (vm === undefined) return;
     vm.parkAttempt = null;
+    vm.hasFailedToPark = !isConfirmed;
     if (!isConfirmed || !vm.phases.is('parking')) return;
     vm.phases.enter('parked');
     this.#watchDueUs = 0;
@@ -325,6 +330,7 @@ export class LeaseHolder {
     if (!vm.phases.is('parking', 'parked') || !this.#mayRun(vm)) return;
     vm.phases.enter('resuming');
     vm.parkAttempt = null;
+    vm.hasFailedToPark = false;
   }
 
   #leaseUs(): number {

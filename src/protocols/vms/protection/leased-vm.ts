@@ -14,8 +14,8 @@ type Phase = 'new' | 'running' | 'parking' | 'parked' | 'resuming' | 'leaving';
 
 const TRANSITIONS: Transitions<Phase> = {
   new: ['running'],
-  running: ['parking', 'resuming'],
-  parking: ['parking', 'parked', 'resuming', 'leaving'],
+  running: ['parking', 'parked', 'resuming'],
+  parking: ['parked', 'resuming', 'leaving'],
   parked: ['resuming', 'leaving'],
   resuming: ['running', 'parking', 'leaving'],
   leaving: [],
@@ -31,6 +31,7 @@ export class LeasedVm {
   epoch: number | null;
   /** The number of the park that is under way, or null. */
   parkAttempt: number | null = null;
+  hasFailedToPark = false;
   /** The guard has acknowledged the process. */
   isGuarded = false;
   #deadlineUs = 0;
@@ -60,10 +61,6 @@ export class LeasedVm {
   /** The node keeps it from running. */
   get isHeld(): boolean {
     return !this.phases.is('new', 'running');
-  }
-
-  get hasFailedToPark(): boolean {
-    return this.phases.is('parking') && this.parkAttempt === null;
   }
 
   /** Never shortens the deadline, because the guard may know only the longer one. */
