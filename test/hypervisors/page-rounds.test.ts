@@ -7,6 +7,7 @@ import {
 } from '../../src/hypervisors/pages/rounds.ts';
 import { createPageSet } from '../../src/native.ts';
 import type { RoundReport } from '../../src/ports/hypervisor.ts';
+import type { PageSet } from '../../src/ports/memory.ts';
 import { type Completion, succeeded } from '../../src/util/errors.ts';
 import { toPromise } from '../../src/util/promised.ts';
 
@@ -33,6 +34,66 @@ function openRounds(): PageRounds {
     { link: { sendPages } } as unknown as PageRoundsOptions,
   );
 }
+
+const SLICES = 16;
+
+/** A VM that writes to page 0 once, during the first round. Each slice is one page. */
+function roundsOnDisks(disks: { drainUs: number; isDirect: boolean; sendUs?: number }) {
+  const seen = { drains: 0, sentPages: [] as number[] };
+  let [nowUs, nextPage, hasWritten] = [0, 0, false];
+  const memory = {
+    host: { createPageSet, randomBytes: Buffer.alloc, nowUs: () => nowUs },
+    region: { sizeBytes: SLICES * 4096 },
+    tracker: {
+      trackNextSlice: (into: PageSet, _holes: unknown, done: Completion<unknown>) => {
+        into.addRange(nextPage++, 1);
+        setImmediate(done, succeeded({ pagesLeft: SLICES - nextPage, skippedPages: 0 }));
+      },
+      scan: (into: PageSet, _state: unknown, done: Completion<unknown>) => {
+        if (!hasWritten) into.addRange(0, 1);
+        hasWritten = true;
+        done(succeeded({ elapsedUs: 0 }));
+      },
+    },
+    disks: {
+      mayUseDirectIo: () => disks.isDirect,
+      drain: (done: Completion<void>) => {
+        seen.drains += 1;
+        nowUs += disks.drainUs;
+        done(succeeded(undefined));
+      },
+    },
+  };
+  const sendPages = (_options: unknown, onEvent: (event: object) => void) => ({
+    send: (pages: PageSet) => {
+      seen.sentPages.push(...pages.firstPages(SLICES));
+      nowUs += disks.sendUs ?? ROUND_US;
+      setImmediate(onEvent, { type: 'acked' });
+    },
+  });
+  const rounds = new PageRounds(
+    memory as unknown as DirtyTrackedMemory,
+    { link: { sendPages } } as unknown as PageRoundsOptions,
+  );
+  return { rounds, seen };
+}
+
+test('disks are drained only for direct I/O, and seldom if that stalls the guest', async () => {
+  for (const [disks, drains, lastRoundPages] of [
+    [{ isDirect: false, drainUs: 500_000 }, 0, 0],
+    [{ isDirect: true, drainUs: 100 }, SLICES + 3, 0],
+    // The page that was sent without a drain must be sent again in the pause.
+    [{ isDirect: true, drainUs: 500_000 }, 2, 1],
+    [{ isDirect: true, drainUs: 500_000, sendUs: 100_000 }, 2 + 3, 0],
+  ] as const) {
+    const { rounds, seen } = roundsOnDisks(disks);
+    await toPromise((done) => rounds.round(done));
+    assert.deepEqual(seen.sentPages, [...Array(SLICES).keys()]);
+    for (let count = 0; count < 3; count += 1) await toPromise((done) => rounds.round(done));
+    const last = await toPromise<RoundReport>((done) => rounds.sendLastRound(done));
+    assert.deepEqual([seen.drains, last.sentPages], [drains, lastRoundPages]);
+  }
+});
 
 test('the VM counts as running until the start of the last round before its pause, and no longer', async () => {
   for (const [catchUpRounds, delayUs] of [

@@ -38,7 +38,7 @@ export function simDomainRam(guests: HostGuests, qemuOf: (pid: number) => SimQem
       const qemu = qemuOf(pid);
       const ram = ramOf(qemu);
       const region = new SimRegion(ram, () => qemu.catchUp());
-      return { region, tracker: trackWritesInSlices(guests, qemu) };
+      return { region, tracker: trackWritesInSlices(guests, qemu), mayUseDirectIo: () => true };
     },
     map: (pid) => {
       const qemu = qemuOf(pid);

@@ -55,6 +55,7 @@ function track(guests: HostGuests, process: SimQemuProcess): TrackedRam {
   return {
     region: new SimRegion(ram, () => qemu.catchUp()),
     tracker: trackWritesInSlices(guests, qemu),
+    mayUseDirectIo: () => true,
     checkSharedRamExcluded: (done) =>
       process.execute('query-migrate', {}, (query) =>
         done(query.ok ? succeeded(undefined) : query),

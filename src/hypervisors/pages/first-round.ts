@@ -47,9 +47,14 @@ export class FirstRoundSlices {
     return this.#remainingPages > 0 && !this.#isPreparingSlice;
   }
 
-  next(done: Completion<PageSet>): void {
-    const { host, pageCount, trackNextSlice } = this.#memory;
-    const pages = host.createPageSet(pageCount);
+  /** Starts to track one more slice, or all the rest. */
+  next(extent: 'one' | 'rest', done: Completion<PageSet>): void {
+    const { host, pageCount } = this.#memory;
+    this.#track(host.createPageSet(pageCount), extent, done);
+  }
+
+  #track(pages: PageSet, extent: 'one' | 'rest', done: Completion<PageSet>): void {
+    const { host, trackNextSlice } = this.#memory;
     this.#isPreparingSlice = true;
     trackNextSlice(pages, (slice) => {
       this.#isPreparingSlice = false;
@@ -57,6 +62,7 @@ export class FirstRoundSlices {
       this.#sliceTrackingStartsUs.push(host.nowUs());
       this.#remainingPages = slice.value.pagesLeft;
       this.#skippedPages += slice.value.skippedPages;
+      if (extent === 'rest' && this.#remainingPages > 0) return this.#track(pages, extent, done);
       done(succeeded(pages));
     });
   }

@@ -25,6 +25,7 @@ import { assert } from '../../util/assert.ts';
 import { type Completion, DwcpError, failed, succeeded } from '../../util/errors.ts';
 import { PAGE_BYTES } from '../../util/pages.ts';
 import { attempt } from '../../util/steps.ts';
+import { DiskDrains, type GuestDisks } from './disk-drains.ts';
 import { FirstRoundSlices } from './first-round.ts';
 
 /** One slice waits behind the one that is being sent, so that the link never idles. */
@@ -37,12 +38,8 @@ export interface DirtyTrackedMemory {
   readonly host: PageOperations;
   readonly region: Region;
   readonly tracker: DirtyTracker;
-  /**
-   * Completes when the device writes (DMA) that were in flight at the call have finished. A dirty
-   * page scan misses such writes, because the kernel pinned their pages before they were
-   * write-protected. Absent if only the guest's CPUs write.
-   */
-  readonly settle?: (done: Completion<void>) => void;
+  /** Absent if only the guest's CPUs write. */
+  readonly disks?: GuestDisks;
   /**
    * The destination's memory is all zeros, so pages that the guest never touched need not be sent.
    */
@@ -73,6 +70,7 @@ export class PageRounds implements SentPages {
   readonly #host: PageOperations;
   readonly #memory: DirtyTrackedMemory;
   readonly #dirtyPages: PageSet;
+  readonly #drains: DiskDrains;
   readonly #sender: PageSender;
   readonly #onFailure: (error: DwcpError) => void;
   #round: Round | null = null;
@@ -95,6 +93,7 @@ export class PageRounds implements SentPages {
     this.#host = host;
     this.#memory = memory;
     this.#onFailure = onFailure;
+    this.#drains = new DiskDrains(memory.disks, host);
     this.#dirtyPages = host.createPageSet(region.sizeBytes / PAGE_BYTES);
     try {
       this.#sender = link.sendPages(
@@ -128,7 +127,7 @@ export class PageRounds implements SentPages {
     if (this.#hasTrackingBegun || this.#isClosed) return compare();
     this.#scan('running', (scanOutcome) => {
       if (!scanOutcome.ok) return done(scanOutcome);
-      this.#awaitDeviceWrites((settled) => (settled.ok ? compare() : done(settled)));
+      this.#drains.settle((settled) => (settled.ok ? compare() : done(settled)));
     });
   }
 
@@ -220,7 +219,7 @@ export class PageRounds implements SentPages {
       if (this.#round !== round) return;
       round.scanUs = scanOutcome.value.elapsedUs;
       if (isLast) this.#send(round, this.#dirtyPages);
-      else this.#sendAfterDeviceWrites(round, this.#dirtyPages);
+      else this.#sendDirtyPages(round);
     });
   }
 
@@ -247,27 +246,35 @@ export class PageRounds implements SentPages {
     )
       return;
     round.unacknowledgedBatches += 1;
-    slices.next((pages) => {
+    slices.next(this.#drains.areSlow ? 'rest' : 'one', (pages) => {
       if (!pages.ok) return this.#failRound(round, pages.error);
-      this.#sendAfterDeviceWrites(round, pages.value);
+      this.#sendSlice(round, pages.value);
       this.#sendSlices(round, slices);
     });
   }
 
-  #sendAfterDeviceWrites(round: Round, pages: PageSet): void {
-    this.#awaitDeviceWrites((settled) => {
-      if (!settled.ok) return this.#failRound(round, settled.error);
-      if (this.#isClosed) return this.#failRound(round, this.aborted());
-      if (this.#round === round) this.#send(round, pages);
-    });
+  #sendSlice(round: Round, pages: PageSet): void {
+    this.#drains.settle(
+      this.#failIfClosed((settled) =>
+        settled.ok ? this.#send(round, pages) : this.#failRound(round, settled.error),
+      ),
+    );
   }
 
-  #awaitDeviceWrites(done: Completion<void>): void {
-    if (this.#memory.settle === undefined) done(succeeded(undefined));
-    else this.#memory.settle(done);
+  #sendDirtyPages(round: Round): void {
+    this.#drains.settleIfWorthwhile(
+      this.#failIfClosed((settled) => {
+        if (!settled.ok) return this.#failRound(round, settled.error);
+        const pages = this.#host.createPageSet(this.#dirtyPages.pageCount);
+        pages.include(this.#dirtyPages);
+        if (settled.value === 'settled') this.#dirtyPages.clear();
+        this.#send(round, pages);
+      }),
+    );
   }
 
   #send(round: Round, pages: PageSet): void {
+    if (this.#round !== round) return;
     round.sentPages += pages.size();
     this.#sender.send(pages);
     pages.clear();
@@ -291,6 +298,7 @@ export class PageRounds implements SentPages {
       this.#round = null;
       return done(succeeded({ ...report, pauseDelayUs: this.#pauseDelayUs }));
     }
+    this.#drains.noteRoundSent();
     this.#scanAfterRound(scanUs, (scanOutcome) => {
       if (!scanOutcome.ok) return this.#failRound(round, scanOutcome.error);
       if (this.#round !== round) return;

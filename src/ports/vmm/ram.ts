@@ -21,6 +21,8 @@ export interface DestinationRam {
 export interface TrackedRam {
   readonly region: RamRegion;
   readonly tracker: DirtyTracker;
+  /** Whether a disk read that is in flight may write to the RAM unseen by the tracker. */
+  readonly mayUseDirectIo: () => boolean;
   /** For the video memory, which QEMU still sends itself. */
   readonly rescan?: RamRescan | undefined;
   /**

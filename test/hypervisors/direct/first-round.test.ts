@@ -43,7 +43,7 @@ async function start(t: TestContext) {
   return {
     holder,
     round,
-    next: async () => listed(await toPromise((done) => round.next(done))),
+    next: async () => listed(await toPromise((done) => round.next('one', done))),
     async scan() {
       const found = createPageSet(PAGES);
       await scanned(tracker, found);
@@ -105,7 +105,7 @@ test(
     const tablesKiB = () =>
       Number(/VmPTE:\s+(\d+)/.exec(readFileSync(`/proc/${holder.pid}/status`, 'utf8'))?.[1]);
     const before = tablesKiB();
-    while (round.canPrepareNextSlice) await toPromise((done) => round.next(done));
+    while (round.canPrepareNextSlice) await toPromise((done) => round.next('one', done));
     await holder.do('write', pageCount - 1, 1);
     const found = createPageSet(pageCount);
     await scanned(tracker, found);

@@ -73,7 +73,10 @@ export class DirectDomainOutgoing implements OutgoingMigration {
         guestName: name,
         host: ram.host,
         isDestinationRamZeroed: options.endpoint.isEmpty === true,
-        settle: (done) => this.#drainDisks(done),
+        disks: {
+          mayUseDirectIo: trackedRam.mayUseDirectIo,
+          drain: (done) => this.#drainDisks(done),
+        },
       },
       {
         ...options,

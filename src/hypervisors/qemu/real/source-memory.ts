@@ -58,11 +58,10 @@ async function findAndTrackRam(qmp: Qmp, pid: number, vm: string): Promise<Track
         hint: 'The memory configuration of the VM changed after the migration began, for example by memory hot-plug. Migrate it again.',
       },
     );
-  const { region, tracker } = trackRam(pid, ram.files);
-  const sharedRamBytes = region.sizeBytes;
+  const tracked = trackRam(pid, ram.files);
+  const sharedRamBytes = tracked.region.sizeBytes;
   return {
-    region,
-    tracker,
+    ...tracked,
     rescan,
     checkSharedRamExcluded: (done) =>
       completeFromPromise(() => checkSharedRamExcluded(qmp, sharedRamBytes), done),

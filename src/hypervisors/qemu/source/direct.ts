@@ -22,6 +22,7 @@ import {
 } from '../../../protocols/qemu/source/direct.ts';
 import { pagesTransferId } from '../../../protocols/vmm/transfer-ids.ts';
 import { type Completion, type DwcpError, succeeded } from '../../../util/errors.ts';
+import type { GuestDisks } from '../../pages/disk-drains.ts';
 import { PageRounds } from '../../pages/rounds.ts';
 import { failIfRamTruncated } from '../../vmm/direct/lost-ram.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
@@ -55,8 +56,12 @@ export class DirectOutgoing implements OutgoingMigration {
     const onFailure = (error: DwcpError): void =>
       this.#runner.send({ type: 'carrierFailed', error });
     const transfer = { link, epoch, profile, onFailure };
+    const disks: GuestDisks = {
+      mayUseDirectIo: ram.mayUseDirectIo,
+      drain: (done) => this.#drainDisks(done),
+    };
     this.pages = new PageRounds(
-      { ...ram, guestName, host, isDestinationRamZeroed, settle: (done) => this.#drainDisks(done) },
+      { ...ram, guestName, host, isDestinationRamZeroed, disks },
       { ...transfer, digestKey, transferId: pagesTransferId(transferId) },
     );
     try {

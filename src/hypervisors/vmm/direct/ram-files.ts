@@ -15,6 +15,7 @@ import { qomChildrenOf } from '../inventory.ts';
 import { formatDeviceNumber, type MappedFile, sharedFileOnServer, sharedFiles } from '../memory.ts';
 import type { QmpClient } from '../qmp.ts';
 import { HUGETLBFS_MAGIC } from '../ram-arguments.ts';
+import { mayUseDirectIo } from './direct-io.ts';
 import { withoutLateStealTime } from './steal-time.ts';
 
 export interface RamFile extends MappedFile {
@@ -188,6 +189,7 @@ function withOpenFiles<File extends RamPath, T>(
 export interface TrackedRam {
   readonly region: NativeRegion;
   readonly tracker: DirtyTracker;
+  readonly mayUseDirectIo: () => boolean;
 }
 
 export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
@@ -197,7 +199,12 @@ export function trackRam(pid: number, files: readonly RamFile[]): TrackedRam {
     const tracker = withOpenFiles(files, (ranges) =>
       trackExternalProcess({ pid, ranges, usesKvm }),
     );
-    return { region, tracker: usesKvm ? withoutLateStealTime(tracker, release()) : tracker };
+    const ramPaths = files.map(({ path }) => path);
+    return {
+      region,
+      tracker: usesKvm ? withoutLateStealTime(tracker, release()) : tracker,
+      mayUseDirectIo: () => mayUseDirectIo(pid, ramPaths),
+    };
   } catch (error) {
     region.close();
     throw error;
