@@ -113,8 +113,8 @@ qemu:
 
 libvirt:
   socket: /run/libvirt/libvirt-sock
-  # Domains that migrate to this host get shared RAM, for the direct path.
-  sharedRam: true
+  # Domains that migrate to this host get shared RAM, for the direct path. With null, only if that costs them no huge pages.
+  sharedRam: null
   # What a domain from another host may use, besides libvirt's own directories.
   allow:
     paths: []

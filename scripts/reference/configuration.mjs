@@ -45,7 +45,7 @@ const SECTIONS = {
       'The only files and directories that they may name, besides firmware. `/` allows all, and so does null on a new host that was configured by hand.',
     'libvirt.socket': 'The socket of the libvirtd whose domains this host manages.',
     'libvirt.sharedRam':
-      'Domains that migrate to this host get [shared RAM](../how-to/shared-ram.md) by default.',
+      'Domains that migrate to this host get [shared RAM](../how-to/shared-ram.md). With null they do only if that costs them no huge pages.',
     'libvirt.allow.paths':
       "Files, devices and directories that [another host's domain](../how-to/libvirt-allow-list.md) may use, besides libvirt's own.",
     'libvirt.allow.servers': 'The servers of its network disks. A final `*` matches any ending.',

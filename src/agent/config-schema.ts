@@ -233,7 +233,7 @@ export const agentConfigSchema = z.strictObject({
   libvirt: z
     .strictObject({
       socket: path.default(DEFAULT_LIBVIRT_SOCKET),
-      sharedRam: flag.default(true),
+      sharedRam: flag.nullable().default(null),
       /** What the XML of a domain from another host may name, besides libvirt's own directories. */
       allow: z
         .strictObject({

@@ -40,8 +40,8 @@ export interface MigrateOptions extends DiskCopyOptions {
   readonly verify?: 'after' | 'strict' | 'off';
   /**
    * Whether the VM arrives with shared RAM, so that its next migration can take the direct path.
-   * With true, the migration fails if it cannot. By default a libvirt domain gets it where that
-   * suits the domain and the destination. With false it has the RAM that its definition asks for.
+   * With true, the migration fails if it cannot. By default a libvirt domain gets it only if
+   * that costs it no huge pages. With false it has the RAM that its definition asks for.
    */
   readonly sharedRam?: boolean;
   /**

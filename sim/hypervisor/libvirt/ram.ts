@@ -52,8 +52,11 @@ export function simDomainRam(guests: HostGuests, qemuOf: (pid: number) => SimQem
     offer: () => {
       const isFull = guests.host.world.buggify("the tmpfs for domains' RAM is full");
       const directory = { path: '/run/ram', freeBytes: isFull ? 0 : FREE_BYTES };
-      const allowed = { isEnabled: true, directUnderKvm: true, canTrackWrites: true };
-      return { ...allowed, freeMemoryBytes: FREE_BYTES, directory };
+      const hasTransparentHugePages = guests.host.world.buggify(
+        'shared RAM would cost a domain its huge pages',
+      );
+      const allowed = { sharedRamSetting: null, directUnderKvm: true, canTrackWrites: true };
+      return { ...allowed, hasTransparentHugePages, freeMemoryBytes: FREE_BYTES, directory };
     },
   };
 }

@@ -88,7 +88,7 @@ export const MIGRATE_OPTIONS: {
   sharedRam: {
     flag: '--shared-ram',
     help: 'arrive with shared RAM, so that the next migration is direct, or fail',
-    negatedHelp: 'libvirt: arrive without the shared RAM that a domain gets by default',
+    negatedHelp: 'libvirt: arrive without the shared RAM that a migration gave or would give',
     schema: (is) => is.flag,
   },
   profile: {

@@ -12,8 +12,11 @@ export const DEFAULT_LIBVIRT_SOCKET = '/run/libvirt/libvirt-sock';
 export interface LibvirtSettings {
   /** libvirtd's unix socket; default `/run/libvirt/libvirt-sock`. */
   readonly socket?: string | undefined;
-  /** Whether domains that migrate to this host get shared RAM by default; default true. */
-  readonly sharedRam?: boolean | undefined;
+  /**
+   * Whether domains that migrate to this host get shared RAM. By default they get it only if that
+   * costs them no huge pages.
+   */
+  readonly sharedRam?: boolean | null | undefined;
   readonly allow?: LibvirtAllowed | undefined;
 }
 

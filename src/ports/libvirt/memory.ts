@@ -46,8 +46,10 @@ export interface DomainRam {
 
 /** What a host can give to an arriving domain. */
 export interface DestinationRamOffer {
-  /** The setting `libvirt.sharedRam`. */
-  readonly isEnabled: boolean;
+  /** The setting `libvirt.sharedRam`. Null if it is not set. */
+  readonly sharedRamSetting: boolean | null;
+  /** The kernel gives private RAM transparent huge pages. */
+  readonly hasTransparentHugePages: boolean;
   readonly directUnderKvm: boolean;
   /** The host can track a QEMU's writes, as the source of a direct migration must. */
   readonly canTrackWrites: boolean;

@@ -3,6 +3,7 @@ import { DwcpError } from '../../util/errors.ts';
 import { countTransfers } from './transfers.ts';
 import type { MigrationParameters } from './types.ts';
 
+/** Hosts of 0.3.0 recognize the refusal by this ending of its hint. */
 const NEEDS_DIRECT_PATH_HINT =
   'Only the direct path (shared RAM) can be held. Remove that cause, or migrate without --hold and --cutover-at; with --shared-ram, the next migration can be held.';
 
@@ -15,9 +16,11 @@ const HELD_TRANSFERS_PER_LINK_MAX = 40;
  * The refusal to hold a migration that needs QEMU's stream. QEMU decides itself when to send and
  * when to finish, and its stream does not survive an agent restart.
  */
-export function cannotHoldMigrationError(vm: string, reason: string): DwcpError {
+export function cannotHoldMigrationError(vm: string, reason: string, remedy?: string): DwcpError {
   const what = `the migration of "${vm}" cannot be held, because it needs QEMU's migration stream: ${reason}`;
-  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: NEEDS_DIRECT_PATH_HINT });
+  const hint =
+    remedy === undefined ? NEEDS_DIRECT_PATH_HINT : `${remedy} ${NEEDS_DIRECT_PATH_HINT}`;
+  return new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint });
 }
 
 /** The most transfers that the source of a held migration keeps open. */

@@ -7,7 +7,9 @@ import { keepsWriting, virtInstall } from '../../../bench/libvirt/cluster/virt-i
 const IMAGE = '/var/lib/libvirt/images/web.qcow2';
 
 test('domains migrate under AppArmor, and stay confined', async (t) => {
-  await withLibvirtCluster({ hosts: ['a', 'b'], emulated: ['a', 'b'], nfs: false }, async (lab) => {
+  const settings = { libvirt: { sharedRam: true } };
+  const hosts = ['a', 'b'];
+  await withLibvirtCluster({ hosts, emulated: hosts, nfs: false, settings }, async (lab) => {
     const a = lab.host('a');
     const data = `${lab.shared}/data.raw`;
     const migrate = async (name: string, from: string, to: string) => {

@@ -28,8 +28,11 @@ test('a domain gets shared RAM, then takes the direct path, and x-ignore-shared 
     await lab.launch('a', { name: VM, dirtyBytesPerSec: 20 * 2 ** 20, devices });
     await lab.client('a').adoptDomain({ name: VM });
 
-    await assert.rejects(migrate('a', { to: 'b', hold: true }), /its RAM is not shared/);
-    const first = await migrate('a', { to: 'b' });
+    await assert.rejects(migrate('a', { to: 'b', hold: true }), {
+      message: /its RAM is not shared/,
+      hint: /one migration with --shared-ram/,
+    });
+    const first = await migrate('a', { to: 'b', sharedRam: true });
     assert.equal(first.memory, 'stream');
     assert.doesNotMatch(await b.virsh('dumpxml', '--inactive', VM), /memoryBacking/);
 

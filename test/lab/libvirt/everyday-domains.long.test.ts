@@ -5,7 +5,8 @@ import { type LibvirtCluster, withLibvirtCluster } from '../../../bench/libvirt/
 import { until } from '../../util/until.ts';
 
 test('domains with common libvirt features', async (t) => {
-  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
+  const settings = { libvirt: { sharedRam: true } };
+  await withLibvirtCluster({ hosts: ['a', 'b'], settings }, async (lab) => {
     await t.test(
       'a domain keeps its snapshots and checkpoints through cancelled and completed migrations',
       () => withSnapshots(lab),

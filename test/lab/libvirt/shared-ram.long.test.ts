@@ -1,4 +1,4 @@
-/** The shared RAM that stock domains get by default: its space, its permissions and its removal. */
+/** The shared RAM that `libvirt.sharedRam` gives: its space, its permissions and its removal. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { withLibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
@@ -9,8 +9,9 @@ import { until } from '../../util/until.ts';
 const RAM = '/var/lib/libvirt/qemu/ram';
 const VMS = ['one', 'two'];
 
-test('unmodified domains get shared RAM when they migrate', async (t) => {
-  await withLibvirtCluster({ hosts: ['a', 'b'] }, async (lab) => {
+test('unmodified domains get shared RAM when they migrate to a host that asks for it', async (t) => {
+  const settings = { libvirt: { sharedRam: true } };
+  await withLibvirtCluster({ hosts: ['a', 'b'], settings }, async (lab) => {
     const [a, b] = [lab.host('a'), lab.host('b')];
     const image = (vm: string): string => `${lab.shared}/${vm}.qcow2`;
     const files = (host: string): Promise<string> =>

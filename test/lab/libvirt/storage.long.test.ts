@@ -22,7 +22,7 @@ const DISK_BLOCKS = 32;
 const lab = new LibvirtCluster({
   packages: STORAGE_PACKAGES,
   settings: {
-    libvirt: { allow: { servers: ['10.77.0.*'] } },
+    libvirt: { sharedRam: true, allow: { servers: ['10.77.0.*'] } },
     fencing: { command: FENCING_COMMAND, afterMs: 10_000 },
   },
 });

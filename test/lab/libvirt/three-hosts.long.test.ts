@@ -16,7 +16,10 @@ async function hostsShowing(lab: LibvirtCluster, domain: string): Promise<string
 }
 
 test('on three hosts, domains are adopted, evacuated, prevented from starting twice, and failed over', async () => {
-  const settings = { fencing: { command: FENCING_COMMAND, afterMs: 10_000 } };
+  const settings = {
+    libvirt: { sharedRam: true },
+    fencing: { command: FENCING_COMMAND, afterMs: 10_000 },
+  };
   await withLibvirtCluster({ settings }, async (lab) => {
     const a = lab.host('a');
     const ping = (address: string) => a.run('ping', '-c1', '-W1', address).catch(() => null);

@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { IncomingRamAllocator } from '../../../src/hypervisors/libvirt/direct/incoming.ts';
-import { hasKsmMergedPages } from '../../../src/hypervisors/libvirt/real/ram.ts';
+import {
+  hasKsmMergedPages,
+  hasTransparentHugePages,
+} from '../../../src/hypervisors/libvirt/real/ram.ts';
 import type { GuestDescription } from '../../../src/ports/hypervisor.ts';
 import type { DomainLaunch, RamParameters } from '../../../src/ports/libvirt/launch-data.ts';
 import type { DestinationRamOffer } from '../../../src/ports/libvirt/memory.ts';
@@ -15,7 +18,8 @@ const GIB = 2 ** 30;
 const SHARED = "<memoryBacking><source type='file'/><access mode='shared'/></memoryBacking>";
 const tmpfs = (freeBytes: number | null) => ({ directory: { path: '/ram', freeBytes } });
 const OFFER: DestinationRamOffer = {
-  isEnabled: true,
+  sharedRamSetting: null,
+  hasTransparentHugePages: false,
   directUnderKvm: true,
   canTrackWrites: true,
   freeMemoryBytes: 8 * GIB,
@@ -50,14 +54,34 @@ function outcome(given: Case): string {
 const GAINED: Case = { live: SHARED, ramLayout: 'pc.ram' };
 const NEITHER_GAINS_NOR_KEEPS: readonly (readonly [Case, RegExp])[] = [
   [{ declinesSharedRam: true }, /--no-shared-ram/],
-  [{ isEnabled: false }, /libvirt.sharedRam/],
+  [{ sharedRamSetting: false }, /libvirt.sharedRam/],
   [{ directUnderKvm: false }, /directUnderKvm/],
   [{ isNesting: true }, /nested/],
   [tmpfs(null), /no tmpfs at \/ram/],
   [tmpfs(GIB - 1), /tmpfs has/],
 ];
 
-test('an incoming domain is given shared RAM by default, and each exception reports its reason', () => {
+test('a domain that would lose its huge pages gets shared RAM only on request, and then keeps it', () => {
+  const host = { hasTransparentHugePages: true };
+  assert.match(outcome(host), /lose its huge pages.*--shared-ram/);
+  assert.equal(outcome({ ...host, gainsSharedRam: true }), 'gains');
+  assert.equal(outcome({ ...host, sharedRamSetting: true }), 'gains');
+  assert.equal(outcome({ ...host, ...GAINED }), 'keeps');
+});
+
+test('a kernel has transparent huge pages if any of their sizes is turned on', () => {
+  const has = (general: string | null, ofSize: string | null): boolean =>
+    hasTransparentHugePages({
+      listDirectory: () => (ofSize === null ? [] : ['hugepages-2048kB']),
+      readText: (path) => (path.includes('2048kB') ? ofSize : general),
+    });
+  assert.equal(has('always [madvise] never', null), true);
+  assert.equal(has('always madvise [never]', '[always] inherit madvise never'), true);
+  assert.equal(has('always madvise [never]', 'always [inherit] madvise never'), false);
+  assert.equal(has(null, null), false);
+});
+
+test('a domain that has no huge pages to lose is given shared RAM, and each exception reports its reason', () => {
   assert.equal(outcome({}), 'gains');
   for (const [given, reason] of [
     ...NEITHER_GAINS_NOR_KEEPS,
@@ -87,7 +111,7 @@ test('shared RAM that the operator, the XML or a device demands is never dropped
     [{ ...GAINED, definition: SHARED }, 'own'],
     [{ live: SHARED + virtiofs }, 'keeps'],
   ] as const) {
-    assert.equal(outcome({ ...demand, isEnabled: false, isMerged: true }), change);
+    assert.equal(outcome({ ...demand, sharedRamSetting: false, isMerged: true }), change);
     assert.throws(() => outcome({ ...demand, ...tmpfs(1) }), { code: 'ERR_DWCP_NO_ROOM' });
   }
 });

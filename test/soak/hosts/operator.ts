@@ -47,7 +47,11 @@ export class Operator {
     const [from, startMs] = [this.#guests.hostOf(vm), performance.now()];
     const ending = await this.#lab
       .client(from)
-      .migrate(vm.name, { to, disks: 'auto' }, () => {})
+      .migrate(
+        vm.name,
+        { to, disks: 'auto', ...(vm.gainsSharedRam && { sharedRam: true }) },
+        () => {},
+      )
       .catch((error: Error) => error);
     const what = `${vm.name} ${from}->${to}`;
     const difference = differenceOfEnding(ending);

@@ -8,6 +8,8 @@ import {
 import type { LibvirtCluster } from '../../../bench/libvirt/cluster/lab.ts';
 
 export interface Vm extends DomainPlan {
+  /** It migrates with `--shared-ram`, and so on the direct path from its second migration on. */
+  readonly gainsSharedRam?: true;
   readonly firstHost: string;
   /** Defined in dwcp, and run without libvirt. */
   readonly isPlain?: boolean;
@@ -18,8 +20,8 @@ const GUEST = { memoryBytes: MEMORY_BYTES, rebootable: true, disk: { on: 'shared
 
 export const VMS: readonly Vm[] = [
   { ...GUEST, name: 'web', firstHost: 'a' },
-  { ...GUEST, name: 'db', firstHost: 'b', dirtyBytesPerSec: 4 * 2 ** 20 },
-  { ...GUEST, name: 'local', firstHost: 'c', disk: { on: 'local' } },
+  { ...GUEST, name: 'db', firstHost: 'b', dirtyBytesPerSec: 4 * 2 ** 20, gainsSharedRam: true },
+  { ...GUEST, name: 'local', firstHost: 'c', disk: { on: 'local' }, gainsSharedRam: true },
   { ...GUEST, name: 'plain', firstHost: 'a', isPlain: true },
 ];
 

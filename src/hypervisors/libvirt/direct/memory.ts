@@ -23,6 +23,10 @@ import {
   type DirectPathDependencies,
 } from './outgoing.ts';
 
+const PRIVATE_RAM_REASON = 'its RAM is not shared';
+const PRIVATE_RAM_REMEDY =
+  "A domain gets shared RAM from one migration with --shared-ram, which costs it its transparent huge pages, or from a restart with <hugepages/> and <access mode='shared'/> in its <memoryBacking>.";
+
 export interface SourceRamDescription {
   readonly launch: RamParameters;
   /** The size of the shared RAM with its memory modules, if it is offered for the direct path. */
@@ -49,7 +53,7 @@ export class DomainDataPathSelector {
     const { ram, process } = this.#dependencies;
     const obstacle =
       ram.find(process.reference.pid) === null
-        ? 'its RAM is not shared'
+        ? PRIVATE_RAM_REASON
         : (memoryDeviceObstacle(domain) ??
           (yield* qmpSequenceSteps(process, nestingObstacle())) ??
           (yield* call<string | null>((done) => ram.findDirectPathObstacle(process, done))));
@@ -68,7 +72,10 @@ export class DomainDataPathSelector {
     const { hold = false, sharedRam, mayGoDirect } = options;
     if (sharedRam) checkMayAddSharedRam(domain);
     const { reason } = yield* this.choosePath(domain, mayGoDirect);
-    if (hold && reason !== null) throw cannotHoldMigrationError(process.reference.name, reason);
+    if (hold && reason !== null) {
+      const remedy = reason === PRIVATE_RAM_REASON ? PRIVATE_RAM_REMEDY : undefined;
+      throw cannotHoldMigrationError(process.reference.name, reason, remedy);
+    }
     const offeredRam = reason === null ? ram.find(process.reference.pid) : null;
     const isNesting =
       reason !== null && (yield* qmpSequenceSteps(process, nestingObstacle())) !== null;

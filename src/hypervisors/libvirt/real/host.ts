@@ -71,7 +71,7 @@ export function realDomainHost(
     monitorTaintOf: (id) => monitorTaintOf(socket, id),
     noteOwnTaint: (id) => noteOwnTaint(socket, id),
     streams: realDomainStreams(runDirectory),
-    ram: realDomainRam({ isEnabled: libvirt?.sharedRam ?? true, directUnderKvm }),
+    ram: realDomainRam({ sharedRamSetting: libvirt?.sharedRam ?? null, directUnderKvm }),
     disks: realDomainDiskHost({ dataDir, qemu }),
     findUnmetNeeds: realFindUnmetNeeds(socket),
     checkXml,

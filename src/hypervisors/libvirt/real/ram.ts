@@ -9,6 +9,7 @@ import type {
   DomainRam,
 } from '../../../ports/libvirt/memory.ts';
 import type { CarrierOptions } from '../../../ports/vmm/carrier.ts';
+import { HOST_FILES, type HostFiles } from '../../../system/host-files.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { completeFromPromise, toPromise } from '../../../util/promised.ts';
 import { attempt } from '../../../util/steps.ts';
@@ -43,7 +44,7 @@ const RAM_FILE_NAME_PATTERN = new RegExp(
 );
 
 export function realDomainRam(
-  settings: Pick<DestinationRamOffer, 'isEnabled' | 'directUnderKvm'>,
+  settings: Pick<DestinationRamOffer, 'sharedRamSetting' | 'directUnderKvm'>,
 ): DomainRam {
   const { directUnderKvm } = settings;
   return {
@@ -86,6 +87,7 @@ export function realDomainRam(
     offer: () => ({
       ...settings,
       canTrackWrites: probeWriteTrackingProblem(localWriteTrackingHost) === null,
+      hasTransparentHugePages: hasTransparentHugePages(HOST_FILES),
       freeMemoryBytes: freeMemoryBytes(),
       directory: inspectBackingDirectory(ramBackingPath(readTextOrEmpty)),
     }),
@@ -146,6 +148,17 @@ function streamRelayError(why: string): DwcpError {
   return new DwcpError('ERR_DWCP_GUEST_FAILED', `cannot relay QEMU's migration stream: ${why}`, {
     hint: "See the domain's log in /var/log/libvirt/qemu on both hosts. If it happens again, turn the flag direct-memory off.",
   });
+}
+
+/** Since Linux 6.8, each size of page has a setting of its own, which may override the general one. */
+export function hasTransparentHugePages(
+  host: Pick<HostFiles, 'listDirectory' | 'readText'>,
+): boolean {
+  const root = '/sys/kernel/mm/transparent_hugepage';
+  const sizes = host.listDirectory(root).filter((name) => name.startsWith('hugepages-'));
+  return [root, ...sizes.map((size) => `${root}/${size}`)].some((directory) =>
+    /\[(always|madvise)\]/.test(host.readText(`${directory}/enabled`) ?? ''),
+  );
 }
 
 /** Before Linux 5.19 there is no count for each process, so any merged page may be this QEMU's. */

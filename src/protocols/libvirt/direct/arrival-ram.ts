@@ -88,6 +88,10 @@ function reasonNotToAddSharedRam(facts: ArrivalRamFacts): string | null {
     obstacleToAddingSharedRam(liveDomain) ??
     externalWriterObstacle(liveDomain);
   if (reason !== null) return reason;
+  // libvirt does not have QEMU align a RAM file, so the kernel cannot map it with huge pages,
+  // whatever the tmpfs allocates.
+  if (destination.hasTransparentHugePages && destination.sharedRamSetting !== true)
+    return 'it would lose its huge pages, which --shared-ram accepts';
   if (source.isMerged) return 'KSM is merging its pages, which it cannot do in shared RAM';
   // If dwcp cannot parse the stream, QEMU loads it, and allocates even the pages that are zero.
   return describeSpaceShortage(liveDomain, destination.freeMemoryBytes, "the destination's memory");
@@ -100,7 +104,8 @@ function reasonNotToUseSharedRam({
 }: ArrivalRamFacts): string | null {
   const { path, freeBytes } = destination.directory;
   if (source.declinesSharedRam) return 'the migration was started with --no-shared-ram';
-  if (!destination.isEnabled) return 'libvirt.sharedRam is false at the destination';
+  if (destination.sharedRamSetting === false)
+    return 'libvirt.sharedRam is false at the destination';
   if (liveDomain.attributes['type'] === 'kvm' && !destination.directUnderKvm)
     return 'migrations.directUnderKvm is false at the destination';
   if (source.isNesting) return 'nested guests rule the direct path out';

@@ -9,6 +9,8 @@ import {
   virtInstall,
 } from '../../../../bench/libvirt/cluster/virt-install.ts';
 import type { MigrationReceipt } from '../../../../src/api.ts';
+import { hasTransparentHugePages } from '../../../../src/hypervisors/libvirt/real/ram.ts';
+import { HOST_FILES } from '../../../../src/system/host-files.ts';
 import { until, untilEqual } from '../../../util/until.ts';
 import { TUTORIAL_COMMANDS } from './tutorial-commands.ts';
 
@@ -27,14 +29,18 @@ export async function migratesTwice(lab: LibvirtCluster): Promise<void> {
   await assert.rejects(runOn(lab, 'b', 'host drain a --dry-run'), /does not manage: web/);
   await runOn(lab, 'a', adopt);
 
-  for (const [command, from, to, dataPath] of [
-    [migrate, 'a', 'b', 'stream'],
-    [migrateAgain, 'b', 'c', 'direct'],
+  // The hosts share this machine's kernel.
+  const isSharingFree = !hasTransparentHugePages(HOST_FILES);
+  for (const [command, from, to, dataPath, hasSharedRam] of [
+    [migrate, 'a', 'b', 'stream', isSharingFree],
+    [migrateAgain, 'b', 'c', isSharingFree ? 'direct' : 'stream', true],
   ] as const) {
     const json = await runOn(lab, from, `${command} --json`);
     const { memory, verified } = JSON.parse(json.split('\n').at(-1) ?? '')
       .receipt as MigrationReceipt;
     assert.deepEqual({ memory, verified }, { memory: dataPath, verified: true }, json);
+    const live = await lab.host(to).virsh('dumpxml', 'web');
+    assert.equal(live.includes("<access mode='shared'/>"), hasSharedRam, json);
     const left = () => lab.host(from).virsh('list', '--all', '--name');
     await untilEqual(left, '', `the domain has left ${from}`);
     const { boots } = await keepsWriting(lab.host(to), IMAGE);

@@ -2,7 +2,7 @@
 export const TUTORIAL_COMMANDS = {
   adopt: 'vm adopt --libvirt --all --shared-disk /srv/shared',
   migrate: 'migrate web --to host-b',
-  migrateAgain: 'migrate web --to host-c',
+  migrateAgain: 'migrate web --to host-c --shared-ram',
   drain: 'host drain host-c',
   restore: 'host restore host-c',
   protect: 'vm protect --all',
