@@ -48,7 +48,6 @@
         'disk/file_operations.cc',
         'disk/written_files.cc',
         'disk/image_file.cc',
-        'disk/link_contents.cc',
         'disk/nbd_client.cc',
         'disk/open_image.cc',
         'disk/served_image.cc',

@@ -25,6 +25,8 @@
 #include "disk/disk_reader.h"
 #include "disk/image_file.h"
 #include "disk/served_image.h"
+#include "disk/shared_index.h"
+#include "disk/shared_reader.h"
 
 namespace dwcp {
 namespace {
@@ -155,8 +157,8 @@ class ImageWrap : public Napi::ObjectWrap<ImageWrap> {
 };
 
 // The JavaScript class DiskContents, which lets a memory page be sent as a reference to an equal
-// disk page. Its arguments are (secret, pageCount) at the source and (secret, image) at the
-// destination.
+// disk page. Its arguments are (secret, pageCount) at the source and (secret, image, timeoutMs) at
+// the destination.
 class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
  public:
   static Napi::Function Define(Napi::Env env) {
@@ -167,17 +169,36 @@ class ContentsWrap : public Napi::ObjectWrap<ContentsWrap> {
     const disk::DiskSecret secret = DiskSecretFrom(info[0]);
     if (info[1].IsNumber()) {
       contents_ = std::make_shared<disk::DiskContents>(secret, ToUint64(info[1]));
+      index_ = std::make_shared<disk::SharedIndex>(contents_);
     } else {
       const ImageWrap* wrap = ImageWrap::Unwrap(info[1].As<Napi::Object>());
-      contents_ = std::make_shared<disk::DiskContents>(secret, wrap->image());
+      reader_ =
+          std::make_shared<disk::SharedReader>(secret, wrap->image(), ToUint64(info[2]) * 1000);
     }
   }
+  ~ContentsWrap() override { End(); }
+
+  static const ContentsWrap& From(const Napi::Value& value) {
+    return *Unwrap(value.As<Napi::Object>());
+  }
+  // Null once it is closed.
   const std::shared_ptr<disk::DiskContents>& contents() const { return contents_; }
+  void ShareWith(ContentExchange* exchange, const TransferName& name) const {
+    exchange->ShareStorage({name, index_, reader_});
+  }
 
  private:
-  void Close(const Napi::CallbackInfo&) { contents_.reset(); }
+  void Close(const Napi::CallbackInfo&) { End(); }
+
+  void End() {
+    contents_.reset();
+    if (index_ != nullptr) std::exchange(index_, nullptr)->Close();
+    if (reader_ != nullptr) std::exchange(reader_, nullptr)->Close();
+  }
 
   std::shared_ptr<disk::DiskContents> contents_;
+  std::shared_ptr<disk::SharedIndex> index_;
+  std::shared_ptr<disk::SharedReader> reader_;
 };
 
 // The JavaScript class DiskReader(region, socketPath, exportName, bitmap, survey, contents), which
@@ -199,7 +220,7 @@ class DiskReaderWrap : public Napi::ObjectWrap<DiskReaderWrap> {
                     info[2].As<Napi::String>(),
                     info[3].As<Napi::String>(),
                     PageHashesFrom(info[4], page_count_),
-                    info[5].IsNull() ? nullptr : DiskContentsFrom(info[5])};
+                    info[5].IsNull() ? nullptr : ContentsWrap::From(info[5]).contents()};
   }
   ~DiskReaderWrap() override { Cancel(); }
 
@@ -293,8 +314,8 @@ disk::DiskSecret DiskSecretFrom(const Napi::Value& value) {
   return secret;
 }
 
-std::shared_ptr<disk::DiskContents> DiskContentsFrom(const Napi::Value& value) {
-  return ContentsWrap::Unwrap(value.As<Napi::Object>())->contents();
+void ShareDisk(ContentExchange* exchange, const TransferName& name, const Napi::Value& contents) {
+  ContentsWrap::From(contents).ShareWith(exchange, name);
 }
 
 void RegisterDisk(Napi::Env env, Napi::Object exports) {

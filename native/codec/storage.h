@@ -1,5 +1,6 @@
-// The engine's interfaces to disks that both hosts can read. Such storage may be slow or hang, so
-// no method here waits for it: other threads do all opening, reading and closing.
+// The engine's interfaces to disks that both hosts can read, because they are shared or were
+// copied. Such storage may be slow or hang, so no method here waits for it: other threads do all
+// opening, reading and closing.
 #pragma once
 #include <cstddef>
 #include <cstdint>
@@ -48,5 +49,8 @@ class StorageReader {
   virtual std::unique_ptr<StorageRead> Read(std::vector<ContentHash> names,
                                             std::function<void()> on_done) = 0;
 };
+
+using StorageIndexes = std::vector<std::shared_ptr<StorageIndex>>;
+using StorageReaders = std::vector<std::shared_ptr<StorageReader>>;
 
 }  // namespace dwcp

@@ -1,9 +1,8 @@
 #include "disk/disk_contents.h"
 
-#include <chrono>
+#include <algorithm>
 #include <cstring>
 #include <optional>
-#include <utility>
 
 namespace dwcp::disk {
 namespace {
@@ -12,10 +11,6 @@ namespace {
 // distinct pages.
 constexpr uint64_t kSlotsMax = 1 << 24;
 constexpr uint64_t kProbes = 8;
-// The time budget for reading one page from the local disk image, which is the time that a 100
-// Mbit/s link needs to send it. From slower storage, reading a page saves no time.
-constexpr int64_t kReadUs = 330;
-constexpr int64_t kOverdueUsMax = 1000000;
 constexpr size_t kPageAt = 8, kHashAt = 16;
 static_assert(kHashAt + kPageHashBytes == kKnownBytes);
 
@@ -39,9 +34,6 @@ DiskContents::DiskContents(const DiskSecret& secret, uint64_t page_count)
     : secret_(secret), slots_(std::min(kSlotsMax, 2 * page_count)) {
   slots_.UseHugePages();
 }
-
-DiskContents::DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image)
-    : secret_(secret), slots_(0), image_(std::move(image)) {}
 
 uint64_t DiskContents::Find(PageCrc crc) const {
   for (uint64_t probe = 0; probe < std::min(kProbes, slots_.size()); probe++) {
@@ -85,19 +77,6 @@ uint64_t DiskContents::PageOf(const ContentHash& name) {
 
 bool DiskContents::Matches(const ContentHash& name, const uint8_t* bytes) const {
   return NameOf(PageOf(name), bytes) == name;
-}
-
-bool DiskContents::Read(const ContentHash& name, uint8_t* out) const {
-  if (image_ == nullptr || !Knows(name)) return false;
-  const uint64_t page = PageOf(name);
-  if (page >= image_->page_count() || overdue_us_ > kOverdueUsMax) return false;
-  const auto start = std::chrono::steady_clock::now();
-  const int error = image_->Read(page, out);
-  const int64_t took_us = (std::chrono::steady_clock::now() - start) / std::chrono::microseconds(1);
-  // Add up the time by which reads exceed their budget. The sum never goes below 0, so earlier fast
-  // reads cannot excuse slow ones, which block the engine and the agent.
-  overdue_us_ = std::max<int64_t>(0, overdue_us_ + took_us - kReadUs);
-  return error == 0 && Matches(name, out);
 }
 
 ContentHash DiskContents::NameOf(uint64_t page, const uint8_t* bytes) const {

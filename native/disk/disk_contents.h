@@ -7,11 +7,10 @@
 // On a mismatch it refuses the page, which is then resent in full.
 #pragma once
 #include <array>
-#include <atomic>
-#include <memory>
 
 #include "codec/content.h"
-#include "disk/open_image.h"
+#include "memory/page_hash.h"
+#include "memory/page_table.h"
 
 namespace dwcp::disk {
 
@@ -21,7 +20,7 @@ using DiskSecret = std::array<uint8_t, kPageHashKeyBytes + 8>;
 
 class DiskContents {
  public:
-  // Creates the source's side, which indexes the disk's pages.
+  // The index has room for `page_count` pages. The destination needs none.
   DiskContents(const DiskSecret& secret, uint64_t page_count);
   // Record adds a disk page to the index, unless the index is full. Name looks up a memory page in
   // the index and makes a reference to the disk page. Any threads may call both. Two Record calls
@@ -33,13 +32,6 @@ class DiskContents {
   bool Knows(const ContentHash& name) const;
   static uint64_t PageOf(const ContentHash& name);
   bool Matches(const ContentHash& name, const uint8_t* bytes) const;
-
-  // Creates the destination's side for a copied disk, whose image is read by the caller's thread.
-  DiskContents(const DiskSecret& secret, std::shared_ptr<OpenImage> image);
-  // Reads the disk page that `name` refers to. Returns false if the page does not match the hash in
-  // `name`. Also returns false for all pages once the local disk has proved slower than the
-  // network.
-  bool Read(const ContentHash& name, uint8_t* out) const;
 
  private:
   struct alignas(8) Slot {
@@ -54,10 +46,6 @@ class DiskContents {
 
   const DiskSecret secret_;
   PageTable<Slot> slots_;
-  const std::shared_ptr<OpenImage> image_;
-  // The total time by which disk reads have been slower than receiving the pages over a slow
-  // network. Once it exceeds a second, Read stops using the disk.
-  mutable std::atomic<int64_t> overdue_us_{0};
 };
 
 }  // namespace dwcp::disk

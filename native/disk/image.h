@@ -3,6 +3,7 @@
 #pragma once
 #include <algorithm>
 #include <cstdint>
+#include <memory>
 
 #include "memory/region.h"
 
@@ -27,8 +28,12 @@ class Image {
   virtual uint64_t EndOfData(uint64_t first) = 0;
   // Makes every write that returned before this call durable.
   virtual void Flush() = 0;
+  // Returns a second handle, which sees all writes so far, and whose reads hold up no call of this
+  // one. Null if it cannot be opened; throws only if an earlier write fails.
+  virtual std::unique_ptr<Image> Reopen() = 0;
 
  protected:
+  uint64_t size_bytes() const { return size_bytes_; }
   uint64_t BytesOf(uint64_t first, uint64_t count) const {
     return std::min(count * kPageBytes, size_bytes_ - first * kPageBytes);
   }

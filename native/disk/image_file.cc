@@ -86,4 +86,12 @@ void ImageFile::Flush() {
   if (fdatasync(fd_) != 0) Throw(errno, "flushing a disk image");
 }
 
+std::unique_ptr<Image> ImageFile::Reopen() {
+  try {
+    return std::make_unique<ImageFile>(fd_, size_bytes());
+  } catch (const std::system_error&) {
+    return nullptr;
+  }
+}
+
 }  // namespace dwcp::disk

@@ -15,6 +15,7 @@ class ImageFile final : public Image {
   uint64_t SkipZeros(uint64_t first, uint64_t end) override;
   uint64_t EndOfData(uint64_t first) override;
   void Flush() override;
+  std::unique_ptr<Image> Reopen() override;
 
  private:
   void Clear(uint64_t first, uint64_t end);

@@ -136,6 +136,12 @@ int OpenImage::Flush() {
   return Use([&] { image_->Flush(); });
 }
 
+std::unique_ptr<Image> OpenImage::Reopen() {
+  std::unique_ptr<Image> reopened;
+  Use([&] { reopened = image_->Reopen(); });
+  return reopened;
+}
+
 int OpenImage::Close(bool flushes) {
   std::unique_lock<std::shared_mutex> lock(mutex_);
   if (flushes) Attempt([&] { image_->Flush(); });

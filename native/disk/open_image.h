@@ -1,5 +1,5 @@
 // A disk image that is in use by a migration. Two rules protect the guest's data: after one call
-// fails, every later call fails, and nothing accesses the image once Close has returned.
+// fails, every later call fails, and nothing writes to the image once Close has returned.
 #pragma once
 #include <atomic>
 #include <memory>
@@ -42,6 +42,9 @@ class OpenImage {
   // leaves that in `*next`. If `page_hashes` is given, it gains a keyed hash of each page.
   int Scan(uint64_t* next, uint64_t end, PageHashes* page_hashes);
   int Flush();
+  // See Image::Reopen. Null once the image is closed or has failed. Close does not wait for reads
+  // through the result, and their errors do not fail this image.
+  std::unique_ptr<Image> Reopen();
   // Waits for calls in progress, then closes the image.
   int Close(bool flushes);
 

@@ -16,6 +16,8 @@ constexpr size_t kGatheredPagesMax = 512;
 ServedImage::ServedImage(const std::string& socket_path, const std::string& export_name,
                          uint64_t size_bytes)
     : Image(size_bytes),
+      socket_path_(socket_path),
+      export_name_(export_name),
       client_(socket_path, export_name, kAllocation),
       flusher_(socket_path, export_name, kAllocation) {
   if (client_.size_bytes() != size_bytes) {
@@ -69,6 +71,18 @@ void ServedImage::Flush() {
   }
   std::lock_guard<std::mutex> lock(flush_mutex_);
   flusher_.Flush();
+}
+
+std::unique_ptr<Image> ServedImage::Reopen() {
+  {
+    std::lock_guard<std::mutex> lock(mutex_);
+    Drain();
+  }
+  try {
+    return std::make_unique<ServedImage>(socket_path_, export_name_, size_bytes());
+  } catch (const std::system_error&) {
+    return nullptr;
+  }
 }
 
 void ServedImage::Drain() {

@@ -19,12 +19,14 @@ class ServedImage final : public Image {
   uint64_t SkipZeros(uint64_t first, uint64_t end) override;
   uint64_t EndOfData(uint64_t first) override;
   void Flush() override;
+  std::unique_ptr<Image> Reopen() override;
 
  private:
   // Writes out the batched pages. The caller holds `mutex_`.
   void Drain();
   void RequireZeros(uint64_t first, uint64_t count);
 
+  const std::string socket_path_, export_name_;
   std::mutex mutex_;
   NbdClient client_;
   std::map<uint64_t, std::vector<uint8_t>> gathered_;  // by page; empty bytes are zeros

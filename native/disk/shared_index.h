@@ -17,6 +17,11 @@ class SharedIndex final : public StorageIndex, public std::enable_shared_from_th
   // Reads at most `bytes_max` of all files together. Holes are skipped, and do not count.
   SharedIndex(std::vector<SharedFile> files, uint64_t bytes_max)
       : files_(std::move(files)), pages_max_(bytes_max / kPageBytes) {}
+  // For a copied disk, which was indexed while it was sent.
+  explicit SharedIndex(std::shared_ptr<const DiskContents> complete)
+      : pages_max_(0), tables_(std::make_shared<const Tables>(1, std::move(complete))) {
+    is_complete_ = has_thread_ = true;
+  }
 
   void SetReading(bool is_reading) override;
   bool is_complete() const override { return is_complete_; }

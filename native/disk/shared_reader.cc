@@ -66,6 +66,17 @@ SharedReader::SharedReader(std::vector<SharedFile> files, uint64_t timeout_us)
   for (const SharedFile& file : files_) contents_.emplace_back(file.secret, uint64_t{0});
 }
 
+SharedReader::SharedReader(const DiskSecret& secret, std::weak_ptr<OpenImage> copy,
+                           uint64_t timeout_us)
+    : SharedReader({{"", secret}}, timeout_us) {
+  open_ = [copy = std::move(copy)](const std::string&) {
+    const std::shared_ptr<OpenImage> image = copy.lock();
+    return image == nullptr ? nullptr : image->Reopen();
+  };
+  threads_max_ = kCopyThreadsMax;
+  is_usable_[0] = is_allowed_ = true;
+}
+
 size_t SharedReader::FileOf(const ContentHash& name) const {
   size_t file = 0;
   while (file < contents_.size() && !contents_[file].Knows(name)) file++;
@@ -130,7 +141,7 @@ bool SharedReader::IsStuck() const {
 void SharedReader::Dispatch() {
   if (!is_allowed_) return;
   for (size_t i = 0; i < std::min(idle_, tasks_.size()); i++) changed_.notify_one();
-  for (size_t served = idle_; served < tasks_.size() && threads_ < kThreadsMax; served++) {
+  for (size_t served = idle_; served < tasks_.size() && threads_ < threads_max_; served++) {
     const auto work = [self = shared_from_this(), thread = threads_] { self->Work(thread); };
     if (!StartStorageThread(work)) return;
     threads_++;
@@ -142,7 +153,7 @@ void SharedReader::Work(size_t thread) {
   std::vector<std::unique_ptr<Image>> images(files_.size());
   const auto read = [&](Run* run) {
     std::unique_ptr<Image>& image = images[run->file];
-    if (image == nullptr) image = OpenUncached(files_[run->file].path);
+    if (image == nullptr) image = open_(files_[run->file].path);
     if (image == nullptr) return false;
     const uint64_t end = image->page_count();
     if (run->first >= end || run->count > end - run->first) return true;

@@ -1,5 +1,5 @@
-// Reads referenced pages from the disks that both hosts can read. Neighbouring pages share one
-// read, and several threads keep the storage's queue full.
+// Reads referenced pages from the disks that both hosts can read, or from a disk's copy.
+// Neighbouring pages share one read, and several threads keep the storage's queue full.
 #pragma once
 #include <array>
 #include <condition_variable>
@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "codec/storage.h"
+#include "disk/open_image.h"
 #include "disk/shared_file.h"
 
 namespace dwcp::disk {
@@ -17,6 +18,8 @@ namespace dwcp::disk {
 class SharedReader final : public StorageReader, public std::enable_shared_from_this<SharedReader> {
  public:
   SharedReader(std::vector<SharedFile> files, uint64_t timeout_us);
+  // For a disk's copy, which needs no Allow.
+  SharedReader(const DiskSecret& secret, std::weak_ptr<OpenImage> copy, uint64_t timeout_us);
 
   // Names the files that may be opened. Reads wait for this call, and fail for any other file.
   void Allow(const std::vector<std::string>& paths);
@@ -29,6 +32,8 @@ class SharedReader final : public StorageReader, public std::enable_shared_from_
 
  private:
   static constexpr size_t kThreadsMax = 16;
+  // One thread of QEMU serves a qcow2 copy, and has to end each connection during the downtime.
+  static constexpr size_t kCopyThreadsMax = 4;
   struct Run;
   struct Job;
   class Handle;
@@ -45,6 +50,8 @@ class SharedReader final : public StorageReader, public std::enable_shared_from_
 
   const std::vector<SharedFile> files_;
   const uint64_t timeout_us_;
+  std::function<std::unique_ptr<Image>(const std::string& path)> open_ = OpenUncached;
+  size_t threads_max_ = kThreadsMax;
   std::deque<DiskContents> contents_;  // by file
   std::mutex mutex_;                   // never held during I/O
   std::condition_variable changed_;

@@ -22,18 +22,20 @@ void ContentExchange::ShareStorage(Storage storage) {
   storage_.push_front(std::move(storage));
 }
 
-std::shared_ptr<StorageIndex> ContentExchange::StorageIndexOf(const TransferName& name) const {
+StorageIndexes ContentExchange::StorageIndexesOf(const TransferName& name) const {
+  StorageIndexes indexes;
   for (const Storage& each : storage_) {
-    if (each.name == name && !each.index.expired()) return each.index.lock();
+    if (auto index = each.index.lock(); index && each.name == name) indexes.push_back(index);
   }
-  return nullptr;
+  return indexes;
 }
 
-std::shared_ptr<StorageReader> ContentExchange::StorageReaderOf(const TransferName& name) const {
+StorageReaders ContentExchange::StorageReadersOf(const TransferName& name) const {
+  StorageReaders readers;
   for (const Storage& each : storage_) {
-    if (each.name == name && !each.reader.expired()) return each.reader.lock();
+    if (auto reader = each.reader.lock(); reader && each.name == name) readers.push_back(reader);
   }
-  return nullptr;
+  return readers;
 }
 
 void ContentExchange::Announce(const TransferName& name) {

@@ -32,16 +32,16 @@ class ContentExchange {
   // The filter that tells which pages the peer already has, or null if that is unknown.
   const std::shared_ptr<ContentFilter>& filter() const { return filter_; }
 
-  // Disks that both hosts can read serve only their own VM's transfer, until their owner drops
-  // them.
+  // Disks, shared or copied, serve only the transfer of their own VM's memory, until their owner
+  // drops them.
   struct Storage {
     TransferName name;
     std::weak_ptr<StorageIndex> index;
     std::weak_ptr<StorageReader> reader;
   };
   void ShareStorage(Storage storage);
-  std::shared_ptr<StorageIndex> StorageIndexOf(const TransferName& name) const;
-  std::shared_ptr<StorageReader> StorageReaderOf(const TransferName& name) const;
+  StorageIndexes StorageIndexesOf(const TransferName& name) const;
+  StorageReaders StorageReadersOf(const TransferName& name) const;
 
   // Queues the list of this host's cached pages for the peer, so that the peer need not send those
   // pages in full in the transfer `name`.

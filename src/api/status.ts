@@ -104,7 +104,7 @@ export interface MigrationReceipt extends PageClasses {
   readonly heldPages: number;
   /** The bytes that the source read from disks that both hosts can read, to find pages there. */
   readonly indexedBytes: number;
-  /** The memory that the destination read from those disks instead of receiving it. */
+  /** The memory that the destination read from shared or copied disks instead of receiving it. */
   readonly referencedBytes: number;
   /**
    * The transport that carried memory at the end; null if no data connection was open.

@@ -30,7 +30,7 @@ export interface DiskAddon {
   ) => ImageHandle;
   readonly DiskContents: new (
     secret: Uint8Array,
-    pageCountOrImage: number | ImageHandle,
+    ...side: [pageCount: number] | [image: ImageHandle, timeoutMs: number]
   ) => DiskContentIndex;
   readonly DiskReader: new (
     region: Region,
@@ -105,10 +105,11 @@ export class DiskImage {
 
   /**
    * Returns the index through which the destination finds a referenced block in this image. It is
-   * the counterpart of the source's {@link createDiskContentIndex}.
+   * the counterpart of the source's {@link createDiskContentIndex}. A page that is not read within
+   * `timeoutMs` is sent in full.
    */
-  createContentIndex(secret: Uint8Array): DiskContentIndex {
-    return new addon.DiskContents(secret, this.#handle);
+  createContentIndex(secret: Uint8Array, timeoutMs: number): DiskContentIndex {
+    return new addon.DiskContents(secret, this.#handle, timeoutMs);
   }
 
   /**
@@ -139,7 +140,7 @@ export class DiskImage {
     return callStorageAsync((done) => this.#handle.flush(done));
   }
 
-  /** Closes the image. Once the promise has settled, even by rejecting, nothing accesses it. */
+  /** Closes the image. Once the promise has settled, even by rejecting, nothing writes to it. */
   close({ flushes }: { readonly flushes: boolean }): Promise<void> {
     return callStorageAsync((done) => this.#handle.close(flushes, done));
   }

@@ -89,7 +89,7 @@ export interface NativeEngine {
    * In transfers opened from now on, pages that the receiver's cache holds may be sent as hashes.
    */
   shareContent(link: number, cache: NativeContentCache): void;
-  shareDisk(link: number, contents: object): void;
+  shareDisk(link: number, transferId: number, epoch: number, contents: object): void;
   shareStorage(link: number, transferId: number, epoch: number, disks: object): void;
   /**
    * Applies the settings to all of the link's sockets. Returns null, or the errno name from the

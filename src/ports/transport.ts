@@ -27,6 +27,7 @@ import type {
   PageSendOptions,
   ReceiveEvent,
   SendEvent,
+  TransferIdentity,
 } from './transport/transfers.ts';
 
 export type * from './transport/control.ts';
@@ -183,10 +184,10 @@ export interface BulkLink {
    */
   shareContent(): void;
   /**
-   * Sends pages that equal a block of this copied disk as references, until the native handle `contents`
-   * is closed. Absent if unsupported.
+   * Lets the first round of `transfer` refer to the blocks of this copied disk, until the native
+   * handle `contents` is closed. Call it before the first batch. Absent if unsupported.
    */
-  shareDisk?(contents: object): void;
+  shareDisk?(transfer: TransferIdentity, contents: object): void;
   /** Absent if unsupported, or turned off on this host. */
   readonly storage?: SharedStorage;
   /**

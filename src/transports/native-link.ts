@@ -40,6 +40,7 @@ import type {
   ReceiveEvent,
   SendEvent,
   SharedStorage,
+  TransferIdentity,
 } from '../ports/transport.ts';
 import { assert, assertSafeInteger } from '../util/assert.ts';
 import { type Completion, DwcpError } from '../util/errors.ts';
@@ -122,8 +123,8 @@ export class NativeBulkLink implements BulkLink {
     return openBandwidthProbe(this.#engine, this.id, bytes);
   }
 
-  shareDisk(contents: object): void {
-    this.#engine.shareDisk(this.id, contents);
+  shareDisk({ transferId, epoch }: TransferIdentity, contents: object): void {
+    this.#engine.shareDisk(this.id, transferId, epoch, contents);
   }
 
   shareContent(): void {

@@ -17,7 +17,6 @@ import { after, before, test } from 'node:test';
 import { awaitDecision } from '../../src/hypervisors/vmm/disks/real-images.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import { createPageSet, createRegion } from '../../src/native.ts';
 import type { TargetImageContent } from '../../src/ports/vmm/disk-parameters.ts';
 import { verifySharedDisk } from '../../src/protocols/vmm/disks/targets.ts';
 import { toPromise } from '../../src/util/promised.ts';
@@ -133,35 +132,6 @@ test('a disk write after the final pass is detected before the VM is frozen for 
 
 test("a migration fails if the destination's existing copy of a read-only medium differs from the source's", async () => {
   await assert.rejects(migrate('raw', 'medium'), /differs between the two hosts/);
-});
-
-test('memory pages that match disk blocks are sent as references, or in full if the block has changed', async () => {
-  await migrate('qcow2', 'unknown', async (copy) => {
-    copy.sender.reader.startDeduplication();
-    await write('write -P 1 0 8k');
-    await copy.run('pass');
-    const [from, to] = [
-      createRegion({ name: 'from', sizeBytes: MIB }),
-      createRegion({ name: 'to', sizeBytes: MIB }),
-    ];
-    writeFileSync(`/proc/self/fd/${from.fd}`, FILES, { flag: 'r+' });
-    const name = { transferId: 99, epoch: 3 };
-    const receiver = pair.target.receivePages({ ...name, region: to }, ({ error }) =>
-      assert.fail(error),
-    );
-    const pages = createPageSet(MIB / 4096);
-    pages.addAll();
-    const wireBytes = await new Promise<number>((resolve) => {
-      const sender = pair.source.sendPages({ ...name, region: from }, () =>
-        resolve(sender.counters().wireBytes),
-      );
-      sender.send(pages);
-    });
-    receiver.close();
-    assert.ok(readFileSync(`/proc/self/fd/${to.fd}`).equals(FILES));
-    assert.equal(receiver.counters().refusedPages, 2);
-    assert.ok(wireBytes < MIB / 20, `${wireBytes} bytes`);
-  });
 });
 
 const find: CopySource['find'] = (...args) => vm.find(...args);

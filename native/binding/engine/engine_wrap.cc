@@ -15,7 +15,6 @@
 #include "binding/disk_binding.h"
 #include "binding/engine/arguments.h"
 #include "binding/storage_binding.h"
-#include "disk/link_contents.h"
 #include "engine/transfer/byte_transfer.h"
 
 namespace dwcp {
@@ -177,7 +176,6 @@ Napi::Value EngineWrap::OpenLink(const Napi::CallbackInfo& info) {
   const uint64_t window_bytes = ToUint64(info, 0);
   const uint32_t chunk_bytes = info[1].As<Napi::Number>().Uint32Value();
   Link* link = engine_->OpenLink(window_bytes, chunk_bytes);
-  disk::LinkContents::Install(&link->content());
   return Napi::Number::New(info.Env(), link->id());
 }
 
@@ -228,14 +226,14 @@ void EngineWrap::ShareContent(const Napi::CallbackInfo& info) {
   std::shared_ptr<ContentStore> store = ContentCacheWrap::From(info[1]).store();
   Engine::Guard guard(engine_.get());
   Link* link = engine_->link(Int(info, 0));
-  if (link != nullptr) disk::LinkContents::ShareCache(&link->content(), std::move(store));
+  if (link != nullptr) link->content().Share(std::move(store));
 }
 
+// shareDisk(link, transferId, epoch, contents)
 void EngineWrap::ShareDisk(const Napi::CallbackInfo& info) {
-  const auto contents = DiskContentsFrom(info[1]);
+  const TransferName name{ToUint64(info, 1), info[2].As<Napi::Number>().Uint32Value()};
   Engine::Guard guard(engine_.get());
-  Link* link = engine_->link(Int(info, 0));
-  if (link != nullptr) disk::LinkContents::ShareDisk(&link->content(), contents);
+  if (Link* link = engine_->link(Int(info, 0))) dwcp::ShareDisk(&link->content(), name, info[3]);
 }
 
 // shareStorage(link, transferId, epoch, disks)

@@ -182,12 +182,10 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
   CloseWindow(header.seq);
   Arrival chunk;
   chunk.seq = header.seq;
-  const std::shared_ptr<StorageReader> storage =
-      decoded_chunk.records == nullptr ? nullptr : Storage();
+  const StorageReaders readers = decoded_chunk.records == nullptr ? StorageReaders{} : Storage();
   {
     Engine::Unlocked unlocked(link_->engine());
     chunk.map.assign(buffer->map(), buffer->map() + header.map_entries);
-    std::vector<ContentHash> stored_names;
     const bool is_plain = decoded_chunk.records == nullptr;
     const bool is_zero_copy = header.type == FrameType::kChunkZeroCopy;
     const uint8_t* source = is_plain ? buffer->payload : decoded_chunk.records;
@@ -205,11 +203,7 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
             ContentHash hash;
             std::memcpy(hash.data(), source, hash.size());
             source += kKnownBytes;
-            if (storage != nullptr && storage->Knows(hash)) {
-              chunk.stored.push_back(static_cast<uint32_t>(page));
-              stored_names.push_back(hash);
-              continue;
-            }
+            if (chunk.AddStored(readers, page, hash)) continue;
             write_result = WriteCachedPage(header.seq, page, hash, built);
           } else if (entry.kind() == EntryKind::kCopy) {
             write_result = WriteCopiedPage(header.seq, page, ReadCopy(source), built);
@@ -241,7 +235,7 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
     }
     DWCP_CHECK(source == source_end,
                "all records of a chunk are consumed before it is acknowledged");
-    if (!chunk.stored.empty()) BeginReading(storage.get(), std::move(stored_names), &chunk);
+    BeginReading(&chunk);
   }
   counters_.written_bytes += header.raw_bytes;
   if (header.type != FrameType::kChunkZeroCopy) {
@@ -250,7 +244,7 @@ bool PageReceiver::Take(const FrameHeader& header, Buffer* buffer,
     link_->counters().zero_copy_written_bytes += header.raw_bytes;
     link_->counters().zero_copy_refused_pages += chunk.missing.size();
   }
-  if (chunk.read == nullptr) {
+  if (chunk.stored.empty()) {
     Finish(chunk);
   } else {
     Wait(std::move(chunk));

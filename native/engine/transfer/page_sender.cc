@@ -75,8 +75,8 @@ void PageSender::AddBatch(const PageSet& pages) {
     first_round_page_ = page_count() + 1;
   }
   if (references_ == nullptr && own_chooser_ == nullptr) {
-    auto index = link_->content().StorageIndexOf(name_);
-    if (index != nullptr) references_ = std::make_unique<SentReferences>(index, page_count());
+    const StorageIndexes indexes = link_->content().StorageIndexesOf(name_);
+    if (!indexes.empty()) references_ = std::make_unique<SentReferences>(indexes, page_count());
   }
   if (references_ != nullptr) references_->Queued(pages);
   batches_.Add(pages, slice_pages, core_.next() - 1);
@@ -277,7 +277,7 @@ void PageSender::EncodeAhead(PageEncoder* encoder) {
   }
   const std::shared_ptr<PageHistory> history = history_;
   ChunkReferences filter(own_chooser_ == nullptr ? link_->filter() : nullptr,
-                         references_ != nullptr ? references_->index() : nullptr);
+                         references_ != nullptr ? references_->indexes() : StorageIndexes{});
   const uint64_t backlog = backlog_bytes();
   // Encoders that are faster than the link would have gained a lead by now.
   if (chooser.HasLead(backlog)) chunks_in_a_row_ = 0;

@@ -13,7 +13,8 @@ constexpr uint64_t kTickUsMax = 200000;
 
 bool ChunkReferences::Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) {
   if (first_ != nullptr && first_->Holds(bytes, crc, hash)) return true;
-  if (index_ == nullptr || !index_->Name(bytes, crc, hash)) return false;
+  const auto names = [&](const auto& index) { return index->Name(bytes, crc, hash); };
+  if (std::none_of(indexes_.begin(), indexes_.end(), names)) return false;
   pages_.push_back(page_);
   return true;
 }
@@ -22,20 +23,28 @@ void SentReferences::Tick(uint64_t now_us, const SenderState& sender) {
   const uint64_t before_us = std::exchange(ticked_us_, now_us);
   if (has_ended_ || before_us == 0) return;
   if (sender.has_pages) {
-    const uint64_t cpu_before_us = std::exchange(index_cpu_us_, index_->cpu_us());
+    const uint64_t cpu_before_us = std::exchange(index_cpu_us_, Sum(&StorageIndex::cpu_us));
     account_.Indexed((index_cpu_us_ - cpu_before_us) / cores_);
     account_.Elapsed(std::min(kTickUsMax, now_us - before_us), ActivitySinceTick(sender));
     has_referenced_ = has_refusal_ = false;
   }
   is_allowed_ = sender.is_encoded && account_.allows();
-  index_->SetReading(is_allowed_ && sender.has_pages);
+  for (const auto& index : indexes_) index->SetReading(is_allowed_ && sender.has_pages);
+}
+
+uint64_t SentReferences::Sum(uint64_t (StorageIndex::*counter)() const) const {
+  uint64_t sum = 0;
+  for (const auto& index : indexes_) sum += (*index.*counter)();
+  return sum;
 }
 
 StorageAccount::Activity SentReferences::ActivitySinceTick(const SenderState& sender) const {
   using Activity = StorageAccount::Activity;
   // Storage is why the encoders are late if they build a page twice, or only one chunk at a time.
   if (has_refusal_ || is_full()) return Activity::kWithStorage;
-  const bool was_indexing = is_allowed_ && !index_->is_complete();
+  const auto is_complete = [](const auto& index) { return index->is_complete(); };
+  const bool was_indexing =
+      is_allowed_ && !std::all_of(indexes_.begin(), indexes_.end(), is_complete);
   if (!was_indexing && !has_referenced_ && waiting_pages_ == 0) return Activity::kLinkAlone;
   return sender.are_encoders_late ? Activity::kWithStorageButEncodersLate : Activity::kWithStorage;
 }
@@ -51,7 +60,7 @@ void SentReferences::Queued(const PageSet& pages) {
 void SentReferences::End() {
   if (std::exchange(has_ended_, true)) return;
   is_allowed_ = false;
-  index_->Close();
+  for (const auto& index : indexes_) index->Close();
 }
 
 void SentReferences::Built(const ChunkReferences& chunk, const EncodedPages& built,

@@ -19,9 +19,9 @@ namespace dwcp {
 // The filter for one chunk: the link's own first, then the disks. Used without the engine's lock.
 class ChunkReferences final : public ContentFilter {
  public:
-  // Either may be null.
-  ChunkReferences(std::shared_ptr<ContentFilter> first, std::shared_ptr<const StorageIndex> index)
-      : first_(std::move(first)), index_(std::move(index)) {}
+  // `first` may be null.
+  ChunkReferences(std::shared_ptr<ContentFilter> first, StorageIndexes indexes)
+      : first_(std::move(first)), indexes_(std::move(indexes)) {}
   // Names the page that the encoder gets next.
   void At(uint64_t page) { page_ = static_cast<uint32_t>(page); }
   bool Holds(const uint8_t* bytes, PageCrc crc, ContentHash* hash) override;
@@ -30,15 +30,15 @@ class ChunkReferences final : public ContentFilter {
 
  private:
   const std::shared_ptr<ContentFilter> first_;
-  const std::shared_ptr<const StorageIndex> index_;
+  const StorageIndexes indexes_;
   uint32_t page_ = 0;
   std::vector<uint32_t> pages_;
 };
 
 class SentReferences {
  public:
-  SentReferences(std::shared_ptr<StorageIndex> index, uint64_t page_count)
-      : index_(std::move(index)), queued_(page_count), referenced_(page_count) {}
+  SentReferences(StorageIndexes indexes, uint64_t page_count)
+      : indexes_(std::move(indexes)), queued_(page_count), referenced_(page_count) {}
   ~SentReferences() { End(); }
 
   struct SenderState {
@@ -52,10 +52,8 @@ class SentReferences {
   void Queued(const PageSet& pages);
   // Whether storage has as many references to read as it may have.
   bool is_full() const { return is_allowed_ && waiting_pages_ >= window_pages_; }
-  // The index for the next chunk, or null if it must make no references.
-  std::shared_ptr<const StorageIndex> index() const {
-    return is_allowed_ && !is_full() ? index_ : nullptr;
-  }
+  // The indexes for the next chunk; none if it must make no references.
+  StorageIndexes indexes() const { return is_allowed_ && !is_full() ? indexes_ : StorageIndexes{}; }
   void Built(const ChunkReferences& chunk, const EncodedPages& built, Buffer* buffer);
   void Released(const Buffer& buffer);
   // Returns false if the page was not sent as such a reference.
@@ -63,19 +61,20 @@ class SentReferences {
 
   // The size of the chunks that may be waiting for storage instead of using the link.
   uint64_t waiting_bytes() const { return waiting_bytes_; }
-  uint64_t indexed_bytes() const { return index_->read_bytes(); }
+  uint64_t indexed_bytes() const { return Sum(&StorageIndex::read_bytes); }
   uint64_t referenced_bytes() const { return accepted_pages_ * kPageBytes; }
 
  private:
   // The upper bound leaves room below the limit at which the sender would stop altogether.
   static constexpr uint64_t kWindowPagesMin = 512, kWindowPagesMax = kRefusablePagesMax * 3 / 4;
   StorageAccount::Activity ActivitySinceTick(const SenderState& sender) const;
-  // Makes no more references, and frees the index.
+  uint64_t Sum(uint64_t (StorageIndex::*counter)() const) const;
+  // Makes no more references, and frees the indexes.
   void End();
   // What a page takes on the wire if it is sent in full.
   double WholeBytes() const;
 
-  const std::shared_ptr<StorageIndex> index_;
+  const StorageIndexes indexes_;
   // The cores that indexing and the encoders are assumed to share. It counts only on a busy host,
   // whose other cores belong to the VMs.
   const uint64_t cores_ = std::min<uint64_t>(2, UsableCores());

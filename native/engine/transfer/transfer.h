@@ -215,7 +215,7 @@ class PageSender final : public Sender {
   // Lists of refused pages that overtook an earlier list on another stream, by their first number.
   // Without them, the pages would wait until the receiver repeats its lists.
   std::map<uint64_t, std::vector<uint32_t>> early_refusals_;
-  std::unique_ptr<SentReferences> references_;  // null without shared storage
+  std::unique_ptr<SentReferences> references_;  // null without a disk that both hosts can read
   SendCounters counters_;
   bool all_zero_ = false;      // the last chunk had only zero pages
   uint8_t random_chunks_ = 0;  // consecutive incompressible chunks, up to kRandomChunks
@@ -348,26 +348,36 @@ class PageReceiver final : public Receiver {
   WriteResult WriteCopiedPage(uint64_t seq, uint64_t page, const CopyRecord& copy, uint8_t* built);
   WriteResult WriteCachedPage(uint64_t seq, uint64_t page, const ContentHash& hash, uint8_t* built);
 
+  // The pages of a chunk that one StorageReader resolves.
+  struct StoredPages {
+    std::shared_ptr<StorageReader> reader;
+    std::vector<uint32_t> pages;
+    std::vector<ContentHash> names;     // until the read begins
+    std::unique_ptr<StorageRead> read;  // null if the storage does not answer
+  };
   // A chunk from its arrival until it is acknowledged.
   struct Arrival {
     void Count(uint64_t page, WriteResult write_result) {
       if (write_result == WriteResult::kWritten) admitted++;
       if (write_result == WriteResult::kMissing) missing.push_back(static_cast<uint32_t>(page));
     }
+    // Returns false if none of the readers knows the name.
+    bool AddStored(const StorageReaders& readers, uint64_t page, const ContentHash& name);
+    bool is_read() const;
     uint64_t seq = 0, admitted = 0;
     std::vector<MapEntry> map;
     std::vector<uint32_t> missing;
-    std::vector<uint32_t> stored;  // the pages that refer to shared storage
-    std::unique_ptr<StorageRead> read;
+    std::vector<StoredPages> stored;
+    size_t stored_pages = 0;
     uint64_t deadline_us = 0;
   };
   // Lets the chunk be acknowledged, unless a write failed.
   void Finish(const Arrival& chunk);
-  // The shared storage for this transfer. Null if there is none, or no more chunks may wait for it.
-  std::shared_ptr<StorageReader> Storage();
+  // The disks of this transfer. None if no more chunks may wait for them.
+  StorageReaders Storage();
   // These two run without the engine's lock. WriteStoredPages refuses the pages that are not read.
-  void BeginReading(StorageReader* storage, std::vector<ContentHash> names, Arrival* chunk);
-  void WriteStoredPages(Arrival* chunk);
+  void BeginReading(Arrival* chunk);
+  void WriteStoredPages(const StoredPages& stored, Arrival* chunk);
   void Wait(Arrival chunk);
   void OnWakeup();
 

@@ -1,4 +1,4 @@
-// The part of PageReceiver for chunks that refer to shared storage. Such a chunk stays
+// The part of PageReceiver for chunks that refer to a disk. Such a chunk stays
 // unacknowledged until other threads have read its pages, or until it times out. Later chunks are
 // written meanwhile, and the pages' versions keep the order.
 #include <algorithm>
@@ -19,48 +19,70 @@ constexpr uint64_t kRunPagesMax = 32;
 
 }  // namespace
 
-std::shared_ptr<StorageReader> PageReceiver::Storage() {
-  std::shared_ptr<StorageReader> storage = link_->content().StorageReaderOf(name_);
-  if (storage == nullptr || waiting_pages_ > kWaitingPagesMax) return nullptr;
-  if (wakeup_ != nullptr) return storage;
-  auto wakeup = std::make_shared<Wakeup>();
-  wakeup_watch_ = WakeupWatch::Open(link_->engine(), *wakeup, [this] { OnWakeup(); });
-  if (wakeup_watch_ == nullptr) return nullptr;
-  wakeup_ = std::move(wakeup);
-  return storage;
+bool PageReceiver::Arrival::AddStored(const StorageReaders& readers, uint64_t page,
+                                      const ContentHash& name) {
+  const auto reader = std::find_if(readers.begin(), readers.end(),
+                                   [&](const auto& each) { return each->Knows(name); });
+  if (reader == readers.end()) return false;
+  auto group = std::find_if(stored.begin(), stored.end(),
+                            [&](const StoredPages& each) { return each.reader == *reader; });
+  if (group == stored.end()) group = stored.insert(group, {*reader, {}, {}, nullptr});
+  group->pages.push_back(static_cast<uint32_t>(page));
+  group->names.push_back(name);
+  stored_pages++;
+  return true;
 }
 
-void PageReceiver::BeginReading(StorageReader* storage, std::vector<ContentHash> names,
-                                Arrival* chunk) {
-  chunk->read = storage->Read(std::move(names), [wakeup = wakeup_] { wakeup->Signal(); });
-  chunk->deadline_us = Engine::NowUs() + storage->timeout_us();
-  if (chunk->read == nullptr) WriteStoredPages(chunk);
+bool PageReceiver::Arrival::is_read() const {
+  return std::all_of(stored.begin(), stored.end(), [](const StoredPages& each) {
+    return each.read == nullptr || each.read->is_done();
+  });
+}
+
+StorageReaders PageReceiver::Storage() {
+  StorageReaders readers = link_->content().StorageReadersOf(name_);
+  if (readers.empty() || waiting_pages_ > kWaitingPagesMax) return {};
+  if (wakeup_ != nullptr) return readers;
+  auto wakeup = std::make_shared<Wakeup>();
+  wakeup_watch_ = WakeupWatch::Open(link_->engine(), *wakeup, [this] { OnWakeup(); });
+  if (wakeup_watch_ == nullptr) return {};
+  wakeup_ = std::move(wakeup);
+  return readers;
+}
+
+void PageReceiver::BeginReading(Arrival* chunk) {
+  for (StoredPages& each : chunk->stored) {
+    each.read = each.reader->Read(std::move(each.names), [wakeup = wakeup_] { wakeup->Signal(); });
+    chunk->deadline_us = std::max(chunk->deadline_us, Engine::NowUs() + each.reader->timeout_us());
+  }
 }
 
 void PageReceiver::Wait(Arrival chunk) {
-  waiting_pages_ += chunk.stored.size();
-  if (chunk.read->is_done()) wakeup_->Signal();
+  waiting_pages_ += chunk.stored_pages;
+  if (chunk.is_read()) wakeup_->Signal();
   waiting_.push_back(std::move(chunk));
 }
 
 void PageReceiver::Tick(uint64_t now_us) {
-  if (!waiting_.empty() && waiting_.front().deadline_us <= now_us) wakeup_->Signal();
+  const auto is_late = [now_us](const Arrival& chunk) { return chunk.deadline_us <= now_us; };
+  if (std::any_of(waiting_.begin(), waiting_.end(), is_late)) wakeup_->Signal();
 }
 
 void PageReceiver::OnWakeup() {
   const uint64_t now_us = Engine::NowUs();
   const auto due = std::find_if(waiting_.begin(), waiting_.end(), [now_us](const Arrival& chunk) {
-    return chunk.read->is_done() || chunk.deadline_us <= now_us;
+    return chunk.is_read() || chunk.deadline_us <= now_us;
   });
   if (due == waiting_.end()) return;
   Arrival chunk = std::move(*due);
   waiting_.erase(due);
-  waiting_pages_ -= chunk.stored.size();
+  waiting_pages_ -= chunk.stored_pages;
   // One chunk per turn, so that this thread's streams are served in between.
   if (!waiting_.empty()) wakeup_->Signal();
   {
     Engine::Unlocked unlocked(link_->engine());
-    WriteStoredPages(&chunk);
+    for (const StoredPages& stored : chunk.stored) WriteStoredPages(stored, &chunk);
+    chunk.stored.clear();
   }
   Finish(chunk);
   link_->AckChanged(this);
@@ -68,15 +90,15 @@ void PageReceiver::OnWakeup() {
 }
 
 // Neighbouring pages are gathered, because each write into another process is a system call.
-void PageReceiver::WriteStoredPages(Arrival* chunk) {
+void PageReceiver::WriteStoredPages(const StoredPages& stored, Arrival* chunk) {
   alignas(64) uint8_t run[kRunPagesMax * kPageBytes];
   uint64_t first = 0, end = 0;
   const auto write_run = [&] {
     if (first < end) chunk->admitted += WriteRunIfNewer(chunk->seq, first, end, false, run);
   };
-  for (size_t i = 0; i < chunk->stored.size(); i++) {
-    const uint32_t page = chunk->stored[i];
-    const uint8_t* bytes = chunk->read == nullptr ? nullptr : chunk->read->Page(i);
+  for (size_t i = 0; i < stored.pages.size(); i++) {
+    const uint32_t page = stored.pages[i];
+    const uint8_t* bytes = stored.read == nullptr ? nullptr : stored.read->Page(i);
     if (bytes == nullptr) {
       std::lock_guard<std::mutex> lock(StripeOf(page));
       chunk->Count(page, WriteRebuiltPage(chunk->seq, page, nullptr, kNeverWritten));
@@ -90,7 +112,6 @@ void PageReceiver::WriteStoredPages(Arrival* chunk) {
     std::memcpy(run + (end++ - first) * kPageBytes, bytes, kPageBytes);
   }
   write_run();
-  chunk->read.reset();
 }
 
 }  // namespace dwcp

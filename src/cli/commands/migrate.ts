@@ -107,9 +107,10 @@ function describeDiskReferences({
   indexedBytes,
   referencedBytes,
 }: MigrationReceipt): readonly string[] {
-  if (indexedBytes === 0) return [];
+  if (indexedBytes === 0 && referencedBytes === 0) return [];
+  const read = `the destination read ${formatBytes(referencedBytes)} of memory from the VM's disks`;
   return [
-    `the destination read ${formatBytes(referencedBytes)} of memory from the VM's disks; the source read ${formatBytes(indexedBytes)} to find it`,
+    indexedBytes === 0 ? read : `${read}; the source read ${formatBytes(indexedBytes)} to find it`,
   ];
 }
 

@@ -5,7 +5,12 @@
 
 import type { Completion, DwcpError } from '../../util/errors.ts';
 import type { DigestKey, Digests } from '../memory.ts';
-import type { BulkLink, PageSendCounters, PageSendOptions } from '../transport.ts';
+import type {
+  BulkLink,
+  PageSendCounters,
+  PageSendOptions,
+  TransferIdentity,
+} from '../transport.ts';
 import type { VolumeInspector } from '../volumes.ts';
 import type { ImageStore, TargetImage } from './disk-images.ts';
 import type { CopiedDisk, OutgoingDisk } from './disk-parameters.ts';
@@ -18,6 +23,8 @@ export interface DiskTransferOptions
   extends Pick<PageSendOptions, 'transferId' | 'epoch' | 'profile'> {
   readonly link: BulkLink;
   readonly digestKey: DigestKey;
+  /** The transfer of the VM's memory, whose pages may refer to the disk's blocks. */
+  readonly memoryTransfer: TransferIdentity;
 }
 
 export interface Closable {

@@ -1,4 +1,4 @@
-/** A VM whose memory also lies on its shared disk migrates with default options. */
+/** A VM whose memory also lies on its disk migrates with default options. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startSeparateCluster } from '../../util/separate-hosts.ts';
@@ -6,12 +6,14 @@ import { CACHED_DISK, countsOn, qemu, startByHand, WITH_CACHED_DISK, withHosts }
 
 const MIB = 2 ** 20;
 const sharedDisks = [CACHED_DISK];
+const args = [
+  ...['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'],
+  ...WITH_CACHED_DISK.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial')),
+];
 
 test('the destination reads pages that match a shared disk from that disk instead of the link, on both data paths', () =>
   withHosts(async ({ cluster, a, b, watch }) => {
-    const serial = ['-chardev', 'file,id=serial,path=@RUN@/serial,append=on'];
-    const args = WITH_CACHED_DISK.map((arg) => arg.replace('file:@RUN@/serial', 'chardev:serial'));
-    const { qmpPath } = await startByHand(cluster, [...serial, ...args]);
+    const { qmpPath } = await startByHand(cluster, args);
     await a.startGuest('qemu', 'vm', { qmpPath, sharedDisks });
     await watch.ready();
     let allReferencedBytes = 0;
@@ -31,6 +33,23 @@ test('the destination reads pages that match a shared disk from that disk instea
     }
     // One stall of this machine's disk rightly sends a whole migration's pages over the link.
     assert.ok(allReferencedBytes > 8 * MIB, `${allReferencedBytes} bytes came from the disk`);
+  }, 'internet'));
+
+test('the destination reads pages that match a copied disk from its copy, on both data paths', () =>
+  withHosts(async ({ cluster, a, b, watch }) => {
+    const { qmpPath } = await startByHand(cluster, args);
+    await a.startGuest('qemu', 'vm', { qmpPath });
+    await watch.ready();
+    for (const [from, to, dataPath] of [
+      [a, 'b', 'stream'],
+      [b, 'a', 'direct'],
+    ] as const) {
+      const options = { to, disks: 'copy', maxBandwidth: 2 * MIB, maxDowntimeMs: 5_000 } as const;
+      const receipt = await from.migrate('vm', options, () => {});
+      assert.deepEqual([receipt.memory, receipt.verified], [dataPath, true]);
+      assert.ok(receipt.referencedBytes > 8 * MIB, JSON.stringify(receipt));
+      await countsOn(watch, 10);
+    }
   }, 'internet'));
 
 test('with migrations.diskReferences off, no disk is indexed and all pages cross the link', async (t) => {

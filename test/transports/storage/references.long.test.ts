@@ -1,6 +1,6 @@
 /** Pages that lie on a disk that both hosts can read, on storage that works and that does not. */
 import assert from 'node:assert/strict';
-import { execFile, execFileSync } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,7 +9,7 @@ import { after, describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { MIB } from '../bulk-pair.ts';
-import { MEMORY, type Sent, sendMemory, writeDisk } from './shared-disk.ts';
+import { buildFaultyStorage, MEMORY, type Sent, sendMemory, writeDisk } from './shared-disk.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'dwcp-references-'));
 after(() => rmSync(directory, { recursive: true }));
@@ -81,9 +81,7 @@ describe('on healthy storage', () => {
 });
 
 describe('on faulty storage', () => {
-  const library = join(directory, 'faulty-storage.so');
-  const source = 'test/transports/storage/faulty-storage.cc';
-  execFileSync('c++', ['-shared', '-fPIC', '-o', library, source, '-ldl']);
+  const library = buildFaultyStorage(directory);
   const program = fileURLToPath(new URL('faulty-trial.js', import.meta.url));
 
   /** The program has to exit too, although its reads still hang. */

@@ -1,7 +1,9 @@
 /** Sends memory that also lies on a disk, over a link that is slow enough for references to pay. */
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { closeSync, fsyncSync, openSync, writeSync } from 'node:fs';
+import { join } from 'node:path';
 import { createPageSet, createRegion, digestPages } from '../../../src/native.ts';
 import type {
   CodecPolicy,
@@ -23,6 +25,14 @@ export function writeDisk(file: string, bytes: Uint8Array = MEMORY, offset: numb
   fsyncSync(fd);
   closeSync(fd);
   return file;
+}
+
+/** Returns the path of a library to preload; see `faulty-storage.cc`. */
+export function buildFaultyStorage(directory: string): string {
+  const library = join(directory, 'faulty-storage.so');
+  const source = 'test/transports/storage/faulty-storage.cc';
+  execFileSync('c++', ['-shared', '-fPIC', '-o', library, source, '-ldl']);
+  return library;
 }
 
 export interface Trial {

@@ -3,6 +3,7 @@ import type { DiskDescription } from '../../../ports/hypervisor.ts';
 import type { DiskTransferOptions } from '../../../ports/vmm/disk-host.ts';
 import type { CopiedDisk } from '../../../ports/vmm/disk-parameters.ts';
 import { diskTransferId } from '../../migration/page-space.ts';
+import { pagesTransferId } from '../transfer-ids.ts';
 
 export const BLOCK_BYTES = 4096;
 export function isReadOnly({ likeness }: CopiedDisk): boolean {
@@ -18,8 +19,22 @@ export function blockCountOf({ sizeBytes }: DiskDescription): number {
  * the signal that tells the destination to start hashing its existing images.
  */
 export function transferOptionsForDisk(
-  { link, transferId, epoch, digestKey, profile = 'v3' }: DiskTransferOptions,
+  {
+    link,
+    transferId,
+    epoch,
+    digestKey,
+    profile = 'v3',
+  }: Omit<DiskTransferOptions, 'memoryTransfer'>,
   index: number,
 ): DiskTransferOptions {
-  return { link, transferId: diskTransferId(transferId, index), epoch, digestKey, profile };
+  const memoryTransfer = { transferId: pagesTransferId(transferId), epoch };
+  return {
+    link,
+    transferId: diskTransferId(transferId, index),
+    epoch,
+    digestKey,
+    profile,
+    memoryTransfer,
+  };
 }

@@ -87,7 +87,8 @@ export class NbdReader implements DiskReader {
   }
 
   startDeduplication(): void {
-    this.#transferOptions.link.shareDisk?.(this.#contentIndex);
+    const { link, memoryTransfer } = this.#transferOptions;
+    link.shareDisk?.(memoryTransfer, this.#contentIndex);
   }
 
   stopDeduplication(): void {

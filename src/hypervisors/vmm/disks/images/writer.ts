@@ -12,6 +12,9 @@ import { completeFromPromise } from '../../../../util/promised.ts';
 import type { OpenImage } from './open-image.ts';
 import { DiskSurveySender } from './survey.ts';
 
+/** Longer than for shared disks, because a qcow2 copy is read through one thread of a QEMU. */
+const REFERENCE_TIMEOUT_MS = 1_000;
+
 export class ImageWriter implements DiskWriter {
   readonly backingFiles: readonly string[];
   readonly secret: string;
@@ -38,8 +41,8 @@ export class ImageWriter implements DiskWriter {
     const transfer = { transferId, epoch, digestKey, region: image.writeRegion() };
     this.#transferOptions = lane;
     this.#receiver = link.receivePages(transfer, ({ error }) => onFailure(error));
-    this.#contentIndex = image.createContentIndex(this.#hashSecret);
-    link.shareDisk?.(this.#contentIndex);
+    this.#contentIndex = image.createContentIndex(this.#hashSecret, REFERENCE_TIMEOUT_MS);
+    link.shareDisk?.(lane.memoryTransfer, this.#contentIndex);
   }
 
   sendBlockHashes(shouldIncludeHashes: boolean, done: Completion<void>): void {
