@@ -131,6 +131,7 @@ export interface NativeEngine {
    */
   revokePages(transfer: number): boolean;
   sendBatch(transfer: number, pages: PageSet): HandleOrErrno;
+  forgetSent(transfer: number, firstPage: number, pageCount: number): void;
   /**
    * Whether the chunk with this sequence number has been written to the destination's memory. Null
    * once the transfer is closed.

@@ -211,6 +211,7 @@ export class NativeBulkLink implements BulkLink {
             : transferClosedError();
         setImmediate(() => fail(error));
       },
+      forgetSent: (firstPage, pageCount) => this.#engine.forgetSent(handle, firstPage, pageCount),
       counters,
       close: () => {
         this.#closeTransfer(handle, counters);

@@ -88,6 +88,7 @@ Napi::Function EngineWrap::Define(Napi::Env env) {
                       InstanceMethod<&EngineWrap::OpenProbe>("openProbe"),
                       InstanceMethod<&EngineWrap::ProbeProgress>("probeProgress"),
                       InstanceMethod<&EngineWrap::SendBatch>("sendBatch"),
+                      InstanceMethod<&EngineWrap::ForgetSent>("forgetSent"),
                       InstanceMethod<&EngineWrap::SendCounters>("sendCounters"),
                       InstanceMethod<&EngineWrap::ReceiveCounters>("receiveCounters"),
                       InstanceMethod<&EngineWrap::HasWrittenUpTo>("isWritten"),

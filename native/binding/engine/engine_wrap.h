@@ -50,6 +50,7 @@ class EngineWrap : public Napi::ObjectWrap<EngineWrap> {
   Napi::Value OpenProbe(const Napi::CallbackInfo& info);
   Napi::Value ProbeProgress(const Napi::CallbackInfo& info);
   Napi::Value SendBatch(const Napi::CallbackInfo& info);
+  void ForgetSent(const Napi::CallbackInfo& info);
   Napi::Value SendCounters(const Napi::CallbackInfo& info);
   Napi::Value ReceiveCounters(const Napi::CallbackInfo& info);
   Napi::Value HasWrittenUpTo(const Napi::CallbackInfo& info);

@@ -115,6 +115,13 @@ Napi::Value EngineWrap::SendBatch(const Napi::CallbackInfo& info) {
   return HandleOrErrno(info.Env(), sender->Send(pages) ? 0 : -ENOSPC);
 }
 
+// forgetSent(transfer, firstPage, pageCount)
+void EngineWrap::ForgetSent(const Napi::CallbackInfo& info) {
+  Engine::Turn turn(engine_.get());
+  auto* sender = dynamic_cast<PageSender*>(engine_->sender(Int(info, 0)));
+  if (sender != nullptr) sender->ForgetSent(ToUint64(info, 1), ToUint64(info, 2));
+}
+
 // isWritten(transfer, sequence): whether all pages of the chunks up to `sequence` are written to
 // the destination. Null if the transfer is closed.
 Napi::Value EngineWrap::HasWrittenUpTo(const Napi::CallbackInfo& info) {

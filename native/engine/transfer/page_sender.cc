@@ -53,6 +53,12 @@ bool PageSender::Send(const PageSet& pages) {
   return true;
 }
 
+void PageSender::ForgetSent(uint64_t first, uint64_t count) {
+  if (sent_ == nullptr) return;
+  for (uint64_t page = first; page < page_count() && page - first < count; page++)
+    sent_->Forget(page);
+}
+
 // The peer opens its end only when it knows the stream's RAM blocks, and its credit shows that.
 void PageSender::Refill() {
   if (failed_ || batches_.full() || !batches_.all_taken()) return;

@@ -154,6 +154,8 @@ class PageSender final : public Sender {
   void WindowRefused(Buffer* buffer, Stream* stream) override;
   // Queues a batch of pages. Returns false if too many batches are queued.
   bool Send(const PageSet& pages);
+  // Keeps later batches from skipping these pages as unchanged, because the peer's copy differs.
+  void ForgetSent(uint64_t first, uint64_t count);
   void Fail(const std::string& code, const std::string& message) override;
   SendCounters counters() const override;
   uint64_t page_count() const { return region_->page_count(); }

@@ -26,7 +26,7 @@ class SentPages {
   // Records a zero-copy page. The receiver refuses it unless it arrives with this digest, which
   // must be the transfer's.
   void RecordDigest(uint64_t page, PageDigest digest) { digests_.Set(page, digest); }
-  // Call when the page is sent as a zero page, so that any later content counts as changed.
+  // Makes any later content count as changed: the page was sent as zeros, or the peer's differs.
   void Forget(uint64_t page) { digests_.Set(page, kNeverWritten); }
 
  private:

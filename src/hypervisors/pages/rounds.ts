@@ -138,6 +138,7 @@ export class PageRounds implements SentPages {
 
   resend(firstPage: number, pageCount: number): void {
     this.#dirtyPages.addRange(firstPage, pageCount);
+    this.#sender.forgetSent?.(firstPage, pageCount);
   }
 
   notePauseRequested(): void {

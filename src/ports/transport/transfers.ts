@@ -38,6 +38,11 @@ export interface PageSender {
    * them.
    */
   send(pages: PageSet): void;
+  /**
+   * Says that the peer's copy of these pages differs, so that no later batch leaves them out as
+   * unchanged. Call it while no batch is unacknowledged. Absent if no page is ever left out.
+   */
+  forgetSent?(firstPage: number, pageCount: number): void;
   counters(): PageSendCounters;
   close(): void;
 }
