@@ -69,7 +69,7 @@ const costs = join(folder, 'costs');
 const skips = join(folder, 'skips');
 const usesEmulatedHost =
   process.env['LAB_EXCHANGE'] !== undefined ||
-  files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/apparmor)/.test(path));
+  files.some((path) => /^dist\/test\/lab\/(?:kvm\/|libvirt\/(?:apparmor|watchdog))/.test(path));
 const limitMs = usesEmulatedHost ? 3_600_000 : 1_200_000;
 // Node 20 parses these at the start of every process, and no quick test downloads with Node.
 if (isQuick) delete process.env['NODE_EXTRA_CA_CERTS'];

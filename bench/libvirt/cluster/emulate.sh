@@ -1,7 +1,7 @@
 #!/bin/bash
 # emulate.sh ADDRESS SHARED DISK
 # Runs in a host's container, and boots a copy of it from DISK in QEMU, which takes over ADDRESS and mounts SHARED.
-# "ssh emulated" then runs a command there. The container ends with QEMU.
+# "ssh emulated" then runs a command there. The container ends with QEMU, and so with a reset of the copy.
 set -eu
 address=$1 shared=$2 disk=$3
 printf -v suffix %02x "${address##*.}"
@@ -19,8 +19,11 @@ make_disk() {
   printf '%s\n' '[Match]' Name=eth1 '[Network]' Address=10.0.2.15/24 > eth1.network
   systemctl -q enable systemd-networkd
   echo "shared $shared virtiofs defaults" > /etc/fstab
-  # This bind mount shows the root file system without what is mounted on it.
-  unshare --mount sh -c "mount --bind / /mnt && mkfs.ext4 -q -d /mnt $disk 8G"
+  # The bind mount shows the root file system without what is mounted on it. The copy has a watchdog of its own, so
+  # the tmpfs hides the guard's stand-in.
+  unshare --mount sh -ec "mount --bind / /mnt
+    mount -t tmpfs -o mode=755 tmpfs /mnt/etc/systemd/system/dwcp-guard.service.d
+    mkfs.ext4 -q -d /mnt $disk 8G"
   systemctl -q disable systemd-networkd
   rm /etc/fstab
 }
@@ -43,7 +46,7 @@ systemd-run -q -p SuccessAction=exit-force -p FailureAction=exit-force \
   qemu-system-x86_64 -nodefaults -display none -no-reboot -accel tcg -cpu Westmere -smp 1 \
   -machine q35,memory-backend=ram -object memory-backend-memfd,id=ram,size=2G,share=on \
   -kernel /vmlinuz -initrd /initrd.img -append "${options[*]}" -serial file:/var/log/console \
-  -drive "file=$disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci \
+  -drive "file=$disk,format=raw,if=virtio,cache=unsafe" -device virtio-rng-pci -device i6300esb \
   -chardev socket,id=shared,path=/run/shared.sock -device vhost-user-fs-pci,chardev=shared,tag=shared \
   -nic "tap,model=virtio-net-pci,ifname=tap0,script=no,downscript=no,mac=02:77:00:00:02:$suffix" \
   -nic user,model=virtio-net-pci,restrict=on,hostfwd=tcp:127.0.0.1:2222-:22

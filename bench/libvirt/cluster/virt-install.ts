@@ -45,8 +45,12 @@ export async function makeImage(host: LabHost, image: string, shutdownSec = 1): 
 
 export async function readLedger(host: LabHost, image: string): Promise<Ledger> {
   const dump = await host.run('qemu-io', '-r', '-U', '-c', 'read -v 512 16', image);
-  const bytes = Buffer.from(dump.split(/ +/).slice(1, 17).join(''), 'hex');
-  const field = (index: number): number => bytes.readUInt32LE(4 * index);
+  return ledgerOf(Buffer.from(dump.split(/ +/).slice(1, 17).join(''), 'hex'));
+}
+
+/** Decodes the second sector of the guest's disk. */
+export function ledgerOf(sector: Buffer): Ledger {
+  const field = (index: number): number => sector.readUInt32LE(4 * index);
   return { boots: field(0), shutdowns: field(1), writes: field(2), mismatches: field(3) };
 }
 
