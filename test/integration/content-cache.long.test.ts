@@ -40,7 +40,7 @@ test('the content cache cuts the bytes sent for a returning VM, or one with the 
   onCluster(async (world) => {
     await world.start('vm');
     const first = await world.migrateAndAwaitCaches('vm', 'a', 'b');
-    assert.equal(first.duplicatePages, 0);
+    assert.equal((await world.cacheOf('b')).hits, 0);
     assert.ok(first.wireBytes > 0.99 * FULL_PAGES * PAGE_BYTES, `${first.wireBytes}`);
     const back = await world.migrateAndAwaitCaches('vm', 'b', 'a');
     assert.ok(back.wireBytes < 0.2 * first.wireBytes, `${back.wireBytes} of ${first.wireBytes}`);
@@ -106,7 +106,8 @@ test('corrupt pages and index entries in the content cache cause pages to be sen
     await world.restart('b');
     await world.start('third');
     const lost = await world.migrateAndAwaitCaches('third', 'a', 'b');
-    assert.equal(lost.duplicatePages, 0, 'entries that do not check tell of nothing');
+    assert.equal((await world.cacheOf('b')).hits, 0, 'entries that do not check tell of nothing');
+    assert.ok(lost.wireBytes > 0.99 * FULL_PAGES * PAGE_BYTES, `${lost.wireBytes}`);
   }));
 
 test('an agent killed while filling its content cache reuses the complete entries after its restart', () =>
