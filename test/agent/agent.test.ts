@@ -89,6 +89,7 @@ test('an agent starts its node from the configuration, serves admin and health r
       cipher: 'aes-128-gcm',
       maxConcurrentMigrations: 3,
       resumeGraceMs: 9,
+      guardSocket: '/run/dwcp-guard/socket',
       allowPostcopy: true,
       directUnderKvm: false,
       diskReferences: false,
