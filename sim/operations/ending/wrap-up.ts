@@ -37,7 +37,8 @@ export interface FinalChecks {
 export function* wrapUp(op: Operator, { custody, unanswered }: FinalChecks): Script<string | null> {
   const { site } = op;
   while (site.absences.isOpen) yield* op.sleep(1);
-  yield* op.sleep(2);
+  // A watchdog that a fault has starved may still reset its host.
+  yield* op.sleep(2 + (site.protection?.graceMs ?? 0) / 1000);
   if (site.isBootstrappedTwice) return 'a quorum of the voters was reinstalled';
   let isQuorumLost = false;
   yield* demand(op, 'quorum-commits', 150, function* () {

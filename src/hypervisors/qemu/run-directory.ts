@@ -45,7 +45,7 @@ const GUEST_RECORD_FILE = 'guest.json';
 const RELEASED_RECORD_FILE = 'released.json';
 const NOT_ORPHAN_MARKER_FILE = 'protected';
 export const PAUSE_CAUSE_FILE = 'standing';
-const PARKED_FILE = 'parked';
+export const PARKED_FILE = 'parked';
 const SAVED_SETTINGS_FILE = 'settings.json';
 
 /** The records in one run directory. */

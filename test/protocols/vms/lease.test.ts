@@ -31,8 +31,9 @@ class Cluster {
     bootCount: 1,
     hasBegun: () => this.hasBegun,
     isProtected: () => this.isProtected,
-    localVms: () => [{ reference: PROCESS, epoch: 1 }],
+    localVms: () => [{ reference: { ...PROCESS, pid: this.pid }, epoch: 1 }],
   });
+  pid: number = PROCESS.pid;
   hasBegun = true;
   isProtected = true;
   isCutOff = false;
@@ -112,6 +113,12 @@ test('a VM is parked before its deadline, and resumes only after a fresh renewal
   cluster.reconnect();
   assert.deepEqual(cluster.events, ['park 13.5', 'unpark 30']);
   assert.deepEqual(cluster.guarded, [{ reference: PROCESS, deadlineUs: 50e6, isParked: false }]);
+});
+
+test("a later process of the VM is not parked for its predecessor's deadline", () => {
+  const cluster = Object.assign(cutOff(), { pid: 8 });
+  cluster.runUntil(19);
+  assert.deepEqual(cluster.events, []);
 });
 
 test('a VM that fails to resume is tried again after the next renewal', () => {

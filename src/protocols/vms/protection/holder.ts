@@ -211,7 +211,7 @@ export class LeaseHolder {
   #parkOverdueVms(): readonly HolderEffect[] {
     return [...this.#vms.values()]
       .filter((vm) => vm.phases.is('running', 'resuming') && !this.#mayRun(vm))
-      .map((vm) => this.#park(vm));
+      .flatMap((vm) => this.#park(vm));
   }
 
   /** That includes an inherited VM that had not answered this agent yet. */
@@ -221,7 +221,7 @@ export class LeaseHolder {
       .filter(
         (vm) => vm.phases.is('parked') || (vm.phases.is('parking') && this.#nowUs < vm.deadlineUs),
       )
-      .map((vm) => this.#park(vm));
+      .flatMap((vm) => this.#park(vm));
   }
 
   #mayRun(vm: LeasedVm): boolean {
@@ -232,12 +232,16 @@ export class LeaseHolder {
     return this.#releasedAtUs !== null && this.#nowUs - this.#releasedAtUs >= RELEASE_TIMEOUT_US;
   }
 
-  #park(vm: LeasedVm): HolderEffect {
+  /** The node knows VMs by name, so a later process of the VM must not be asked. */
+  #park(vm: LeasedVm): readonly HolderEffect[] {
     if (!vm.phases.is('parking', 'parked')) vm.phases.enter('parking');
-    vm.hasFailedToPark = false;
+    vm.hasFailedToPark = this.#knowledge
+      .localVms()
+      .some(({ reference }) => reference.name === vm.name && !vm.isProcess(reference));
+    if (vm.hasFailedToPark) return [];
     this.#parkCount += 1;
     vm.parkAttempt = this.#parkCount;
-    return { type: 'park', vm: vm.name, attempt: vm.parkAttempt };
+    return [{ type: 'park', vm: vm.name, attempt: vm.parkAttempt }];
   }
 
   #onParked(attempt: number, isConfirmed: boolean): void {
@@ -338,9 +342,7 @@ export class LeaseHolder {
   }
 }
 
-function isAmong({ name, reference, epoch }: LeasedVm, vms: ReadonlyMap<string, LocalVm>): boolean {
-  const other = vms.get(name);
-  const isSameProcess =
-    other?.reference.pid === reference.pid && other.reference.startTicks === reference.startTicks;
-  return isSameProcess && other.epoch === epoch;
+function isAmong(vm: LeasedVm, vms: ReadonlyMap<string, LocalVm>): boolean {
+  const other = vms.get(vm.name);
+  return other !== undefined && vm.isProcess(other.reference) && other.epoch === vm.epoch;
 }

@@ -63,6 +63,10 @@ export class LeasedVm {
     return !this.phases.is('new', 'running');
   }
 
+  isProcess({ pid, startTicks }: GuestReference): boolean {
+    return pid === this.reference.pid && startTicks === this.reference.startTicks;
+  }
+
   /** Never shortens the deadline, because the guard may know only the longer one. */
   extend(fromUs: number, leaseUs: number): void {
     this.#deadlineUs = Math.max(this.#deadlineUs, fromUs + leaseUs);
