@@ -39,11 +39,11 @@ const FAULTS: ReadonlySet<string> = new Set([
   'dwcp_anomalies_total',
 ]);
 /**
- * These series need PBFT, damaged state, a plan, a crash, a saturated link or a warm cache.
+ * These series need PBFT, damaged state, a plan, a crash, failover, a saturated link or a warm cache.
  * `metrics.test.ts` covers them.
  */
 const ELSEWHERE =
-  /^dwcp_(?:group_(?:stuck|tolerated|convicted|outvoted|state_)|host_(?:convicted|suspicion|quarantined)|plan_|vms_waiting|hosts_short_of_space|link_forecast_|content_cache_)/;
+  /^dwcp_(?:group_(?:stuck|tolerated|convicted|outvoted|state_)|host_(?:convicted|suspicion|quarantined)|plan_|vms_waiting|vm_problem|vm_survives|fence_agents|hosts_short_of_space|link_forecast_|content_cache_)/;
 /**
  * Series that the dashboards omit, like the RDMA ones, because they only help to inspect a single
  * agent.

@@ -225,6 +225,7 @@ test('metrics report proven and suspected Byzantine hosts, a stuck cluster and a
   const expected = {
     dwcp_group_stuck: 1,
     dwcp_vms_waiting: 1,
+    'dwcp_vm_problem{guest="db",cause="waiting"}': 1,
     dwcp_fence_agents_failing: 2,
     dwcp_group_state_mismatches: 2,
     dwcp_group_outvoted: 1,

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { qemuGuest } from '../../../src/hypervisors/qemu/driver/qemu-guest.ts';
 import type { QemuGuest } from '../../../src/hypervisors/qemu/guest/guest.ts';
+import { RealQemuProcess } from '../../../src/hypervisors/qemu/process.ts';
 import { BlockDeviceWatch } from '../../../src/hypervisors/qemu/real/block-watch.ts';
 import { fetchDemoQemu } from '../../../src/lab/linux-guest.ts';
 import { toPromise } from '../../../src/util/promised.ts';
@@ -23,7 +24,7 @@ test("watching has QEMU examine a VM's images only after a change, and only if t
     await toPromise((done) => guest.kill(done));
     rmSync(dataDir, { recursive: true });
   });
-  const execute = t.mock.method(guest.process, 'execute');
+  const execute = t.mock.method(RealQemuProcess.prototype, 'execute');
   const examinations = (): number =>
     execute.mock.calls.filter((call) => call.arguments[0] === 'query-block').length;
   const files = async (): Promise<readonly string[]> =>

@@ -12,8 +12,8 @@ type Bug = readonly [rule: string, code: string, mistake?: string];
 /** By the file of the rules, and a module of `src/` that it imports. */
 const BUGS: Record<string, readonly Bug[]> = {
   'fencing protocols/vms/host-fencer': [
-    ['fencing-waits', 'fencingDueUs: this.#nextAttemptUs()', 'fencingDueUs: 0'],
-    ['fencing-spares', 'cluster.isOutvoted'],
+    ['fencing-waits', 'waitingSinceUs: this.#clock.nowUs', 'waitingSinceUs: -Infinity'],
+    ['fencing-spares', 'this.#shutdownWaitMs(host) > 0'],
     ['a-return-ends-fencing', 'log().lastBootOf(host)?.bootCount !== bootCount'],
     ['only-success-is-proof', 'if (!outcome.ok)', 'if (false)'],
     ['a-proof-covers-one-run', '.filter((entry) => entry.owner === owner)', ''],
