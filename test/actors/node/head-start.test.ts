@@ -5,7 +5,13 @@ import { VERIFY_TIMEOUT_US } from '../../../src/protocols/migration/source/verif
 import { HEAD_START_US } from '../../../src/protocols/migration/types.ts';
 import { ManualClock } from '../../conformance/manual-clock.ts';
 import { until } from '../../util/until.ts';
-import { migrate, pairWithGuest, states, stop } from './node-world.ts';
+import { migrate, pairWithGuest, states, stop, type TestNode } from './node-world.ts';
+
+/** The source sets its timer only when it hears that the VM runs, which is after the destination lists it. */
+async function endHeadStart(source: TestNode, clock: ManualClock): Promise<void> {
+  await until(() => source.view.migrations.get('m1')?.phase === 'verifying', 'the head start');
+  clock.advance(HEAD_START_US.verification);
+}
 
 test('a migration that is requested during the head start begins after the comparison', async (t) => {
   const clock = new ManualClock();
@@ -18,7 +24,7 @@ test('a migration that is requested during the head start begins after the compa
   await until(() => b.view.migrations.has('m2'), 'b queues the migration');
   assert.deepEqual([states(a), states(b)], [['fenced'], ['running']]);
 
-  clock.advance(HEAD_START_US.verification);
+  await endHeadStart(a, clock);
   assert.deepEqual([(await migration).verified, (await back).verified], [true, true]);
   assert.deepEqual([states(a), states(b)], [['killed', 'running'], ['killed']]);
 });
@@ -35,7 +41,7 @@ test('a migration back waits until the source has destroyed its frozen copy', as
   const back = migrate(b, { to: 'a', verify: 'off' }, 'm2', { mayWait: true });
   await until(isWaitingFor(/is being verified/), 'b queues the migration');
 
-  clock.advance(HEAD_START_US.verification);
+  await endHeadStart(a, clock);
   await Promise.race([back, until(isWaitingFor(/"a" is busy/), 'a has refused it for now')]);
   assert.deepEqual([states(a), states(b)], [['fenced'], ['running']]);
 
