@@ -45,12 +45,13 @@ export async function survivesAbortAndPause(
   // A busy machine's link looks slow, and a compressed migration could end before its abort.
   await lab.client('a').setLinkMode('b', 'datacenter');
   await lab.launch('a', name === 'direct' ? { name, sharedRam: 'file' } : { name });
+  // This comes before dwcp's own first command, whose taint would hide it.
+  await monitor(name, 'query-status');
   await lab.client('a').adoptDomain({ name, sharedDisks: [] });
   await abort(name, { to: 'b', maxBandwidth: MIB / 16, hold: name === 'direct' });
 
   const receipt = await migrate('a', name, { to: 'b' });
   assert.deepEqual([receipt.memory, receipt.verified], [name, true]);
-  // dwcp asks a domain with shared RAM at once, and its own taint hides that of `settings`.
   if (name === 'stream') assert.match(receipt.warnings.join(), /qemu-monitor-command/);
   await lab.countsOn('b', name);
   await until(async () => !(await listed('a')).includes(name), 'a drops its copy');
