@@ -98,7 +98,9 @@ export class VmAdopter {
 
   /** Why a start here would be refused for an earlier process of the VM, or null. */
   earlierProcessRefusal(vm: string): DwcpError | null {
-    const { host, ownership } = this.#dependencies;
+    const { host, ownership, view } = this.#dependencies;
+    const pid = view.unresponsivePidByVm.get(vm);
+    if (pid !== undefined) return mayAlreadyRunError(vm, host, pid);
     const entry = ownership.get(vm);
     const mayRun = entry?.owner === host && this.#startVerdictOf(entry) === 'mayRun';
     return this.#releasedVmRefusal(vm) ?? (mayRun ? mayStillRunError(vm, host) : null);
