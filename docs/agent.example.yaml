@@ -95,6 +95,7 @@ link:
 migrations:
   concurrent: null
   resumeGraceMs: null
+  throttlePercentMax: null
   allowPostcopy: null
   directUnderKvm: true
   diskReferences: true

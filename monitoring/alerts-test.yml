@@ -141,7 +141,7 @@ tests:
           - exp_labels: { severity: warning, job: dwcp, instance: a, migration: m, guest: vm1 }
             exp_annotations:
               summary: VM vm1 writes memory faster than its migration can copy it.
-              description: 'Run "dwcp migrations" at a. More bandwidth, --throttle or --max-downtime-ceiling can help: see "dwcp migrate --help".'
+              description: 'Run "dwcp migrations" at a. More bandwidth or --max-downtime-ceiling can help: see "dwcp migrate --help".'
   - interval: 30s
     input_series:
       - { series: 'dwcp_link_connected{job="dwcp",instance="a",peer="b"}', values: '1 0x20' }

@@ -86,7 +86,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'VM {{ $labels.guest }} writes memory faster than its migration can copy it.'
-          description: 'Run "dwcp migrations" at {{ $labels.instance }}. More bandwidth, --throttle or --max-downtime-ceiling can help: see "dwcp migrate --help".'
+          description: 'Run "dwcp migrations" at {{ $labels.instance }}. More bandwidth or --max-downtime-ceiling can help: see "dwcp migrate --help".'
       - alert: DwcpLinkDown
         expr: dwcp_link_connected{job="dwcp"} == 0
         for: 2m

@@ -29,7 +29,7 @@ export interface MigrationOptions extends Partial<AgentOptions> {
   readonly hasQemuFaults?: boolean;
   /** Some migrations of a QEMU without a local disk are throttled and end by post-copy. Default false. */
   readonly hasPostcopy?: boolean;
-  /** Some migrations on the direct path are throttled. Default false; `drawn` is every second world. */
+  /** Some migrations on the direct path need a throttle. Default false; `drawn` is every second world. */
   readonly hasThrottle?: boolean | 'drawn';
   /** Pages are damaged just before they are compared, until the healing. Default false. */
   readonly hasDamagedRam?: boolean;

@@ -34,7 +34,7 @@ export const PROBES = [
   'a VM migrated on a shared disk',
   'a VM migrated under PBFT',
   'a VM migrated by post-copy',
-  'a VM was throttled on the direct path',
+  'a VM was throttled',
   'a paused VM migrated',
   'a command resumed a paused VM',
   'a migration onto a clone was refused',

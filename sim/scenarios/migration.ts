@@ -125,7 +125,7 @@ export function migrationScenario(change: MigrationOptions = {}): Scenario<Migra
       ...(change.hasDisk ? DISK_PROBES : []),
       ...(change.hasSharedRam ? SHARED_RAM_PROBES : []),
       ...(change.hasDisk && change.hasSharedRam ? DIRECT_DISK_PROBES : []),
-      ...(change.hasThrottle ? ['a VM was throttled on the direct path'] : []),
+      ...(change.hasThrottle ? ['a VM was throttled'] : []),
       ...(change.hasDamagedRam ? DAMAGED_RAM_PROBES : []),
       ...(change.hasHolds ? HOLD_PROBES : []),
       ...(change.hasPostcopy ? POSTCOPY_PROBES : []),

@@ -35,7 +35,7 @@ import { formatAddress } from '../util/input/address.ts';
 import { downloadBackup, uploadBackup } from './admin/backup.ts';
 import { fromGrpcError } from './admin/error.ts';
 import { membersFromWire } from './admin/group-wire.ts';
-import { refuseIgnoredOptions } from './admin/known-options.ts';
+import { refuseIgnoredOptions, refuseIgnoredPlanOptions } from './admin/known-options.ts';
 import { type Encodable, omitEmpty } from './admin/messages.ts';
 import {
   adminMethods,
@@ -169,7 +169,9 @@ export class AdminClient {
   async proposePlan(goal: PlanGoal): Promise<Plan> {
     const isHeld = goal.hold === true || goal.cutoverAt !== undefined;
     const method = isHeld ? 'proposeHeldPlan' : 'proposePlan';
-    return planFromWire(await this.call(method, goal));
+    const plan = planFromWire(await this.call(method, goal));
+    refuseIgnoredPlanOptions(goal, plan.goal);
+    return plan;
   }
 
   async cutoverPlan(id: string): Promise<Plan> {

@@ -154,6 +154,7 @@ export function nodeOptions(config: AgentConfig, logger: Logger): StartNodeOptio
     maxBandwidth,
     maxConcurrentMigrations: config.migrations.concurrent,
     resumeGraceMs: config.migrations.resumeGraceMs,
+    throttlePercentMax: config.migrations.throttlePercentMax,
     allowPostcopy: config.migrations.allowPostcopy,
     directUnderKvm: config.migrations.directUnderKvm,
     diskReferences: config.migrations.diskReferences,

@@ -200,6 +200,7 @@ export const agentConfigSchema = z.strictObject({
     .strictObject({
       concurrent: NODE_OPTIONS.maxConcurrentMigrations.exactOptional(),
       resumeGraceMs: NODE_OPTIONS.resumeGraceMs.exactOptional(),
+      throttlePercentMax: NODE_OPTIONS.throttlePercentMax.exactOptional(),
       allowPostcopy: NODE_OPTIONS.allowPostcopy.exactOptional(),
       directUnderKvm: flag.default(DEFAULT_DIRECT_UNDER_KVM),
       diskReferences: flag.default(true),

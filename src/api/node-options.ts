@@ -142,6 +142,8 @@ export interface StartNodeOptions {
   readonly cipher?: Cipher;
   /** Bytes per second per link, for all migrations on it; default 0, unlimited. */
   readonly maxBandwidth?: number;
+  /** The default for {@link MigrateOptions.throttlePercentMax}. 99 when absent. */
+  readonly throttlePercentMax?: number | undefined;
   /** The default for {@link MigrateOptions.allowPostcopy}. False when absent. */
   readonly allowPostcopy?: boolean | undefined;
   /** The default bandwidth limit of a migration, in bytes per second; default 0, unlimited. */

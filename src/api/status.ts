@@ -82,6 +82,10 @@ export interface MigrationReceipt extends PageClasses {
   readonly totalMs: number;
   /** The downtime: how long the VM was paused for the switchover. */
   readonly stoppedMs: number;
+  /** How long the VM was throttled so that the migration converges; 0 if it was not. */
+  readonly throttledMs: number;
+  /** The share of its CPU time that the throttle was set to take meanwhile, on average. */
+  readonly throttledPercent: number;
   /**
    * From the request to cut over until the source heard that the VM runs at its destination. Null
    * if the migration was not held.

@@ -53,8 +53,12 @@ export async function followPlan(
     });
   }
   if (unmovedVms.length === 0) return;
+  const busy = current.moves.find(({ problem }) => problem?.code === 'ERR_DWCP_NOT_CONVERGING');
+  const remedy = busy
+    ? `Allow the downtime that they name: run the command again with --max-downtime-ceiling MS, or after: dwcp vm set ${busy.vm} --max-downtime MS`
+    : 'Fix the cause and run the command again.';
   throw new DwcpError('ERR_DWCP_PLACEMENT', `these VMs were not migrated: ${names}`, {
-    hint: 'The lines above say why. Fix the cause and run the command again.',
+    hint: `The lines above say why. ${remedy}`,
   });
 }
 

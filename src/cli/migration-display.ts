@@ -116,7 +116,7 @@ function describeExpectedDuration({ bytesPerSec, totalMs }: MoveCheck): string {
     return 'unknown: no migration has measured this link yet; give its rate with --max-bandwidth';
   const rate = formatRate(bytesPerSec);
   if (totalMs !== null) return `about ${(totalMs / 1000).toFixed(1)} s at ${rate}`;
-  return `may not converge at ${rate}; see --throttle and --max-downtime-ceiling`;
+  return `may not converge at ${rate} unless the VM is throttled`;
 }
 
 /** One line for each migration that waits for its cutover. */

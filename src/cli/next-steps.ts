@@ -29,7 +29,7 @@ export const DEFAULT_HINTS_BY_CODE: Readonly<Record<ErrorCode, string>> = {
   ERR_DWCP_LOCAL_DISK:
     'Copy the disk with --disks auto, or put it on shared storage and declare it shared.',
   ERR_DWCP_NOT_MOUNTED: 'Mount the storage on that host, or choose another host.',
-  ERR_DWCP_NOT_CONVERGING: 'Allow more bandwidth, --throttle or --max-downtime-ceiling.',
+  ERR_DWCP_NOT_CONVERGING: 'Allow more bandwidth, or more downtime with --max-downtime-ceiling.',
   ERR_DWCP_CANCELLED: 'Run the command again if it is still needed.',
   ERR_DWCP_MIGRATION_UNKNOWN: 'Check the id with: dwcp migrations',
   ERR_DWCP_OUTCOME_UNKNOWN: 'Check the outcome with "dwcp status" before you do anything else.',

@@ -17,8 +17,8 @@ export interface MigrateOptions extends DiskCopyOptions {
    */
   readonly maxDowntimeCeilingMs?: number;
   /**
-   * The maximum percentage of CPU time to take from the VM so that the migration converges, 0 to
-   * 99; default 0.
+   * The maximum percentage of CPU time to take from a VM that would not converge otherwise, 0 to 99.
+   * Default: the setting `migrations.throttlePercentMax`, which is 99 unless changed.
    */
   readonly throttlePercentMax?: number;
   /**

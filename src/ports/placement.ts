@@ -176,6 +176,14 @@ export interface PlanGoal {
   readonly cutoverAt?: number | undefined;
   /** What happens to disks that are not declared shared, as in a single migration. */
   readonly disks?: DiskPolicy | undefined;
+  /** As in a single migration, for each VM whose rules have no downtime limit. */
+  readonly maxDowntimeMs?: number | undefined;
+  /** As in a single migration. */
+  readonly maxDowntimeCeilingMs?: number | undefined;
+  /** As in a single migration. */
+  readonly throttlePercentMax?: number | undefined;
+  /** As in a single migration. A held migration never uses post-copy. */
+  readonly allowPostcopy?: boolean | undefined;
 }
 
 export const PLANNED_MIGRATION_STATES = [

@@ -113,7 +113,13 @@ test('every migration option reaches the node unchanged, also a 0 or false that 
       samples.find((sample) => schema(schemas).safeParse(sample).success) ?? assert.fail(name),
     ]),
   ) as unknown as MigrateOptions;
-  const zeros = { to: 'b', maxDowntimeMs: 0, maxBandwidth: 0, allowPostcopy: false };
+  const zeros = {
+    to: 'b',
+    maxDowntimeMs: 0,
+    maxBandwidth: 0,
+    throttlePercentMax: 0,
+    allowPostcopy: false,
+  };
   const empty = { to: 'b', hold: false, diskChoices: {} };
   await asked(operator, async (client) => {
     for (const options of [all, zeros, empty]) await client.migrate('vm1', options, () => {});

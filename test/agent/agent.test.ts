@@ -47,6 +47,7 @@ test('an agent starts its node from the configuration, serves admin and health r
       migrations: {
         concurrent: 3,
         resumeGraceMs: 9,
+        throttlePercentMax: 0,
         allowPostcopy: true,
         directUnderKvm: false,
         diskReferences: false,
@@ -90,6 +91,7 @@ test('an agent starts its node from the configuration, serves admin and health r
       maxConcurrentMigrations: 3,
       resumeGraceMs: 9,
       guardSocket: '/run/dwcp-guard/socket',
+      throttlePercentMax: 0,
       allowPostcopy: true,
       directUnderKvm: false,
       diskReferences: false,

@@ -130,7 +130,7 @@ test('wrong types, ranges and missing keys are refused with path and allowed val
     [
       `${MINIMAL}\nmigrations: { concurent: 1 }`,
       /unknown key migrations\.concurent/,
-      /concurrent, resumeGraceMs, allowPostcopy, directUnderKvm, diskReferences, maxCpuPercent, maxBandwidth/,
+      /concurrent, resumeGraceMs, throttlePercentMax, allowPostcopy, directUnderKvm, diskReferences, maxCpuPercent, maxBandwidth/,
     ],
     [`${MINIMAL}\nlink: { maxBandwidth: fast }`, /link\.maxBandwidth/, /100MiB\/s/],
     [`${MINIMAL}\nlog: { level: loud }`, /log\.level/, /trace, debug, info/],

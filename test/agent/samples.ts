@@ -21,6 +21,8 @@ export const RECEIPT: MigrationReceipt = {
   postcopy: true,
   totalMs: 1234.5,
   stoppedMs: 41.5,
+  throttledMs: 1250.5,
+  throttledPercent: 90,
   cutoverMs: null,
   wireBytes: 5_000,
   rawBytes: 4_096,

@@ -19,10 +19,8 @@ import { describeMachine } from '../../src/hypervisors/qemu/preflight.ts';
 import { readDrives } from '../../src/hypervisors/vmm/inventory.ts';
 import { launchQemu, openQmp, type RunningQemu } from '../../src/hypervisors/vmm/launch.ts';
 import type { Qmp } from '../../src/hypervisors/vmm/qmp.ts';
-import { runQmpSequence } from '../../src/hypervisors/vmm/run-qmp-sequence.ts';
 import type { QemuBinary } from '../../src/ports/vmm/host.ts';
 import { ReturnPathFilter } from '../../src/protocols/vmm/return-path.ts';
-import { prepareMigration, throttleMigration } from '../../src/protocols/vmm/settings.ts';
 import { toPromise } from '../../src/util/promised.ts';
 import { until } from '../util/until.ts';
 import { kill } from './kill.ts';
@@ -151,39 +149,4 @@ test("a source QEMU that never gets the return path's SHUT can be frozen and kil
   assert.ok((all.at(-1) ?? 0) > before + 10, 'the counter went on');
   const gaps = all.filter((tick, index) => index > 0 && tick !== (all[index - 1] ?? 0) + 1);
   assert.deepEqual(gaps, []);
-});
-
-test('QEMU throttles the vCPUs only once it is asked to, and stops when the migration is cancelled', async (t) => {
-  const running = await start('slow', []);
-  await until(() => ticks('slow').length > 20, 'the guest counts');
-  const qmp = await open(running);
-  t.after(() => qmp.close());
-  await toPromise((done) =>
-    runQmpSequence(qmp, prepareMigration('source', { mayThrottle: true }), done),
-  );
-  await toPromise((done) => runQmpSequence(qmp, throttleMigration(0), done));
-  // This migration never converges, because the guest dirties more than the downtime limit allows.
-  await qmp.ask('migrate-set-parameters', { 'max-bandwidth': 400_000, 'downtime-limit': 1 });
-  const sink = createServer((near) => void near.resume().on('error', () => {}));
-  t.after(() => sink.close());
-  const path = join(directory, 'sink');
-  await new Promise<void>((resolve) => sink.listen(path, resolve));
-  await qmp.ask('migrate', { uri: `unix:${path}` });
-  const throttled = async (): Promise<number> => {
-    const info = await qmp.ask<{ 'cpu-throttle-percentage'?: number }>('query-migrate');
-    return info['cpu-throttle-percentage'] ?? 0;
-  };
-  await new Promise((resolve) => setTimeout(resolve, 4000));
-  assert.equal(await status(qmp), 'active');
-  assert.ok((await throttled()) <= 1, `${await throttled()} % before anybody asked`);
-  await toPromise((done) => runQmpSequence(qmp, throttleMigration(60), done));
-  await until(async () => (await throttled()) === 60, 'a throttle of 60 %', {
-    withinMs: 180_000,
-    seen: throttled,
-  });
-  await qmp.ask('migrate_cancel');
-  await reaches(qmp, 'cancelled');
-  assert.equal(await throttled(), 0);
-  const before = ticks('slow').length;
-  await until(() => ticks('slow').length > before + 10, 'the guest counts on');
 });

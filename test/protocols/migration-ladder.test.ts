@@ -14,11 +14,8 @@ import { MigrationWorld, type WorldOptions } from './migration-world/migration-w
 
 const MB = 1e6;
 const MEMORY = 1000 * MB;
-/**
- * The escalation steps: two link improvements, four throttle levels, two downtime increases, and
- * giving up.
- */
-const LADDER_LENGTH = 9;
+/** More rounds than any migration takes: a throttle has a limit on rounds of its own. */
+const ROUNDS_MAX = 2 * PRECOPY_ROUNDS_MAX + 20;
 
 /**
  * A minimal model of a guest and its link. The effect of each escalation step is generated
@@ -63,7 +60,7 @@ function run(trace: Trace): Ending {
   let toSend = MEMORY;
   let rate = 0;
   for (let round = 1; ; round += 1) {
-    assert.ok(round <= PRECOPY_ROUNDS_MAX + LADDER_LENGTH, 'it always ends');
+    assert.ok(round <= ROUNDS_MAX, 'it always ends');
     const elapsedUs = Math.max(1, Math.round((toSend / wire) * 1e6));
     const dirties = trace.dirtyBytesPerSec[round % trace.dirtyBytesPerSec.length] ?? 0;
     const dirty = dirties * speed;
@@ -174,7 +171,9 @@ describe('escalation of convergence measures', () => {
   it('switches over at a minimum of dirty memory, or after waiting long enough for one', () => {
     fc.assert(
       fc.property(traces, (trace) => {
-        const { decision, left, neededMs } = run(trace);
+        const { decision, left, neededMs, ladder } = run(trace);
+        // A throttled VM would pay for the wait.
+        if (ladder.throttle.percent > 0) return;
         if (decision.action !== 'stopAndCopy' || neededMs <= 8) return;
         const last = left.at(-1) ?? 0;
         const least = Math.min(...left.slice(-DIRTY_DIP_WINDOW_ROUNDS));
@@ -208,7 +207,7 @@ describe('escalation of convergence measures', () => {
     assert.deepEqual(found.helps, [], 'nothing else was needed');
   });
 
-  it('applies its measures in order, each only after the previous one did not help', () => {
+  it('applies its measures in order', () => {
     const ladder = { throttlePercentMax: 60, maxDowntimeCeilingMs: 400 };
     const {
       decision,
@@ -224,13 +223,11 @@ describe('escalation of convergence measures', () => {
     assert.equal(decision.action, 'abort');
     assert.deepEqual(helps, [
       ...[{ type: 'compress' }, { type: 'streams' }],
-      ...[25, 50, 60].map((percent) => ({ type: 'throttle', percent })),
+      { type: 'throttle', percent: 60 },
     ]);
     assert.deepEqual(used.steps, [
       'compress more',
       'more streams',
-      'throttle the vCPUs by 25 %',
-      'throttle the vCPUs by 50 %',
       'throttle the vCPUs by 60 %',
       '400 ms of downtime instead of 300 ms',
     ]);
@@ -254,14 +251,10 @@ describe('escalation of convergence measures', () => {
     assert.deepEqual(compressed.helps, [{ type: 'compress' }]);
     const slowed = run({ ...HOPELESS, throttlePercentMax: 99 });
     assert.equal(slowed.decision.action, 'stopAndCopy');
-    assert.deepEqual(slowed.helps.slice(2), [
-      { type: 'throttle', percent: 25 },
-      ...slowed.helps.slice(3),
-    ]);
-    assert.ok(slowed.helps.length < 6, 'not to its end');
+    assert.deepEqual(slowed.helps.slice(2), [{ type: 'throttle', percent: 90 }]);
   });
 
-  it('neither throttles the VM nor raises the downtime limit unless the operator allowed it', () => {
+  it('neither throttles the VM nor raises the downtime limit if the operator allows neither', () => {
     const { decision, helps, ladder } = run(HOPELESS);
     assert.equal(decision.action, 'abort');
     assert.deepEqual(
@@ -321,7 +314,7 @@ describe('a source that escalates convergence measures', () => {
     });
     while (moved.advance(0));
     assert.equal(moved.settledBy, 'moved');
-    assert.equal(moved.source.triedConvergenceMeasures.at(-1), 'throttle the vCPUs by 25 %');
+    assert.equal(moved.source.triedConvergenceMeasures.at(-1), 'throttle the vCPUs by 50 %');
   });
 
   it('handles a cancel and a link failure while it waits for a measure to apply', () => {

@@ -7,7 +7,6 @@ import type { Fixture, LaunchOptions } from './fixture.ts';
 export interface MigrationInfo {
   readonly status?: string;
   readonly 'error-desc'?: string;
-  readonly 'cpu-throttle-percentage'?: number;
   readonly ram?: Readonly<Record<string, number>>;
 }
 

@@ -1,7 +1,6 @@
 /** The capabilities that give dwcp control of the switchover. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { poll } from './client.ts';
 import type { OpenFixture } from './fixture.ts';
 import { migrate, SLOW, UNLIMITED_DOWNTIME_MS } from './migration.ts';
 
@@ -86,33 +85,5 @@ export function switchoverBehaviour(open: OpenFixture): void {
     }
     const [whole = 0, rest = 0] = totals;
     assert.ok(rest < whole / 10, `${rest} of ${whole} bytes`);
-  });
-
-  test('auto-converge throttles a VM up to the limit, until the migration ends', async (t) => {
-    const parameters = {
-      'max-bandwidth': 8 * 2 ** 20,
-      'downtime-limit': 1,
-      'throttle-trigger-threshold': 1,
-      'cpu-throttle-initial': 30,
-      'cpu-throttle-increment': 30,
-      'max-cpu-throttle': 30,
-    };
-    const migration = await migrate(open(t), {
-      source: ['auto-converge', 'switchover-ack'],
-      parameters,
-    });
-    const { source } = migration;
-    const throttle = async () => (await source.migration())['cpu-throttle-percentage'];
-    await poll(async () => {
-      const seen = source.passes.length;
-      await source.fixture.until(() => source.passes.length > seen, 'no more passes');
-      return (await throttle()) !== undefined;
-    }, 'the VM is not throttled');
-    assert.equal(await throttle(), 30);
-    await source.ask('migrate-set-parameters', { 'downtime-limit': UNLIMITED_DOWNTIME_MS });
-    await source.ask('stop');
-    migration.passShut();
-    await source.reaches('postmigrate');
-    assert.equal(await throttle(), undefined);
   });
 }

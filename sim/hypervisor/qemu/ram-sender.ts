@@ -1,4 +1,4 @@
-/** The RAM of an outgoing migration: dirty pages, passes, counters and auto-converge. */
+/** The RAM of an outgoing migration: dirty pages, passes and counters. */
 
 import { PAGE_BYTES } from '../../../src/util/pages.ts';
 import { SimPageSet } from '../memory.ts';
@@ -15,8 +15,6 @@ export class RamSender {
   #passes = 0;
   #normalPages = 0;
   #zeroPages = 0;
-  #pagesBeforePass = 0;
-  #throttlePercent = 0;
 
   constructor(qemu: QemuCore, channel: Channel) {
     this.#qemu = qemu;
@@ -38,20 +36,6 @@ export class RamSender {
     }
     this.#passes += 1;
     if (qemu.settings.has('events')) qemu.emit('MIGRATION_PASS', { pass: this.#passes });
-  }
-
-  /** Raises the throttle when the guest dirtied too large a share of what the last pass sent. */
-  autoConverge(): void {
-    const { parameters } = this.#qemu.settings;
-    const sent = this.#normalPages + this.#zeroPages - this.#pagesBeforePass;
-    this.#pagesBeforePass += sent;
-    if (this.left.length * 100 <= sent * parameters['throttle-trigger-threshold']) return;
-    const raised =
-      this.#throttlePercent === 0
-        ? parameters['cpu-throttle-initial']
-        : this.#throttlePercent + parameters['cpu-throttle-increment'];
-    this.#throttlePercent = Math.min(raised, parameters['max-cpu-throttle']);
-    this.#qemu.throttle(this.#throttlePercent);
   }
 
   /** Stops early at a full socket, and at a page that has not arrived here by post-copy yet. */
@@ -90,12 +74,6 @@ export class RamSender {
       'dirty-sync-count': this.#passes,
       'page-size': PAGE_BYTES,
     };
-    const percent = this.#throttlePercent;
-    return percent === 0 ? { ram } : { ram, 'cpu-throttle-percentage': percent };
-  }
-
-  liftThrottle(): void {
-    this.#throttlePercent = 0;
-    this.#qemu.throttle(0);
+    return { ram };
   }
 }

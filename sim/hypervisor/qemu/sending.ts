@@ -101,7 +101,6 @@ export class Sending {
 
   close(): void {
     this.#link?.channel.close();
-    this.#link?.ram.liftThrottle();
   }
 
   #connect(path: string): void {
@@ -191,7 +190,6 @@ export class Sending {
     if (isPassOver) {
       channel.write(record(RECORD.endOfPass));
       ram.sync();
-      if (settings.has('auto-converge')) ram.autoConverge();
     }
     if (runs && settings.has('switchover-ack') && !this.#isAcknowledged) return;
     if (this.#qemu.simHost.world.nowUs < this.#videoMemorySentAtUs) return;

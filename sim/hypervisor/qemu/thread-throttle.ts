@@ -20,7 +20,7 @@ export class SimThreadThrottle {
     const untilUs = world.nowUs + THROTTLE_LEASE_MS * 1000;
     this.#untilUs = untilUs;
     this.#process.throttle(percent);
-    world.sometimes('a VM was throttled on the direct path');
+    world.sometimes('a VM was throttled');
     world.schedule(untilUs, 'lease', name, null, () => {
       if (this.#untilUs === untilUs) this.lift();
     });

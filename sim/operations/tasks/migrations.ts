@@ -43,7 +43,7 @@ function drawOptions(op: Operator, vm: CatalogVm, to: SimHost): MigrateOptions {
       ? 'off'
       : (op.pick(['after', 'after', 'strict', 'off'] as const) ?? 'off'),
     maxDowntimeMs: allowPostcopy ? 1 : 300,
-    throttlePercentMax: allowPostcopy && op.chance(40) ? 50 : 0,
+    ...(allowPostcopy && { throttlePercentMax: op.chance(40) ? 50 : 0 }),
     ...(copies && !isLocal && op.chance(25) && { diskChoices: { vda: 'copy' } }),
     ...(copies && { disks: op.chance(70) ? 'auto' : 'copy' }),
     ...(!isCalm && !allowPostcopy && op.chance(25) && { maxBandwidth: SLOW }),

@@ -58,7 +58,6 @@ export function buildOutgoingOptions(
     maxDowntimeCeilingMs: asked?.maxDowntimeCeilingMs ?? maxDowntimeMs,
     memoryBytes,
     disks,
-    mayThrottle: (asked?.throttlePercentMax ?? 0) > 0,
     mayPostcopy: parameters.allowPostcopy,
     verifies: parameters.verify !== 'off',
     profile: asked?.profile ?? 'v3',

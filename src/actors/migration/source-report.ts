@@ -52,6 +52,7 @@ export class SourceReportBuilder {
   #earlierAttemptTotals: TransferCounters = EMPTY_TRANSFER_PROGRESS;
   #goodputBytesPerSec = 0;
   #lastSharedDiskReadBytes = 0;
+  #wireBytesAtLastRound = 0;
   #isFirstRound = true;
   #downtimeMs = 0;
   #cutoverDurationMs: number | null = null;
@@ -98,7 +99,9 @@ export class SourceReportBuilder {
     const nonZeroBytes = this.#transferCounters.rawBytes - this.#earlierAttemptTotals.rawBytes;
     const dataBytes = this.#isFirstRound ? nonZeroBytes - referencedBytes : undefined;
     this.#isFirstRound = false;
-    return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes, dataBytes };
+    const wireBytes = this.#transferCounters.wireBytes - this.#wireBytesAtLastRound;
+    this.#wireBytesAtLastRound += wireBytes;
+    return { dirtyBytesPerSec, maxBytesPerSec, referencedBytes, dataBytes, wireBytes };
   }
 
   receipt(
@@ -114,6 +117,7 @@ export class SourceReportBuilder {
       to,
       rounds: this.#machine.round,
       steps: this.#machine.triedConvergenceMeasures,
+      ...this.#machine.throttleTotals,
       postcopy: this.#machine.isPostcopy,
       totalMs: (nowUs - this.#startedAtUs) / 1000,
       stoppedMs: this.#downtimeMs,

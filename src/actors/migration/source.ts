@@ -313,6 +313,8 @@ export class SourceSession {
       case 'cutoverAnswered':
         this.#publishStatus(context);
         return this.#cutovers.answer(effect.outcome, context);
+      case 'liftThrottle':
+        return context.effect(() => outgoing?.throttle(0, () => {}));
       case 'help': {
         const onConvergenceMeasureApplied = context.completion<void>((outcome) =>
           toInputMessage({ type: 'helped', outcome }),

@@ -122,7 +122,8 @@ export class OperatorCommands {
     const { flags } = this.#dependencies.options.view;
     const profile =
       options.profile ?? (flags.evaluateAndRecord('encoding-v3', migrationId) ? 'v3' : 'v1');
-    const requestedOptions = { ...options, profile };
+    const { throttlePercentMax = settings['migrations.throttlePercentMax'] } = options;
+    const requestedOptions = { ...options, profile, throttlePercentMax };
     sessions.spawnSource(
       { parameters, to, guest, reference, asked: requestedOptions, mayWait },
       context,

@@ -110,6 +110,7 @@ export const NODE_OPTIONS = {
   encryption: keyword(['on', 'off']),
   cipher: keyword(CIPHERS),
   maxBandwidth: bandwidth,
+  throttlePercentMax: SETTINGS['migrations.throttlePercentMax'].schema,
   allowPostcopy: SETTINGS['migrations.allowPostcopy'].schema,
   migrationBandwidth: SETTINGS['migrations.maxBandwidth'].schema,
   directUnderKvm: flag,

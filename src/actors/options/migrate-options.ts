@@ -66,7 +66,7 @@ export const MIGRATE_OPTIONS: {
   },
   throttlePercentMax: {
     flag: '--throttle <percent>',
-    help: 'QEMU: slow the VM by up to this much if the migration does not converge',
+    help: 'slow the VM by up to this much if it would not converge otherwise; 0 never does (default: 99)',
     schema: (is) => is.integerInRange({ min: 0, max: 99 }),
   },
   allowPostcopy: {

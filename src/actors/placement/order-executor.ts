@@ -6,7 +6,9 @@
 import type { MigrationReceipt } from '../../api.ts';
 import type { Ownership } from '../../ports/group/ownership.ts';
 import type { Random } from '../../ports/random.ts';
+import { describeThrottle } from '../../protocols/migration/throttle-meter.ts';
 import {
+  convergenceOptionsOf,
   MigrationOrderHandler,
   type Order,
   type OrderEffect,
@@ -74,7 +76,8 @@ export class MigrationOrderExecutor {
     const { effects, report } = this.#orderHandler.step(input);
     for (const effect of effects) this.#perform(effect, input, context);
     if (report.type !== 'moved') return report;
-    const { warnings = [] } = this.#lastOutgoingReceiptOf(input.migration.vm) ?? {};
+    const receipt = this.#lastOutgoingReceiptOf(input.migration.vm);
+    const warnings = receipt === null ? [] : [...describeThrottle(receipt), ...receipt.warnings];
     return warnings.length === 0 ? report : { ...report, warnings };
   }
 
@@ -121,9 +124,17 @@ export class MigrationOrderExecutor {
       view.settings()['migrations.maxBandwidth'],
     );
     const holdOptions = migration.hold === 'keep' && { hold: true, allowPostcopy: false };
-    const migrateOptions = { ...(maxDowntimeMs > 0 && { maxDowntimeMs }), ...(disks && { disks }) };
+    const migrateOptions = {
+      ...convergenceOptionsOf(migration),
+      ...(maxDowntimeMs > 0 && { maxDowntimeMs }),
+      // The VM's own limit may be above the plan's ceiling.
+      ...(maxDowntimeMs > (migration.maxDowntimeCeilingMs ?? Infinity) && {
+        maxDowntimeCeilingMs: maxDowntimeMs,
+      }),
+      ...(disks && { disks }),
+    };
     // The plan has checked the rules, and may split an affinity group while it migrates its members.
-    const options = { to, maxBandwidth, ignoreRules: true, ...holdOptions, ...migrateOptions };
+    const options = { to, maxBandwidth, ignoreRules: true, ...migrateOptions, ...holdOptions };
     const ids = newMigrationIds(random);
     history.recordRequester(ids.migrationId, { operator, planId });
     // Note that this migration depends on the `prediction` feature flag, so that a rollout of the

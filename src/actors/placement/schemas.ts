@@ -13,6 +13,7 @@ import {
 } from '../../ports/placement.ts';
 import { flagsInReason } from '../../protocols/compat/vm-facts.ts';
 import type { HostFacts, MigrationFacts } from '../../protocols/placement/cluster.ts';
+import { DOWNTIME_MS_MAX } from '../options/migrate-options.ts';
 import { amount, name, text } from '../schemas.ts';
 import { cpuFromWire } from './cpu-bits.ts';
 
@@ -30,6 +31,13 @@ export const problemSchema: z.ZodType<PlacementProblem> = z.object({
   hint: textOrNull,
 });
 
+/** The options that a plan passes on to each migration. */
+export const convergenceOptionsSchema = z.object({
+  maxDowntimeCeilingMs: z.int().min(0).max(DOWNTIME_MS_MAX).optional(),
+  throttlePercentMax: z.int().min(0).max(99).optional(),
+  allowPostcopy: z.boolean().optional(),
+});
+
 export const goalSchema: z.ZodType<PlanGoal> = z.object({
   type: z.enum(['evacuate', 'place', 'rebalance', 'restore']),
   subject: text,
@@ -39,6 +47,8 @@ export const goalSchema: z.ZodType<PlanGoal> = z.object({
   hold: z.boolean().optional(),
   cutoverAt: z.int().positive().max(8.64e15).optional(),
   disks: z.enum(DISK_POLICIES).optional(),
+  maxDowntimeMs: z.int().min(1).max(DOWNTIME_MS_MAX).optional(),
+  ...convergenceOptionsSchema.shape,
 });
 
 const commonMigrationFields = {

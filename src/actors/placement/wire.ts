@@ -5,16 +5,17 @@ import { DISK_POLICIES } from '../../ports/guest-description.ts';
 import { HOST_FACTS_FOR_0_3_0 } from '../../protocols/compat/announcements.ts';
 import { sanitizeWarnings } from '../../protocols/migration/warnings.ts';
 import type { HostFacts } from '../../protocols/placement/cluster.ts';
-import type {
-  MigrationAttempt,
-  PlanMigrationOrder,
+import {
+  convergenceOptionsOf,
+  type MigrationAttempt,
+  type PlanMigrationOrder,
 } from '../../protocols/placement/plans/orders.ts';
 import type { DryRunReport } from '../../protocols/placement/plans/plan-dry-runs.ts';
 import { HELD_MIGRATION_ORDERS } from '../../protocols/placement/plans/plan-holds.ts';
 import type { PlannedMigrationReport } from '../../protocols/placement/plans/plan-run.ts';
 import { amount, name } from '../schemas.ts';
 import { cpuToWire } from './cpu-bits.ts';
-import { hostReplySchema, problemSchema } from './schemas.ts';
+import { convergenceOptionsSchema, hostReplySchema, problemSchema } from './schemas.ts';
 
 export type PlacementMessage =
   | { readonly type: 'hostQuery' }
@@ -140,6 +141,7 @@ function fromWire(wire: dwcp.PlacementMessage): PlacementMessage | null {
     return {
       type: 'moveOrder',
       ...migrationOrderSchema.parse(moveOrder),
+      ...convergenceOptionsOf(convergenceOptionsSchema.parse(convergenceOptionsOf(moveOrder))),
       ...hold,
       ...disksFromWire(moveOrder.disks),
     };

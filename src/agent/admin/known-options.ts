@@ -1,5 +1,6 @@
 /** An agent ignores a request's fields that it does not know, so ask it before sending a new one. */
 import type { MigrateOptions } from '../../api.ts';
+import type { PlanGoal } from '../../ports/placement.ts';
 import { MIGRATE_OPTIONS_OF_0_3_0 } from '../../protocols/compat/migration.ts';
 import { DwcpError } from '../../util/errors.ts';
 
@@ -14,7 +15,27 @@ export async function refuseIgnoredOptions(
     .map(([name]) => name);
   if (newOptions.length === 0) return;
   const known = await listKnownOptions().then(({ names }) => names, noneIfCallIsUnknown);
-  const ignored = newOptions.filter((name) => !known.includes(name));
+  refuseIfAny(
+    newOptions.filter((name) => !known.includes(name)),
+    agent,
+  );
+}
+
+/** Throws if the goal of the proposed plan lacks an option that 0.3.0 does not know. */
+export function refuseIgnoredPlanOptions(asked: PlanGoal, proposed: PlanGoal): void {
+  const names = [
+    'maxDowntimeMs',
+    'maxDowntimeCeilingMs',
+    'throttlePercentMax',
+    'allowPostcopy',
+  ] as const;
+  refuseIfAny(
+    names.filter((name) => asked[name] !== undefined && proposed[name] === undefined),
+    'the agent',
+  );
+}
+
+function refuseIfAny(ignored: readonly string[], agent: string): void {
   if (ignored.length === 0) return;
   throw new DwcpError('ERR_DWCP_PROTOCOL', `${agent} lacks the option ${ignored.join(', ')}`, {
     hint: 'Upgrade that agent, or omit the option.',

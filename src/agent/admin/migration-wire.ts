@@ -17,13 +17,21 @@ import {
 } from './messages.ts';
 
 /** Does not compile while an option lacks its field. */
-type MigrateRequest = Pick<admin.MigrateRequest, keyof MigrateOptions | 'guest' | 'noSharedRam'>;
+type MigrateRequest = Pick<
+  admin.MigrateRequest,
+  keyof MigrateOptions | 'guest' | 'noSharedRam' | 'usesDefaultThrottle'
+>;
 
 export function migrateRequestToWire(
   guest: string,
   options: MigrateOptions,
 ): Encodable<MigrateRequest> {
-  return { guest, ...options, noSharedRam: options.sharedRam === false };
+  return {
+    guest,
+    ...options,
+    noSharedRam: options.sharedRam === false,
+    usesDefaultThrottle: options.throttlePercentMax === undefined,
+  };
 }
 
 /**
@@ -31,11 +39,13 @@ export function migrateRequestToWire(
  * empty mean unset. The node checks the values.
  */
 export function migrateOptionsFromWire(wire: admin.MigrateRequest): MigrateOptions {
-  const { guest: _guest, to, diskChoices, overwriteDisks, noSharedRam, ...scalars } = wire;
+  const { guest: _guest, to, diskChoices, overwriteDisks, noSharedRam, ...rest } = wire;
+  const { usesDefaultThrottle, throttlePercentMax, ...scalars } = rest;
   const unset: Record<string, unknown> = defaultMessage(dwcp.AdminMigrateRequest);
   return {
     to,
     ...Object.fromEntries(Object.entries(scalars).filter(([name, value]) => value !== unset[name])),
+    ...(!usesDefaultThrottle && { throttlePercentMax }),
     ...(noSharedRam && { sharedRam: false }),
     ...(Object.keys(diskChoices).length === 0 ? {} : { diskChoices, overwriteDisks }),
   };

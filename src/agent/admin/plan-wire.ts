@@ -24,7 +24,8 @@ import { problemFromWire } from './migration-wire.ts';
 
 /** Does not validate the goal; the node does. */
 export function goalFromWire({ type, subject, ...options }: admin.PlanGoal): PlanGoal {
-  const givenOptions = Object.entries(options).filter(([, value]) => value);
+  const unset: Record<string, unknown> = defaultMessage(dwcp.AdminPlanGoal);
+  const givenOptions = Object.entries(options).filter(([name, value]) => value !== unset[name]);
   return narrowToUnions({ type, subject, ...Object.fromEntries(givenOptions) });
 }
 

@@ -2,6 +2,7 @@ import type { Command } from 'commander';
 import { mismatchErrorOf } from '../../actors/migration/comparison.ts';
 import { describeHeldMigration } from '../../agent/hold-text.ts';
 import type { MigrationProgress, MigrationReceipt, MovedDisk } from '../../api.ts';
+import { describeThrottle } from '../../protocols/migration/throttle-meter.ts';
 import { formatBytes } from '../../util/units.ts';
 import { addConnectionOptions, type ConnectionOptions, withAgent } from '../agent-connection.ts';
 import { addMigrateFlags, migrateOptionsOf } from '../migrate-flags.ts';
@@ -135,6 +136,7 @@ function describeReceipt(receipt: MigrationReceipt): string {
     ...describeTransport(receipt),
     ...describeInterruptions(receipt),
     ...receipt.steps.map((step) => `to converge: ${step}`),
+    ...describeThrottle(receipt),
     ...describeVerification(receipt),
     ...receipt.disks.map(describeDisk),
     ...receipt.notes,

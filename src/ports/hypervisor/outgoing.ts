@@ -28,7 +28,7 @@ export interface OutgoingMigration {
   round(done: Completion<RoundReport>): void;
   /**
    * Takes 1 to 99 percent of the VM's CPU time away, until the VM is paused or the migration ends.
-   * Fails with `ERR_DWCP_UNSUPPORTED` if this VM cannot or must not be throttled.
+   * 0 lifts the throttle at once. Fails with `ERR_DWCP_UNSUPPORTED` if this VM cannot be throttled.
    */
   throttle(percent: number, done: Completion<void>): void;
   /** Returns the current counters. Cheap, and safe to call at any time. */
@@ -94,8 +94,6 @@ export interface OutgoingOptions<L extends Launch = Launch>
   readonly profile: TransferProfile;
   /** The hosts will compare the VM's memory; default false. */
   readonly verifies?: boolean;
-  /** The VM may be throttled so that the migration converges; default false. */
-  readonly mayThrottle?: boolean;
   readonly onFailure: (error: DwcpError) => void;
 }
 

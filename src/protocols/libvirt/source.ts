@@ -156,10 +156,10 @@ export class DomainSource {
       return this.#enter('checking', { type: 'readState', tag: 'checking' });
     if (this.#phases.is('performed')) return this.#report(nowUs);
     if (request === 'round') return this.#isPausedByMigration ? this.#report(nowUs) : [];
-    const switchoverEffects: Effects = this.#isPausedByMigration
+    // The throttle stays until the VM is paused: a fast guest refills the link in milliseconds.
+    return this.#isPausedByMigration
       ? []
       : [{ type: 'readToEnd' }, setDowntimeLimit('lift', UNLIMITED_DOWNTIME_MS)];
-    return [...switchoverEffects, ...this.#throttle.lift()];
   }
 
   /** libvirt's job blocks its own snapshots, but not one that is taken on QEMU's monitor. */
@@ -176,12 +176,9 @@ export class DomainSource {
 
   #onTimer(tag: Tag): Effects {
     if (tag === 'renewal') return this.#throttle.renew();
-    if (
-      !this.#phases.is('performing') ||
-      this.#isPausedByMigration ||
-      this.#pendingRequest === 'stopAndCopy'
-    )
-      return [];
+    const needsPolls =
+      this.#pendingRequest !== 'stopAndCopy' || (tag === 'watch' && this.#throttle.isOn);
+    if (!this.#phases.is('performing') || this.#isPausedByMigration || !needsPolls) return [];
     return [tag === 'watch' ? { type: 'readState', tag } : execute(tag, 'query-migrate')];
   }
 

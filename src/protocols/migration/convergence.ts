@@ -35,8 +35,8 @@ export interface ConvergenceInput {
   /** The hypervisor has paused the VM by itself, so the switchover must follow. */
   readonly stopped: boolean;
   /**
-   * The VM will dirty pages again before it is paused, so a round that only shortens an allowed
-   * downtime would be wasted. Default false.
+   * No round is spent on shortening an allowed downtime, because the VM is throttled, or will dirty
+   * pages again before it is paused. Default false.
    */
   readonly needsOnlyToFit?: boolean;
 }
@@ -55,7 +55,7 @@ export interface ConvergenceDecision {
 
 /**
  * After this many pre-copy rounds in a row without progress, the next measure to force convergence
- * is taken, such as more compression or throttling.
+ * is taken, such as more compression.
  */
 export const STALLED_ROUNDS_MAX = 3;
 /**

@@ -3,10 +3,13 @@
  *
  * 1. Compress more.
  * 2. Add streams.
- * 3. Throttle the vCPUs, as far as the operator allows (by default not at all).
+ * 3. Throttle the vCPUs, as far as the operator allows.
  * 4. Raise the downtime limit, up to the operator's ceiling.
  * 5. Switch to post-copy, if allowed.
  * 6. Abort. The VM keeps running on the source.
+ *
+ * While the throttle can still be tightened, `ThrottlePolicy` says when the first three are due.
+ * Otherwise each measure waits until several rounds have stalled.
  *
  * No measure shortens the last dirty page scan. If only that breaks the downtime limit, it is added
  * to the limit, and the result says so.
@@ -21,6 +24,7 @@ import {
   decideConvergence,
 } from './convergence.ts';
 import { type DirtyBytesTrend, DirtyTrendTracker } from './dirty-trend.ts';
+import { type ThrottleAdvice, ThrottlePolicy } from './throttle.ts';
 
 export interface LadderOptions {
   /** The downtime allowed at the start. */
@@ -52,6 +56,8 @@ export type RoundMeasurements = Omit<
 > & {
   /** `sentBytes` without the memory that the guest does not use. Only a first round sends that. */
   readonly dataBytes?: number | undefined;
+  /** What the link carried; default `sentBytes`. */
+  readonly wireBytes?: number | undefined;
 };
 
 export type LadderDecision = {
@@ -59,16 +65,11 @@ export type LadderDecision = {
   readonly etaMs: Interval | null;
 } & (
   | { readonly action: 'round' | 'stopAndCopy' | 'postcopy' }
-  /** The caller performs the step and reports the outcome to {@link ConvergenceLadder.helped}. */
+  /** The caller performs the step and reports the outcome to `onConvergenceMeasureDone`. */
   | { readonly action: 'help'; readonly help: ConvergenceRemedy }
   | { readonly action: 'abort'; readonly error: DwcpError }
 );
 
-/**
- * How much the vCPU throttle rises at a time. Steps are large, because it takes several rounds to
- * see the effect of each.
- */
-const THROTTLE_STEP_PERCENT = 25;
 /**
  * When the downtime limit must be raised, it is set to the lowest recently predicted downtime times
  * this factor, because predictions vary between rounds.
@@ -83,18 +84,21 @@ export type RoundRateSample = Pick<RoundMeasurements, 'sentBytes' | 'dataBytes' 
 
 interface PendingConvergenceMeasure {
   readonly help: ConvergenceRemedy;
-  readonly stalledDecision: ConvergenceDecision;
-  /**
-   * Repeats the decision about the same pre-copy round, for use after the downtime limit was
-   * raised.
-   */
-  readonly decideAgain: () => ConvergenceDecision;
+  /** What to do next, given whether the measure was taken. Null means another round. */
+  readonly decideNext: (isTaken: boolean) => LadderDecision | null;
 }
 
 export class ConvergenceLadder {
+  readonly throttle: ThrottlePolicy;
   readonly #options: LadderOptions;
   #trend = new DirtyTrendTracker();
-  readonly #remainingMeasures: ConvergenceRemedy[];
+  readonly #remainingMeasures: ConvergenceRemedy[] = [{ type: 'compress' }, { type: 'streams' }];
+  /**
+   * Each measure that was taken ahead of a stall still excuses one, so that a VM that turns out to
+   * refuse the throttle gets as many rounds as if none were allowed.
+   */
+  #excusedStalls = 0;
+  #throttledRounds = 0;
   readonly #triedMeasureTexts: string[] = [];
   #pendingMeasure: PendingConvergenceMeasure | null = null;
   /** The rate of the last round that sent enough to measure. */
@@ -106,11 +110,7 @@ export class ConvergenceLadder {
   constructor(options: LadderOptions) {
     this.#options = options;
     this.#maxDowntimeMs = options.maxDowntimeMs;
-    this.#remainingMeasures = [
-      { type: 'compress' },
-      { type: 'streams' },
-      ...buildThrottleSteps(options.throttlePercentMax),
-    ];
+    this.throttle = new ThrottlePolicy(options.throttlePercentMax);
   }
 
   /** The downtime currently allowed. */
@@ -124,19 +124,92 @@ export class ConvergenceLadder {
   }
 
   decideAfterRound(measured: RoundMeasurements): LadderDecision {
-    const round = this.#withLinkRate(measured);
+    const isThrottled = this.throttle.percent > 0;
+    this.#throttledRounds = isThrottled ? this.#throttledRounds + 1 : 0;
+    // A throttle gets rounds of its own, and spends none of them on shortening the downtime.
+    const whileThrottled = isThrottled && { round: this.#throttledRounds, needsOnlyToFit: true };
+    const round = { ...this.#withLinkRate(measured), ...whileThrottled };
     this.#recordEmptyRound(measured);
     const trend = this.#trend.add(round.remainingBytes);
     const decision = this.#decide(round, trend);
     const { action, reason, etaMs } = decision;
+    const limitMs = this.#effectiveDowntimeLimitMs(round);
+    const fits = decision.predictedDowntimeMs <= limitMs;
+    if (action === 'round' && fits && trend.shouldAwaitDirtyDip)
+      this.#trend.countRoundAwaitingDirtyDip();
+    const withoutThrottle = (): LadderDecision =>
+      action === 'stalled'
+        ? this.#escalate(decision, () => this.#decide(round, trend))
+        : { action, reason, etaMs };
+    if (!this.throttle.canTighten) return withoutThrottle();
+    const { scanMs, predictedDowntimeMs } = decision;
+    const isScanOverLimit = scanMs > limitMs;
+    const advice = this.throttle.advise({
+      ...measured,
+      round: round.round,
+      sentBytes: measured.dataBytes ?? measured.sentBytes,
+      wireBytes: measured.wireBytes ?? measured.sentBytes,
+      excess:
+        (predictedDowntimeMs - scanMs) / Math.max(1, limitMs - (isScanOverLimit ? 0 : scanMs)),
+      isStalled: action === 'stalled',
+    });
     if (
-      action === 'round' &&
-      decision.predictedDowntimeMs <= this.#effectiveDowntimeLimitMs(round)
-    ) {
-      if (trend.shouldAwaitDirtyDip) this.#trend.countRoundAwaitingDirtyDip();
+      action === 'stopAndCopy' ||
+      fits ||
+      (isScanOverLimit && this.#isScanTheBottleneck(decision))
+    )
+      return withoutThrottle();
+    return this.#follow(advice, decision, withoutThrottle);
+  }
+
+  /** Takes every measure that does not slow the VM at once, and throttles if none could be taken. */
+  #follow(
+    advice: ThrottleAdvice,
+    decision: ConvergenceDecision,
+    withoutThrottle: () => LadderDecision,
+  ): LadderDecision {
+    const { isDoubtful, percent } = advice;
+    const help = isDoubtful ? this.#remainingMeasures.shift() : undefined;
+    if (help !== undefined) {
+      return this.#ask(help, decision, (isTaken) => {
+        if (!isTaken) return this.#follow(advice, decision, withoutThrottle);
+        this.#excusedStalls += 1;
+        // Repeated pages travel cheaply only from the second encoded round on.
+        if (help.type === 'compress') this.throttle.forgetRounds();
+        return this.#follow({ isDoubtful, percent: null }, decision, withoutThrottle);
+      });
     }
-    if (action !== 'stalled') return { action, reason, etaMs };
-    return this.#escalate(decision, (): ConvergenceDecision => this.#decide(round, trend));
+    if (percent === null)
+      return { action: 'round', reason: decision.reason, etaMs: decision.etaMs };
+    return this.#ask({ type: 'throttle', percent }, decision, (isTaken) => {
+      // A throttle that fails is lifted, and a stronger one would fail too.
+      this.throttle.onApplied(isTaken ? percent : 0);
+      if (isTaken) {
+        this.#excusedStalls = 0;
+        return this.#awaitEffect();
+      }
+      this.throttle.ruleOut();
+      return withoutThrottle();
+    });
+  }
+
+  #ask(
+    help: ConvergenceRemedy,
+    { reason, etaMs }: ConvergenceDecision,
+    decideNext: PendingConvergenceMeasure['decideNext'],
+  ): LadderDecision {
+    this.#pendingMeasure = { help, decideNext };
+    return {
+      action: 'help',
+      help,
+      reason: `${describeConvergenceMeasure(help)}: ${reason}`,
+      etaMs,
+    };
+  }
+
+  #awaitEffect(): null {
+    this.#trend.resetStallCount();
+    return null;
   }
 
   /** Judges a round of a held migration, for which no measure is taken. */
@@ -149,6 +222,7 @@ export class ConvergenceLadder {
   /** Forgets how earlier rounds developed, because the VM has written for a while without one. */
   forgetRounds(): void {
     this.#trend = new DirtyTrendTracker();
+    this.throttle.forgetRounds();
   }
 
   /** Takes the link's rate from a round after which nothing is decided. */
@@ -190,8 +264,7 @@ export class ConvergenceLadder {
 
   /**
    * Takes the outcome of a measure that the caller was asked to carry out, such as throttling.
-   * `text` describes the outcome. If the measure failed, `next` is what to do instead; otherwise it
-   * is null, and another round should show the effect.
+   * `text` describes the outcome. If `next` is null, another round should show the effect.
    */
   onConvergenceMeasureDone(outcome: Outcome<void>): {
     readonly text: string;
@@ -200,15 +273,10 @@ export class ConvergenceLadder {
     const pending = this.#pendingMeasure;
     assert(pending !== null, 'an outcome arrives only for a requested ladder step');
     this.#pendingMeasure = null;
-    const { help, stalledDecision, decideAgain } = pending;
-    const what = describeConvergenceMeasure(help);
-    // If one throttle step fails, the stronger ones would fail too, so drop them.
-    if (!outcome.ok && help.type === 'throttle') this.#remainingMeasures.length = 0;
+    const what = describeConvergenceMeasure(pending.help);
     const text = outcome.ok ? what : `${what}: not possible, ${outcome.error.message}`;
     this.#triedMeasureTexts.push(text);
-    if (!outcome.ok) return { text, next: this.#escalate(stalledDecision, decideAgain) };
-    this.#trend.resetStallCount();
-    return { text, next: null };
+    return { text, next: pending.decideNext(outcome.ok) };
   }
 
   #decide(round: RoundMeasurements, trend: DirtyBytesTrend): ConvergenceDecision {
@@ -238,7 +306,8 @@ export class ConvergenceLadder {
     };
     const { maxDowntimeCeilingMs } = this.#options;
     const hasMeasuresLeft =
-      this.#remainingMeasures.length > 0 || this.#maxDowntimeMs < maxDowntimeCeilingMs;
+      this.#remainingMeasures.length + this.#excusedStalls > 0 ||
+      this.#maxDowntimeMs < maxDowntimeCeilingMs;
     if (
       this.#isScanTheBottleneck(stalledDecision) &&
       (scanMs > this.#maxDowntimeMs || !hasMeasuresLeft)
@@ -248,15 +317,16 @@ export class ConvergenceLadder {
         `the last dirty page scan adds ${scanMs} ms to the downtime limit of ${this.#maxDowntimeMs} ms`,
       );
     }
+    if (this.#excusedStalls > 0) {
+      this.#excusedStalls -= 1;
+      this.#trend.resetStallCount();
+      return { action: 'round', reason, etaMs };
+    }
     const help = this.#remainingMeasures.shift();
     if (help !== undefined) {
-      this.#pendingMeasure = { help, stalledDecision, decideAgain };
-      return {
-        action: 'help',
-        help,
-        reason: `${describeConvergenceMeasure(help)}: ${reason}`,
-        etaMs,
-      };
+      return this.#ask(help, stalledDecision, (isTaken) =>
+        isTaken ? this.#awaitEffect() : this.#escalate(stalledDecision, decideAgain),
+      );
     }
     if (this.#maxDowntimeMs < maxDowntimeCeilingMs) {
       const previousLimitMs = this.#maxDowntimeMs;
@@ -276,6 +346,8 @@ export class ConvergenceLadder {
       this.#triedMeasureTexts.push(POSTCOPY_STEP_TEXT);
       return { action: 'postcopy', reason: `${POSTCOPY_STEP_TEXT}: ${reason}`, etaMs };
     }
+    // Or a scheduled cutover, which is retried without end, would slow the VM in vain each time.
+    this.throttle.ruleOut();
     return { action: 'abort', reason, etaMs, error: this.#cannotConvergeError(reason) };
   }
 
@@ -293,15 +365,6 @@ export class ConvergenceLadder {
       hint: `Allow more downtime (--max-downtime, or --max-downtime-ceiling to let dwcp raise it as needed)${throttleHint}, raise the bandwidth limit (--max-bandwidth), or lower the write rate in the guest.`,
     });
   }
-}
-
-function buildThrottleSteps(percentMax: number): readonly ConvergenceRemedy[] {
-  const measures: ConvergenceRemedy[] = [];
-  for (let percent = 0; percent < percentMax; ) {
-    percent = Math.min(percentMax, percent + THROTTLE_STEP_PERCENT);
-    measures.push({ type: 'throttle', percent });
-  }
-  return measures;
 }
 
 function describeConvergenceMeasure(help: ConvergenceRemedy): string {

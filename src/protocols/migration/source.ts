@@ -104,6 +104,7 @@ import {
   onVerificationFailed,
   onVerifyResult,
 } from './source/verification.ts';
+import type { ThrottleTotals } from './throttle-meter.ts';
 import type { MigrationMessage, Timed } from './types.ts';
 
 export type {
@@ -159,6 +160,9 @@ export class SourceStateMachine {
    */
   get triedConvergenceMeasures(): readonly string[] {
     return this.#state.convergenceLadder.steps;
+  }
+  get throttleTotals(): ThrottleTotals {
+    return this.#state.throttleMeter.totals;
   }
   get hold(): Readonly<HeldMigrationState> | null {
     return this.#state.hold;
@@ -256,6 +260,7 @@ function handleInput(state: SourceState, input: SourceInput): void {
     case 'cancel':
       return cancelMigration(state, input);
     case 'cutover':
+      state.convergenceLadder.throttle.allowAgain();
       return onCutoverRequested(state);
     case 'limitChanged':
       return onBandwidthLimitChanged(state, input.bytesPerSec);

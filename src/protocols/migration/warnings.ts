@@ -3,6 +3,7 @@
  * destination's in its replies. All are bounded and free of control characters, because a peer's
  * text ends up on an operator's terminal.
  */
+
 import type { MigrationWarnings } from '../../ports/warnings.ts';
 
 export const WARNINGS_MAX = 16;

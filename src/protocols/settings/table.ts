@@ -80,6 +80,12 @@ export const SETTINGS = {
     help: 'How long a migration waits for a broken link while its VM runs; 0 fails at once.',
     hostOption: 'resumeGraceMs',
   }),
+  'migrations.throttlePercentMax': row({
+    schema: integerInRange({ min: 0, max: 99 }),
+    default: 99,
+    help: 'How much CPU time, in percent, a migration may take from a VM that would not converge otherwise; 0 never throttles.',
+    hostOption: 'throttlePercentMax',
+  }),
   'migrations.allowPostcopy': row({
     schema: flag,
     default: false,

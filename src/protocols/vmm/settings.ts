@@ -8,7 +8,6 @@ import {
   command,
   type QmpCommand,
   type QmpSequence,
-  runCommand,
   runCommands,
   tryCommands,
 } from './qmp-sequence.ts';
@@ -45,7 +44,7 @@ export const MANAGED_CAPABILITIES = [
  */
 const PARAMETER_RESET_VALUES = { 'tls-creds': '', mode: 'normal', 'avail-switchover-bandwidth': 0 };
 
-/** Every parameter that a migration by dwcp may set. Only these are restored. */
+/** Every parameter that a migration may set, in 0.3.0 also the throttle's. Only these are restored. */
 export const MANAGED_PARAMETERS: ReadonlySet<string> = new Set([
   ...Object.keys(PARAMETER_RESET_VALUES),
   ...['max-bandwidth', 'max-postcopy-bandwidth', 'downtime-limit', 'throttle-trigger-threshold'],
@@ -62,8 +61,6 @@ export interface MigrationFeatures {
    * another. So QEMU should not finish it unasked.
    */
   readonly controlsSwitchover?: boolean;
-  /** QEMU may throttle the vCPUs when we ask for it. */
-  readonly mayThrottle?: boolean;
   /**
    * Disks are being copied, so QEMU must wait in its `pre-switchover` state before it releases the
    * disks.
@@ -143,7 +140,7 @@ export function commandsToPrepare(
     'pause-before-switchover': hasDisks,
     'x-ignore-shared': isDirect && side === 'destination',
     'postcopy-ram': features.mayPostcopy,
-    'auto-converge': features.mayThrottle,
+    'auto-converge': false,
     'switchover-ack': needsSwitchoverAck(features),
   };
   const states: Readonly<Record<string, boolean | undefined>> = {
@@ -164,19 +161,6 @@ export function commandsToPrepare(
       ? [command('migrate-set-parameters', parametersToReset)]
       : []),
   ];
-}
-
-/**
- * Tunes QEMU's auto-converge to throttle by `percent`. For 0 the trigger is set to its maximum and the throttle to its
- * minimum of 1%. QEMU lifts the throttle when the migration ends.
- */
-export function* throttleMigration(percent: number): QmpSequence<void> {
-  yield* runCommand('migrate-set-parameters', {
-    'throttle-trigger-threshold': percent === 0 ? 100 : 1,
-    'cpu-throttle-initial': Math.max(1, percent),
-    'cpu-throttle-increment': Math.max(1, percent),
-    'max-cpu-throttle': Math.max(1, percent),
-  });
 }
 
 /**

@@ -111,7 +111,12 @@ test('a QEMU started as an unprivileged user keeps that user, its groups and its
   }
   assert.deepEqual([first.memory, first.verified], ['stream', true]);
   await arrived('b');
-  const hurried = { maxDowntimeMs: 1, maxBandwidth: 2_000_000, allowPostcopy: true };
+  const hurried = {
+    maxDowntimeMs: 1,
+    maxBandwidth: 2_000_000,
+    throttlePercentMax: 0,
+    allowPostcopy: true,
+  };
   // A starved guest may converge without post-copy, but QEMU needs its userfaultfd either way.
   assert.equal((await migrate('b', 'user', { to: 'c', ...hurried })).memory, 'stream');
   await arrived('c');

@@ -15,7 +15,13 @@ import { directory as filesDirectory, GUEST as SMALL_GUEST } from './counter.ts'
 import { start, withHosts } from './hosts.ts';
 
 const MIB = 2 ** 20;
-const HURRIED = { to: 'b', maxDowntimeMs: 20, maxBandwidth: 48_000_000, allowPostcopy: true };
+const HURRIED = {
+  to: 'b',
+  maxDowntimeMs: 20,
+  maxBandwidth: 48_000_000,
+  throttlePercentMax: 0,
+  allowPostcopy: true,
+};
 const GUEST = 'vm';
 
 interface Hosts {

@@ -145,8 +145,8 @@ async function snapshotsWork(host: Host): Promise<void> {
   await tell(dirOf(host), 'cont');
 }
 
-/** Allowing post-copy selects QEMU's stream, where throttling changes further settings. */
-const BY_STREAM = { allowPostcopy: true, throttlePercentMax: 50 } as const;
+/** Allowing post-copy selects QEMU's stream. */
+const BY_STREAM = { allowPostcopy: true } as const;
 
 async function withDisk(name: string): Promise<readonly string[]> {
   const file = await makeQcow2(join(directory, name), 4 * MIB);
@@ -217,7 +217,12 @@ test('VM snapshots work after a migration on the direct path and after one by po
   assert.equal((await migrate('a', { to: 'b', diskChoices })).memory, 'direct');
   await comesBack('b', settings);
   await snapshotsWork('b');
-  const hurried = { maxDowntimeMs: 1, maxBandwidth: 2_000_000, allowPostcopy: true };
+  const hurried = {
+    maxDowntimeMs: 1,
+    maxBandwidth: 2_000_000,
+    throttlePercentMax: 0,
+    allowPostcopy: true,
+  };
   assert.equal((await migrate('b', { to: 'a', diskChoices, ...hurried })).postcopy, true);
   await comesBack('a', settings);
   await snapshotsWork('a');

@@ -31,17 +31,25 @@ test('RAM that the guest never touched is not allocated at the destination, but 
     await countsOn(hosts.watch, 10);
   }));
 
-test('a VM that dirties memory faster than the link can send it is throttled on the direct path', () =>
+test('a VM that dirties memory faster than the link can send it is throttled on both data paths', () =>
   withHosts(async ({ a }) => {
     const bios = join(directory, 'scribbler.bin');
     execFileSync('node', ['scripts/guests/counter.mjs', bios, 'scribbler']);
-    await a.startGuest('qemu', 'vm', { args: [...GUEST, '-bios', bios] });
+    const unshared = [...MACHINE, '-object', 'memory-backend-ram,id=mem0,size=64M'];
     const limits = { maxDowntimeMs: 1, maxDowntimeCeilingMs: 60_000, maxBandwidth: 2 ** 20 };
     // Profile v1 goes straight to the throttle, because it neither compresses nor adds streams.
     const options = { to: 'b', profile: 'v1', throttlePercentMax: 25, ...limits } as const;
-    const receipt = await a.migrate('vm', options, () => {});
-    assert.deepEqual([receipt.memory, receipt.verified], ['direct', true]);
-    assert.ok(receipt.steps.includes('throttle the vCPUs by 25 %'), receipt.steps.join('; '));
+    for (const [memory, args] of [
+      ['direct', GUEST],
+      ['stream', unshared],
+    ] as const) {
+      await a.startGuest('qemu', memory, { args: [...args, '-bios', bios] });
+      const receipt = await a.migrate(memory, options, () => {});
+      assert.deepEqual(
+        [receipt.memory, receipt.verified, receipt.throttledPercent],
+        [memory, true, 25],
+      );
+    }
   }));
 
 test("with the direct-memory and encoding-v3 feature flags off, a VM migrates through QEMU's migration stream", () =>

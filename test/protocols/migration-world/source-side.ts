@@ -214,6 +214,7 @@ export class SourceSide {
       case 'keepCopy':
         return later('keeps its copy', () => this.step({ type: 'copyKept' }));
       case 'resend':
+      case 'liftThrottle':
         return;
       case 'abortGuest':
       case 'unfreeze':

@@ -126,6 +126,10 @@ it('a restarted source still throttles the VM, and raises the downtime up to its
 });
 
 it('a restarted source still switches to post-copy', () => {
-  const statuses = statusesAfterRestart({ maxDowntimeMs: 1, allowPostcopy: true });
+  const statuses = statusesAfterRestart({
+    maxDowntimeMs: 1,
+    throttlePercentMax: 0,
+    allowPostcopy: true,
+  });
   assert.ok(statuses.some(({ reason }) => reason.startsWith('post-copy: ')));
 });

@@ -12,6 +12,7 @@ import { runAndFollowPlan } from '../../follow-plan.ts';
 import { flagOf } from '../../migrate-flags.ts';
 import { addCommand, printResult } from '../../output.ts';
 import { describePlan, lateMigrations } from '../../plan-display.ts';
+import { warnOfPostcopy } from '../migrate.ts';
 
 export interface PlanGoalOptions extends ConnectionOptions {
   readonly dryRun?: true;
@@ -21,6 +22,10 @@ export interface PlanGoalOptions extends ConnectionOptions {
   readonly assumeRate?: string;
   readonly useReserve?: true;
   readonly disks: DiskPolicy;
+  readonly maxDowntime?: number;
+  readonly maxDowntimeCeiling?: number;
+  readonly throttle?: number;
+  readonly allowPostcopy?: true;
 }
 
 export function addPlanGoalCommands(program: Command): void {
@@ -69,6 +74,10 @@ export function addPlanGoalCommand(
   const command = addCommand(program, usage, description, example)
     .option('--dry-run', helpText)
     .addOption(flagOf(MIGRATE_OPTIONS.disks))
+    .addOption(flagOf(MIGRATE_OPTIONS.maxDowntimeMs))
+    .addOption(flagOf(MIGRATE_OPTIONS.maxDowntimeCeilingMs))
+    .addOption(flagOf(MIGRATE_OPTIONS.throttlePercentMax))
+    .addOption(flagOf(MIGRATE_OPTIONS.allowPostcopy))
     .option('--assume-rate <rate>', 'throughput to assume for unmeasured links, such as 1Gbit/s')
     .option('--use-reserve', 'allow the plan to use failover capacity');
   return addConnectionOptions(command);
@@ -85,7 +94,12 @@ export function showAndRunPlan(baseGoal: PlanGoal, options: PlanGoalOptions): Pr
     hold,
     disks: disks === 'shared' ? undefined : disks,
     cutoverAt: cutoverAt === undefined ? undefined : parseCutoverEpochMs(cutoverAt, now),
+    maxDowntimeMs: options.maxDowntime,
+    maxDowntimeCeilingMs: options.maxDowntimeCeiling,
+    throttlePercentMax: options.throttle,
+    allowPostcopy: options.allowPostcopy,
   };
+  warnOfPostcopy(options);
   return withAgent(options, async (client) => {
     const plan = await client.proposePlan(goal);
     printResult(options, { plan }, describePlan(plan, now));

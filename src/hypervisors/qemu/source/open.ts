@@ -96,7 +96,7 @@ function* openStream(
   inspectedSource: InspectedDataPathFacts,
 ): Steps<StreamOutgoing> {
   const { vm, options, settings, hasDisks } = context;
-  const { mayThrottle = false, mayPostcopy = false, startOverReason } = options;
+  const { mayPostcopy = false, startOverReason } = options;
   const digests = yield* call<RamDigestsWithCoverage>((done) =>
     vm.memory.openDigests(options, done),
   );
@@ -112,7 +112,7 @@ function* openStream(
   });
   if (options.verifies && path.route !== 'pages') refuseUndetectableMissedWrites(digests);
   const controlsSwitchover = path.route === 'pages';
-  const features = { controlsSwitchover, mayThrottle, mayPostcopy, hasDisks };
+  const features = { controlsSwitchover, mayPostcopy, hasDisks };
   yield* qmpSequenceSteps(vm.process, prepareStreamMigration(settings, features));
   yield* qmpSequenceSteps(
     vm.process,

@@ -24,13 +24,12 @@ import {
 } from '../../../protocols/qemu/source/stream.ts';
 import type { StreamTransportEffect } from '../../../protocols/qemu/source/stream-rounds.ts';
 import { isStartOverMessage } from '../../../protocols/vmm/return-path.ts';
-import { throttleMigration } from '../../../protocols/vmm/settings.ts';
 import type { DataPath, StreamRoute } from '../../../protocols/vmm/source/data-path.ts';
 import { streamProgress } from '../../../protocols/vmm/source/stream-progress.ts';
-import { type Completion, DwcpError, failed } from '../../../util/errors.ts';
+import type { ThrottleEffect } from '../../../protocols/vmm/source/throttle.ts';
+import type { Completion, DwcpError } from '../../../util/errors.ts';
 import { POSTCOPY_UNACKED_WINDOW_BYTES } from '../../vmm/carrier.ts';
 import { mayMissWrites, withMissedWritesInReport } from '../../vmm/missed-writes.ts';
-import { runQmpSequence } from '../../vmm/run-qmp-sequence.ts';
 import { type SourceDependencies, SourceRunner } from './runner.ts';
 
 export class StreamOutgoing implements OutgoingMigration {
@@ -42,7 +41,7 @@ export class StreamOutgoing implements OutgoingMigration {
   readonly #digests: RamDigestsWithCoverage;
   readonly #streamCarrier: MigrationStreamCarrier;
   readonly #machine: StreamSource;
-  readonly #runner: SourceRunner<StreamTag, StreamInput, StreamTransportEffect>;
+  readonly #runner: SourceRunner<StreamTag, StreamInput, StreamTransportEffect | ThrottleEffect>;
 
   constructor(
     dependencies: SourceDependencies,
@@ -67,17 +66,7 @@ export class StreamOutgoing implements OutgoingMigration {
   }
 
   throttle(percent: number, done: Completion<void>): void {
-    const { vm, options } = this.#dependencies;
-    if (options.mayThrottle) return runQmpSequence(vm.process, throttleMigration(percent), done);
-    const what =
-      'cannot throttle the vCPUs of the VM: the migration was started without --throttle';
-    vm.memory.host.later(() =>
-      done(
-        failed(
-          new DwcpError('ERR_DWCP_UNSUPPORTED', what, { hint: 'Migrate again with --throttle.' }),
-        ),
-      ),
-    );
+    this.#runner.request({ type: 'throttle', percent }, done);
   }
 
   progress(): TransferProgress {
@@ -153,9 +142,14 @@ export class StreamOutgoing implements OutgoingMigration {
     return vm.memory.openByteCarrier({ ...carrierOptions, ...window, rescan });
   }
 
-  #perform(effect: StreamTransportEffect): void {
+  #perform(effect: StreamTransportEffect | ThrottleEffect): void {
     const carrier = this.#streamCarrier;
+    const { process } = this.#dependencies.vm;
     switch (effect.type) {
+      case 'throttle':
+        return process.throttle(effect, this.#runner.answer(effect.tag));
+      case 'liftThrottle':
+        return process.liftThrottle();
       case 'readToEnd':
         return carrier.readToEnd();
       case 'drain':

@@ -39,17 +39,10 @@ export class HeldMigrationState {
   lastCutoverError: DwcpError | null = null;
   /** A scheduled cutover that did not happen is not tried again before this time. */
   cutoverRetryAtUs = 0;
-  /** The throttle steps that are pending or in force. */
-  throttleStepCount = 0;
   /** The replicated log is being asked whether the migration is still valid. */
   isConfirmingInLog = false;
   /** How often the destination was asked to repeat its check. */
   admissionRecheckSerial = 0;
-
-  /** A throttle lasts until the migration ends, so a throttled VM is never held again. */
-  get isThrottled(): boolean {
-    return this.throttleStepCount > 0;
-  }
 
   /** True while the VM must not be paused. */
   get isHeld(): boolean {

@@ -15,6 +15,7 @@ import type { HeldMigrationState } from './hold-state.ts';
 import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
+import { liftThrottle } from './throttling.ts';
 import type { SourcePhase } from './types.ts';
 
 const LOG_CONFIRM_TIMEOUT_MS = 5_000;
@@ -176,9 +177,9 @@ function refuseCutover(state: SourceState, hold: HeldMigrationState, cause: Dwcp
 /** Gives up a cutover that has not paused the VM yet. False if the migration cannot be held again. */
 export function tryReturnToHold(state: SourceState, cause: DwcpError): boolean {
   const { hold } = state;
-  if (hold === null || hold.isHeld || hold.isThrottled || !COPYING_PHASES.has(state.phase))
-    return false;
+  if (hold === null || hold.isHeld || !COPYING_PHASES.has(state.phase)) return false;
   recordFailedCutover(state, hold, cause);
+  liftThrottle(state);
   beginRoundSeries(state, hold, state.nowUs);
   return true;
 }

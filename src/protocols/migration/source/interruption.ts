@@ -16,6 +16,7 @@ import { tryReturnToHold } from './hold.ts';
 import { reattachAfterRestart, repeatHashRequests, restartCopyFromScratch } from './reattach.ts';
 import { startNextRound } from './rounds.ts';
 import { peerUnreachableError, type SourceState } from './state.ts';
+import { liftThrottle } from './throttling.ts';
 import type { SourcePhase } from './types.ts';
 
 /** Each new start sends all memory again, so a destination QEMU that always dies ends the migration. */
@@ -48,9 +49,6 @@ const CERTIFICATE_RENEWAL_GRACE_MS = 15_000;
 export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusal = false): void {
   if (isRefusal || !canWaitForLink(state) || reconnectGraceMs(state) === 0)
     return abortUnlessIrreversible(state, error);
-  // The VM would stay throttled for up to an hour, and then switch over with nobody watching.
-  if (state.hold?.isThrottled && state.vmPausedAtUs === null)
-    return abortUnlessIrreversible(state, error);
   // The link is down already: only the reason changes.
   if (state.linkOutage !== null) {
     state.linkOutage = { ...state.linkOutage, error };
@@ -59,6 +57,7 @@ export function onLinkInterrupted(state: SourceState, error: DwcpError, isRefusa
   state.linkOutage = { sinceUs: state.nowUs, error };
   state.linkOutageCount += 1;
   abandonEarlyComparison(state);
+  liftThrottle(state);
   tryReturnToHold(state, error);
   state.isRoundInterrupted = true;
   state.logDecision(

@@ -24,8 +24,9 @@ import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { recordOutgoingMigration } from './outgoing-record.ts';
 import { pauseForPostcopy } from './postcopy.ts';
 import { onRepeatedPrepareApplied, reopenTransfer, requestPeerPageHashes } from './reattach.ts';
-import { startNextRound } from './rounds.ts';
+import { startNextRound, takeConvergenceMeasure } from './rounds.ts';
 import { peerUnreachableError, prepareTimeoutUs, type SourceState } from './state.ts';
+import { liftThrottle } from './throttling.ts';
 import type { SourceInput } from './types.ts';
 import { mayVerifyBeforeSwitchover, startStrictVerification } from './verification.ts';
 
@@ -183,6 +184,7 @@ export function onRoundDone(state: SourceState, input: SourceInput & { type: 'ro
   const measurements = {
     round: state.round - (state.roundOfEarlyComparison ?? hold?.roundCountAtSeriesStart ?? 0),
     ...rate,
+    wireBytes: input.wireBytes,
     scanMs: Math.floor(scanUs / 1000),
     remainingBytes,
     dirtyBytesPerSec,
@@ -199,7 +201,7 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
   assert(hold?.isHeld !== true, 'a held migration does not converge before its cutover');
   state.etaMs = decision.etaMs;
   if (decision.action === 'stopAndCopy' && isEarlyComparisonDue(state))
-    return beginEarlyComparison(state);
+    return beginEarlyComparison(state, null);
   state.progressText = decision.reason;
   state.logDecision(decision.action, decision.reason);
   if (decision.action === 'round') return startNextRound(state);
@@ -209,11 +211,12 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
       : beginAbort(state, decision.error, true);
   }
   if (decision.action === 'help') {
-    if (hold !== null && decision.help.type === 'throttle') hold.throttleStepCount += 1;
-    state.pendingOperation = 'help';
-    return state.emit({ type: 'help', help: decision.help });
+    return decision.help.type === 'throttle' && isEarlyComparisonDue(state)
+      ? beginEarlyComparison(state, decision.help)
+      : takeConvergenceMeasure(state, decision.help);
   }
   if (decision.action === 'postcopy') {
+    state.throttleMeter.set(0, state.nowUs);
     if (!state.mayMissWrites || state.verifyMode === 'off')
       return pauseForPostcopy(state, decision.reason);
     const why = 'the migration would need post-copy, which is not verified';
@@ -226,20 +229,17 @@ function applyLadderDecision(state: SourceState, decision: LadderDecision): void
   state.emit({ type: 'stopAndCopy' });
 }
 
-/**
- * Takes the outcome of a measure to make pre-copy converge, such as throttling. If it succeeded,
- * another round measures its effect. If it failed, the next measure is tried.
- */
+/** Takes the outcome of a measure to make pre-copy converge, such as throttling. */
 export function onConvergenceMeasureDone(state: SourceState, outcome: Outcome<void>): void {
   if (state.phase !== 'precopy' || state.pendingOperation !== 'help') return;
   state.pendingOperation = null;
-  // The link broke meanwhile, which ended the cutover.
-  if (state.hold?.isHeld) return startNextRound(state);
-  // Throttling is the last measure, so a failure after it has begun is that of a throttle step.
-  if (!outcome.ok && state.hold?.isThrottled) state.hold.throttleStepCount -= 1;
   const { text, next } = state.convergenceLadder.onConvergenceMeasureDone(outcome);
   state.logDecision(outcome.ok ? 'helped' : 'notHelped', text);
-  if (next !== null) return applyLadderDecision(state, next);
+  state.throttleMeter.set(state.convergenceLadder.throttle.percent, state.nowUs);
+  // The link may have broken meanwhile, which also ends a cutover.
+  const isHeld = state.hold?.isHeld === true;
+  if (isHeld || state.linkOutage !== null) liftThrottle(state);
+  if (next !== null && !isHeld) return applyLadderDecision(state, next);
   startNextRound(state);
 }
 
@@ -256,6 +256,7 @@ export function onFinalCopyDone(state: SourceState, outcome: Outcome<RoundReport
     state.verifyMode = 'strict';
   }
   if (state.vmPausedAtUs !== null) state.vmPausedAtUs += outcome.value.pauseDelayUs ?? 0;
+  state.throttleMeter.set(0, state.vmPausedAtUs ?? state.nowUs);
   state.remainingBytes = 0;
   state.staysPaused = outcome.value.staysPaused ?? false;
   state.enterPhase('awaitLoaded', 'all memory sent, waiting for the destination to load the VM');

@@ -27,6 +27,7 @@ import { abortUnlessIrreversible, beginAbort } from './abort.ts';
 import { buildPrepareCommand, prepareRefusedError } from './log.ts';
 import { startNextRound } from './rounds.ts';
 import { PREPARE_TIMEOUT_US, prepareTimeoutUs, type SourceState } from './state.ts';
+import { onThrottleEnded } from './throttling.ts';
 
 /**
  * Continues a pre-copy that the previous agent process had started. It first repeats the `prepare`
@@ -90,6 +91,7 @@ export function reopenTransfer(state: SourceState): void {
   state.isTransferLost = state.pendingOperation === 'openOutgoing';
   if (state.isTransferLost || isResumingGuest(state)) return;
   if (!state.isOutgoingOpen) return askToReattach(state);
+  onThrottleEnded(state);
   state.pendingOperation = 'abortGuest';
   state.emit({ type: 'abortGuest' });
 }

@@ -11,6 +11,7 @@ import { assert } from '../../../util/assert.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { ConvergenceLadder } from '../ladder.ts';
 import { type PageRegion, pageCountOf, pageRegionsOf } from '../page-space.ts';
+import { ThrottleMeter } from '../throttle-meter.ts';
 import type { MigrationMessage, VerifyMode } from '../types.ts';
 import { HeldMigrationState } from './hold-state.ts';
 import {
@@ -70,6 +71,7 @@ export class SourceState {
   // Pre-copy
   round = 0;
   readonly convergenceLadder: ConvergenceLadder;
+  readonly throttleMeter = new ThrottleMeter();
   /** Null unless the migration was started to wait for a cutover. */
   readonly hold: HeldMigrationState | null;
   /** Why the copy started over, for the receipt. */

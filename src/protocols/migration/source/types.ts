@@ -113,6 +113,8 @@ export type OperationWithoutResult =
 /** The progress of a comparison of both hosts' RAM while the VM runs. */
 export interface EarlyComparison {
   readonly serial: number;
+  /** The throttle that waits for the end of the comparison. */
+  readonly deferredHelp: ConvergenceRemedy | null;
   isDigesting: boolean;
   nextPageToDigest: number;
   readonly unsentPieces: DigestRun[][];
@@ -129,6 +131,8 @@ export interface RoundRates {
   readonly referencedBytes?: number;
   /** After a first round, what the link carried of it: neither zero pages nor references. */
   readonly dataBytes?: number | undefined;
+  /** What the round put on the wire. */
+  readonly wireBytes?: number | undefined;
 }
 
 export type SourceInput =
@@ -213,6 +217,8 @@ export type SourceEffect =
   | { readonly type: 'askReceived'; readonly firstPage: number; readonly pageCount: number }
   | { readonly type: 'compareReceived'; readonly firstPage: number; readonly hashes: Uint8Array }
   | { readonly type: 'round' }
+  /** Gets no answer. */
+  | { readonly type: 'liftThrottle' }
   /** Repeats the VM's preflight check for a cutover. Answered with the input `rechecked`. */
   | { readonly type: 'recheck' }
   /** Answers every pending request to cut over. */

@@ -5,6 +5,7 @@
  * and the replicated log.
  */
 
+import type { MigrateOptions } from '../../../ports/migration.ts';
 import type { VmOwnership } from '../../../ports/ownership/types.ts';
 import type { HeldMove, PlacementProblem, PlanGoal } from '../../../ports/placement.ts';
 import { assert } from '../../../util/assert.ts';
@@ -15,7 +16,26 @@ import {
   TRANSIENT_ERROR_CODES,
 } from './plan-run.ts';
 
-export interface PlanMigrationOrder extends Omit<MigrationOrder, 'from'> {
+type ConvergenceOptions = Pick<
+  MigrateOptions,
+  'maxDowntimeCeilingMs' | 'throttlePercentMax' | 'allowPostcopy'
+>;
+
+/** Picks the options that a plan passes on to each migration, and leaves out the unset ones. */
+export function convergenceOptionsOf({
+  maxDowntimeCeilingMs,
+  throttlePercentMax,
+  allowPostcopy,
+}: {
+  readonly [K in keyof ConvergenceOptions]?: ConvergenceOptions[K] | null | undefined;
+}): ConvergenceOptions {
+  const options = { maxDowntimeCeilingMs, throttlePercentMax, allowPostcopy };
+  return Object.fromEntries(
+    Object.entries(options).filter(([, value]) => (value ?? null) !== null),
+  );
+}
+
+export interface PlanMigrationOrder extends Omit<MigrationOrder, 'from'>, ConvergenceOptions {
   readonly planId: string;
   readonly operator: string;
   /** The downtime limit for this migration; 0 selects the source's default. */

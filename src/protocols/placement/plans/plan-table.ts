@@ -5,7 +5,7 @@ import type { InterruptibleWork } from '../../../util/slices.ts';
 import type { Cluster, MigrationFacts, RunningPlan } from '../cluster.ts';
 import { type PlannedSteps, planInterruptibly } from '../planning.ts';
 import { unknownVmError } from '../unknown-vm.ts';
-import type { MigrationAttempt, PlanMigrationOrder } from './orders.ts';
+import { convergenceOptionsOf, type MigrationAttempt, type PlanMigrationOrder } from './orders.ts';
 import { usesHeldMigrations } from './plan-holds.ts';
 import { type PlannedMigrationReport, PlanRun } from './plan-run.ts';
 import { isMigrationUnfinished } from './step-check.ts';
@@ -147,12 +147,13 @@ export class PlanTable {
     return [...this.#runs].flatMap(([planId, run]) => {
       if (run.plan.state === 'ended') return [];
       const operator = run.plan.operator ?? '';
-      const { disks } = run.plan.goal;
+      const { goal } = run.plan;
+      const options = { ...convergenceOptionsOf(goal), ...(goal.disks && { disks: goal.disks }) };
       return run.step({ type: 'beat', nowUs, cluster }).map(({ from, ...order }) => {
-        const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? 0;
+        const maxDowntimeMs = cluster.rules.get(order.vm)?.maxDowntimeMs ?? goal.maxDowntimeMs ?? 0;
         return {
           from,
-          migration: { ...order, planId, operator, maxDowntimeMs, ...(disks && { disks }) },
+          migration: { ...order, planId, operator, maxDowntimeMs, ...options },
         };
       });
     });

@@ -15,6 +15,7 @@ import {
   requestSucceeded,
   type SourceEffect,
 } from '../../vmm/source/requests.ts';
+import { type ThrottleEffect, type ThrottleTag, VcpuThrottle } from '../../vmm/source/throttle.ts';
 import {
   isPausedByMigration,
   type MigrationInfo,
@@ -37,6 +38,7 @@ export type StreamTag =
   | RoundsTag
   | SwitchoverTag
   | PostcopyTag
+  | ThrottleTag
   | 'sample'
   | 'runState'
   | 'whyEnded';
@@ -52,6 +54,7 @@ export type StreamInput =
         | 'drained'
         | 'close';
     }
+  | { readonly type: 'throttle'; readonly percent: number }
   | { readonly type: 'measured'; readonly measurement: TransportMeasurement }
   | { readonly type: 'carrierFailed'; readonly error: DwcpError };
 
@@ -59,6 +62,7 @@ type Effects = readonly (
   | QemuProcessEffect<StreamTag>
   | SourceEffect<StreamTag>
   | StreamTransportEffect
+  | ThrottleEffect
 )[];
 
 const SET_PROGRESS_POLL_TIMER = {
@@ -72,6 +76,7 @@ export class StreamSource {
   readonly #rounds: StreamRounds;
   readonly #switchover: StreamSwitchover;
   readonly #postcopy = new SourcePostcopy();
+  readonly #throttle = new VcpuThrottle();
   #pauseRequestedUs = 0;
   #isProgressQueryPending = false;
   /** QEMU's passes over the memory since the VM was paused. Null unless that pause was seen. */
@@ -102,6 +107,8 @@ export class StreamSource {
         return [SET_PROGRESS_POLL_TIMER];
       case 'round':
         return this.#rounds.begin(input.nowUs);
+      case 'throttle':
+        return this.#throttle.set(input.percent);
       case 'drained':
         return this.#rounds.onDrained();
       case 'measured':
@@ -112,15 +119,15 @@ export class StreamSource {
       case 'stopForPostcopy':
         return this.#switchover.pause(input.type);
       case 'freezeForSwitchover':
-        return [CANCEL_PROGRESS_POLL_TIMER, ...this.#switchover.freeze()];
+        return [CANCEL_PROGRESS_POLL_TIMER, ...this.#throttle.lift(), ...this.#switchover.freeze()];
       case 'postcopy':
         assert(this.#switchover.phase === 'readyForPostcopy', 'post-copy follows the pause');
-        return this.#postcopy.start();
+        return [...this.#throttle.lift(), ...this.#postcopy.start()];
       case 'answer':
         return this.#onReply(input.tag, input.outcome);
       case 'timer':
         if (input.tag === 'startPostcopy') return this.#postcopy.requestSwitch();
-        return this.#pollProgress();
+        return input.tag === 'renewal' ? this.#throttle.renew() : this.#pollProgress();
       case 'event':
         return this.#onQmpEvent(input.event);
       case 'carrierFailed':
@@ -129,7 +136,7 @@ export class StreamSource {
         return [CANCEL_PROGRESS_POLL_TIMER, ...this.#postcopy.fail(input.error)];
       case 'close':
         this.#isClosed = true;
-        return [CANCEL_PROGRESS_POLL_TIMER];
+        return [CANCEL_PROGRESS_POLL_TIMER, ...this.#throttle.lift()];
       default:
         return unreachable(input);
     }
@@ -137,6 +144,10 @@ export class StreamSource {
 
   #onReply(tag: StreamTag, outcome: Outcome<unknown>): Effects {
     switch (tag) {
+      case 'throttle':
+        return this.#throttle.onReply(outcome);
+      case 'renewal':
+        return [];
       case 'migrate':
         return outcome.ok ? [] : this.#fail(outcome.error);
       case 'sample':
@@ -176,7 +187,9 @@ export class StreamSource {
       return [...this.#countPassSincePause(), ...this.#rounds.onPass(Number(data['pass']) || 0)];
     if (name === 'STOP' || name === 'RESUME') this.#passesSincePause = name === 'STOP' ? 0 : null;
     if (name === 'SUSPEND') this.#switchover.onGuestSuspended();
-    if (name === 'STOP') return this.#readRunState();
+    // The throttle stays until the switchover's pause: a fast guest refills the link in milliseconds.
+    if (name === 'STOP')
+      return this.#switchover.phase === 'copying' ? this.#readRunState() : this.#throttle.lift();
     if (name === 'RESUME') return [...this.#readRunState(), ...this.#switchover.onResumed()];
     const status = migrationStatus(event);
     if (status !== null && this.#postcopy.isUnderWay) return this.#postcopy.onStatusChanged(status);

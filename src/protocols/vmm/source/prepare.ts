@@ -6,7 +6,7 @@
 import type { MigrationSettings } from '../../../ports/vmm/process.ts';
 import { DwcpError } from '../../../util/errors.ts';
 import { command, type QmpSequence, runCommand, runCommands } from '../qmp-sequence.ts';
-import { commandsToPrepare, type MigrationFeatures, throttleMigration } from '../settings.ts';
+import { commandsToPrepare, type MigrationFeatures } from '../settings.ts';
 import {
   isMigrationOver,
   type MigrationInfo,
@@ -52,7 +52,6 @@ export function* prepareStreamMigration(
     ...(features.mayPostcopy ? { 'max-postcopy-bandwidth': 0 } : {}),
   });
   yield* runCommands(...commandsToPrepare(currentSettings, 'source', features), limits);
-  if (features.mayThrottle) yield* throttleMigration(0);
 }
 
 export function* prepareDirectPathMigration(

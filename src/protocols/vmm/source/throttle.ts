@@ -1,7 +1,7 @@
 /**
- * Slows a VM on the direct path. QEMU's auto-converge cannot, because it reacts only to pages that
- * QEMU sends itself. The throttle is a lease that must be renewed, so it does not outlast an agent
- * that hangs.
+ * Slows a VM on either data path. QEMU's auto-converge reacts only to pages that QEMU sends itself,
+ * and cannot be turned on or off during a migration. The throttle is a lease that must be renewed,
+ * so it does not outlast an agent that hangs.
  */
 import { THROTTLE_LEASE_MS, type Throttle } from '../../../ports/vmm/process.ts';
 import { DwcpError, type Outcome } from '../../../util/errors.ts';
@@ -16,7 +16,7 @@ const TRANSITIONS: Transitions<Phase> = {
   off: ['findingVcpus', 'lifted'],
   findingVcpus: ['applying', 'off', 'lifted'],
   applying: ['on', 'off', 'lifted'],
-  on: ['applying', 'lifted'],
+  on: ['applying', 'off', 'lifted'],
   lifted: [],
 };
 
@@ -41,7 +41,18 @@ export class VcpuThrottle {
   #vcpuThreadIds: readonly number[] = [];
   #percent = 0;
 
+  get isOn(): boolean {
+    return this.#phases.is('on');
+  }
+
+  /** 0 lets the VM run at full speed until the next call. */
   set(percent: number): Effects {
+    // QEMU may pause the VM by itself just before a request arrives, or is answered.
+    if (this.#phases.is('lifted')) return [requestSucceeded('throttle')];
+    if (percent === 0) {
+      if (this.#phases.is('on')) this.#phases.enter('off');
+      return [...LIFT_THROTTLE, requestSucceeded('throttle')];
+    }
     this.#percent = percent;
     if (this.#phases.is('on')) return this.#apply();
     this.#phases.enter('findingVcpus');
@@ -49,7 +60,7 @@ export class VcpuThrottle {
   }
 
   onReply(outcome: Outcome<unknown>): Effects {
-    if (this.#phases.is('lifted')) return [];
+    if (this.#phases.is('lifted')) return [requestSucceeded('throttle')];
     if (!outcome.ok) return this.#fail(outcome.error);
     if (this.#phases.is('applying')) {
       this.#phases.enter('on');

@@ -192,3 +192,20 @@ test("a STOP event followed by two MIGRATION_PASS events is recorded as an opera
   assert.equal(isOperators(PASS, 'STOP', PASS), false);
   assert.equal(isOperators('STOP', PASS, 'RESUME', PASS, 'STOP', PASS), false);
 });
+
+test('a throttle is lifted on request, when the migration ends, and only once the VM is paused', () => {
+  const endings = [
+    (bench: Stream) => bench.send({ type: 'throttle', percent: 0 }),
+    (bench: Stream) => bench.send({ type: 'close' }),
+    (bench: Stream) => bench.event('STOP'),
+  ];
+  for (const end of endings) {
+    const bench = opened().send({ type: 'throttle', percent: 90 });
+    bench.answer('query-cpus-fast', [{ 'thread-id': 7 }]).answer('throttle');
+    const isLifted = () => bench.effects.some(({ type }) => type === 'liftThrottle');
+    bench.send(STOP_AND_COPY);
+    assert.deepEqual([bench.results, isLifted()], [['throttle ok'], false]);
+    end(bench);
+    assert.ok(isLifted());
+  }
+});

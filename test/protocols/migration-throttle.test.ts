@@ -1,0 +1,193 @@
+/** When a VM is throttled, and by how much: against a model of a guest, and in a whole migration. */
+import assert from 'node:assert/strict';
+import { describe, it } from 'node:test';
+import { ConvergenceLadder } from '../../src/protocols/migration/ladder.ts';
+import { DwcpError, failed, succeeded } from '../../src/util/errors.ts';
+import { fc } from '../util/fast-check.ts';
+import { MigrationWorld, type WorldOptions } from './migration-world/migration-world.ts';
+
+const MB = 1e6;
+const LINK_BYTES_PER_SEC = 5 * MB;
+const UNSUPPORTED = failed<void>(new DwcpError('ERR_DWCP_UNSUPPORTED', 'not here'));
+
+interface Scene {
+  /** The guest writes to random places in this much memory. The first round sends twice as much. */
+  readonly workingSetBytes: number;
+  /** Its write rate, as a multiple of the link's rate. */
+  readonly load: number;
+  /** Each write changes one of this many parts of a page, and only changed parts travel again. */
+  readonly partsPerPage?: number;
+  /** The link stands still for this many seconds in these rounds. */
+  readonly stallSecByRound?: Readonly<Record<number, number>>;
+  readonly throttlePercentMax?: number;
+  readonly refusesThrottle?: boolean;
+  readonly canAddStreams?: boolean;
+}
+
+function migrate(scene: Scene) {
+  const { workingSetBytes, load, partsPerPage = 1, throttlePercentMax = 99 } = scene;
+  const limits = { maxDowntimeMs: 300, maxDowntimeCeilingMs: 300, throttlePercentMax };
+  const ladder = new ConvergenceLadder(limits);
+  const dirtied = (writtenBytes: number): number =>
+    workingSetBytes * (1 - Math.exp(-writtenBytes / workingSetBytes));
+  /** The throttle during each round. */
+  const percents: number[] = [];
+  let [sentBytes, wireBytes, totalWireBytes] = [2 * workingSetBytes, 2 * workingSetBytes, 0];
+  for (let round = 1; ; round += 1) {
+    assert.ok(round < 100, 'it always ends');
+    const { percent } = ladder.throttle;
+    percents.push(percent);
+    totalWireBytes += wireBytes;
+    const seconds = wireBytes / LINK_BYTES_PER_SEC + (scene.stallSecByRound?.[round] ?? 0);
+    const writtenBytes = load * LINK_BYTES_PER_SEC * (1 - percent / 100) * seconds;
+    const remainingBytes = dirtied(writtenBytes);
+    let decision = ladder.decideAfterRound({
+      round,
+      sentBytes,
+      wireBytes,
+      remainingBytes,
+      elapsedUs: seconds * 1e6,
+      dirtyBytesPerSec: remainingBytes / seconds,
+      maxBytesPerSec: 0,
+      stopped: false,
+    });
+    while (decision.action === 'help') {
+      const { type } = decision.help;
+      const isTaken =
+        type === 'throttle' ? !scene.refusesThrottle : type === 'streams' && scene.canAddStreams;
+      const { next } = ladder.onConvergenceMeasureDone(
+        isTaken ? succeeded(undefined) : UNSUPPORTED,
+      );
+      decision = next ?? { ...decision, action: 'round' };
+    }
+    if (decision.action !== 'round')
+      return { hasMoved: decision.action === 'stopAndCopy', percents, totalWireBytes };
+    [sentBytes, wireBytes] = [remainingBytes, dirtied(writtenBytes / partsPerPage)];
+  }
+}
+
+const isNeverThrottled = (scene: Scene): boolean => migrate(scene).percents.every((each) => !each);
+const workingSets = fc.integer({ min: 4 * MB, max: 4000 * MB });
+const loadsUpTo = (max: number) => fc.double({ min: 0.01, max, noNaN: true });
+
+describe('the throttle', () => {
+  it('begins after the second round of repeated pages, and ends a migration in a few more', () => {
+    for (const load of [4, 8, 24]) {
+      const { hasMoved, percents, totalWireBytes } = migrate({ workingSetBytes: 24 * MB, load });
+      assert.ok(hasMoved);
+      assert.equal(percents.lastIndexOf(0), 2, percents.join(' '));
+      assert.ok(percents.length <= 8, percents.join(' '));
+      assert.ok(totalWireBytes < 6.5 * 24 * MB, `${totalWireBytes} bytes`);
+    }
+  });
+
+  it('takes less from a guest that writes less', () => {
+    const peaks = [1.2, 2, 24].map((load) =>
+      Math.max(...migrate({ workingSetBytes: 1000 * MB, load }).percents),
+    );
+    assert.deepEqual(
+      peaks.map((percent) => Math.floor(percent / 10)),
+      [6, 8, 9],
+      peaks.join(' '),
+    );
+  });
+
+  it('moves every guest that the strongest throttle slows enough, and keeps within its limit', () => {
+    const limits = fc.constantFrom(30, 80, 99);
+    fc.assert(
+      fc.property(workingSets, loadsUpTo(100), limits, (workingSetBytes, load, limit) => {
+        const { hasMoved, percents } = migrate({
+          workingSetBytes,
+          load,
+          throttlePercentMax: limit,
+        });
+        assert.ok(Math.max(...percents) <= limit);
+        assert.ok(hasMoved || load * (1 - limit / 100) > 0.7, percents.join(' '));
+      }),
+      { numRuns: 1000 },
+    );
+  });
+
+  it('spares a guest that converges by itself, whichever round is held up and for how long', () => {
+    const stalls = fc.tuple(fc.integer({ min: 1, max: 8 }), fc.integer({ min: 0, max: 600 }));
+    fc.assert(
+      fc.property(workingSets, loadsUpTo(0.75), stalls, (workingSetBytes, load, [round, sec]) =>
+        isNeverThrottled({ workingSetBytes, load, stallSecByRound: { [round]: sec } }),
+      ),
+      { numRuns: 2000 },
+    );
+  });
+
+  it('spares a guest that dirties pages far faster than the link, but changes little of each', () => {
+    fc.assert(
+      fc.property(workingSets, loadsUpTo(11), (workingSetBytes, load) =>
+        isNeverThrottled({ workingSetBytes, load, partsPerPage: 16 }),
+      ),
+      { numRuns: 1000 },
+    );
+  });
+
+  it('that a VM refuses costs it no migration that succeeds without one', () => {
+    const stalls = fc.array(fc.integer({ min: 0, max: 20 }), { maxLength: 8 });
+    fc.assert(
+      fc.property(workingSets, loadsUpTo(1.2), stalls, (workingSetBytes, load, stallSecByRound) => {
+        const scene = { workingSetBytes, load, stallSecByRound, canAddStreams: true };
+        const before = migrate({ ...scene, throttlePercentMax: 0 });
+        return !before.hasMoved || migrate({ ...scene, refusesThrottle: true }).hasMoved;
+      }),
+      { numRuns: 2000 },
+    );
+  });
+});
+
+describe('a source whose VM needs a throttle', () => {
+  /** The VM converges in its second throttled round. `steps` lists what happens to it. */
+  function throttledWorld(options: Partial<WorldOptions> = {}) {
+    const steps: string[] = [];
+    const roundsSinceThrottle = (): number =>
+      steps.lastIndexOf('throttle') > steps.lastIndexOf('liftThrottle')
+        ? steps.length - 1 - steps.lastIndexOf('throttle')
+        : 0;
+    const world = new MigrationWorld({
+      verify: 'after',
+      pageCount: 1_000,
+      asked: { throttlePercentMax: 50 },
+      roundReport: () => ({
+        sentPages: 25_600,
+        elapsedUs: 3e6,
+        stopped: false,
+        remainingBytes: roundsSinceThrottle() < 2 ? 25_600 * 4096 : 0,
+      }),
+      helped: ({ type }) => (type === 'throttle' ? succeeded(undefined) : UNSUPPORTED),
+      tamper: (effect) => {
+        if (['round', 'liftThrottle', 'stopAndCopy'].includes(effect.type)) steps.push(effect.type);
+        if (effect.type === 'help' && effect.help.type === 'throttle') steps.push('throttle');
+        if (effect.type === 'earlyDigests') steps.push('compare');
+        return [effect];
+      },
+      ...options,
+    });
+    return { world, steps };
+  }
+
+  it('compares its memory first, and reports the throttle', () => {
+    const { world, steps } = throttledWorld({ canResend: true });
+    while (world.advance(0));
+    assert.equal(steps.join(' '), 'round round compare throttle round round stopAndCopy');
+    const { throttledMs, throttledPercent } = world.source.throttleTotals;
+    assert.deepEqual([world.settledBy, throttledMs > 0, throttledPercent], ['moved', true, 50]);
+  });
+
+  it('lifts it while the link is down, also if it was only being applied', () => {
+    for (const lastStep of ['throttle', 'round']) {
+      const { world, steps } = throttledWorld();
+      while (!steps.includes('throttle') || steps.at(-1) !== lastStep) assert.ok(world.advance(0));
+      world.linkDown();
+      for (let turn = 0; turn < 5; turn += 1) world.advance(0);
+      assert.equal(steps.at(-1), 'liftThrottle');
+      world.linkUp();
+      while (world.advance(0));
+      assert.equal(world.settledBy, 'moved');
+    }
+  });
+});
