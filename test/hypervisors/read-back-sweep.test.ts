@@ -7,7 +7,7 @@ import { succeeded } from '../../src/util/errors.ts';
 
 const PAGES = 100;
 
-test('the sweep reads all RAM once after the last page has arrived, and then rests', () => {
+test('the sweep yields to new pages, reads all RAM once after the last has arrived, and then rests', () => {
   const arrivals: number[] = [];
   const readPages: number[] = [];
   let nextTurn = (): void => {};
@@ -24,7 +24,7 @@ test('the sweep reads all RAM once after the last page has arrived, and then res
       },
     },
     pageCount: PAGES,
-    sweptPages: 16,
+    pagesPerTurn: 16,
     removeIntactPages: (pages, done) => {
       readPages.push(...pages.firstPages(PAGES));
       done(succeeded(undefined));
@@ -36,15 +36,16 @@ test('the sweep reads all RAM once after the last page has arrived, and then res
   };
   const allPages = Array.from({ length: PAGES }, (_, page) => page);
 
-  arrivals.push(5);
-  assert.deepEqual(pagesReadIn(1), [5]);
+  const manyPages = allPages.slice(40, 60);
+  arrivals.push(...manyPages);
+  assert.deepEqual(pagesReadIn(1), manyPages);
   assert.deepEqual(pagesReadIn(50), allPages);
   assert.deepEqual(pagesReadIn(50), []);
 
   // A page that arrives in the middle of a sweep makes it go all the way round from there.
   arrivals.push(6);
   pagesReadIn(3);
-  arrivals.push(7);
+  arrivals.push(...manyPages);
   pagesReadIn(1);
   assert.deepEqual(pagesReadIn(50), allPages);
   readBack.stop();

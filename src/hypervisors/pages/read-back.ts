@@ -17,10 +17,10 @@ export interface ReadBackOptions {
   readonly pageCount: number;
   readonly removeIntactPages: (pages: PageSet, done: Completion<void>) => void;
   /**
-   * How many pages each turn also reads again, going round the RAM. The sweep rests once it has
-   * read all RAM since the last page arrived. Default 0.
+   * A turn with fewer new pages than this makes up the number by sweeping round the RAM again. The
+   * sweep rests once it has read all RAM since the last page arrived. Default 0.
    */
-  readonly sweptPages?: number;
+  readonly pagesPerTurn?: number;
 }
 
 export class RamReadBack {
@@ -62,7 +62,10 @@ export class RamReadBack {
       this.#afterRead = () => this.finish(scope, done);
       return;
     }
-    this.#read(0, scope === 'all' ? this.#options.pageCount : 0, () => {
+    const addAll = (pages: PageSet) => {
+      if (scope === 'all') pages.addRange(0, this.#options.pageCount);
+    };
+    this.#read(addAll, () => {
       if (this.#failure !== null) return done(failed(this.#failure));
       done(succeeded({ changed: this.#changedPages, suspects: this.#suspectPages }));
     });
@@ -73,26 +76,35 @@ export class RamReadBack {
   }
 
   #readLater(): void {
-    const { host, pageCount, sweptPages = 0 } = this.#options;
-    host.after(READ_INTERVAL_MS, () => {
+    this.#options.host.after(READ_INTERVAL_MS, () => {
       if (this.#isStopped || this.#failure !== null) return;
-      const firstPage = this.#nextSweptPage;
-      const count = Math.min(sweptPages, pageCount - firstPage, this.#unsweptPageCount);
-      this.#unsweptPageCount -= count;
-      this.#nextSweptPage = (firstPage + count) % pageCount;
-      this.#read(firstPage, count, () => (this.#afterRead ?? (() => this.#readLater()))());
+      this.#read(
+        (pages) => this.#addSweptPages(pages),
+        () => (this.#afterRead ?? (() => this.#readLater()))(),
+      );
     });
   }
 
-  /** Reads the newly written pages and this range. A failure is kept for `finish`. */
-  #read(firstPage: number, pageCount: number, then: () => void): void {
+  /** New pages go first, because a link that brings many of them needs the processor itself. */
+  #addSweptPages(pages: PageSet): void {
+    const { pageCount, pagesPerTurn = 0 } = this.#options;
+    const firstPage = this.#nextSweptPage;
+    const spareCount = Math.max(0, pagesPerTurn - pages.size());
+    const count = Math.min(spareCount, pageCount - firstPage, this.#unsweptPageCount);
+    this.#unsweptPageCount -= count;
+    this.#nextSweptPage = (firstPage + count) % pageCount;
+    pages.addRange(firstPage, count);
+  }
+
+  /** Reads the newly written pages and those that `addMore` adds. A failure is kept for `finish`. */
+  #read(addMore: (pages: PageSet) => void, then: () => void): void {
     const taken = attempt(() => this.#takeWrittenPages());
     if (!taken.ok) {
       this.#failure ??= taken.error;
       return then();
     }
     const pages = taken.value;
-    pages.addRange(firstPage, pageCount);
+    addMore(pages);
     if (pages.size() === 0) return then();
     this.#isReading = true;
     this.#options.removeIntactPages(pages, (read) => {

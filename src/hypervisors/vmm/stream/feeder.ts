@@ -33,10 +33,10 @@ import { canAccessProcessMemory } from '../digests/ram-digests.ts';
  */
 const LAST_PAGES_POLL_MS = 1;
 /**
- * QEMU may pause the VM at any moment, so the RAM is read again while pages arrive: 400 MiB a
- * second, which takes a small share of a core.
+ * QEMU may pause the VM at any moment, so the RAM is read again while pages arrive. With the new
+ * pages that makes 400 MiB a second, which takes a small share of a core.
  */
-const SWEPT_PAGES_PER_TURN = 1024;
+const READ_PAGES_PER_TURN = 1024;
 /** So little RAM is read in full during the pause, which takes under 20 ms. */
 const READ_IN_PAUSE_BYTES_MAX = 128 * 2 ** 20;
 
@@ -199,7 +199,7 @@ export class QemuFeeder implements MigrationStreamFeeder {
       host: nativePageOperations,
       receiver,
       pageCount: region.sizeBytes / PAGE_BYTES,
-      sweptPages: SWEPT_PAGES_PER_TURN,
+      pagesPerTurn: READ_PAGES_PER_TURN,
       removeIntactPages: (pages, done) =>
         completeFromPromise(
           () => removeIntactPages(this.#qemuTarget, table, pages, digestKey),
