@@ -1,6 +1,8 @@
 #!/usr/bin/env node
 // Writes the tables of the README and of bench/results from the headline's saved output. With
-// --check the script only reports whether they are up to date.
+// --check the script only reports whether they are up to date. Files of `bench headline --json` as
+// arguments first replace the saved output: each case comes from the last file that has it.
+import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -12,8 +14,10 @@ const END = '<!-- bench-table: end -->';
 const MIB = 2 ** 20;
 /** The label of the row that all ratios refer to. */
 const OURS = 'dwcp';
-/** QEMU or libvirt without tuning. */
-const DEFAULT_PEER = /^QEMU, one stream$|virsh migrate/;
+/** QEMU without tuning. */
+const DEFAULT_PEER = /^QEMU, one stream(, unfinished)?$/;
+const POSTCOPY_PEER = /post-copy/;
+const UNFINISHED = /, unfinished$/;
 
 function spread(samples, unit) {
   const sorted = samples.map((sample) => sample / unit).sort((a, b) => a - b);
@@ -32,39 +36,42 @@ function headlineSummary({ commit, machine, results }) {
   return [
     `Medians of ${results[0].ours.samples.length} runs in turns. ${circumstances(machine, commit)}`,
     '',
-    "| case | work | dwcp, s | QEMU's default, s | best other peer, s | ratio (target) | downtime ms, dwcp / peer | missed |",
-    '|---|---|--:|--:|---|---|--:|---|',
+    "| case | work | dwcp, s | QEMU's default, s | post-copy, s | best tuning, s | ratio (target) | downtime ms, dwcp / peer | work lost s, dwcp / peer | missed |",
+    '|---|---|--:|--:|--:|---|---|--:|--:|---|',
     ...results.map(summaryRow),
   ].join('\n');
 }
 
-function summaryRow({ case: title, ours, peers, targets, details: [downtime] }) {
+function summaryRow({ case: title, ours, peers, targets, details }) {
   const [name, work] = title.split(/: (.*)/);
-  const seconds = (side) => (side === undefined ? '' : (side.median / 1000).toFixed(2));
+  const seconds = (side) =>
+    side ? `${UNFINISHED.test(side.name) ? 'over ' : ''}${(side.median / 1000).toFixed(2)}` : '';
   const [first] = peers;
   const byDefault = peers.find((peer) => DEFAULT_PEER.test(peer.name));
-  const other = peers.find((peer) => peer !== byDefault);
-  const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what, first)));
-  const against = first === byDefault ? 'the default' : 'the other peer';
+  const postcopy = peers.find((peer) => POSTCOPY_PEER.test(peer.name));
+  const tuned = peers.find((peer) => peer !== byDefault && peer !== postcopy);
+  const missed = new Set(targets.filter(({ met }) => !met).map(({ what }) => kindOf(what)));
+  const against = first === byDefault ? 'the default' : 'the best tuning';
+  const pair = (what, format) => {
+    const detail = details.find((each) => each.case === `${name}: ${what}`);
+    const sides = detail ? [detail.ours, ...detail.peers.slice(0, 1)] : [];
+    return sides.map(({ median }) => format(median)).join(' / ');
+  };
   return row([
     `\`${name}\`${ours.samples.length === 1 ? ', once' : ''}`,
     work,
-    seconds(ours),
-    seconds(byDefault),
-    other ? `${seconds(other)} (${other.name.replace(/^QEMU,? /, '')})` : '',
+    ...[ours, byDefault, postcopy].map(seconds),
+    tuned ? `${seconds(tuned)} (${tuned.name.replace(/^QEMU,? /, '')})` : '',
     first ? `**${first.ratio.median.toFixed(2)}** of ${against} (${targets[0].target})` : '',
-    [downtime.ours, ...downtime.peers.slice(0, 1)]
-      .map(({ median }) => median.toFixed(0))
-      .join(' / '),
+    pair('downtime', (ms) => ms.toFixed(0)),
+    pair('work lost', (ms) => (ms / 1000).toFixed(1)),
     [...missed].join(', '),
   ]);
 }
 
-function kindOf(target, peer) {
-  if (target.startsWith('downtime')) return 'downtime';
+function kindOf(target) {
   if (target.startsWith('MiB')) return "the agent's memory";
-  if (!target.startsWith('time')) return target;
-  return target.endsWith(peer.name) ? 'time' : target.replace('/ that of', 'against');
+  return /^(time|downtime|work lost)/.exec(target)?.[0] ?? target;
 }
 
 function headlineDetails({ commit, machine, results }) {
@@ -93,7 +100,7 @@ function targetTable(targets) {
 function figureTable(total) {
   const line = (label, { unit, ours, peers }) => {
     const [shown, size] = unit === 'bytes' ? ['MiB', MIB] : [unit, 1];
-    const sides = [ours, ...total.peers.map((_, at) => peers[at])];
+    const sides = [ours, ...total.peers.map(({ name }) => peers.find((of) => of.name === name))];
     return row([`${label}, ${shown}`, ...sides.map((of) => (of ? spread(of.samples, size) : ''))]);
   };
   return [
@@ -107,7 +114,7 @@ function figureTable(total) {
 }
 
 function circumstances({ cpu, cores, kernel, node = 'version not recorded' }, commit) {
-  return `${cpu}, ${cores} cores, kernel ${kernel}, Node ${node}; commit ${commit.slice(0, 7)}.`;
+  return `${cpu}, ${cores} cores, kernel ${kernel}, Node ${node}; commit ${commit.replace(/\b([0-9a-f]{7})[0-9a-f]+/g, '$1')}.`;
 }
 
 function row(cells) {
@@ -131,5 +138,21 @@ function update(page, render) {
   process.exitCode = 1;
 }
 
+function merge(paths) {
+  const documents = paths.map((path) => JSON.parse(readFileSync(path, 'utf8')));
+  const cases = new Map(
+    documents.flatMap(({ commit, results }) =>
+      results.map((result) => [result.case.split(':')[0], { commit, result }]),
+    ),
+  );
+  const kept = [...cases.values()];
+  const commit = [...new Set(kept.flatMap((each) => each.commit.split(', ')))].join(', ');
+  const merged = { ...documents.at(-1), commit, results: kept.map(({ result }) => result) };
+  writeFileSync(SAVED, JSON.stringify(merged, null, 2));
+  execFileSync(join(checkout, 'node_modules/.bin/biome'), ['format', '--write', SAVED]);
+}
+
+const files = process.argv.slice(2).filter((arg) => arg !== '--check');
+if (files.length > 0) merge(files);
 update('bench/results/headline.md', headlineDetails);
 update('README.md', headlineSummary);

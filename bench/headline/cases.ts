@@ -1,32 +1,22 @@
 /** The headline's cases: which VM migrates how, against which of QEMU's own ways, and the targets. */
+import { availableParallelism } from 'node:os';
 import type { LinkMode } from '../../src/ports/link-mode.ts';
 import { formatBytes } from '../../src/util/units.ts';
-import { multifd, multifdZstd, ONE_STREAM, type QemuTuning } from '../migration/qemu-alone.ts';
+import { DOWNTIME_LIMIT_MS } from '../migration/qemu-run.ts';
+import { DEBIAN_BYTES, type DebianGuestName } from './debian-guests.ts';
+import {
+  DEFAULT,
+  type NamedTuning,
+  POSTCOPY,
+  plainMultifd,
+  shrinking,
+  throttled,
+  xbzrle,
+  zstd,
+} from './peers.ts';
 
-export const CASE_NAMES = [
-  'server',
-  'server-no-disk',
-  'real-guest',
-  'private-ram',
-  'encrypted',
-  'unencrypted',
-  'server-max-bandwidth',
-  'cutover',
-] as const;
-/** This case has hosts of its own (`domain.ts`). */
-export const DOMAIN_CASE = 'server-libvirt';
-export const ENCRYPTIONS = ['on', 'off'] as const;
-
-export type CaseName = (typeof CASE_NAMES)[number];
-export type Encryption = (typeof ENCRYPTIONS)[number];
-/** The writing guest with shared or private RAM, the key-value guest, or the Debian server. */
-export type GuestName = 'shared' | 'private' | 'key-value' | 'server' | 'shifted-server';
-
-/** What limits the migration between two network namespaces: the link itself, or a setting. */
-export interface Link {
-  readonly bitsPerSec: number;
-  readonly limitedBy: 'shaper' | 'max-bandwidth';
-}
+/** The writing guest with shared or private RAM, the key-value guest, or a Debian guest. */
+export type GuestName = 'shared RAM' | 'private RAM' | 'key-value guest' | DebianGuestName;
 
 export interface Workload {
   readonly memoryBytes: number;
@@ -34,30 +24,27 @@ export interface Workload {
   readonly keyValueBytes: number;
   /** `link.mode` of the agents. */
   readonly mode: LinkMode | 'auto';
-  /** The halves of `private-ram` to run. */
-  readonly encryptions: readonly Encryption[];
   /** The numbers of multifd channels from which the best is found. */
   readonly channels: readonly number[];
 }
 
+/** A guest on a link of that rate, or on loopback. */
 interface Setting {
-  readonly name: string;
   readonly guest: GuestName;
-  readonly encryption: Encryption;
-  /** Absent on loopback. */
-  readonly link?: Link;
-  /** The side belongs to a case with encryption off, and runs beside that case's agents. */
-  readonly isInPlainCase?: true;
+  readonly megabitsPerSec?: number;
 }
 
 export interface Ours extends Setting {
-  /** Only the cutover of a held migration is timed. */
-  readonly isHeld: boolean;
+  readonly name: 'dwcp';
 }
 
 export interface Peer extends Setting {
+  readonly name: string;
   /** The fastest of these counts. */
-  readonly tunings: readonly { readonly name: string; readonly tuning: QemuTuning }[];
+  readonly tunings: readonly NamedTuning[];
+  readonly hasTls?: true;
+  /** The peer runs only once, and is cut off at twice the time of the side with this key. */
+  readonly cutOffBy?: string;
 }
 
 export type Contender = Ours | Peer;
@@ -65,116 +52,184 @@ export type Contender = Ours | Peer;
 export interface Match {
   readonly work: string;
   readonly ours: Ours;
-  /** The first is the one that the case is about. A null target only shows the peer. */
-  readonly peers: readonly { readonly peer: Peer; readonly ratioMax: number | null }[];
-}
-
-export interface Case {
-  readonly name: CaseName;
-  /** The worst of these counts. */
-  readonly matches: readonly Match[];
+  /** The targets refer to the first. The others are only shown. */
+  readonly peers: readonly Peer[];
+  readonly ratioMax: number;
+  /** Default: the first peer's downtime. */
+  readonly downtimeMsMax?: number;
+  /** The guest must lose no more work than with the first peer, or must not be throttled at all. */
+  readonly spares?: 'work' | 'throttle';
 }
 
 export const FILL_PERCENT = 80;
-export const SERVER_BYTES: number = 2 ** 30;
-export const SLOW_LINK: Link = { bitsPerSec: 250e6, limitedBy: 'shaper' };
-export const SERVER_RATIO_MAX = 0.2;
-const GIGABIT: Link = { bitsPerSec: 1e9, limitedBy: 'shaper' };
-export const SERVER = 'Debian with PostgreSQL, 1 GiB of private RAM that is mostly page cache';
-export const STORAGE = 'a shared disk that is reached over another path';
+const SERVER = 'Debian with PostgreSQL, 1 GiB of private RAM that is mostly page cache';
+/** On a slow link the level decides. More channels than cores gain nothing. */
+const CHANNELS = Math.min(8, availableParallelism());
+const XBZRLE = xbzrle(DEBIAN_BYTES);
 
-export function hasSharedRam({ guest }: Contender): boolean {
-  return guest === 'shared' || guest === 'key-value';
-}
-
-export function caseOf(name: CaseName, workload: Workload): Case {
-  return { name, matches: MATCHES[name](workload).map(withOwnAgents) };
-}
-
-function withOwnAgents(match: Match): Match {
-  if (match.ours.encryption === 'on') return match;
-  const marked = <Side>(side: Side) => ({ ...side, isInPlainCase: true }) as const;
-  const peers = match.peers.map((each) => ({ ...each, peer: marked(each.peer) }));
-  return { ...match, ours: marked(match.ours), peers };
-}
-
-const MATCHES: Readonly<Record<CaseName, (workload: Workload) => readonly Match[]>> = {
+/** The worst of a case's matches counts. */
+export const CASES = {
   server: (workload) => [
     {
-      work: `${SERVER}, ${STORAGE}, 250 Mbit/s, ${settings(workload, 'on')}, first migration`,
-      ours: { ...ours('server', 'on'), link: SLOW_LINK },
-      peers: [
-        { peer: { ...oneStream('server', 'off'), link: SLOW_LINK }, ratioMax: SERVER_RATIO_MAX },
-        { peer: serverZstd(workload), ratioMax: null },
-      ],
+      work: `${SERVER}, a shared disk that is reached over another path, 250 Mbit/s, ${settings(workload)}, first migration`,
+      ours: { name: 'dwcp', guest: 'server', megabitsPerSec: 250 },
+      peers: serverPeers(workload),
+      ratioMax: 0.2,
     },
   ],
   // QEMU never looks at the disk, so both cases share its runs.
   'server-no-disk': (workload) => [
     {
-      work: `${SERVER}, a shared disk in which no page is found, 250 Mbit/s, ${settings(workload, 'on')}, first migration`,
-      ours: { ...ours('shifted-server', 'on'), link: SLOW_LINK },
-      peers: [
-        { peer: serverZstd(workload), ratioMax: 1 },
-        { peer: { ...oneStream('server', 'off'), link: SLOW_LINK }, ratioMax: null },
-      ],
+      work: `${SERVER}, a shared disk in which no page is found, 250 Mbit/s, ${settings(workload)}, first migration`,
+      ours: { name: 'dwcp', guest: 'server whose disk is of no help', megabitsPerSec: 250 },
+      peers: serverPeers(workload).toReversed(),
+      ratioMax: 1,
     },
   ],
-  'real-guest': (workload) => [
-    {
-      work: `key-value server of ${formatBytes(workload.keyValueBytes)}, 1 Gbit/s, ${settings(workload, 'on')}, no warm cache`,
-      ours: { ...ours('key-value', 'on'), link: GIGABIT },
-      peers: [
-        { peer: bestZstd('key-value', GIGABIT, workload.channels, [3]), ratioMax: 1 },
-        { peer: { ...oneStream('key-value', 'off'), link: GIGABIT }, ratioMax: null },
-      ],
-    },
-  ],
-  'private-ram': (workload) =>
-    workload.encryptions.map((encryption) => {
-      const plain = oneStream('private', 'off');
-      return {
-        work: `${writer(workload)}, private RAM, loopback, ${settings(workload, encryption)}`,
-        ours: ours('private', encryption),
-        peers:
-          encryption === 'off'
-            ? [{ peer: plain, ratioMax: 1.15 }]
-            : [
-                { peer: oneStream('private', 'on'), ratioMax: 0.35 },
-                { peer: plain, ratioMax: null },
-              ],
-      };
-    }),
-  encrypted: (workload) => [onSharedRam(workload, 'on', 0.33)],
-  unencrypted: (workload) => [onSharedRam(workload, 'off', 1.1)],
-  'server-max-bandwidth': (workload) => {
-    const link: Link = { ...SLOW_LINK, limitedBy: 'max-bandwidth' };
+  'real-guest': (workload) => {
+    const setting = { guest: 'key-value guest', megabitsPerSec: 1000 } as const;
     return [
       {
-        work: `${SERVER}, ${STORAGE}, a fast link with --max-bandwidth of 250 Mbit/s, ${settings(workload, 'on')}, first migration`,
-        ours: { ...ours('server', 'on'), link },
-        peers: [{ peer: { ...oneStream('server', 'off'), link }, ratioMax: SERVER_RATIO_MAX }],
+        work: `key-value server of ${formatBytes(workload.keyValueBytes)}, 1 Gbit/s, ${settings(workload)}, no warm cache`,
+        ours: { name: 'dwcp', ...setting },
+        peers: [bestZstd(setting, workload.channels, [3]), only(setting, DEFAULT)],
+        ratioMax: 1,
       },
     ];
   },
-  // No peer, because QEMU has nothing like it. A ratio to a whole migration would mislead.
-  cutover: (workload) => [
+  'private-ram': (workload) => {
+    const setting = { guest: 'private RAM' } as const;
+    return [
+      {
+        work: `${writer(workload)}, private RAM, loopback, ${settings(workload)}`,
+        ours: { name: 'dwcp', ...setting },
+        peers: [withTls(only(setting, DEFAULT)), only(setting, DEFAULT)],
+        ratioMax: 0.35,
+      },
+    ];
+  },
+  encrypted: (workload) => {
+    const setting = { guest: 'shared RAM' } as const;
+    const tunings = workload.channels.map(plainMultifd);
+    return [
+      {
+        work: `${writer(workload)}, huge pages, loopback, ${settings(workload)}`,
+        ours: { name: 'dwcp', ...setting },
+        peers: [withTls({ ...setting, name: 'QEMU multifd', tunings }), only(setting, DEFAULT)],
+        ratioMax: 0.33,
+      },
+    ];
+  },
+  'busy-cache': (workload) => [
     {
-      work: `${writer(workload)}, held at default pacing, ${settings(workload, 'on')}; the copy was made before the clock started`,
-      ours: { ...ours('shared', 'on'), name: 'dwcp, cutover of a copy made before', isHeld: true },
-      peers: [],
+      ...againstBest(workload, 'Redis with 400,000 orders under 8,000 SETs a second', {
+        guest: 'busy Redis',
+        megabitsPerSec: 100,
+        tunings: [
+          shrinking(4, throttled(zstd(CHANNELS, 6), 99)),
+          shrinking(8, throttled(XBZRLE, 99)),
+        ],
+      }),
+      ratioMax: 0.5,
+      spares: 'work',
     },
   ],
-};
+  'busy-database': (workload) => [
+    {
+      ...againstBest(workload, 'PostgreSQL with 120,000 orders, which pgbench updates at random', {
+        guest: 'busy PostgreSQL',
+        megabitsPerSec: 50,
+        tunings: [
+          shrinking(4, throttled(zstd(CHANNELS, 6), 99)),
+          shrinking(2, throttled(XBZRLE, 99)),
+        ],
+      }),
+      ratioMax: 0.7,
+      spares: 'work',
+    },
+  ],
+  'small-updates': (workload) => [
+    {
+      ...againstBest(workload, '30,000 writes of 20 bytes a second, all over 640 MiB of rows', {
+        guest: 'small updates',
+        megabitsPerSec: 150,
+        tunings: [shrinking(4, throttled(zstd(CHANNELS, 3), 99)), shrinking(20, XBZRLE)],
+      }),
+      ratioMax: 0.5,
+      spares: 'throttle',
+    },
+  ],
+  'random-writes': (workload) => [
+    {
+      ...againstBest(workload, '24 MiB rewritten with random bytes at 10,000 pages a second', {
+        guest: 'random writes',
+        megabitsPerSec: 40,
+        tunings: [throttled(zstd(CHANNELS, 9), 99)],
+      }),
+      ratioMax: 0.5,
+    },
+  ],
+  'whole-vm': (workload) => [
+    {
+      ...againstBest(workload, `${SERVER}, with its qcow2 disk copied`, {
+        guest: 'server with a local disk',
+        megabitsPerSec: 100,
+        tunings: [shrinking(4, zstd(CHANNELS, 9))],
+      }),
+      ratioMax: 0.4,
+    },
+  ],
+  'whole-vm-on-base': (workload) => [
+    {
+      ...againstBest(
+        workload,
+        `${SERVER}, with its overlay copied onto a base that both hosts have`,
+        {
+          guest: 'server with a local overlay',
+          megabitsPerSec: 100,
+          tunings: [shrinking(4, zstd(CHANNELS, 9)), shrinking(4, zstd(CHANNELS, 6))],
+        },
+      ),
+      ratioMax: 0.33,
+    },
+  ],
+  heap: (workload) =>
+    (
+      [
+        ['quiet Redis', 'a quiet Redis with 400,000 orders'],
+        ['quiet JVM', 'a quiet JVM with 200,000 orders as objects'],
+      ] as const
+    ).map(([guest, work]) => ({
+      ...againstBest(workload, work, {
+        guest,
+        megabitsPerSec: 50,
+        tunings: [shrinking(4, zstd(CHANNELS, 9)), shrinking(4, zstd(CHANNELS, 12))],
+      }),
+      ratioMax: 0.8,
+    })),
+} satisfies Record<string, (workload: Workload) => readonly Match[]>;
 
-function onSharedRam(workload: Workload, encryption: Encryption, ratioMax: number): Match {
+export type CaseName = keyof typeof CASES;
+export const CASE_NAMES = Object.keys(CASES) as [CaseName, ...CaseName[]];
+
+/** Cases share their runs of a side with the same key. */
+export function keyOf({ guest, name }: Contender): string {
+  return `${guest}, ${name}`;
+}
+
+/** dwcp against the best of the tunings, with QEMU's default and post-copy beside it. */
+function againstBest(
+  workload: Workload,
+  work: string,
+  { tunings, ...setting }: Required<Setting> & Pick<Peer, 'tunings'>,
+): Omit<Match, 'ratioMax'> {
+  const best = { ...setting, name: 'QEMU, tuned', tunings };
+  const once = (tuning: NamedTuning) => ({ ...only(setting, tuning), cutOffBy: keyOf(best) });
   return {
-    work: `${writer(workload)}, huge pages, loopback, ${settings(workload, encryption)}`,
-    ours: ours('shared', encryption),
-    peers: [
-      { peer: bestMultifd(workload, encryption), ratioMax },
-      { peer: oneStream('shared', 'off'), ratioMax: null },
-    ],
+    work: `${work}, ${setting.megabitsPerSec} Mbit/s, ${settings(workload)}`,
+    ours: { name: 'dwcp', ...setting },
+    peers: [best, once(DEFAULT), once(POSTCOPY)],
+    downtimeMsMax: DOWNTIME_LIMIT_MS,
   };
 }
 
@@ -182,72 +237,33 @@ function writer({ memoryBytes, dirtyBytesPerSec }: Workload): string {
   return `${formatBytes(memoryBytes)}, ${FILL_PERCENT} % random, writing ${formatBytes(dirtyBytesPerSec)}/s`;
 }
 
-function settings({ mode }: Workload, encryption: Encryption): string {
-  const changed = [encryption === 'off' && 'encryption off', mode !== 'auto' && `mode ${mode}`];
-  return changed.filter(Boolean).join(', ') || 'default settings';
+function settings({ mode }: Workload): string {
+  return mode === 'auto' ? 'default settings' : `mode ${mode}`;
 }
 
-function ours(guest: GuestName, encryption: Encryption): Ours {
-  return {
-    name: encryption === 'on' ? 'dwcp' : 'dwcp, encryption off',
-    guest,
-    encryption,
-    isHeld: false,
-  };
+function only(setting: Setting, tuning: NamedTuning): Peer {
+  return { ...setting, name: tuning.name, tunings: [tuning] };
 }
 
-function oneStream(guest: GuestName, encryption: Encryption): Peer {
-  const name = `QEMU, one stream${withTls(encryption)}`;
-  return { name, guest, encryption, tunings: [{ name, tuning: ONE_STREAM }] };
+function withTls(peer: Peer): Peer {
+  const tunings = peer.tunings.map((tuning) => ({ ...tuning, name: `${tuning.name} with TLS` }));
+  return { ...peer, name: `${peer.name} with TLS`, tunings, hasTls: true };
 }
 
-function bestMultifd({ channels }: Workload, encryption: Encryption): Peer {
-  const name = `QEMU multifd${withTls(encryption)}`;
-  const tunings = channels.map((count) => ({
-    name: `${name}, ${count} channels`,
-    tuning: multifd(count),
-  }));
-  return { name, guest: 'shared', encryption, tunings };
-}
-
-/** On a slow link the level decides, and the number of channels does not. */
-function serverZstd({ channels }: Workload): Peer {
-  return bestZstd('server', SLOW_LINK, [Math.max(...channels)], [3, 6]);
+function serverPeers({ channels }: Workload): readonly Peer[] {
+  const setting = { guest: 'server', megabitsPerSec: 250 } as const;
+  return [only(setting, DEFAULT), bestZstd(setting, [Math.max(...channels)], [3, 6])];
 }
 
 /** Level 1 is QEMU's default. A higher one can only win with more cores, and so with the most channels. */
 function bestZstd(
-  guest: GuestName,
-  link: Link,
+  setting: Setting,
   channels: readonly number[],
   higherLevels: readonly number[],
 ): Peer {
-  const name = 'QEMU multifd-zstd';
-  const tuned = (count: number, level: number) => ({
-    name: `${name}, ${count} channels, level ${level}`,
-    tuning: multifdZstd(count, level),
-  });
   const tunings = [
-    ...channels.map((count) => tuned(count, 1)),
-    ...higherLevels.map((level) => tuned(Math.max(...channels), level)),
+    ...channels.map((count) => zstd(count, 1)),
+    ...higherLevels.map((level) => zstd(Math.max(...channels), level)),
   ];
-  return { name, guest, link, encryption: 'off', tunings };
-}
-
-function withTls(encryption: Encryption): string {
-  return encryption === 'on' ? ' with TLS' : '';
-}
-
-const GUEST_TITLES: Readonly<Record<GuestName, string>> = {
-  shared: 'shared RAM',
-  private: 'private RAM',
-  'key-value': 'key-value guest',
-  server: 'server',
-  'shifted-server': 'server whose disk is of no help',
-};
-
-/** Cases share their runs of a side with the same key. */
-export function keyOf({ guest, name, link, isInPlainCase }: Contender): string {
-  const limit = link?.limitedBy === 'max-bandwidth' ? ' with a bandwidth limit' : '';
-  return `${GUEST_TITLES[guest]}${limit}, ${name}${isInPlainCase ? ', plain case' : ''}`;
+  return { ...setting, name: 'QEMU multifd-zstd', tunings };
 }

@@ -2,28 +2,24 @@
 import { execFileSync } from 'node:child_process';
 import { join } from 'node:path';
 import { formatBytes } from '../../src/util/units.ts';
-import { serialFilesIn, tickObserver } from '../migration/guest-observer.ts';
+import { tickObserver } from '../migration/guest-observer.ts';
 import type { VmRun } from '../migration/qemu-run.ts';
 import {
   bootAndSave,
   serialDirectoryOf,
+  serialPath,
   withPrivateRam,
   withRamIn,
   writerVm,
 } from '../migration/qemu-vm.ts';
 import { FILL_PERCENT, type GuestName } from './cases.ts';
+import { withFreshDisk } from './debian-disks.ts';
+import { DEBIAN_GUESTS, type DebianGuestName } from './debian-guests.ts';
+import { type DebianFiles, debianObserver, savedDebian } from './debian-vm.ts';
 import { cachedGuest, ingredientsOf, sourceOf, versionOf } from './guest-cache.ts';
 import { clientObserver } from './key-value/client-observer.ts';
 import { keyValueVm, saveGuest } from './key-value/guest.ts';
 import { realFiles } from './key-value/guest-content.ts';
-import {
-  type Layout,
-  type ServerFiles,
-  ServerWatch,
-  savedServer,
-  serverObserver,
-  withFreshDisk,
-} from './server.ts';
 
 /** Prepares the run of that name, for each kind of guest. */
 export type Guests = Partial<
@@ -56,7 +52,10 @@ export async function writerGuests(
     vm,
     createObserver: () => tickObserver(serialDirectoryOf(directory, name)),
   });
-  return { shared: runOf(withRamIn(saved, ramDirectory)), private: runOf(withPrivateRam(saved)) };
+  return {
+    'shared RAM': runOf(withRamIn(saved, ramDirectory)),
+    'private RAM': runOf(withPrivateRam(saved)),
+  };
 }
 
 export async function keyValueGuests(
@@ -90,18 +89,23 @@ export async function keyValueGuests(
     execFileSync(enter, args);
     return { vm, createObserver: () => clientObserver(saved, enterClient) };
   };
-  return { 'key-value': prepare };
+  return { 'key-value guest': prepare };
 }
 
-export async function serverGuests(site: GuestSite, files: ServerFiles): Promise<Guests> {
-  const { directory, onNote } = site;
-  const saved = await savedServer(files, directory, () =>
-    onNote('booting the Debian server (once)'),
-  );
-  const runOf = (layout: Layout) => async (name: string) => ({
-    vm: await withFreshDisk(saved, layout, directory),
-    createObserver: () =>
-      serverObserver(new ServerWatch([], serialFilesIn(serialDirectoryOf(directory, name)))),
-  });
-  return { server: runOf('aligned'), 'shifted-server': runOf('shifted') };
+export async function debianGuests(
+  { directory, onNote }: GuestSite,
+  wanted: Partial<Record<DebianGuestName, DebianFiles>>,
+): Promise<Guests> {
+  const guests: Guests = {};
+  for (const [guestName, files] of Object.entries(wanted) as [DebianGuestName, DebianFiles][]) {
+    const guest = DEBIAN_GUESTS[guestName];
+    const saved = await savedDebian(guest.role, files, directory, () =>
+      onNote(`booting and filling the ${guest.role.name} guest (once)`),
+    );
+    guests[guestName] = async (name) => ({
+      vm: await withFreshDisk(saved.vm, guest.layout, saved.directory, directory),
+      createObserver: () => debianObserver(guest, serialPath(directory, name)),
+    });
+  }
+  return guests;
 }

@@ -14,41 +14,31 @@ import { benchDocument } from '../harness.ts';
 import { onShapedLink } from '../migration/namespaces.ts';
 import { withVmDirectory } from '../migration/vm-directory.ts';
 import { resolveSettings } from '../settings.ts';
-import {
-  CASE_NAMES,
-  type Case,
-  caseOf,
-  DOMAIN_CASE,
-  ENCRYPTIONS,
-  type GuestName,
-  keyOf,
-  type Workload,
-} from './cases.ts';
-import { domainResult } from './domain.ts';
+import { CASE_NAMES, CASES, type Contender, keyOf, type Match, type Workload } from './cases.ts';
+import { DEBIAN_GUESTS, type DebianGuestName } from './debian-guests.ts';
+import { debianFiles } from './debian-vm.ts';
 import { withGuestLan } from './key-value/guest-lan.ts';
 import type { HeadlinePlan, HeadlineReport, Measured } from './lab.ts';
 import { runLabProcess } from './lab-process.ts';
 import { caseResult } from './results.ts';
 import { describeMigration } from './run-text.ts';
-import { serverFiles } from './server.ts';
 
 const MIB = 2 ** 20;
 const WHOLE = {
-  cases: [...CASE_NAMES, DOMAIN_CASE].join(','),
+  cases: CASE_NAMES.join(','),
   runs: '3',
   size: '2GiB',
   writes: '50MiB/s',
   small: '0',
   'real-size': '512MiB',
-  encryption: 'on',
   mode: 'auto',
   peers: 'on',
   channels: '2,4,8',
 };
 const QUICK: typeof WHOLE = {
   ...WHOLE,
-  // Building the Debian server takes minutes.
-  cases: CASE_NAMES.filter((name) => !name.startsWith('server')).join(','),
+  // Building a Debian guest takes minutes.
+  cases: 'real-guest,private-ram,encrypted',
   runs: '1',
   size: '256MiB',
   writes: '12MiB/s',
@@ -79,42 +69,46 @@ async function runHeadline(options: BenchRunOptions): Promise<BenchDocument> {
     dirtyBytesPerSec: parseBytes(set.writes),
     keyValueBytes: validateInput(GUEST_SIZE, 'real-size', set['real-size']),
     mode: validateInput(keyword([...LINK_MODES, 'auto']), 'mode', set.mode),
-    encryptions: list('encryption', keyword(ENCRYPTIONS)),
     channels: list('channels', integerInRange({ min: 1, max: 64 })),
   };
-  const names = list('cases', keyword([...CASE_NAMES, DOMAIN_CASE] as const));
-  const cases = names.flatMap((name) => (name === DOMAIN_CASE ? [] : [caseOf(name, workload)]));
-  const hasPeers = validateInput(keyword(['on', 'off']), 'peers', set.peers) === 'on';
-  const sides = sidesOf(cases, hasPeers);
+  const cases = list('cases', keyword(CASE_NAMES)).map((name) => ({
+    name,
+    matches: CASES[name](workload),
+  }));
+  const peers = validateInput(keyword(['on', 'best', 'off']), 'peers', set.peers);
+  const sides = sidesOf(
+    cases.flatMap(({ matches }): readonly Match[] => matches),
+    peers,
+  );
   const rounds = validateInput(integerInRange({ min: 1, max: 100 }), 'runs', set.runs);
   const askedBytes = set.small === '0' ? 0 : validateInput(GUEST_SIZE, 'small', set.small);
   const smallBytes = askedBytes < workload.memoryBytes ? askedBytes : 0;
   requireMounts();
-  const needsLink = sides.some(({ link }) => link !== undefined);
-  const needs = (...guests: readonly GuestName[]) =>
-    sides.some(({ guest }) => guests.includes(guest));
+  const needsLink = sides.some(({ megabitsPerSec }) => megabitsPerSec !== undefined);
+  const guests = new Set(sides.map(({ guest }) => guest));
   // Downloads happen now, because the link's namespaces have no outside network.
   const { qemu } = await prepareLinuxVm('counter', workload.memoryBytes, '');
-  if (needs('key-value')) await prepareLinuxVm('kv', workload.keyValueBytes, '');
+  if (guests.has('key-value guest')) await prepareLinuxVm('kv', workload.keyValueBytes, '');
   options.onProgress('preparing the guests, which takes minutes the first time');
-  const server = needs('server', 'shifted-server') ? await serverFiles() : null;
+  const debian: HeadlinePlan['debian'] = {};
+  for (const name of Object.keys(DEBIAN_GUESTS) as DebianGuestName[]) {
+    if (guests.has(name)) debian[name] = await debianFiles(DEBIAN_GUESTS[name].role.image);
+  }
   const measured = await withVmDirectory((directory) => {
-    const plan = { directory, qemu, workload, sides, rounds, smallBytes, server, network: null };
+    const plan = { directory, qemu, workload, sides, rounds, smallBytes, debian, network: null };
     return needsLink ? measureOnLink(plan, options) : measure(plan, [], options);
   });
   const results = cases.map((of) => caseResult(of, measured, workload.memoryBytes - smallBytes));
-  if (names.includes(DOMAIN_CASE)) {
-    const files = server ?? (await serverFiles());
-    results.push(await domainResult(files, rounds, hasPeers, options.onProgress));
-  }
   return benchDocument('headline', results);
 }
 
 /** Each side once, and next to those that it is compared with. */
-function sidesOf(cases: readonly Case[], hasPeers: boolean): HeadlinePlan['sides'] {
-  const all = cases
-    .flatMap(({ matches }) => matches)
-    .flatMap(({ ours, peers }) => [ours, ...(hasPeers ? peers.map(({ peer }) => peer) : [])]);
+function sidesOf(matches: readonly Match[], wanted: 'on' | 'best' | 'off'): readonly Contender[] {
+  const all = matches.flatMap(({ ours, peers }): Contender[] => {
+    const best = peers.slice(0, 1).map((peer) => ({ ...peer, tunings: peer.tunings.slice(0, 1) }));
+    if (wanted === 'off') return [ours];
+    return [ours, ...(wanted === 'best' ? best : peers)];
+  });
   return [...new Map(all.map((side) => [keyOf(side), side])).values()];
 }
 
@@ -149,7 +143,7 @@ async function measure(
     else if (report.type === 'measured') measured = report;
     else {
       const when = report.isSmall ? 'small VM' : `round ${report.round} of ${plan.rounds}`;
-      const lines = 'move' in report ? describeMigration(report.move) : [`failed: ${report.error}`];
+      const lines = 'move' in report ? describeMigration(report.move) : [report.error];
       const [first, ...more] = lines;
       onProgress(`${when}: ${report.key.split(',', 1)}, ${report.name}: ${first}`);
       for (const line of more) onProgress(`    ${line}`);

@@ -11,6 +11,7 @@ import { linked, onTwoHosts } from '../cluster.ts';
 import { shapeLink, type TwoHosts } from '../migration/namespaces.ts';
 import { writeTlsKey } from '../migration/qemu-alone.ts';
 import {
+  type AgentsWay,
   DOWNTIME_LIMIT_MS,
   migrateWithAgents,
   migrateWithQemu,
@@ -18,21 +19,13 @@ import {
   type VmMigration,
   type VmRun,
 } from '../migration/qemu-run.ts';
-import {
-  type Contender,
-  ENCRYPTIONS,
-  type Encryption,
-  hasSharedRam,
-  keyOf,
-  type Link,
-  type Ours,
-  SERVER_BYTES,
-  type Workload,
-} from './cases.ts';
-import { type Guests, keyValueGuests, serverGuests, writerGuests } from './guests.ts';
+import { type Contender, keyOf, type Workload } from './cases.ts';
+import { DEBIAN_BYTES, type DebianGuestName } from './debian-guests.ts';
+import type { DebianFiles } from './debian-vm.ts';
+import { debianGuests, type Guests, keyValueGuests, writerGuests } from './guests.ts';
 import { serveLabProcess } from './lab-process.ts';
 import { type RoundEvent, runInTurns, type Side, type SideRuns } from './rounds.ts';
-import type { ServerFiles } from './server.ts';
+import { describeRound } from './run-text.ts';
 import { withPoolGrowthPaused, withWarmMemory } from './warm-memory.ts';
 
 export interface HeadlinePlan {
@@ -46,8 +39,8 @@ export interface HeadlinePlan {
   readonly smallBytes: number;
   /** The two hosts, and the host of the key-value guest's client. Null if all sides use loopback. */
   readonly network: (TwoHosts & { readonly enterClient: readonly string[] }) | null;
-  /** Null if no side needs the Debian server. */
-  readonly server: ServerFiles | null;
+  /** The files of each Debian guest that a side needs. */
+  readonly debian: Partial<Record<DebianGuestName, DebianFiles>>;
 }
 
 export interface Measured {
@@ -66,22 +59,21 @@ const AGENTS_BYTES = 2 ** 30;
 let runs = 0;
 
 async function runLab(plan: HeadlinePlan): Promise<void> {
-  const { directory, workload, smallBytes, network, server } = plan;
+  const { directory, workload, smallBytes, network, debian } = plan;
   mountHugePages(plan);
   writeTlsKey(directory);
-  const local = plan.sides.filter(({ link }) => link === undefined);
-  const remote = plan.sides.filter(({ link }) => link !== undefined);
+  const local = plan.sides.filter(({ megabitsPerSec }) => megabitsPerSec === undefined);
+  const remote = plan.sides.filter((side) => !local.includes(side));
   const hasSmall = local.length > 0 && smallBytes > 0;
-  const onNote = (text: string): void => report({ type: 'note', text });
   const site = { directory, ramDirectory: ramDirectory(plan), onNote };
   // The guests boot side by side, because each keeps one core busy.
   const [smallWriters, ...all] = await Promise.all([
     hasSmall ? writerGuests(site, smallBytes, workload.dirtyBytesPerSec) : {},
     local.length > 0 ? writerGuests(site, workload.memoryBytes, workload.dirtyBytesPerSec) : {},
-    network !== null && remote.some(({ guest }) => guest === 'key-value')
+    network !== null && remote.some(({ guest }) => guest === 'key-value guest')
       ? keyValueGuests(site, workload.keyValueBytes, network.enterClient)
       : {},
-    server === null ? {} : serverGuests(site, server),
+    debianGuests(site, debian),
   ]);
   const guests: Guests = Object.assign({}, ...all);
   const measure = (sides: HeadlinePlan['sides'], cluster: DemoCluster | null, isSmall = false) =>
@@ -96,16 +88,12 @@ async function runLab(plan: HeadlinePlan): Promise<void> {
     measure(remote, null),
   );
   const small: SideRuns[] = [];
-  for (const encryption of ENCRYPTIONS) {
-    const group = local.filter(
-      ({ isInPlainCase = false }) => isInPlainCase === (encryption === 'off'),
-    );
-    if (group.length === 0) continue;
-    const ours = group.filter((side) => 'isHeld' in side);
-    await withCluster(plan, encryption, null, (cluster) =>
-      withWarmMemory(pool, warmBytes(group, workload), async () => {
+  if (local.length > 0) {
+    const ours = local.filter(({ name }) => name === 'dwcp');
+    await withCluster(plan, null, (cluster) =>
+      withWarmMemory(pool, warmBytes(local, workload), async () => {
         if (hasSmall) small.push(...(await measure(ours, cluster, true)));
-        sides.push(...(await measure(group, cluster)));
+        sides.push(...(await measure(local, cluster)));
       }),
     );
   }
@@ -114,9 +102,9 @@ async function runLab(plan: HeadlinePlan): Promise<void> {
 
 /** Enough for two QEMUs and the agents. dwcp's checks for free memory must pass without it. */
 function warmBytes(sides: HeadlinePlan['sides'], workload: Workload): number {
-  const sizes = sides.map(({ guest, link }) => {
-    if (link === undefined) return workload.memoryBytes;
-    return guest === 'key-value' ? workload.keyValueBytes : SERVER_BYTES;
+  const sizes = sides.map(({ guest, megabitsPerSec }) => {
+    if (megabitsPerSec === undefined) return workload.memoryBytes;
+    return guest === 'key-value guest' ? workload.keyValueBytes : DEBIAN_BYTES;
   });
   if (sizes.length === 0) return 0;
   const vmBytes = Math.max(...sizes);
@@ -145,55 +133,58 @@ function sideOf(
     assert(prepare !== undefined, `the ${side.guest} guest was saved`);
     runs += 1;
     const name = `run-${runs}`;
-    const hosts = side.link === undefined ? LOOPBACK : setUp(side.link, plan);
+    const hosts = side.megabitsPerSec === undefined ? LOOPBACK : setUp(side.megabitsPerSec, plan);
     const run = { name, hosts, directory: plan.directory, maxDowntimeMs: DOWNTIME_LIMIT_MS };
     const { createObserver, ...guest } = await prepare(name);
     return { ...run, ...guest, createObserver: () => withPoolGrowthPaused(createObserver()) };
   };
   const key = keyOf(side);
-  if ('isHeld' in side) {
+  if (!('tunings' in side)) {
     const migrate = async () => migrateWithDwcp(side, await next(), plan, cluster);
     return { key, candidates: [{ name: side.name, migrate }] };
   }
-  const tls = side.encryption === 'on' ? { tlsDirectory: plan.directory } : {};
-  const candidates = side.tunings.map(({ name, tuning }) => ({
+  const tls = side.hasTls && { tlsDirectory: plan.directory };
+  const candidates = side.tunings.map(({ name, ...tuning }) => ({
     name,
-    migrate: async () => migrateWithQemu(await next(), { ...tuning, ...tls }),
+    migrate: async (withinMs: number) =>
+      migrateWithQemu(await next(), { ...tuning, ...tls }, withinMs),
   }));
-  return { key, candidates };
+  return { key, candidates, cutOffBy: side.cutOffBy };
 }
 
-function setUp({ bitsPerSec, limitedBy }: Link, { network }: HeadlinePlan): VmHosts {
+function setUp(megabitsPerSec: number, { network }: HeadlinePlan): VmHosts {
   assert(network !== null, 'the two hosts exist');
-  const isShaped = limitedBy === 'shaper';
-  shapeLink(network, isShaped ? bitsPerSec : 0);
-  const rate = isShaped ? { bytesPerSec: bitsPerSec / 8 } : { maxBandwidth: bitsPerSec / 8 };
-  return { addressB: network.addresses.b, enterB: network.enter.b, ...rate };
+  const bitsPerSec = megabitsPerSec * 1e6;
+  shapeLink(network, bitsPerSec);
+  return { addressB: network.addresses.b, enterB: network.enter.b, bytesPerSec: bitsPerSec / 8 };
 }
 
 /** A migration over a link gets new agents, which know nothing about the VM or the link. */
 function migrateWithDwcp(
-  side: Ours,
+  { guest }: Contender,
   run: VmRun,
   plan: HeadlinePlan,
   running: DemoCluster | null,
 ): Promise<VmMigration> {
-  const way = { dataPath: hasSharedRam(side) ? 'direct' : 'stream', isHeld: side.isHeld } as const;
-  const migrate = (cluster: DemoCluster) => migrateWithAgents(run, cluster, way);
-  return running === null
-    ? withCluster(plan, side.encryption, plan.network, migrate)
-    : migrate(running);
+  const way: AgentsWay = {
+    dataPath: guest === 'shared RAM' || guest === 'key-value guest' ? 'direct' : 'stream',
+    ...(run.vm.localDisk !== undefined && { disks: 'copy' }),
+  };
+  if (running !== null) return migrateWithAgents(run, running, way);
+  const onRound: VmRun['onRound'] = (...round) => onNote(describeRound(...round));
+  return withCluster(plan, plan.network, (cluster) =>
+    migrateWithAgents({ ...run, onRound }, cluster, way),
+  );
 }
 
 async function withCluster<T>(
   { qemu, workload }: HeadlinePlan,
-  encryption: Encryption,
   network: HeadlinePlan['network'],
   work: (cluster: DemoCluster) => Promise<T>,
 ): Promise<T> {
   const stopping = new AbortController();
   const starting = startDemoCluster({
-    settings: { qemu, link: { encryption, mode: workload.mode }, log: { level: 'error' } },
+    settings: { qemu, link: { mode: workload.mode }, log: { level: 'error' } },
     ...(network && onTwoHosts(network.addresses, network.enter.b)),
     signal: stopping.signal,
   });
@@ -206,6 +197,10 @@ async function withCluster<T>(
     await linked(cluster);
     return await work(cluster);
   });
+}
+
+function onNote(text: string): void {
+  report({ type: 'note', text });
 }
 
 function report(message: HeadlineReport): void {

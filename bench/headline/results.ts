@@ -1,11 +1,11 @@
 /** Turns the headline's migrations into one result for each case. */
 import { assert } from '../../src/util/assert.ts';
-import type { BenchResult, Target } from '../document.ts';
+import type { BenchResult, PeerResult, Target } from '../document.ts';
 import { sideResult } from '../harness.ts';
 import { totalCpuMs } from '../migration/process-meter.ts';
 import type { VmMigration } from '../migration/qemu-run.ts';
-import { atMost, pairwise } from '../statistics.ts';
-import { type Case, keyOf, type Match } from './cases.ts';
+import { atMost, median, pairwise } from '../statistics.ts';
+import { keyOf, type Match } from './cases.ts';
 import type { Measured } from './lab.ts';
 import type { SideRuns } from './rounds.ts';
 import { HOSTS, secondsPerGb, TIMELINE_PARTS } from './run-text.ts';
@@ -16,7 +16,11 @@ const FIGURE_MIN = 0.001;
 const GROWTH_MIB_PER_GIB_MAX = 10;
 
 /** `furtherBytes` is how much larger the guest is than the small one. */
-export function caseResult(of: Case, measured: Measured, furtherBytes: number): BenchResult {
+export function caseResult(
+  of: { readonly name: string; readonly matches: readonly Match[] },
+  measured: Measured,
+  furtherBytes: number,
+): BenchResult {
   const results = of.matches.map((match) => matchResult(of.name, match, measured, furtherBytes));
   const [worst, ...others] = results.toSorted((one, other) => ratioOf(other) - ratioOf(one));
   assert(worst !== undefined, 'a case has a match');
@@ -29,23 +33,16 @@ export function caseResult(of: Case, measured: Measured, furtherBytes: number): 
   };
 }
 
-/** `ratiosMax` limits the time against each peer, or is null. Downtime counts against the first. */
-export function targetsAgainstPeers(
-  total: BenchResult,
-  downtime: BenchResult,
-  ratiosMax: readonly (number | null)[],
-): Target[] {
-  return [
-    ...total.peers.flatMap(({ name, ratio }, index) => {
-      const ratioMax = ratiosMax[index] ?? null;
-      return ratioMax === null ? [] : [atMost(`time / that of ${name}`, ratioMax, ratio.median)];
-    }),
-    ...downtime.peers
-      .slice(0, 1)
-      .map((peer) =>
-        atMost(`downtime in ms, at most that of ${peer.name}`, peer.median, downtime.ours.median),
-      ),
-  ];
+/** The peer's runs, or its only run, against each of dwcp's. */
+function compared(name: string, ours: readonly number[], theirs: readonly number[]): PeerResult {
+  if (theirs.length === ours.length) return pairwise(name, ours, theirs);
+  const repeated = ours.map(() => median(theirs));
+  return { ...pairwise(name, ours, repeated), samples: theirs };
+}
+
+/** A target for a figure of dwcp's that must not exceed the first peer's. */
+function noMoreThanPeer(what: string, { ours, peers: [peer] }: BenchResult): Target[] {
+  return peer ? [atMost(`${what}, at most that of ${peer.name}`, peer.median, ours.median)] : [];
 }
 
 function ratioOf({ peers }: BenchResult): number {
@@ -60,34 +57,39 @@ function matchResult(
 ): BenchResult {
   const ours = sides.find(({ key }) => key === keyOf(match.ours));
   assert(ours !== undefined, `${name} was measured`);
-  const peers = match.peers.flatMap(({ peer, ratioMax }) =>
-    sides.filter(({ key }) => key === keyOf(peer)).map((runs) => ({ ...runs, ratioMax })),
-  );
+  const peers = match.peers.flatMap((peer) => sides.filter(({ key }) => key === keyOf(peer)));
   const figure = (
     what: string,
     unit: string,
     of: (migration: VmMigration) => number,
   ): BenchResult => {
     const samples = ours.moves.map(of);
-    // A cost can be too small to measure, and then has no ratio.
-    const peerResults = peers.map((peer) =>
-      pairwise(
-        peer.name,
-        samples,
-        peer.moves.map((migration) => Math.max(of(migration), FIGURE_MIN)),
-      ),
-    );
+    const peerResults = peers.flatMap(({ name, moves }) => {
+      // A cost can be too small to measure, and then has no ratio.
+      const theirs = moves.map((migration) => Math.max(of(migration), FIGURE_MIN));
+      return moves.length === 0 ? [] : [compared(name, samples, theirs)];
+    });
     return sideResult(`${name}: ${what}`, unit, false, samples, peerResults);
   };
   const total = figure(match.work, 'ms', (migration) => migration.runningMs);
   const downtime = figure('downtime', 'ms', (migration) => migration.downtimeMs);
+  const lost = figure('work lost', 'ms', (migration) => migration.work?.lostMs ?? 0);
+  const unfinished = peers
+    .filter(({ moves }) => moves.length === 0)
+    .map(({ name, withinMs = 0 }) =>
+      compared(`${name}, unfinished`, total.ours.samples, [withinMs]),
+    );
+  const throttled = ours.moves.filter(({ steps }) => steps.some((step) => /throttl/.test(step)));
   const growth = growthOf(ours, small, furtherBytes);
   const targets: Target[] = [
-    ...targetsAgainstPeers(
-      total,
-      downtime,
-      peers.map(({ ratioMax }) => ratioMax),
-    ),
+    ...total.peers
+      .slice(0, 1)
+      .map(({ name, ratio }) => atMost(`time / that of ${name}`, match.ratioMax, ratio.median)),
+    ...(match.downtimeMsMax === undefined
+      ? noMoreThanPeer('downtime in ms', downtime)
+      : [atMost('downtime in ms', match.downtimeMsMax, downtime.ours.median)]),
+    ...(match.spares === 'work' ? noMoreThanPeer('work lost in ms', lost) : []),
+    ...(match.spares === 'throttle' ? [atMost('throttled migrations', 0, throttled.length)] : []),
     ...growth.map((mib) => ({
       ...atMost(
         `MiB of private memory per further GiB (${ours.name})`,
@@ -102,6 +104,7 @@ function matchResult(
     sideResult(`${name}: ${what}`, unit, false, samples);
   const details = [
     downtime,
+    ...(ours.moves.some(({ work }) => work !== undefined) ? [lost] : []),
     figure(
       "time until the source has ended, with dwcp's comparison",
       'ms',
@@ -144,7 +147,7 @@ function matchResult(
       .filter(({ failures }) => failures > 0)
       .map((peer) => alone(`failed migrations of ${peer.name}`, 'migrations', [peer.failures])),
   ];
-  return { ...total, targets, details };
+  return { ...total, peers: [...total.peers, ...unfinished], targets, details };
 }
 
 /** Uses the first round, which follows the small VM on the same agents. Empty without that VM. */

@@ -1,25 +1,30 @@
 /** The order of the headline's migrations, and the search for each peer's best tuning. */
+import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
-import type { VmMigration } from '../migration/qemu-run.ts';
+import { MIGRATION_TIMEOUT_MS, type VmMigration } from '../migration/qemu-run.ts';
 import { median } from '../statistics.ts';
 
 export interface Candidate {
   readonly name: string;
-  readonly migrate: () => Promise<VmMigration>;
+  /** Resolves with null if it was cut off. */
+  readonly migrate: (withinMs: number) => Promise<VmMigration | null>;
 }
 
 /** dwcp or a peer in one setting. Only its fastest candidate counts. */
 export interface Side {
   readonly key: string;
   readonly candidates: readonly Candidate[];
+  /** The side runs only once, and is cut off at twice the time of the side with this key. */
+  readonly cutOffBy?: string | undefined;
 }
 
 export interface SideRuns {
   readonly key: string;
   /** The name of the fastest candidate. */
   readonly name: string;
-  /** That candidate's migration in each round. */
+  /** That candidate's migration in each round. Empty if it was cut off, after `withinMs`. */
   readonly moves: readonly VmMigration[];
+  readonly withinMs?: number;
   /** The migrations that failed and were repeated. */
   readonly failures: number;
 }
@@ -29,13 +34,18 @@ export type RoundEvent = { readonly round: number; readonly key: string; readonl
   | { readonly error: string }
 );
 
-interface Race {
-  readonly key: string;
-  runners: (Candidate & { readonly migrations: VmMigration[] })[];
+interface Runner extends Candidate {
+  readonly moves: VmMigration[];
+}
+
+interface Race extends Side {
+  runners: Runner[];
   failures: number;
 }
 
 const ATTEMPTS_MAX = 3;
+/** A tuning that takes this much longer than another has not lost by chance. */
+const LOSING_MARGIN_MS = 2_000;
 
 /**
  * Every side runs in every round, and every other round runs backwards, so that nobody always
@@ -47,46 +57,78 @@ export async function runInTurns(
   onEvent: (event: RoundEvent) => void,
 ): Promise<SideRuns[]> {
   const races = sides.map(
-    ({ key, candidates }): Race => ({
-      key,
-      runners: candidates.map((candidate) => ({ ...candidate, migrations: [] })),
+    (side): Race => ({
+      ...side,
+      runners: side.candidates.map((candidate) => ({ ...candidate, moves: [] })),
       failures: 0,
     }),
   );
+  const repeated = races.filter(({ cutOffBy }) => cutOffBy === undefined);
   for (let round = 1; round <= rounds; round += 1) {
-    for (const race of round % 2 === 1 ? races : races.toReversed()) {
-      for (const runner of race.runners) {
-        runner.migrations.push(await attempt(race, runner, round, onEvent));
-      }
-      const ranked = race.runners.toSorted((one, other) => timeOf(one) - timeOf(other));
-      race.runners = ranked.slice(0, Math.ceil(ranked.length / 2));
+    for (const race of round % 2 === 1 ? repeated : repeated.toReversed()) {
+      await runRound(race, round, MIGRATION_TIMEOUT_MS, onEvent);
+      assert(race.runners.length > 0, `a tuning of ${race.key} finishes`);
     }
   }
-  return races.flatMap(({ key, runners, failures }) =>
-    runners.slice(0, 1).map(({ name, migrations }) => ({ key, name, moves: migrations, failures })),
-  );
+  const results = repeated.map(resultOf);
+  for (const race of races) {
+    const pacemaker = results.find(({ key }) => key === race.cutOffBy);
+    if (pacemaker === undefined) continue;
+    const withinMs = 2 * timeOf(pacemaker);
+    await runRound(race, 1, withinMs, onEvent);
+    results.push({ ...resultOf(race), withinMs });
+  }
+  return results;
 }
 
-function timeOf({ migrations }: { readonly migrations: readonly VmMigration[] }): number {
-  return median(migrations.map((migration) => migration.runningMs));
-}
-
-/** Damage by dwcp is a failed assertion and no `DwcpError`, so it ends the benchmark. */
-async function attempt(
+async function runRound(
   race: Race,
-  { name, migrate }: Candidate,
   round: number,
+  withinMs: number,
   onEvent: (event: RoundEvent) => void,
-): Promise<VmMigration> {
+): Promise<void> {
+  const finished: Runner[] = [];
+  for (const runner of race.runners) {
+    const limitMs = Math.min(withinMs, ...finished.map((each) => timeOf(each) + LOSING_MARGIN_MS));
+    const report = (outcome: { move: VmMigration } | { error: string }): void =>
+      onEvent({ round, key: race.key, name: runner.name, ...outcome });
+    const move = await repeatingFailures(
+      () => runner.migrate(limitMs),
+      (error) => {
+        race.failures += 1;
+        report({ error: `failed: ${error.code} ${error.message}` });
+      },
+    );
+    report(move === null ? { error: `cut off after ${Math.round(limitMs)} ms` } : { move });
+    if (move === null) continue;
+    runner.moves.push(move);
+    finished.push(runner);
+  }
+  finished.sort((one, other) => timeOf(one) - timeOf(other));
+  race.runners = finished.slice(0, Math.ceil(finished.length / 2));
+}
+
+function resultOf({ key, candidates, runners: [fastest], failures }: Race): SideRuns {
+  const name = (fastest ?? candidates[0])?.name ?? key;
+  return { key, name, moves: fastest?.moves ?? [], failures };
+}
+
+function timeOf({ moves }: Pick<SideRuns, 'moves'>): number {
+  return median(moves.map((migration) => migration.runningMs));
+}
+
+/** Damage by dwcp is a failed assertion and no `DwcpError`, so it ends the benchmark. So does giving up. */
+async function repeatingFailures<T>(
+  attempt: () => Promise<T>,
+  onFailure: (error: DwcpError) => void,
+): Promise<T> {
   for (let count = 1; ; count += 1) {
     try {
-      const migration = await migrate();
-      onEvent({ round, key: race.key, name, move: migration });
-      return migration;
+      return await attempt();
     } catch (error) {
       if (!(error instanceof DwcpError) || count === ATTEMPTS_MAX) throw error;
-      race.failures += 1;
-      onEvent({ round, key: race.key, name, error: `${error.code} ${error.message}` });
+      if (error.code === 'ERR_DWCP_NOT_CONVERGING') throw error;
+      onFailure(error);
     }
   }
 }

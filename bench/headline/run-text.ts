@@ -1,4 +1,5 @@
 /** Describes one migration while the benchmark runs. */
+import type { MigrationProgress } from '../../src/api.ts';
 import { formatBytes } from '../../src/util/units.ts';
 import type { VmMigration } from '../migration/qemu-run.ts';
 import type { Timeline } from '../migration/timeline.ts';
@@ -19,11 +20,18 @@ export function secondsPerGb(
   return cpuMs / 1000 / (migration.memoryBytes / 1e9);
 }
 
+export function describeRound(progress: MigrationProgress, afterMs: number): string {
+  const [sent, left] = [progress.wireBytes, progress.remainingBytes].map(formatBytes);
+  return `    dwcp's pass ${progress.round} after ${Math.round(afterMs)} ms: ${sent} sent, ${left} left`;
+}
+
 export function describeMigration(migration: VmMigration): string[] {
   const { runningMs, downtimeMs, wireBytes, agentBytes, indexedBytes, referencedBytes } = migration;
+  const { work, steps } = migration;
   const facts = [
     `${Math.round(runningMs)} ms, downtime ${Math.round(downtimeMs)} ms`,
     `${formatBytes(wireBytes)} sent`,
+    work && `${Math.round(work.lostMs)} ms of work lost at ${Math.round(work.unitsPerSec)} units/s`,
     indexedBytes > 0 &&
       `${formatBytes(indexedBytes)} indexed, ${formatBytes(referencedBytes)} by reference`,
     agentBytes > 0 && `agent ${formatBytes(agentBytes)}`,
@@ -40,6 +48,7 @@ export function describeMigration(migration: VmMigration): string[] {
   });
   return [
     facts.filter(Boolean).join(', '),
+    ...(steps.length > 0 ? [`steps: ${steps.join(', ')}`] : []),
     `ms: ${parts.join(', ')}`,
     `processor s/GB: ${loads.join(', ')}`,
   ];

@@ -4,7 +4,16 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { TickWatch } from '../../src/lab/tick-watch.ts';
 import { until } from '../until.ts';
 
+export interface GuestWork {
+  /** The guest's own count of its work, before the migration. */
+  readonly unitsPerSec: number;
+  /** How long the guest would need at that rate to make up for the migration. */
+  readonly lostMs: number;
+}
+
 export interface GuestObservation {
+  /** Absent if the guest does not count its work. */
+  readonly work?: GuestWork;
   /** The longest time in which the guest gave no sign of life. */
   readonly downtimeMs: number;
   /** The first sign that the guest's memory is damaged, or null. */
@@ -24,7 +33,7 @@ const SETTLE_MS = 500;
 const TICKS_AFTER = 25;
 
 /** Spares a watch its search of the folder, which would take processor time from the migration. */
-export function serialFilesIn(serialDirectory: string): () => readonly string[] {
+function serialFilesIn(serialDirectory: string): () => readonly string[] {
   const paths = [join(serialDirectory, 'qemu-guests', 'vm', 'serial')];
   return () => paths;
 }

@@ -53,13 +53,9 @@ function connect(names: { readonly a: string; readonly b: string }, bitsPerSec: 
 
 /** Sets the rate in both directions. 0 lifts the limit. */
 export function shapeLink({ a, b }: Pick<TwoHosts, 'a' | 'b'>, bitsPerSec: number): void {
-  for (const name of [a, b]) run('tc', ['-n', name, ...shapeOf('wire', bitsPerSec)]);
-}
-
-/** The arguments of `tc` that limit what a device sends. */
-export function shapeOf(device: string, bitsPerSec: number): string[] {
   const limited = ['tbf', 'rate', `${bitsPerSec}bit`, 'burst', BURST, 'latency', QUEUE_LATENCY];
-  return ['qdisc', 'replace', 'dev', device, 'root', ...(bitsPerSec > 0 ? limited : ['noqueue'])];
+  const shape = ['dev', 'wire', 'root', ...(bitsPerSec > 0 ? limited : ['noqueue'])];
+  for (const name of [a, b]) run('tc', ['-n', name, 'qdisc', 'replace', ...shape]);
 }
 
 function ip(...args: readonly string[]): void {

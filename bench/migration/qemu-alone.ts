@@ -9,6 +9,8 @@ export interface QemuTuning {
   readonly capabilities: readonly string[];
   /** The migration parameters of both QEMUs. */
   readonly parameters?: Readonly<Record<string, unknown>>;
+  /** QEMU is told that the link is this many times faster, for its estimate of the downtime. */
+  readonly switchoverGain?: number;
   /** Encrypts with the key that {@link writeTlsKey} left in this directory. */
   readonly tlsDirectory?: string;
 }
@@ -17,8 +19,6 @@ export interface QemuLimits {
   readonly maxDowntimeMs: number;
   /** The rate of a shaped link, passed to QEMU as its manual advises. 0 if the link is not shaped. */
   readonly bytesPerSec: number;
-  /** QEMU's own bandwidth limit in bytes per second. Default: none. */
-  readonly maxBandwidth?: number;
 }
 
 export const ONE_STREAM: QemuTuning = { capabilities: [] };
@@ -46,9 +46,9 @@ export function writeTlsKey(directory: string): void {
 export async function tuneSource(qmp: Qmp, tuning: QemuTuning, limits: QemuLimits): Promise<void> {
   await tune(qmp, tuning, 'client');
   await qmp.ask('migrate-set-parameters', {
-    'max-bandwidth': limits.maxBandwidth ?? 0,
+    'max-bandwidth': 0,
     'downtime-limit': limits.maxDowntimeMs,
-    'avail-switchover-bandwidth': limits.bytesPerSec,
+    'avail-switchover-bandwidth': limits.bytesPerSec * (tuning.switchoverGain ?? 1),
   });
 }
 

@@ -9,13 +9,13 @@ import type {
 import type { DemoCluster } from '../../src/lab/cluster.ts';
 import { freePort } from '../../src/lab/free-ports.ts';
 import type { MemoryPath } from '../../src/ports/hypervisor.ts';
-import { DEFAULT_HOLD_INTERVAL_MS } from '../../src/ports/migration.ts';
 import { assert } from '../../src/util/assert.ts';
 import { DwcpError } from '../../src/util/errors.ts';
 import { clientOf, removeVm } from '../cluster.ts';
-import type { GuestObserver } from './guest-observer.ts';
+import type { GuestObservation, GuestObserver } from './guest-observer.ts';
 import { type CpuTimes, type HostLoads, ProcessMeter } from './process-meter.ts';
 import { listen, type QemuTuning, tuneSource } from './qemu-alone.ts';
+import { finishMirror, startMirror, withEmptyDisk } from './qemu-mirror.ts';
 import {
   type BenchVm,
   findQemu,
@@ -25,14 +25,16 @@ import {
   startVm,
   type VmHandle,
 } from './qemu-vm.ts';
-import { FirstPageWatch, type Timeline } from './timeline.ts';
+import { FirstPageWatch, sentBytes, type Timeline } from './timeline.ts';
 
-export interface VmMigration {
-  /** The time until the VM runs at its destination, including the start of the destination QEMU. */
+export interface VmMigration extends Omit<GuestObservation, 'fault'> {
+  /**
+   * The time until the VM runs at its destination and has all its memory there, including the start
+   * of the destination QEMU.
+   */
   readonly runningMs: number;
   /** Also includes ending the source, and for dwcp the comparison of memory, if there is one. */
   readonly wholeMs: number;
-  readonly downtimeMs: number;
   readonly wireBytes: number;
   /** The processor time during `runningMs`. */
   readonly cpuMs: CpuTimes;
@@ -45,6 +47,8 @@ export interface VmMigration {
   /** What dwcp's source and destination read from the VM's shared disks. */
   readonly indexedBytes: number;
   readonly referencedBytes: number;
+  /** What dwcp did to make the migration converge. */
+  readonly steps: readonly string[];
 }
 
 export interface VmHosts {
@@ -52,8 +56,6 @@ export interface VmHosts {
   readonly enterB: readonly string[];
   /** The rate of a shaped link, passed to QEMU as its manual advises. */
   readonly bytesPerSec?: number;
-  /** The bandwidth limit that the migration is given, in bytes per second. */
-  readonly maxBandwidth?: number;
 }
 
 export interface VmRun {
@@ -63,27 +65,30 @@ export interface VmRun {
   readonly name: string;
   readonly maxDowntimeMs: number;
   readonly createObserver: () => GuestObserver;
+  /** Called as each of dwcp's rounds begins. */
+  readonly onRound?: (progress: MigrationProgress, afterMs: number) => void;
 }
 
 export interface AgentsWay extends Pick<MigrateOptions, 'disks'> {
   /** The path that the migration must take. */
   readonly dataPath: MemoryPath['dataPath'];
-  /** Makes the copy and holds it before the clock starts, which then times only the cutover. */
-  readonly isHeld?: boolean;
 }
 
 /** dwcp's default, and QEMU's. */
 export const DOWNTIME_LIMIT_MS = 300;
-const MIGRATION_TIMEOUT_MS = 1_200_000;
+export const MIGRATION_TIMEOUT_MS = 1_200_000;
 /** `query-migrate` takes QEMU's global lock, so frequent polls would slow the peer down. */
 const POLL_MS = 250;
-/** Long enough for paced rounds to replace the first, large ones. */
-const HOLD_DURATION_MS = 2_000;
+const WITHOUT_AGENTS = { agentBytes: 0, indexedBytes: 0, referencedBytes: 0, steps: [] };
 
-export async function migrateWithQemu(run: VmRun, tuning: QemuTuning): Promise<VmMigration> {
+/** Resolves with null if the migration takes longer than `withinMs`. */
+export async function migrateWithQemu(
+  run: VmRun,
+  tuning: QemuTuning,
+  withinMs: number = MIGRATION_TIMEOUT_MS,
+): Promise<VmMigration | null> {
   const { vm, hosts, directory, name, maxDowntimeMs } = run;
   return await withSource(run, 'stream', async (source, observer) => {
-    const uri = `tcp:${hosts.addressB}:${await freePort()}`;
     await tuneSource(source.qmp, tuning, { bytesPerSec: 0, ...hosts, maxDowntimeMs });
     await observer.before();
     const meter = new ProcessMeter({ sourceQemu: source.running.process.pid });
@@ -91,42 +96,23 @@ export async function migrateWithQemu(run: VmRun, tuning: QemuTuning): Promise<V
     let target: VmHandle | null = null;
     try {
       const startedAt = performance.now();
-      target = await launchDestination(vm, directory, name, hosts.enterB);
+      target = await launchDestination(await withEmptyDisk(vm), directory, name, hosts.enterB);
       meter.join('destinationQemu', target.running.process.pid);
-      await listen(target.qmp, tuning, uri);
-      firstPage.expect();
-      await source.qmp.ask('migrate', { uri });
-      const resumed = target.resumed.then((atMs) => ({
-        atMs,
-        cpuMs: meter.cpuMs(),
-        loads: meter.hostLoads(),
-      }));
-      const { ram } = await migrated(source.qmp, {
-        withinMs: MIGRATION_TIMEOUT_MS,
-        slowPolling: { everyMs: POLL_MS, until: resumed },
-      });
-      const { atMs, cpuMs, loads } = await resumed;
+      const arrival = await Promise.race([
+        transfer(run, tuning, source, target, meter, firstPage),
+        delay(withinMs, null, { ref: false }),
+      ]);
+      if (arrival === null) return null;
       await killVm(source.running);
+      const { atMs, ...costs } = arrival;
       const [runningMs, wholeMs] = [atMs - startedAt, performance.now() - startedAt];
-      const times = {
-        runningMs,
-        wholeMs,
-        timeline: firstPage.timeline(runningMs, atMs - source.pausedAtMs(), wholeMs),
-        loads,
-        cpuMs,
-      };
-      const seen = await observer.after();
-      if (seen.fault !== null)
-        throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU damaged the guest: ${seen.fault}`);
-      const bytes = { wireBytes: ram?.transferred ?? 0, memoryBytes: vm.memoryBytes };
-      return {
-        ...times,
-        downtimeMs: seen.downtimeMs,
-        ...bytes,
-        agentBytes: 0,
-        indexedBytes: 0,
-        referencedBytes: 0,
-      };
+      const pauseMs = (await target.resumed) - (await source.paused);
+      const timeline = firstPage.timeline(runningMs, pauseMs, wholeMs);
+      const { fault, ...seen } = await observer.after();
+      if (fault !== null)
+        throw new DwcpError('ERR_DWCP_GUEST_FAILED', `QEMU damaged the guest: ${fault}`);
+      const times = { runningMs, wholeMs, timeline };
+      return { ...times, ...costs, ...seen, ...WITHOUT_AGENTS, memoryBytes: vm.memoryBytes };
     } finally {
       firstPage.close();
       meter.close();
@@ -134,6 +120,35 @@ export async function migrateWithQemu(run: VmRun, tuning: QemuTuning): Promise<V
       if (target !== null) await killVm(target.running);
     }
   });
+}
+
+async function transfer(
+  { vm, hosts }: VmRun,
+  tuning: QemuTuning,
+  source: VmHandle,
+  target: VmHandle,
+  meter: ProcessMeter,
+  firstPage: FirstPageWatch,
+): Promise<Pick<VmMigration, 'cpuMs' | 'loads' | 'wireBytes'> & { readonly atMs: number }> {
+  const uri = `tcp:${hosts.addressB}:${await freePort()}`;
+  const isMirrored = vm.localDisk !== undefined;
+  const isPostcopy = tuning.capabilities.includes('postcopy-ram');
+  const arrive = (atMs: number) => ({ atMs, cpuMs: meter.cpuMs(), loads: meter.hostLoads() });
+  const sentBefore = sentBytes();
+  await listen(target.qmp, tuning, uri);
+  firstPage.expect();
+  if (isMirrored) await startMirror(source.qmp, target.qmp, hosts.addressB);
+  await source.qmp.ask('migrate', { uri });
+  if (isPostcopy) await source.qmp.ask('migrate-start-postcopy');
+  const resumed = target.resumed.then(arrive);
+  const slowPolling = { everyMs: POLL_MS, until: resumed };
+  const [{ ram }] = await Promise.all([
+    migrated(source.qmp, { withinMs: Infinity, slowPolling }),
+    isMirrored && source.paused.then(() => finishMirror(source.qmp, target.qmp)),
+  ]);
+  // QEMU does not count what a mirror sends.
+  const wireBytes = isMirrored ? sentBytes() - sentBefore : (ram?.transferred ?? 0);
+  return { ...(isPostcopy ? arrive(performance.now()) : await resumed), wireBytes };
 }
 
 export async function migrateWithAgents(
@@ -146,45 +161,25 @@ export async function migrateWithAgents(
     const adopted = { qmpPath: source.running.qmpPath, sharedDisks: run.vm.sharedDisks ?? [] };
     await clientOf(cluster, 'a').startGuest('qemu', run.name, adopted);
     try {
-      const command = await commandOf(run, cluster, way);
       await observer.before();
-      const { receipt, ...times } = await timed(command, run, cluster, source);
+      const { receipt, ...times } = await timed(run, cluster, way, source);
       checkReceipt(receipt, way);
-      const seen = await observer.after();
-      assert(seen.fault === null, `the guest is what it was: ${seen.fault}`);
+      const { fault, ...seen } = await observer.after();
+      assert(fault === null, `the guest is what it was: ${fault}`);
       const guest = (await clientOf(cluster, 'b').guests()).find((each) => each.name === run.name);
       assert(guest?.state === 'running', `"${run.name}" runs on b`);
-      const { wireBytes, indexedBytes, referencedBytes } = receipt;
+      const { wireBytes, indexedBytes, referencedBytes, steps } = receipt;
       const bytes = { wireBytes, indexedBytes, referencedBytes, memoryBytes: run.vm.memoryBytes };
-      return { ...times, downtimeMs: seen.downtimeMs, ...bytes };
+      return { ...times, ...seen, ...bytes, steps };
     } finally {
       await removeVm(cluster, run.name);
     }
   });
 }
 
-type Command = (onProgress: (progress: MigrationProgress) => void) => Promise<MigrationReceipt>;
-
-async function commandOf(run: VmRun, cluster: DemoCluster, way: AgentsWay): Promise<Command> {
-  const { dataPath: _, isHeld, ...asked } = way;
-  const { maxBandwidth } = run.hosts;
-  const options = {
-    ...asked,
-    to: 'b',
-    maxDowntimeMs: run.maxDowntimeMs,
-    ...(maxBandwidth && { maxBandwidth }),
-  };
-  const client = clientOf(cluster, 'a');
-  if (!isHeld) return (onProgress) => client.migrate(run.name, options, onProgress);
-  const { migrationId } = await client.hold(run.name, options, () => {});
-  // An operator's command can come at any moment between two paced rounds.
-  await delay(HOLD_DURATION_MS + Math.random() * 2 * DEFAULT_HOLD_INTERVAL_MS);
-  return (onProgress) => client.cutover(migrationId, onProgress);
-}
-
 type Timed = Omit<
   VmMigration,
-  'downtimeMs' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`
+  'downtimeMs' | 'steps' | `${'wire' | 'indexed' | 'referenced' | 'memory'}Bytes`
 > & {
   readonly receipt: MigrationReceipt;
 };
@@ -194,9 +189,9 @@ type Timed = Omit<
  * migration is spared those two hops, because its destination is watched directly.
  */
 async function timed(
-  command: Command,
   run: VmRun,
   cluster: DemoCluster,
+  { dataPath: _, ...asked }: AgentsWay,
   source: VmHandle,
 ): Promise<Timed> {
   const sourceQemu = source.running.process.pid;
@@ -217,8 +212,13 @@ async function timed(
   };
   let arrival: ReturnType<typeof arrive> | undefined;
   let previous: MigrationPhase = 'preflight';
+  let round = 0;
   try {
-    const receipt = await command(({ phase }) => {
+    const options = { ...asked, to: 'b', maxDowntimeMs: run.maxDowntimeMs };
+    const receipt = await clientOf(cluster, 'a').migrate(run.name, options, (progress) => {
+      const { phase } = progress;
+      if (progress.round > round) run.onRound?.(progress, performance.now() - startedAt);
+      round = progress.round;
       // A comparison before the commit is also called `verifying`, but the VM is paused then.
       if (phase === 'verifying' && previous === 'committing') arrival ??= arrive();
       if (phase !== 'preflight') firstPage.expect();

@@ -30,6 +30,8 @@ export interface SavedVm {
   readonly memoryBytes: number;
   /** The images that both hosts reach. */
   readonly sharedDisks?: readonly string[];
+  /** A qcow2 image that only the source reaches. */
+  readonly localDisk?: string;
 }
 
 export interface VmHandle {
@@ -37,10 +39,10 @@ export interface VmHandle {
   readonly qmp: Qmp;
   /** Resolves with `performance.now()` when QEMU first resumes the VM. */
   readonly resumed: Promise<number>;
-  /** `performance.now()` when QEMU last paused the VM, or NaN. */
-  pausedAtMs(): number;
+  /** The same for when it first pauses the VM. */
+  readonly paused: Promise<number>;
   /** Resolves when QEMU reports the end of a migration, which needs the capability `events`, or exits. */
-  readonly migrationEnded: Promise<void>;
+  readonly migrationEnded: Promise<number>;
 }
 
 const MIGRATED_WITHIN_MS = 300_000;
@@ -127,7 +129,7 @@ export function findQemu(directory: string, name: string, otherThan?: number): n
   );
 }
 
-function serialPath(directory: string, name: string): string {
+export function serialPath(directory: string, name: string): string {
   return join(serialDirectoryOf(directory, name), 'qemu-guests', 'vm', 'serial');
 }
 
@@ -158,25 +160,26 @@ export async function launchVm(
     : dataPath === 'direct'
       ? launchWithOwnRam(vm.qemu, new AgentOwnedRam(args, {}), runDirectory)
       : launchQemu(vm.qemu, args, runDirectory));
-  let onResume = (_atMs: number): void => {};
-  const resumed = new Promise<number>((resolve) => {
-    onResume = resolve;
-  });
-  let onEnd = (): void => {};
-  const migrationEnded = new Promise<void>((resolve) => {
-    onEnd = resolve;
-  });
-  let pausedAtMs = Number.NaN;
+  const [resumed, paused, ended] = [moment(), moment(), moment()];
   const qmp = await openQmp({
     path: running.qmpPath,
     onEvent: ({ name, data }) => {
-      if (name === 'STOP') pausedAtMs = performance.now();
-      if (name === 'RESUME') onResume(performance.now());
-      if (name === 'MIGRATION' && isMigrationOver({ status: String(data['status']) })) onEnd();
+      if (name === 'STOP') paused.mark();
+      if (name === 'RESUME') resumed.mark();
+      if (name === 'MIGRATION' && isMigrationOver({ status: String(data['status']) })) ended.mark();
     },
-    onClose: () => onEnd(),
+    onClose: ended.mark,
   });
-  return { running, qmp, resumed, migrationEnded, pausedAtMs: () => pausedAtMs };
+  return { running, qmp, resumed: resumed.at, paused: paused.at, migrationEnded: ended.at };
+}
+
+/** `at` resolves with `performance.now()` at the first call of `mark`. */
+function moment(): { readonly at: Promise<number>; readonly mark: () => void } {
+  let mark = (): void => {};
+  const at = new Promise<number>((resolve) => {
+    mark = () => resolve(performance.now());
+  });
+  return { at, mark };
 }
 
 /** Gives QEMU file-backed RAM as dwcp does, because a plain memfd would travel in QEMU's stream. */

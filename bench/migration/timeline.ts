@@ -47,7 +47,7 @@ export class FirstPageWatch {
   }
 }
 
-function sentBytes(): number {
+export function sentBytes(): number {
   const devices = readFileSync('/proc/self/net/dev', 'utf8').trim().split('\n').slice(2);
   return devices.reduce((sum, line) => sum + Number(line.trim().split(/[:\s]+/)[9]), 0);
 }

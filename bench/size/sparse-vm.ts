@@ -80,7 +80,9 @@ export function migrateByAgents(
 
 /** With private RAM, because QEMU would allocate all of a shared file. */
 export async function migrateByQemu(lab: SizeLab, ram: Extent): Promise<VmMigration> {
-  return await migrateWithQemu(await runOf(lab, ram, []), ONE_STREAM);
+  const migration = await migrateWithQemu(await runOf(lab, ram, []), ONE_STREAM);
+  assert(migration !== null, "QEMU's migration finishes");
+  return migration;
 }
 
 interface Hooks {

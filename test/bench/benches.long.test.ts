@@ -4,7 +4,13 @@ import { benches } from '../../bench/registry.ts';
 
 /** Fewer cases, for benchmarks that are too slow even with `--quick`. */
 const smaller: ReadonlyMap<string, ReadonlyMap<string, string>> = new Map([
-  ['headline', new Map([['cases', 'cutover']])],
+  [
+    'headline',
+    new Map([
+      ['cases', 'encrypted'],
+      ['peers', 'off'],
+    ]),
+  ],
   ['size', new Map([['cases', 'sparse-ram,disk,domains,vms']])],
 ]);
 

@@ -3,7 +3,7 @@ import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { CASE_NAMES, caseOf, keyOf, type Workload } from '../../bench/headline/cases.ts';
+import { CASE_NAMES, CASES, keyOf, type Match, type Workload } from '../../bench/headline/cases.ts';
 import { cachedGuest } from '../../bench/headline/guest-cache.ts';
 import { caseResult } from '../../bench/headline/results.ts';
 import { runInTurns, type SideRuns } from '../../bench/headline/rounds.ts';
@@ -16,7 +16,6 @@ const WORKLOAD: Workload = {
   dirtyBytesPerSec: 200 * MIB,
   keyValueBytes: 1024 * MIB,
   mode: 'auto',
-  encryptions: ['on', 'off'],
   channels: [2],
 };
 
@@ -27,7 +26,7 @@ function fakeMigration(runningMs: number, downtimeMs = 100, agentBytes = 0): VmM
   const load = { cpuMs: 3000, busiestThread: { name: 'agent main', cpuMs: 1000 } };
   const bytes = { wireBytes: 1, memoryBytes: 2e9, indexedBytes: 0, referencedBytes: 0, agentBytes };
   const loads = { source: load, destination: load };
-  return { ...times, ...bytes, timeline, loads, cpuMs };
+  return { ...times, ...bytes, timeline, loads, cpuMs, steps: [] };
 }
 
 test("benchmark contenders run in turns, a competitor's fastest tuning is used, and a failed run is repeated", async () => {
@@ -56,45 +55,68 @@ test("benchmark contenders run in turns, a competitor's fastest tuning is used, 
   ]);
 });
 
-test('the private RAM benchmark reports the worse of its encrypted and unencrypted runs, and the missed targets of both', () => {
-  const of = caseOf('private-ram', WORKLOAD);
-  const keys = of.matches.flatMap(({ ours, peers }) => [
-    ours,
-    ...peers.slice(0, 1).map(({ peer }) => peer),
-  ]);
-  const runsOf = (migrations: readonly VmMigration[]): SideRuns[] =>
-    keys.flatMap((side, at) => [
-      { key: keyOf(side), name: side.name, moves: migrations.slice(at, at + 1), failures: 0 },
-    ]);
-  const sides = runsOf([
-    fakeMigration(2000, 150, 130 * MIB),
-    fakeMigration(8000),
-    fakeMigration(3000),
-    fakeMigration(2000),
-  ]);
-  const small = runsOf([fakeMigration(1, 1, 100 * MIB)]);
-  const result = caseResult(of, { sides, small }, 3072 * MIB);
-  assert.match(result.case, /^private-ram: .*encryption off/);
+test('a losing tuning is cut off, and so is a peer that is only shown, at twice the time of the best', async () => {
+  const limits: Record<string, number[]> = { slow: [], default: [] };
+  const candidate = (name: string, runningMs: number) => ({
+    name,
+    migrate: async (withinMs: number) => {
+      limits[name]?.push(withinMs);
+      return runningMs > withinMs ? null : fakeMigration(runningMs);
+    },
+  });
+  const sides = [
+    { key: 'shown', candidates: [candidate('default', 90_000)], cutOffBy: 'best' },
+    { key: 'best', candidates: [candidate('fast', 30_000), candidate('slow', 40_000)] },
+  ];
+  const runs = await runInTurns(sides, 3, () => {});
+  assert.deepEqual(limits, { slow: [32_000], default: [60_000] });
   assert.deepEqual(
-    [result.peers[0]?.name, result.peers[0]?.ratio.median],
-    ['QEMU, one stream', 1.5],
+    runs.map(({ name, moves }) => `${name} ${moves.length}`),
+    ['fast 3', 'default 0'],
+  );
+});
+
+test('the heap case reports the worse of its guests, the missed targets of both, and unfinished peers', () => {
+  const matches = CASES.heap(WORKLOAD);
+  const moves = [
+    ...[[fakeMigration(2000, 350, 130 * MIB)], [fakeMigration(8000)], [], [fakeMigration(9000)]],
+    ...[[fakeMigration(3000)], [fakeMigration(2000)], [], [fakeMigration(3000)]],
+  ];
+  const sides = matches
+    .flatMap(({ ours, peers }) => [ours, ...peers])
+    .map((side, at): SideRuns => {
+      const runs = { moves: moves[at] ?? [], withinMs: 4000, failures: 0 };
+      return { key: keyOf(side), name: side.name, ...runs };
+    });
+  const small = sides
+    .slice(0, 1)
+    .map((side) => ({ ...side, moves: [fakeMigration(1, 1, 100 * MIB)] }));
+  const result = caseResult({ name: 'heap', matches }, { sides, small }, 3072 * MIB);
+  assert.match(result.case, /^heap: a quiet JVM/);
+  assert.deepEqual(
+    result.peers.map(({ name, ratio }) => [name, ratio.median]),
+    [
+      ['QEMU, tuned', 1.5],
+      ['QEMU post-copy, until all memory has arrived', 1],
+      ['QEMU, one stream, unfinished', 0.75],
+    ],
   );
   const missed = result.targets.filter(({ met }) => !met).map(({ measured }) => measured);
-  assert.deepEqual(missed, [1.5, 150, 10], 'time unencrypted; downtime and memory encrypted');
+  assert.deepEqual(missed, [1.5, 350, 10], "the JVM's time; downtime and memory with Redis");
 });
 
 test('each benchmark case is judged against its first competitor, and reports its CPU cost per GB', () => {
   const summary = CASE_NAMES.map((name) => {
-    const of = caseOf(name, { ...WORKLOAD, encryptions: ['on'] });
-    const sides = of.matches
-      .flatMap(({ ours, peers }) => [ours, ...peers.map(({ peer }) => peer)])
+    const matches: readonly Match[] = CASES[name](WORKLOAD);
+    const sides = matches
+      .flatMap(({ ours, peers }) => [ours, ...peers])
       .map((side) => ({
         key: keyOf(side),
         name: side.name,
         moves: [fakeMigration(100)],
         failures: 0,
       }));
-    const result = caseResult(of, { sides, small: [] }, 0);
+    const result = caseResult({ name, matches }, { sides, small: [] }, 0);
     const costs = result.details?.filter(({ unit }) => unit === 's/GB');
     assert.deepEqual(
       costs?.map(({ ours }) => ours.median),
@@ -108,9 +130,13 @@ test('each benchmark case is judged against its first competitor, and reports it
     ['real-guest', 'QEMU multifd-zstd', 1],
     ['private-ram', 'QEMU, one stream with TLS', 0.35],
     ['encrypted', 'QEMU multifd with TLS', 0.33],
-    ['unencrypted', 'QEMU multifd', 1.1],
-    ['server-max-bandwidth', 'QEMU, one stream', 0.2],
-    ['cutover', undefined, undefined],
+    ['busy-cache', 'QEMU, tuned', 0.5],
+    ['busy-database', 'QEMU, tuned', 0.7],
+    ['small-updates', 'QEMU, tuned', 0.5],
+    ['random-writes', 'QEMU, tuned', 0.5],
+    ['whole-vm', 'QEMU, tuned', 0.4],
+    ['whole-vm-on-base', 'QEMU, tuned', 0.33],
+    ['heap', 'QEMU, tuned', 0.8],
   ]);
 });
 

@@ -1,6 +1,6 @@
-// The sign of life of the Debian server (server.mjs): `tick N` every 20 ms, and between the ticks
-// one `served` for each transaction that its load reports on standard input. Anything else from the
-// load, and its end, is a fault.
+// The sign of life of the Debian guests (debian.mjs): `tick N` every 20 ms, and between the ticks
+// one `served` for each unit of work that its load reports on standard input. Anything else from
+// the load, and its end, is a fault.
 #include <fcntl.h>
 #include <sched.h>
 #include <time.h>
